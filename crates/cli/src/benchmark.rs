@@ -170,6 +170,7 @@ mod tests {
 
     use super::*;
     use crate::args::{Args, Command};
+    use crate::failure::usage_error;
 
     fn planned(line: &[&str]) -> Result<Plan, Failure> {
         let line = ["fanfare", "bench"].iter().chain(line);
@@ -212,9 +213,7 @@ mod tests {
             (&["--topics=2", "--topics-each=3"], "--topics-each"),
             (&["--url=n1"], ""),
         ] {
-            let Err(Failure::Usage(text)) = planned(line) else {
-                panic!("{line:?} was taken")
-            };
+            let text = usage_error(planned(line));
             assert!(text.starts_with(flag), "{text}");
         }
         let both = ["fanfare", "bench", "--rate=1", "--in-flight=1"];

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::args::{ClientPart, Clients, ClientsBy};
 use crate::ask::count;
 use crate::failure::Failure;
-use crate::table::{bytes, sanitize};
+use crate::table::{bytes, optional};
 use crate::{connection, output};
 
 /// Number of clients requested from each node. It is high enough to include clients whose load is
@@ -123,20 +123,14 @@ fn cells(row: &ClientRow) -> [String; 9] {
     let (messages, sent) = row.published.per_second();
     [
         row.address.map_or_else(none, |address| address.to_string()),
-        row.subject
-            .as_deref()
-            .map_or_else(none, |text| sanitize(text, 32)),
-        row.agent
-            .as_deref()
-            .map_or_else(none, |text| sanitize(text, 40)),
+        optional(row.subject.as_deref(), 32),
+        optional(row.agent.as_deref(), 40),
         row.sessions.to_string(),
         row.delivered.to_string(),
         bytes(row.waiting_bytes),
         format!("{messages:.1}"),
         bytes(sent as u64),
-        row.name
-            .as_deref()
-            .map_or_else(none, |name| sanitize(name, 40)),
+        optional(row.name.as_deref(), 40),
     ]
 }
 

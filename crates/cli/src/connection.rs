@@ -9,6 +9,7 @@ use fanfare_client::{
     ServerError, Status, Tokens, ask_ops,
 };
 use futures_util::StreamExt as _;
+use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Builder;
 
@@ -17,6 +18,8 @@ use crate::failure::Failure;
 use crate::port::Port;
 use crate::token_file::{TokenFile, secret};
 use crate::{ask, output, runtime, text};
+
+type Command<'a> = LocalBoxFuture<'a, Result<(), Failure>>;
 
 /// Parses the HTTP and gRPC addresses.
 pub fn endpoints(connection: &ConnectionArgs) -> Result<Endpoints, Failure> {
@@ -155,14 +158,18 @@ pub fn run(
     trust: &Trust,
     command: impl AsyncFnOnce(Machine) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let machine = trusting(trust)?;
+    run_until_interrupted(Box::pin(command(trusting(trust)?)))
+}
+
+/// The command is boxed, so that the runtime's generic code is compiled once for all commands.
+fn run_until_interrupted(command: Command<'_>) -> Result<(), Failure> {
     runtime::run(&mut Builder::new_current_thread(), async {
         tokio::select! { biased;
             signal = tokio::signal::ctrl_c() => match signal {
                 Ok(()) => Err(Failure::Interrupted),
                 Err(error) => Err(error.into()),
             },
-            done = command(machine) => done,
+            done = command => done,
         }
     })?
 }
@@ -177,6 +184,16 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 pub fn run_admin(
     connection: &ConnectionArgs,
     command: impl AsyncFnOnce(Machine, Admin) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    run_boxed_admin(
+        connection,
+        Box::new(|machine, admin| Box::pin(async move { command(machine, admin).await })),
+    )
+}
+
+fn run_boxed_admin<'a>(
+    connection: &ConnectionArgs,
+    command: Box<dyn FnOnce(Machine, Admin) -> Command<'a> + 'a>,
 ) -> Result<(), Failure> {
     let endpoints = endpoints(connection)?;
     run_authenticated(&connection.token, async |machine| {

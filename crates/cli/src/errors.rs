@@ -193,13 +193,7 @@ fn as_json(code: Code) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn refused(query: &str) -> String {
-        match find(query) {
-            Err(Failure::Usage(text)) => text,
-            other => panic!("{query}: {other:?}"),
-        }
-    }
+    use crate::failure::usage_error;
 
     #[test]
     fn a_code_is_found_however_it_is_written() {
@@ -216,11 +210,11 @@ mod tests {
 
     #[test]
     fn an_unknown_code_gets_a_suggestion() {
-        let text = refused("no_quorrum");
+        let text = usage_error(find("no_quorrum"));
         assert!(text.contains("did you mean `no_quorum`"), "{text}");
-        assert!(refused("zzz").contains("fanfare errors"));
-        assert!(refused("502").contains("doctor"));
-        assert!(refused("1006").contains("cut"));
+        assert!(usage_error(find("zzz")).contains("fanfare errors"));
+        assert!(usage_error(find("502")).contains("doctor"));
+        assert!(usage_error(find("1006")).contains("cut"));
     }
 
     #[test]

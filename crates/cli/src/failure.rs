@@ -60,3 +60,13 @@ impl From<anyhow::Error> for Failure {
         Self::No(format!("{e:#}"))
     }
 }
+
+/// Returns the message of a usage error, and panics at any other result.
+#[cfg(test)]
+#[track_caller]
+pub fn usage_error<T>(result: Result<T, Failure>) -> String {
+    match result.map(drop) {
+        Err(Failure::Usage(text)) => text,
+        other => panic!("not a usage error: {other:?}"),
+    }
+}

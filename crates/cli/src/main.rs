@@ -35,6 +35,8 @@ mod serve;
 mod sessions;
 mod subscribe;
 mod table;
+#[cfg(test)]
+mod testing;
 mod text;
 mod token;
 mod token_file;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::args::{self, Disconnect, Sessions};
 use crate::failure::Failure;
 use crate::node::name_of;
-use crate::table::{age, bytes, sanitize};
+use crate::table::{age, bytes, optional, sanitize};
 use crate::{ask, connection, output};
 
 /// Refresh interval of `--watch`.
@@ -205,9 +205,7 @@ impl SessionList {
             name_of(&self.overview, row.node),
             sanitize(&row.transport, 10),
             row.address.map_or_else(none, |address| address.to_string()),
-            row.subject
-                .as_deref()
-                .map_or_else(none, |text| sanitize(text, 32)),
+            optional(row.subject.as_deref(), 32),
             row.lag.to_string(),
             bytes(row.waiting_bytes),
             row.delivered.to_string(),
@@ -215,9 +213,7 @@ impl SessionList {
             age(row.age),
             first_of(topics, row.topic_count as usize),
             first_of(row.joins.iter(), row.joins.len()),
-            row.name
-                .as_deref()
-                .map_or_else(none, |name| sanitize(name, 40)),
+            optional(row.name.as_deref(), 40),
         ]
     }
 
@@ -355,7 +351,7 @@ async fn describe_matches(nodes: &Everywhere, whom: &Whom) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_client::{NodeOverview, SessionRow, SessionTopic};
+    use fanfare_client::{SessionRow, SessionTopic};
     use fanfare_core::id::NodeId;
     use fanfare_core::position::Position;
 
@@ -384,13 +380,8 @@ mod tests {
         row.quiet = Some(Duration::from_secs(45));
         row.name = Some("shop\u{202e}".to_owned());
         row.joins = vec!["room.1".parse().unwrap()];
-        let node = NodeOverview {
-            id: NodeId(2),
-            name: "n2".to_owned(),
-            ..NodeOverview::default()
-        };
         let overview = Overview {
-            nodes: vec![node],
+            nodes: vec![crate::testing::node(2)],
             ..Overview::default()
         };
         let found = SessionList {

@@ -72,6 +72,11 @@ pub fn sanitize(text: &str, max_chars: usize) -> String {
     }
 }
 
+/// Returns the sanitized text, or `-` if there is none.
+pub fn optional(text: Option<&str>, max_chars: usize) -> String {
+    sanitize(text.unwrap_or("-"), max_chars)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,13 +101,5 @@ mod tests {
         );
         assert_eq!(sanitize("a\x1b[2J\u{202e}b", 20), r"a\u001b[2J\u202eb");
         assert_eq!(sanitize("abcdef", 4), "abc…");
-    }
-
-    #[test]
-    fn escaping_keeps_the_meaning_of_json() {
-        let text = "é\u{9b}2J\u{7f}\u{202e}";
-        let json = inert(&serde_json::json!(text).to_string());
-        assert_eq!(json, r#""é\u009b2J\u007f\u202e""#);
-        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
     }
 }

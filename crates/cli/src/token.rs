@@ -322,6 +322,7 @@ fn format_duration(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::failure::usage_error;
 
     #[test]
     fn patterns_allow_a_trailing_comma_but_no_placeholder() {
@@ -331,9 +332,7 @@ mod tests {
         };
         assert_eq!(read("news,user.7.>,").unwrap().len(), 2);
         assert!(read("").is_err());
-        let Err(Failure::Usage(why)) = read("user.{sub}.>") else {
-            panic!("taken for a topic")
-        };
+        let why = usage_error(read("user.{sub}.>"));
         assert!(why.contains("write the ID itself"), "{why}");
     }
 

@@ -6,6 +6,6 @@ mod cluster;
 mod fixture;
 mod subscriber;
 
-pub use cluster::{FakeCluster, LeaderBehavior, NODES, neighbour};
+pub use cluster::{FakeCluster, LeaderBehavior, NODES, draft, neighbour};
 pub use fixture::{Fixture, view};
 pub use subscriber::Subscriber;

@@ -1,29 +1,12 @@
 //! Uses the edge as a protocol adapter does, without a socket.
 
-use bytes::Bytes;
 use fanfare_core::gap::{Item, Since};
-use fanfare_core::message::{Ack, Content};
 
 use super::*;
-use crate::config::AuthConfig;
 use crate::session::TopicStart;
-use crate::testing::{Fixture, Subscriber};
+use crate::testing::{Fixture, Subscriber, draft};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-fn draft(payload: &'static str) -> Draft {
-    Draft {
-        topic: "news".parse().unwrap(),
-        content: Content {
-            payload: Bytes::from_static(payload.as_bytes()),
-            meta: Arc::default(),
-        },
-        key: None,
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
-    }
-}
 
 fn whole_history() -> FetchRequest<'static> {
     FetchRequest {
@@ -39,13 +22,15 @@ fn whole_history() -> FetchRequest<'static> {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_subscribes_publishes_and_fetches_without_a_socket() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let edge = &fixture.edge;
     let principal = edge.authenticate(None, Client::default()).await.unwrap();
     let subscriber = Subscriber::open(edge, principal.clone(), "news");
     let mut subscriber = subscriber.await.unwrap();
 
-    let receipt = edge.publish(&principal, draft("hello"), TIMEOUT).await;
+    let receipt = edge
+        .publish(&principal, draft("news", "text/plain", "hello"), TIMEOUT)
+        .await;
     let position = receipt.unwrap().position.unwrap();
     assert_eq!(subscriber.next_line().await, format!("{position} hello"));
 
@@ -60,20 +45,16 @@ async fn a_client_subscribes_publishes_and_fetches_without_a_socket() {
 
 #[tokio::test(start_paused = true)]
 async fn every_operation_checks_the_rights_of_its_principal() {
-    let auth = AuthConfig {
-        open: false,
-        ..AuthConfig::default()
-    };
-    let config = EdgeConfig {
-        auth,
-        ..EdgeConfig::default()
-    };
+    let mut config = EdgeConfig::default();
+    config.auth.open = false;
     let fixture = Fixture::open(config).await;
     let edge = &fixture.edge;
     let anonymous = edge.authenticate(None, Client::default()).await.unwrap();
     let refusals = [
         edge.authenticate(Some("x"), Client::default()).await.err(),
-        edge.publish(&anonymous, draft("x"), TIMEOUT).await.err(),
+        edge.publish(&anonymous, draft("news", "text/plain", "x"), TIMEOUT)
+            .await
+            .err(),
         edge.fetch(&anonymous, &whole_history()).await.err(),
         Subscriber::open(edge, anonymous, "news").await.err(),
     ];

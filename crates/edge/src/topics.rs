@@ -16,7 +16,9 @@ use fanfare_core::position::Epoch;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{PatternRules, RuleLayer, size};
 use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_host::within;
 use fanfare_rpc::peer::Peer;
+use fanfare_rpc::public::Reply;
 use fanfare_rpc::public::{Caller, ListTopics, TopicAdmin};
 use fanfare_rpc::topics::{TopicCommand, TopicRow};
 use futures_util::FutureExt as _;
@@ -37,14 +39,10 @@ const IMPACT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Proposes changes to the cluster's rules.
 pub trait RuleKeeper: Send + Sync + 'static {
     /// Sets the rules of a pattern, and completes once the change is committed.
-    fn put(
-        &self,
-        pattern: TopicPattern,
-        rules: PatternRules,
-    ) -> BoxFuture<'static, Result<(), Refusal>>;
+    fn put(&self, pattern: TopicPattern, rules: PatternRules) -> Reply<()>;
 
     /// Deletes the rules of a pattern. It is not an error if there are none.
-    fn delete(&self, pattern: TopicPattern) -> BoxFuture<'static, Result<(), Refusal>>;
+    fn delete(&self, pattern: TopicPattern) -> Reply<()>;
 }
 
 /// The `TopicAdmin` service of this edge.
@@ -56,8 +54,21 @@ pub(crate) struct Topics {
 }
 
 impl Topics {
-    fn admit(&self, caller: &Caller) -> Result<Operator, Refusal> {
-        (self.gate)(caller)
+    /// Runs an operation, unless the gate refuses its caller.
+    fn run<T, F>(
+        &self,
+        caller: Caller,
+        operation: impl FnOnce(Self, Operator) -> F + Send + 'static,
+    ) -> Reply<T>
+    where
+        F: Future<Output = Result<T, Refusal>> + Send,
+    {
+        let topics = self.clone();
+        async move {
+            let operator = (topics.gate)(&caller)?;
+            operation(topics, operator).await
+        }
+        .boxed()
     }
 
     /// Refuses rules that are invalid, or that retain more than a shard's share of the history
@@ -188,11 +199,8 @@ impl Topics {
 
     /// Describes the impact of a change for the audit log, if it can be determined quickly.
     async fn touches(&self, change: &RuleChange) -> String {
-        let toll = tokio::select! { biased;
-            toll = self.weigh(change) => toll.ok(),
-            () = self.state.deps.clock.sleep(IMPACT_TIMEOUT) => None,
-        };
-        match toll {
+        let toll = within(&*self.state.deps.clock, IMPACT_TIMEOUT, self.weigh(change)).await;
+        match toll.and_then(Result::ok) {
             Some(Toll {
                 topics,
                 losing,
@@ -228,15 +236,8 @@ fn unanswered(command: &TopicCommand) -> Refusal {
 }
 
 impl TopicAdmin for Topics {
-    fn create(
-        &self,
-        caller: Caller,
-        name: TopicName,
-        rules: RuleLayer,
-    ) -> BoxFuture<'static, Result<TopicRow, Refusal>> {
-        let topics = self.clone();
-        async move {
-            let operator = topics.admit(&caller)?;
+    fn create(&self, caller: Caller, name: TopicName, rules: RuleLayer) -> Reply<TopicRow> {
+        self.run(caller, move |topics, operator| async move {
             if name.is_system() {
                 let why = "topics that begin with `$` are reserved for the system";
                 return Err(Refusal::new(Code::InvalidTopic, why).field("name"));
@@ -250,21 +251,13 @@ impl TopicAdmin for Topics {
             let made = topics.one(name.clone(), command).await;
             operator.did("topic created", &name, &own, &made);
             made
-        }
-        .boxed()
+        })
     }
 
-    fn get(
-        &self,
-        caller: Caller,
-        name: TopicName,
-    ) -> BoxFuture<'static, Result<TopicRow, Refusal>> {
-        let topics = self.clone();
-        async move {
-            topics.admit(&caller)?;
+    fn get(&self, caller: Caller, name: TopicName) -> Reply<TopicRow> {
+        self.run(caller, move |topics, _| async move {
             topics.one(name.clone(), TopicCommand::Get { name }).await
-        }
-        .boxed()
+        })
     }
 
     fn list(
@@ -275,10 +268,8 @@ impl TopicAdmin for Topics {
             after,
             limit,
         }: ListTopics,
-    ) -> BoxFuture<'static, Result<Vec<TopicRow>, Refusal>> {
-        let topics = self.clone();
-        async move {
-            topics.admit(&caller)?;
+    ) -> Reply<Vec<TopicRow>> {
+        self.run(caller, move |topics, _| async move {
             let shards = topics.state.directory.shards();
             if shards.is_empty() {
                 return Err(no_shards());
@@ -296,19 +287,11 @@ impl TopicAdmin for Topics {
             rows.sort_by(|a, b| a.info.name.cmp(&b.info.name));
             rows.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
             Ok(rows)
-        }
-        .boxed()
+        })
     }
 
-    fn delete(
-        &self,
-        caller: Caller,
-        name: TopicName,
-        epoch: Option<Epoch>,
-    ) -> BoxFuture<'static, Result<(), Refusal>> {
-        let topics = self.clone();
-        async move {
-            let operator = topics.admit(&caller)?;
+    fn delete(&self, caller: Caller, name: TopicName, epoch: Option<Epoch>) -> Reply<()> {
+        self.run(caller, move |topics, operator| async move {
             let held = tokio::select! { biased;
                 row = topics.clone().one(name.clone(), TopicCommand::Get { name: name.clone() }) => row.ok(),
                 () = topics.state.deps.clock.sleep(IMPACT_TIMEOUT) => None,
@@ -324,8 +307,7 @@ impl TopicAdmin for Topics {
             );
             operator.did("topic deleted", &name, &touched, &deleted);
             deleted
-        }
-        .boxed()
+})
     }
 
     fn set_rules(
@@ -334,10 +316,8 @@ impl TopicAdmin for Topics {
         name: TopicName,
         rules: RuleLayer,
         whole: bool,
-    ) -> BoxFuture<'static, Result<TopicRow, Refusal>> {
-        let topics = self.clone();
-        async move {
-            let operator = topics.admit(&caller)?;
+    ) -> Reply<TopicRow> {
+        self.run(caller, move |topics, operator| async move {
             topics.check(Some(&name), &rules.clone().into())?;
             topics.check_level()?;
             let change = RuleChange::Own {
@@ -357,32 +337,17 @@ impl TopicAdmin for Topics {
             let what = format!("{name}: {own}");
             operator.did("rules of a topic set", &what, &touched, &changed);
             changed
-        }
-        .boxed()
+        })
     }
 
-    fn weigh_rules(
-        &self,
-        caller: Caller,
-        change: RuleChange,
-    ) -> BoxFuture<'static, Result<Toll, Refusal>> {
-        let topics = self.clone();
-        async move {
-            topics.admit(&caller)?;
+    fn weigh_rules(&self, caller: Caller, change: RuleChange) -> Reply<Toll> {
+        self.run(caller, move |topics, _| async move {
             topics.weigh(&change).await
-        }
-        .boxed()
+        })
     }
 
-    fn put_rule(
-        &self,
-        caller: Caller,
-        pattern: TopicPattern,
-        rules: PatternRules,
-    ) -> BoxFuture<'static, Result<(), Refusal>> {
-        let topics = self.clone();
-        async move {
-            let operator = topics.admit(&caller)?;
+    fn put_rule(&self, caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
+        self.run(caller, move |topics, operator| async move {
             topics.check(None, &rules)?;
             let what = format!("{pattern}: {rules}");
             let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
@@ -390,32 +355,21 @@ impl TopicAdmin for Topics {
             let put = topics.rules.put(pattern, rules).await;
             operator.did("rules set", &what, &touched, &put);
             put
-        }
-        .boxed()
+        })
     }
 
-    fn delete_rule(
-        &self,
-        caller: Caller,
-        pattern: TopicPattern,
-    ) -> BoxFuture<'static, Result<(), Refusal>> {
-        let topics = self.clone();
-        async move {
-            let operator = topics.admit(&caller)?;
+    fn delete_rule(&self, caller: Caller, pattern: TopicPattern) -> Reply<()> {
+        self.run(caller, move |topics, operator| async move {
             let change = RuleChange::Pattern(pattern.clone(), None);
             let touched = topics.touches(&change).await;
             let deleted = topics.rules.delete(pattern.clone()).await;
             operator.did("rules forgotten", &pattern, &touched, &deleted);
             deleted
-        }
-        .boxed()
+        })
     }
 
-    fn list_rules(
-        &self,
-        caller: Caller,
-    ) -> BoxFuture<'static, Result<Vec<(TopicPattern, PatternRules)>, Refusal>> {
-        let rules = self.admit(&caller).and_then(|_| {
+    fn list_rules(&self, caller: Caller) -> Reply<Vec<(TopicPattern, PatternRules)>> {
+        let rules = (self.gate)(&caller).and_then(|_| {
             let view = self.state.deps.view.borrow();
             if !view.is_bootstrapped() {
                 return Err(no_shards());

@@ -29,8 +29,6 @@ pub enum Origins {
     /// The same host and these origins, each `SCHEME://HOST[:PORT]` in lower case. A `*` matches
     /// subdomains.
     Listed(Vec<String>),
-    /// Any origin. Cookies are then ignored in cross-origin requests.
-    Any,
 }
 
 /// The values of `Host` that are allowed. Restricting them prevents DNS rebinding.

@@ -88,10 +88,3 @@ pub(crate) fn omitted_body() -> Body {
 
     Body::new(Nothing)
 }
-
-/// Returns a response with only a status, for errors of HTTP itself.
-pub(crate) fn bare(status: StatusCode) -> Response {
-    let mut response = Response::new(Body::empty());
-    *response.status_mut() = status;
-    response
-}

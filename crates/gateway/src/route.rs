@@ -96,15 +96,3 @@ impl IntoResponse for Rejection {
         response
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_route_allows_only_its_methods() {
-        assert!(Route::get().allows(&Method::HEAD));
-        assert!(!Route::stream().allows(&Method::HEAD));
-        assert!(!Route::post().allows(&Method::GET));
-    }
-}

@@ -16,10 +16,9 @@ use fanfare_edge::config::EdgeConfig;
 use fanfare_host::SeededRng;
 use parking_lot::Mutex;
 
-pub(crate) use self::http::Answer;
-use crate::config::{GatewayConfig, GatewayDeps};
+pub(crate) use self::http::{Answer, NEWS, call, post};
+use crate::config::{GatewayConfig, GatewayDeps, Hosts};
 use crate::{Gateway, GrpcApi};
-pub(crate) use pipe::pipe;
 pub(crate) use wait_budget::WaitBudget;
 
 /// Returns a gateway that has not started yet.
@@ -47,6 +46,20 @@ pub(crate) struct Fixture {
 }
 
 impl Fixture {
+    /// Starts a gateway with the default settings.
+    pub(crate) async fn start() -> Self {
+        Self::open(EdgeConfig::default()).await
+    }
+
+    /// Starts a gateway that accepts only the host `push.example`.
+    pub(crate) async fn with_listed_host(config: EdgeConfig) -> Self {
+        let http = GatewayConfig {
+            hosts: Hosts::Listed(vec!["push.example".to_owned()]),
+            ..GatewayConfig::default()
+        };
+        Self::open_with(http, config).await
+    }
+
     pub(crate) async fn open(config: EdgeConfig) -> Self {
         Self::open_with(GatewayConfig::default(), config).await
     }
@@ -84,4 +97,9 @@ impl Deref for Fixture {
     fn deref(&self) -> &Self::Target {
         &self.inner
     }
+}
+
+#[track_caller]
+pub(crate) fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "no {part:?} in {text}");
 }

@@ -33,3 +33,14 @@ mod tail;
 mod together;
 mod waiting;
 mod ws;
+
+use std::time::Duration;
+
+use fanfare_core::position::Position;
+use fanfare_core::rule::Slow;
+use fanfare_edge::config::EdgeConfig;
+use fanfare_edge::testing::NODES;
+use fanfare_protocol::json::server_frame::ServerFrame;
+
+use self::client::*;
+use crate::testing::{Answer, Fixture, NEWS, WaitBudget, assert_contains, post};

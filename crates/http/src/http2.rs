@@ -69,25 +69,17 @@ mod tests {
     use crate::fake_service::test_limits;
     use crate::testing::{Endpoint, manual_context};
 
-    /// Sends a message when it is dropped.
-    struct DropSignal(mpsc::Sender<()>);
-
-    impl Drop for DropSignal {
-        fn drop(&mut self) {
-            self.0.try_send(()).ok();
-        }
-    }
-
     #[tokio::test]
     async fn resetting_a_stalled_stream_leaves_the_others_open() {
         let tracker = TaskTracker::new();
         let (client, server) = tokio::io::duplex(64 << 10);
-        let (on_drop, mut dropped) = mpsc::channel(8);
+
         let (resets, mut begun) = mpsc::channel(8);
         let service = hyper::service::service_fn(move |_| {
-            let (signal, resets) = (DropSignal(on_drop.clone()), resets.clone());
+            let (dropped, resets) = (CancellationToken::new(), resets.clone());
+            let signal = dropped.clone().drop_guard();
             async move {
-                resets.send(current_stream_reset()).await.ok();
+                resets.send((current_stream_reset(), dropped)).await.ok();
                 let endless = futures_util::stream::repeat_with(move || {
                     let _signal = &signal;
                     Ok::<_, Infallible>(Bytes::from_static(&[b'x'; 1_000]))
@@ -114,13 +106,14 @@ mod tests {
                 .unwrap()
         };
         let mut stuck = requests.send_request(request()).await.unwrap().into_body();
-        let reset = begun.recv().await.unwrap().expect("a stream of HTTP/2");
+        let (reset, stuck_dropped) = begun.recv().await.unwrap();
         let mut read = requests.send_request(request()).await.unwrap().into_body();
-        assert!(begun.recv().await.unwrap().is_some());
-        assert!(dropped.try_recv().is_err());
+        let (other, other_dropped) = begun.recv().await.unwrap();
+        assert!(other.is_some());
+        assert!(!stuck_dropped.is_cancelled());
 
-        reset.reset();
-        dropped.recv().await.expect("the body is dropped");
+        reset.expect("a stream of HTTP/2").reset();
+        stuck_dropped.cancelled().await;
         while let Some(piece) = stuck.frame().await {
             if piece.is_err() {
                 break;
@@ -129,7 +122,7 @@ mod tests {
         for _ in 0..10 {
             read.frame().await.unwrap().unwrap();
         }
-        assert!(dropped.try_recv().is_err(), "the other stream continues");
+        assert!(!other_dropped.is_cancelled(), "the other stream continues");
     }
 
     #[tokio::test]

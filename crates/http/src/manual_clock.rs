@@ -40,7 +40,7 @@ impl Clock for ManualClock {
         *self.now.borrow()
     }
     fn wall_ms(&self) -> u64 {
-        0
+        self.now().as_secs() * 1_000
     }
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
         self.timers.send_modify(|timers| timers.push(at));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_host::{Connector as _, Listener as _, Stream, TcpConnector, TcpListener};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::DropGuard;
 
 use crate::accept::accept;
 use crate::context::ListenerContext;
@@ -28,7 +28,7 @@ pub(crate) fn manual_context() -> (ManualClock, ListenerContext) {
 pub(crate) struct Endpoint {
     pub(crate) address: SocketAddr,
     pub(crate) clock: ManualClock,
-    abort: CancellationToken,
+    _abort: DropGuard,
 }
 
 impl Endpoint {
@@ -36,7 +36,7 @@ impl Endpoint {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (clock, context) = manual_context();
-        let abort = context.abort.clone();
+        let _abort = context.abort.clone().drop_guard();
         let tracker = context.tracker.clone();
         tracker.spawn(accept::<_, NoShortcut>(
             "test",
@@ -48,7 +48,7 @@ impl Endpoint {
         Self {
             address,
             clock,
-            abort,
+            _abort,
         }
     }
 
@@ -57,12 +57,6 @@ impl Endpoint {
         let stream = TcpConnector.connect(&address).await.unwrap();
         let received = Vec::new();
         Client { stream, received }
-    }
-}
-
-impl Drop for Endpoint {
-    fn drop(&mut self) {
-        self.abort.cancel();
     }
 }
 

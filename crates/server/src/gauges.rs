@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_broker::ShardStatus;
+use fanfare_broker::{Broker, ShardStatus};
 use fanfare_core::id::ReplicaId;
 use fanfare_core::view::View;
 use fanfare_host::Gauge;
@@ -126,6 +126,11 @@ pub(crate) fn replica_report(status: ShardStatus) -> ReplicaStatus {
         checksums: status.checksums,
         voters: status.leads.then_some(voters),
     }
+}
+
+/// Returns the reports of all replicas of a broker.
+pub(crate) fn replica_reports(broker: &Broker) -> Vec<ReplicaStatus> {
+    broker.status().into_iter().map(replica_report).collect()
 }
 
 #[cfg(test)]

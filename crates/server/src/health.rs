@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use fanfare_cluster::Cluster;
 use fanfare_core::readiness::Reason;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::remarks::Remarks;
 
@@ -62,7 +62,7 @@ pub struct Health {
 
 impl fmt::Debug for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.lock().fmt(f)
+        self.state.lock().fmt(f)
     }
 }
 
@@ -107,7 +107,7 @@ impl Health {
 
     /// Records that a step of startup has completed.
     pub fn complete(&self, condition: Condition) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if !state.completed.contains(&condition) {
             state.completed.push(condition);
         }
@@ -115,23 +115,23 @@ impl Health {
 
     /// Marks the node as leaving, so that it is no longer ready.
     pub fn drain(&self) {
-        self.lock().draining = true;
+        self.state.lock().draining = true;
     }
 
     /// Returns true once the node is leaving.
     pub fn is_draining(&self) -> bool {
-        self.lock().draining
+        self.state.lock().draining
     }
 
     /// Sets or clears the reason why the running node cannot serve.
     pub(crate) fn set_problem(&self, problem: Option<Reason>) {
-        self.lock().problem = problem;
+        self.state.lock().problem = problem;
     }
 
     /// Returns `Ok` if clients should be sent here, and otherwise the most important reason why
     /// not.
     pub fn ready(&self) -> Result<(), Reason> {
-        let state = self.lock();
+        let state = self.state.lock();
         if state.draining {
             return Err(Reason::Draining);
         }
@@ -195,10 +195,6 @@ impl Health {
         all.extend(self.remarks());
         all.retain(|more| !more.is_empty());
         Err(all.join("; "))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

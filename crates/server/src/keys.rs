@@ -254,11 +254,12 @@ pub fn rules(auth: &Auth) -> TokenRules {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_host::{Open, RealDisk};
+    use fanfare_host::RealDisk;
     use tempfile::TempDir;
 
     use super::*;
     use crate::config::Hidden;
+    use crate::testing::write;
 
     #[test]
     fn secrets_are_read_however_their_file_was_saved() {
@@ -271,9 +272,7 @@ mod tests {
         let (old, new) = ("o".repeat(32), "n".repeat(32));
         let read_as = |bytes: &[u8]| {
             // Replace the file, as editors do.
-            drop(RealDisk.remove(&path));
-            let file = RealDisk.open(&path, Open::Create).unwrap();
-            file.write_all_at(bytes, 0).unwrap();
+            write(&path, bytes);
             read(&auth, &RealDisk).map(|(keys, _)| keys)
         };
         let plain = read_as(format!("{new}\n{old}\n").as_bytes()).unwrap();
@@ -298,9 +297,7 @@ mod tests {
     fn the_dev_secret_is_refused_in_a_file_too() {
         let dir = TempDir::new().unwrap();
         let path = dir.path().join("secrets");
-        let file = RealDisk.open(&path, Open::Create).unwrap();
-        let text = format!("{}\n{DEV_SECRET}\n", "s".repeat(32));
-        file.write_all_at(text.as_bytes(), 0).unwrap();
+        write(&path, format!("{}\n{DEV_SECRET}\n", "s".repeat(32)));
         let auth = Auth {
             secret_file: path,
             ..Auth::default()

@@ -17,6 +17,8 @@ mod ops;
 mod raft_transport;
 mod remarks;
 pub mod telemetry;
+#[cfg(test)]
+mod testing;
 pub mod text;
 pub mod tls;
 

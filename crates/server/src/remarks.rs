@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// Maximum number of remarks. It is far more than a cluster has nodes.
 const MAX_REMARKS: usize = 1_024;
@@ -16,7 +16,7 @@ impl Remarks {
     /// Sets the remark on a subject, or clears it if `remark` is `None`. Returns true if that
     /// changed anything.
     pub(crate) fn set(&self, subject: &str, remark: Option<String>) -> bool {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         match remark {
             Some(remark) if all.get(subject) == Some(&remark) => false,
             Some(remark) if all.contains_key(subject) || all.len() < MAX_REMARKS => {
@@ -30,13 +30,9 @@ impl Remarks {
 
     /// Returns the remarks whose subject satisfies `is_relevant`.
     pub(crate) fn get(&self, is_relevant: impl Fn(&str) -> bool) -> Vec<String> {
-        let all = self.lock();
+        let all = self.0.lock();
         let all = all.iter().filter(|(subject, _)| is_relevant(subject));
         all.map(|(_, remark)| remark.clone()).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
-        self.0.lock()
     }
 }
 

@@ -4,6 +4,29 @@ use clap::CommandFactory as _;
 
 use super::*;
 
+/// Returns all commands except `help`, each with its path, such as `fanfare topic list`.
+fn commands() -> Vec<(String, clap::Command)> {
+    let mut all = Vec::new();
+    let mut pending = vec![("fanfare".to_owned(), Args::command())];
+    while let Some((path, command)) = pending.pop() {
+        for sub in command.get_subcommands().filter(|c| c.get_name() != "help") {
+            pending.push((format!("{path} {}", sub.get_name()), sub.clone()));
+        }
+        all.push((path, command));
+    }
+    all
+}
+
+/// Returns the commands that have no subcommands.
+fn leaves() -> impl Iterator<Item = (String, clap::Command)> {
+    commands().into_iter().filter(|(_, c)| !c.has_subcommands())
+}
+
+fn after_help(command: &clap::Command) -> String {
+    let after = command.get_after_help().map(ToString::to_string);
+    after.unwrap_or_default()
+}
+
 #[test]
 fn the_commands_are_consistent() {
     Args::command().debug_assert();
@@ -11,85 +34,44 @@ fn the_commands_are_consistent() {
 
 #[test]
 fn every_command_shows_an_example() {
-    fn check(command: &clap::Command, path: &str) {
-        let own: Vec<_> = command
-            .get_subcommands()
-            .filter(|c| c.get_name() != "help")
-            .collect();
-        if own.is_empty() {
-            let after = command
-                .get_after_help()
-                .map(ToString::to_string)
-                .unwrap_or_default();
-            assert!(after.contains("fanfare "), "{path} has no example");
-        }
-        for sub in own {
-            check(sub, &format!("{path} {}", sub.get_name()));
-        }
+    for (path, command) in leaves() {
+        let after = after_help(&command);
+        assert!(after.contains("fanfare "), "{path} has no example");
     }
-    check(&Args::command(), "fanfare");
 }
 
 #[test]
 fn every_command_that_a_program_may_read_takes_json() {
-    fn check(command: &clap::Command, path: &str) {
-        let own = command.get_subcommands().filter(|c| c.get_name() != "help");
-        let own: Vec<_> = own.collect();
-        // These commands run until they are stopped, or have their own output format.
-        let others = [
-            "fanfare dev",
-            "fanfare serve",
-            "fanfare completions",
-            "fanfare man",
-        ];
-        if own.is_empty() && !others.contains(&path) {
-            let mut flags = command.get_arguments().filter_map(|arg| arg.get_long());
-            assert!(flags.any(|flag| flag == "json"), "{path} lacks --json");
-        }
-        for sub in own {
-            check(sub, &format!("{path} {}", sub.get_name()));
-        }
+    // These commands run until they are stopped, or have their own output format.
+    let others = ["dev", "serve", "completions", "man"].map(|name| format!("fanfare {name}"));
+    for (path, command) in leaves().filter(|(path, _)| !others.contains(path)) {
+        let mut flags = command.get_arguments().filter_map(|arg| arg.get_long());
+        assert!(flags.any(|flag| flag == "json"), "{path} lacks --json");
     }
-    check(&Args::command(), "fanfare");
 }
 
 #[test]
 fn every_command_is_on_the_page_of_commands() {
-    fn check(command: &clap::Command, path: &str, page: &str) {
-        let own = command.get_subcommands();
-        let own = own.filter(|c| c.get_name() != "help" && !c.is_hide_set());
-        let own: Vec<_> = own.collect();
-        if own.is_empty() {
-            assert!(
-                page.contains(&format!("`{path}`")),
-                "docs/commands.md lacks `{path}`"
-            );
-        }
-        for sub in own {
-            check(sub, &format!("{path} {}", sub.get_name()), page);
-        }
-    }
     let page = include_str!("../../../../docs/commands.md");
-    check(&Args::command(), "fanfare", page);
+    for (path, _) in leaves().filter(|(_, command)| !command.is_hide_set()) {
+        let quoted = format!("`{path}`");
+        assert!(page.contains(&quoted), "docs/commands.md lacks {quoted}");
+    }
 }
 
 #[test]
 fn patterns_are_separated_by_commas_on_every_command() {
-    fn check(command: &clap::Command, found: &mut usize) {
+    let mut found = 0;
+    for (_, command) in commands() {
         let patterns = command.get_arguments().filter(|arg| {
             let names = arg.get_value_names().unwrap_or_default();
             arg.get_long().is_some() && names.iter().any(|name| name.as_str() == "PATTERN")
         });
         for arg in patterns {
             assert_eq!(arg.get_value_delimiter(), Some(','), "{arg} of {command}");
-            *found += 1;
+            found += 1;
         }
-        command
-            .get_subcommands()
-            .for_each(|command| check(command, found));
     }
-    let mut found = 0;
-    check(&Args::command(), &mut found);
     assert!(found > 6, "{found}");
 }
 
@@ -107,9 +89,8 @@ fn times_have_units() {
 
 #[test]
 fn help_wraps_at_the_terminal_and_nowhere_else() {
-    fn check(command: &clap::Command, path: &str) {
-        let after = command.get_after_help().map(ToString::to_string);
-        let after = after.unwrap_or_default();
+    for (path, command) in commands() {
+        let after = after_help(&command);
         let lines: Vec<&str> = after.lines().collect();
         for line in &lines {
             let is_example = line.starts_with(' ');
@@ -120,9 +101,5 @@ fn help_wraps_at_the_terminal_and_nowhere_else() {
             let broken = is_text(pair[0]) && is_text(pair[1]);
             assert!(!broken, "{path}: a paragraph is one line: {}", pair[1]);
         }
-        for sub in command.get_subcommands() {
-            check(sub, &format!("{path} {}", sub.get_name()));
-        }
     }
-    check(&Args::command(), "fanfare");
 }

@@ -318,24 +318,9 @@ fn find(view: &Overview, name: &str) -> Result<NodeId, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_client::ReplicaOverview;
-    use fanfare_core::id::ReplicaId;
 
     use super::*;
-
-    fn row(leader: Option<u64>, on: &[u64], leaving: &[u64]) -> ShardOverview {
-        let replica = |node: &u64| ReplicaOverview {
-            id: ReplicaId(*node),
-            node: NodeId(*node),
-            ..ReplicaOverview::default()
-        };
-        ShardOverview {
-            leader: leader.map(NodeId),
-            replicas: on.iter().map(replica).collect(),
-            leaving: leaving.iter().map(replica).collect(),
-            ..ShardOverview::default()
-        }
-    }
+    use crate::testing::{node, shard};
 
     #[test]
     fn a_drain_is_done_when_the_node_leads_nothing_that_it_could_lead() {
@@ -344,22 +329,18 @@ mod tests {
             ..Overview::default()
         };
         let node = NodeId(1);
-        assert_eq!(led(&view(vec![row(Some(1), &[1, 2], &[])]), node), 1);
-        let nobody = row(None, &[1, 2], &[]);
+        assert_eq!(led(&view(vec![shard(Some(1), &[1, 2], &[])]), node), 1);
+        let nobody = shard(None, &[1, 2], &[]);
         assert_eq!(led(&view(vec![nobody]), node), 1, "it may lead again");
-        let others = vec![row(Some(2), &[1, 2], &[]), row(None, &[2, 3], &[])];
+        let others = vec![shard(Some(2), &[1, 2], &[]), shard(None, &[2, 3], &[])];
         assert_eq!(led(&view(others), node), 0);
     }
 
     #[test]
     fn replicas_that_cannot_vote_are_counted() {
         let mut view = Overview {
-            nodes: vec![fanfare_client::NodeOverview {
-                id: NodeId(5),
-                name: "n5".to_owned(),
-                ..fanfare_client::NodeOverview::default()
-            }],
-            shards: vec![row(Some(2), &[2, 5], &[]), row(Some(2), &[2, 3], &[])],
+            nodes: vec![node(5)],
+            shards: vec![shard(Some(2), &[2, 5], &[]), shard(Some(2), &[2, 3], &[])],
             ..Overview::default()
         };
         assert_eq!(
@@ -374,7 +355,7 @@ mod tests {
     #[test]
     fn a_node_is_gone_when_no_shard_has_it_and_the_view_says_so() {
         let mut view = Overview {
-            shards: vec![row(Some(2), &[2, 3], &[1])],
+            shards: vec![shard(Some(2), &[2, 3], &[1])],
             ..Overview::default()
         };
         assert!(!leaving(&view, NodeId(1), "n1").done);

@@ -209,12 +209,13 @@ fn report_json(report: &Report, shard: Option<ShardId>) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_client::{NodeOverview, ShardOverview};
+
     use fanfare_core::id::{ReplicaId, Term};
     use fanfare_core::repair::Findings;
     use fanfare_core::shard::At;
 
     use super::*;
+    use crate::testing::{node, shard};
 
     fn report(verdict: Verdict, silent: &[u64], done: bool) -> Report {
         let copy = Copy {
@@ -245,24 +246,9 @@ mod tests {
 
     #[test]
     fn a_shard_whose_leader_is_lost_is_unavailable() {
-        let node = |id: u64| NodeOverview {
-            id: NodeId(id),
-            name: format!("n{id}"),
-            alive: true,
-            ..NodeOverview::default()
-        };
-        let replica = |id: u64| ReplicaOverview {
-            node: NodeId(id),
-            ..ReplicaOverview::default()
-        };
-        let shard = ShardOverview {
-            leader: Some(NodeId(2)),
-            replicas: (1..=3).map(replica).collect(),
-            ..ShardOverview::default()
-        };
         let mut overview = Overview {
             nodes: (1..=3).map(node).collect(),
-            shards: vec![shard],
+            shards: vec![shard(Some(2), &[1, 2, 3], &[])],
             ..Overview::default()
         };
         let lost = ["n2".to_owned(), "3".to_owned()];

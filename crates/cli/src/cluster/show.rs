@@ -206,21 +206,16 @@ mod tests {
 
     fn overview() -> Overview {
         let node = |id, name: &str| NodeOverview {
-            id: NodeId(id),
             name: name.to_owned(),
             generation: Generation(3),
-            state: Some(NodeState::Active),
             addresses: Addresses {
                 edge: format!("h{id}:8080"),
                 grpc: format!("h{id}:9090"),
                 peer: format!("h{id}:7070"),
                 ops: String::new(),
             },
-            store: Some(StoreState::ReadWrite),
-            alive: true,
-            meta_voter: true,
             version: "0.1.0".to_owned(),
-            ..NodeOverview::default()
+            ..crate::testing::node(id)
         };
         let replica = |id, node, behind| ReplicaOverview {
             id: ReplicaId(id),

@@ -4,18 +4,10 @@ use fanfare_client::{Metadata, ReplicaOverview};
 use fanfare_core::id::{NodeId, ReplicaId, Term};
 
 use super::*;
+use crate::testing::node;
 
 /// Returns a healthy survey of three nodes that serve one shard.
 fn healthy() -> Survey {
-    let node = |id| NodeOverview {
-        id: NodeId(id),
-        name: format!("n{id}"),
-        state: Some(NodeState::Active),
-        store: Some(StoreState::ReadWrite),
-        alive: true,
-        meta_voter: true,
-        ..NodeOverview::default()
-    };
     let replica = |node| ReplicaOverview {
         id: ReplicaId(node),
         node: NodeId(node),

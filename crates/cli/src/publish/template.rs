@@ -162,6 +162,7 @@ mod tests {
 
     use super::*;
     use crate::args::{Args, Command};
+    use crate::failure::usage_error;
 
     fn args(line: &[&str]) -> Publish {
         let line = ["fanfare", "pub"].iter().chain(line);
@@ -217,9 +218,7 @@ mod tests {
             (&["news", "-", "--count", "2"], "--count"),
             (&["news", "x", "--count", "10", "--key", &long], "--key"),
         ] {
-            let Err(Failure::Usage(text)) = Template::read(&args(line)).map(drop) else {
-                panic!("{line:?} was taken")
-            };
+            let text = usage_error(Template::read(&args(line)));
             assert!(text.starts_with(flag), "{text}");
         }
     }

@@ -9,6 +9,7 @@ use fanfare_core::position::Position;
 
 use super::*;
 use crate::args::{Args, Command};
+use crate::failure::usage_error;
 
 fn args(line: &[&str]) -> Subscribe {
     let line = ["fanfare", "sub"].iter().chain(line);
@@ -96,9 +97,7 @@ fn wrong_usage_names_the_flag() {
         (&["news", "--from", "7-42", "--from", "7-43"], "--from"),
         (&["news", "--transport", "ws,pigeon"], "--transport"),
     ] {
-        let Err(Failure::Usage(text)) = options(&args(line)).map(drop) else {
-            panic!("{line:?} was taken")
-        };
+        let text = usage_error(options(&args(line)));
         assert!(text.starts_with(flag), "{text}");
     }
     let line = ["news", "--transport", "ws,sse", "--from", "7-42"];
@@ -116,10 +115,7 @@ fn a_wrong_join_names_the_flag() {
         (&["--join", "chat", "--member", ""], "--member"),
         (&["--join", "chat", "--data", "Anna"], "--data"),
     ] {
-        let Err(Failure::Usage(text)) = joins::JoinRequest::read(&args(line).joins).map(drop)
-        else {
-            panic!("{line:?} was taken")
-        };
+        let text = usage_error(joins::JoinRequest::read(&args(line).joins));
         assert!(text.starts_with(flag), "{text}");
     }
 }

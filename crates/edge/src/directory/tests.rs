@@ -1,7 +1,6 @@
 //! Tests of the leader cache and of leader discovery.
 
 use super::*;
-use crate::config::EdgeConfig;
 use crate::testing::{Fixture, NODES, view};
 
 const SHARD: ShardId = ShardId(0);
@@ -15,7 +14,7 @@ fn leads(node: NodeId, term: u64) -> Redirect {
 
 #[tokio::test(start_paused = true)]
 async fn the_newest_term_is_believed() {
-    let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
+    let Fixture { edge, .. } = Fixture::start().await;
     let directory = edge.directory();
     assert_eq!(
         directory.leader(SHARD),
@@ -45,21 +44,19 @@ async fn the_newest_term_is_believed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_gone_is_believed_no_more() {
-    let Fixture {
-        edge, view: sender, ..
-    } = Fixture::open(EdgeConfig::default()).await;
-    let directory = edge.directory();
+    let fixture = Fixture::start().await;
+    let directory = fixture.edge.directory();
     directory.learn(SHARD, leads(NODES[1], 3));
     let mut next = view();
     next.nodes.get_mut(&NODES[1]).unwrap().state = NodeState::Gone;
-    sender.send_replace(Arc::new(next));
+    fixture.view.send_replace(Arc::new(next));
     assert_eq!(directory.leader(SHARD), Some(NODES[0]));
     assert_eq!(directory.readers(SHARD), [NODES[0], NODES[2]]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn readers_are_this_node_then_the_leader_then_the_rest() {
-    let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
+    let Fixture { edge, .. } = Fixture::start().await;
     let directory = edge.directory();
     directory.learn(SHARD, leads(NODES[2], 3));
     assert_eq!(directory.readers(SHARD), [NODES[0], NODES[2], NODES[1]]);
@@ -68,22 +65,17 @@ async fn readers_are_this_node_then_the_leader_then_the_rest() {
 
 #[tokio::test(start_paused = true)]
 async fn a_search_asks_all_and_needs_no_answer_from_the_silent() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
-    let directory = edge.directory();
-    cluster.mute(NODES[0]);
-    cluster.mute(NODES[1]);
-    cluster.elect(Some(NODES[2]));
-    let start = deps.clock.now();
+    let fixture = Fixture::start().await;
+    let directory = fixture.edge.directory();
+    fixture.cluster.mute(NODES[0]);
+    fixture.cluster.mute(NODES[1]);
+    fixture.cluster.elect(Some(NODES[2]));
+    let start = fixture.now();
     let (one, two) = tokio::join!(directory.seek(SHARD), directory.seek(SHARD));
     assert_eq!(one.and_then(|found| found.leader), Some(NODES[2]));
     assert_eq!(one, two);
-    assert!(deps.clock.now() - start <= SETTLE_TIME * 2);
+    assert!(fixture.now() - start <= SETTLE_TIME * 2);
     assert_eq!(directory.leader(SHARD), Some(NODES[2]));
-    cluster.mute(NODES[2]);
+    fixture.cluster.mute(NODES[2]);
     assert_eq!(directory.seek(SHARD).await, None, "after a second");
 }

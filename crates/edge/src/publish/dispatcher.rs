@@ -89,16 +89,12 @@ struct Waiting {
 
 impl Inbox {
     pub(super) fn put(&self, input: Input) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if !waiting.over {
             waiting.inputs.push(input);
             drop(waiting);
             self.wake.notify_one();
         }
-    }
-
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Waiting> {
-        self.waiting.lock()
     }
 }
 
@@ -118,7 +114,7 @@ pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<In
     };
     let mut timer: Option<(Duration, BoxFuture<'static, ()>)> = None;
     loop {
-        let inputs = std::mem::take(&mut inbox.lock().inputs);
+        let inputs = std::mem::take(&mut inbox.waiting.lock().inputs);
         for input in inputs {
             dispatcher.take(input);
         }
@@ -420,7 +416,7 @@ impl Dispatcher {
     /// Completes every message, including those still in the inbox.
     fn end(mut self) {
         let inputs = {
-            let mut waiting = self.inbox.lock();
+            let mut waiting = self.inbox.waiting.lock();
             waiting.over = true;
             std::mem::take(&mut waiting.inputs)
         };

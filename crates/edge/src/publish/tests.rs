@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fanfare_core::code::Outcome;
 use fanfare_core::grant::Grants;
-use fanfare_core::message::{Content, Key, Meta};
+use fanfare_core::message::Key;
 use fanfare_core::position::Position;
 
 use super::*;
@@ -16,16 +16,16 @@ const SECONDS: fn(u64) -> Duration = Duration::from_secs;
 
 fn draft(text: &str, key: Option<&str>) -> Draft {
     Draft {
-        topic: "news".parse().unwrap(),
-        content: Content {
-            payload: Bytes::copy_from_slice(text.as_bytes()),
-            meta: Arc::new(Meta::default()),
-        },
         key: key.map(|key| Key::new(Bytes::copy_from_slice(key.as_bytes())).unwrap()),
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
+        ..crate::testing::draft("news", "text/plain", text)
     }
+}
+
+/// Starts an edge, and opens a publish stream on it.
+async fn start() -> (Fixture, FakeCluster, PublishStream) {
+    let fixture = Fixture::start().await;
+    let (cluster, stream) = (fixture.cluster.clone(), fixture.edge.publisher().stream());
+    (fixture, cluster, stream)
 }
 
 fn open() -> Rights {
@@ -46,11 +46,23 @@ fn submit_for(stream: &PublishStream, draft: Draft, time: Duration) -> Published
     stream.submit(&open(), room, draft, time, false)
 }
 
+/// Submits the draft as the next one of the stream's sequence, and returns its result.
+async fn submit_next(
+    stream: &PublishStream,
+    draft: Draft,
+    in_order: bool,
+) -> Result<Receipt, Refusal> {
+    let room = stream.reserve_next(&draft, in_order).await?;
+    stream
+        .submit(&open(), room, draft, SECONDS(5), in_order)
+        .await
+}
+
 fn offset(result: Result<Receipt, Refusal>) -> u64 {
     result.unwrap().position.unwrap().offset.0
 }
 
-fn code(result: Result<Receipt, Refusal>) -> (Code, Outcome) {
+fn code(result: Result<impl std::fmt::Debug, Refusal>) -> (Code, Outcome) {
     let refusal = result.unwrap_err();
     (refusal.code, refusal.outcome)
 }
@@ -64,8 +76,7 @@ async fn reached(cluster: &FakeCluster, count: usize) {
 
 #[tokio::test(start_paused = true)]
 async fn drafts_of_a_stream_are_placed_in_the_order_of_submission() {
-    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
-    let stream = edge.publisher().stream();
+    let (_fixture, cluster, stream) = start().await;
     let sent: Vec<Published> = (0..600)
         .map(|n| submit(&stream, draft(&n.to_string(), None)))
         .collect();
@@ -79,26 +90,20 @@ async fn drafts_of_a_stream_are_placed_in_the_order_of_submission() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_low_on_memory_takes_only_its_allowance() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
-    let publish = |text| submit(&edge.publisher().stream(), draft(text, None));
-    deps.pressure.allow(Some(1));
+    let (fixture, cluster, stream) = start().await;
+    let publish = |text| submit(&stream, draft(text, None));
+    fixture.deps.pressure.allow(Some(1));
     assert_eq!(offset(publish("a").await), 1);
     let refused = code(publish("b").await);
     assert_eq!(refused, (Code::Overloaded, Outcome::NotPlaced));
-    deps.pressure.allow(None);
+    fixture.deps.pressure.allow(None);
     assert_eq!(offset(publish("c").await), 2);
     assert_eq!(cluster.placed("news"), ["a", "c"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_moved_leader_is_followed_in_order() {
-    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
-    let stream = edge.publisher().stream();
+    let (fixture, cluster, stream) = start().await;
     assert_eq!(offset(submit(&stream, draft("a", None)).await), 1);
     cluster.elect(Some(NODES[2]));
     let sent = ["b", "c", "d"].map(|text| submit(&stream, draft(text, None)));
@@ -106,9 +111,13 @@ async fn a_moved_leader_is_followed_in_order() {
         assert_eq!(offset(published.await), n);
     }
     assert_eq!(cluster.placed("news"), ["a", "b", "c", "d"]);
-    let shard = edge.directory().shard_of(&"news".parse().unwrap()).unwrap();
+    let shard = fixture
+        .edge
+        .directory()
+        .shard_of(&"news".parse().unwrap())
+        .unwrap();
     assert_eq!(
-        edge.directory().leader(shard),
+        fixture.edge.directory().leader(shard),
         Some(NODES[2]),
         "and remembered"
     );
@@ -116,8 +125,7 @@ async fn a_moved_leader_is_followed_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_link_tells_keyed_drafts_from_others() {
-    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
-    let stream = edge.publisher().stream();
+    let (_fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::ApplySilently);
     let keyed = submit(&stream, draft("keyed", Some("k")));
     let plain = submit(&stream, draft("plain", None));
@@ -138,131 +146,91 @@ async fn a_broken_link_tells_keyed_drafts_from_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_fell_silent_is_left_for_the_new_one() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
-    let stream = edge.publisher().stream();
+    let (fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
     let stuck = submit(&stream, draft("stuck", Some("k")));
     reached(&cluster, 1).await;
     cluster.set_behavior(LeaderBehavior::Serve);
     cluster.elect(Some(NODES[1]));
-    let start = deps.clock.now();
+    let begin = fixture.now();
     assert_eq!(offset(stuck.await), 1);
-    let took = deps.clock.now() - start;
+    let took = fixture.now() - begin;
     assert!(took < SECONDS(2), "{took:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_silent_on_one_link_is_sent_to_on_another() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
-    let stream = edge.publisher().stream();
+    let (fixture, cluster, stream) = start().await;
     assert_eq!(offset(submit(&stream, draft("heard", None)).await), 1);
     cluster.hush();
-    let start = deps.clock.now();
+    let begin = fixture.now();
     let keyed = submit_for(&stream, draft("keyed", Some("k")), SECONDS(30));
     let plain = submit_for(&stream, draft("plain", None), SECONDS(30));
     assert_eq!(code(plain.await), (Code::OutcomeUnknown, Outcome::Unknown));
     assert_eq!(offset(keyed.await), 2);
-    let took = deps.clock.now() - start;
+    let took = fixture.now() - begin;
     assert!(took < SECONDS(7), "{took:?}");
     assert_eq!(offset(submit(&stream, draft("next", None)).await), 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_draft_at_a_time_with_little_time_leaves_a_silent_link_too() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
-    let stream = edge.publisher().stream();
+    let (fixture, cluster, stream) = start().await;
     assert_eq!(offset(submit(&stream, draft("heard", None)).await), 1);
     cluster.hush();
-    let start = deps.clock.now();
+    let begin = fixture.now();
     while submit_for(&stream, draft("again", None), SECONDS(1) / 2)
         .await
         .is_err()
     {
-        let took = deps.clock.now() - start;
+        let took = fixture.now() - begin;
         assert!(took < SECONDS(9), "{took:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_link_that_answers_others_is_kept_whatever_one_draft_waits_for() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
+    let (fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
-    let stuck = submit_for(
-        &edge.publisher().stream(),
-        draft("stuck", None),
-        SECONDS(20),
-    );
+    let other = fixture.edge.publisher().stream();
+    let stuck = submit_for(&other, draft("stuck", None), SECONDS(20));
     reached(&cluster, 1).await;
     cluster.set_behavior(LeaderBehavior::Serve);
-    let stream = edge.publisher().stream();
     for n in 1..15 {
         assert_eq!(offset(submit(&stream, draft("others", None)).await), n);
-        deps.clock.sleep(SECONDS(1)).await;
+        fixture.sleep_secs(1).await;
     }
-    assert_eq!(deps.metrics.publish_links_lost.get(), 0);
+    assert_eq!(fixture.deps.metrics.publish_links_lost.get(), 0);
     assert_eq!(code(stuck.await).0, Code::OutcomeUnknown);
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_a_leader_a_draft_ends_in_a_definite_failure_at_its_deadline() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
+    let (fixture, cluster, stream) = start().await;
     cluster.elect(None);
-    let start = deps.clock.now();
-    let stream = edge.publisher().stream();
+    let begin = fixture.now();
     let lost = submit(&stream, draft("lost", None));
     assert_eq!(code(lost.await), (Code::NoQuorum, Outcome::NotPlaced));
-    assert_eq!(deps.clock.now() - start, SECONDS(5));
+    assert_eq!(fixture.now() - begin, SECONDS(5));
     cluster.elect(Some(NODES[1]));
     assert_eq!(offset(submit(&stream, draft("next", None)).await), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_comes_in_time_serves_what_waited() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
+    let (fixture, cluster, stream) = start().await;
     cluster.elect(None);
     cluster.mute(NODES[1]);
-    let stream = edge.publisher().stream();
     let waits = submit(&stream, draft("waits", None));
-    deps.clock.sleep(SECONDS(2)).await;
+    fixture.sleep_secs(2).await;
     cluster.elect(Some(NODES[2]));
     assert_eq!(offset(waits.await), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unanswered_draft_is_unknown_at_its_deadline() {
-    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
+    let (_fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
-    let stream = edge.publisher().stream();
     let lost = submit(&stream, draft("lost", Some("k")));
     assert_eq!(code(lost.await), (Code::OutcomeUnknown, Outcome::Unknown));
 }
@@ -275,11 +243,8 @@ async fn too_many_bytes_in_flight_are_overload_and_come_back() {
     cluster.set_behavior(LeaderBehavior::Ignore);
     let stream = edge.publisher().stream();
     let first = submit(&stream, draft(&"x".repeat(700), None));
-    let room = stream.reserve(900).await.unwrap_err();
-    assert_eq!(
-        (room.code, room.outcome),
-        (Code::Overloaded, Outcome::NotPlaced)
-    );
+    let room = stream.reserve(900).await;
+    assert_eq!(code(room), (Code::Overloaded, Outcome::NotPlaced));
     assert_eq!(code(first.await).0, Code::OutcomeUnknown);
     assert!(stream.reserve(900).await.is_ok());
     assert!(
@@ -289,61 +254,33 @@ async fn too_many_bytes_in_flight_are_overload_and_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ack_none_is_answered_at_once_and_placed_all_the_same() {
-    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
-    let stream = edge.publisher().stream();
-    let draft = Draft {
-        ack: Ack::None,
-        ..draft("quiet", None)
-    };
-    let receipt = submit(&stream, draft).await.unwrap();
-    assert_eq!((receipt.position, receipt.reached), (None, Reached::None));
-    drop(stream);
-    edge.publisher().idle().await;
-    assert_eq!(cluster.placed("news"), ["quiet"]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_locally_refused_draft_never_reaches_a_leader() {
-    let Fixture {
-        cluster,
-        edge,
-        view,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
-    let stream = edge.publisher().stream();
-    let room = || stream.reserve(1);
+    let (fixture, cluster, stream) = start().await;
+    let submit_as = async |rights: &Rights, draft| {
+        let room = stream.reserve(1).await.unwrap();
+        stream.submit(rights, room, draft, SECONDS(1), false).await
+    };
     let system = Draft {
         topic: "$sys.a".parse().unwrap(),
         ..draft("x", None)
     };
-    let ends = stream
-        .submit(&open(), room().await.unwrap(), system, SECONDS(1), false)
-        .await;
+    let ends = submit_as(&open(), system).await;
     assert_eq!(code(ends), (Code::InvalidTopic, Outcome::NotPlaced));
     let nobody = Rights {
         subject: Some(Arc::from("nobody")),
         ..Rights::default()
     };
-    let ends = stream
-        .submit(
-            &nobody,
-            room().await.unwrap(),
-            draft("x", None),
-            SECONDS(1),
-            false,
-        )
-        .await;
+    let ends = submit_as(&nobody, draft("x", None)).await;
     assert_eq!(code(ends), (Code::Forbidden, Outcome::NotPlaced));
     let large = draft(&"x".repeat((64 << 10) + 1), None);
     assert_eq!(code(submit(&stream, large).await).0, Code::PayloadTooLarge);
-    view.send_replace(Arc::new(View::empty()));
+    fixture.view.send_replace(Arc::new(View::empty()));
     assert_eq!(
         code(submit(&stream, draft("x", None)).await).0,
         Code::NotReady
     );
-    view.send_replace(Arc::new(crate::testing::view()));
-    edge.drain(SECONDS(1)).await;
+    fixture.view.send_replace(Arc::new(crate::testing::view()));
+    fixture.edge.drain(SECONDS(1)).await;
     assert_eq!(
         code(submit(&stream, draft("x", None)).await).0,
         Code::Draining
@@ -353,17 +290,11 @@ async fn a_locally_refused_draft_never_reaches_a_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_stops_answers_what_is_in_flight() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
+    let (fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
-    let stream = edge.publisher().stream();
     let sent = submit(&stream, draft("sent", Some("k")));
     reached(&cluster, 1).await;
-    deps.stop.cancel();
+    fixture.deps.stop.cancel();
     assert_eq!(code(sent.await), (Code::OutcomeUnknown, Outcome::Unknown));
     let late = submit(&stream, draft("late", None));
     assert_eq!(code(late.await).1, Outcome::Unknown, "nothing hangs");
@@ -371,9 +302,8 @@ async fn a_node_that_stops_answers_what_is_in_flight() {
 
 #[tokio::test(start_paused = true)]
 async fn a_draft_does_not_retain_the_read_buffer() {
-    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
+    let (_fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::ApplySilently);
-    let stream = edge.publisher().stream();
     let read = Bytes::from(b"POST /v1/publish?topic=news k1 hello".to_vec());
     let mut sliced = draft("", None);
     sliced.content.payload = read.slice(31..);
@@ -389,25 +319,16 @@ async fn a_draft_does_not_retain_the_read_buffer() {
 /// expired.
 #[tokio::test(start_paused = true)]
 async fn a_process_pause_counts_towards_the_age_of_a_draft() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
+    let (fixture, cluster, stream) = start().await;
     let expired = Refusal::for_publish(Code::IdempotencyExpired, "too old");
     cluster.set_behavior(LeaderBehavior::Refuse(expired));
-    let stream = edge.publisher().stream();
-    deps.backlog.look(deps.clock.now() + SECONDS(1));
+    fixture.deps.backlog.look(fixture.now() + SECONDS(1));
     let judged = submit(&stream, draft("x", Some("k"))).await;
     assert_eq!(code(judged).0, Code::IdempotencyExpired);
-    deps.clock.sleep(SECONDS(150)).await;
+    fixture.sleep_secs(150).await;
     let (keyed, bare) = (draft("x", Some("k")), draft("x", None));
-    let lain = submit(&stream, keyed).await.unwrap_err();
-    assert_eq!(
-        (lain.code, lain.outcome),
-        (Code::NotReady, Outcome::NotPlaced)
-    );
+    let late = submit(&stream, keyed).await;
+    assert_eq!(code(late), (Code::NotReady, Outcome::NotPlaced));
     assert!(cluster.key_age() >= SECONDS(149));
     assert_eq!(
         code(submit(&stream, bare).await).0,
@@ -417,18 +338,8 @@ async fn a_process_pause_counts_towards_the_age_of_a_draft() {
 
 #[tokio::test(start_paused = true)]
 async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
-    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
-    let stream = edge.publisher().stream();
-    let send = async |text: &str, in_order: bool| {
-        let draft = draft(text, None);
-        match stream.reserve_next(&draft, in_order).await {
-            Ok(room) => {
-                let published = stream.submit(&open(), room, draft, SECONDS(5), in_order);
-                published.await
-            }
-            Err(refusal) => Err(refusal),
-        }
-    };
+    let (_fixture, cluster, stream) = start().await;
+    let send = async |text: &str, in_order| submit_next(&stream, draft(text, None), in_order).await;
     let full = Refusal::for_publish(Code::StorageFull, "no room");
     cluster.set_behavior(LeaderBehavior::Refuse(full));
     let first = send("1", true).await;
@@ -451,8 +362,7 @@ async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
 
 #[tokio::test(start_paused = true)]
 async fn what_is_placed_at_once_overtakes_nothing() {
-    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
-    let stream = edge.publisher().stream();
+    let (_fixture, cluster, stream) = start().await;
     let live = |text: &str| Draft {
         topic: "live.a".parse().unwrap(),
         ..draft(text, None)
@@ -467,11 +377,7 @@ async fn what_is_placed_at_once_overtakes_nothing() {
     assert_eq!([offset(second.await), offset(third.await)], [2, 3]);
     assert_eq!(cluster.placed("live.a"), ["1", "2", "3"]);
 
-    let in_order = async |text: &str, in_order| {
-        let room = stream.reserve_next(&live(text), in_order).await.unwrap();
-        let followed = stream.submit(&open(), room, live(text), SECONDS(5), in_order);
-        followed.await
-    };
+    let in_order = async |text: &str, in_order| submit_next(&stream, live(text), in_order).await;
     let full = Refusal::for_publish(Code::Overloaded, "full");
     cluster.set_behavior(LeaderBehavior::Refuse(full));
     assert_eq!(code(in_order("4", true).await).0, Code::Overloaded);

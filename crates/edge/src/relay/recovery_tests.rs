@@ -2,22 +2,17 @@
 
 use std::sync::Arc;
 
-use fanfare_core::gap::Policy;
-use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::Follow;
-use fanfare_core::rule::{RuleLayer, RuleTable};
+use fanfare_core::rule::Slow;
 
-use super::{Block, LiveReader};
 use crate::auth::Client;
-use crate::config::EdgeConfig;
 use crate::testing::{Fixture, NODES, Subscriber, neighbour};
 
 async fn subscribe(fixture: &Fixture) -> Subscriber {
     let edge = &fixture.edge;
     let principal = edge.authenticate(None, Client::default()).await.unwrap();
     let subscriber = Subscriber::open(edge, principal, "news").await.unwrap();
-    let attached = || fixture.cluster.attachments() == 1;
-    fixture.until("the relay is attached", attached).await;
+    fixture.until_attached(1).await;
     subscriber
 }
 
@@ -38,9 +33,9 @@ fn others_come_and_go(fixture: &Fixture, topic: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn a_subscriber_of_a_missing_topic_follows_the_counter_across_leaders() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let mut subscriber = subscribe(&fixture).await;
-    let relay = fixture.sessions().relays().lease(&"news".parse().unwrap());
+    let relay = fixture.lease("news");
     let first = Follow::last(&*relay).unwrap();
     others_come_and_go(&fixture, "news");
     fixture.cluster.elect(Some(NODES[1]));
@@ -65,8 +60,8 @@ async fn a_subscriber_of_a_missing_topic_follows_the_counter_across_leaders() {
 
 #[tokio::test(start_paused = true)]
 async fn the_counter_of_a_topic_that_never_was_does_not_grow_old_under_one_leader() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
-    let relay = fixture.sessions().relays().lease(&"news".parse().unwrap());
+    let fixture = Fixture::start().await;
+    let relay = fixture.lease("news");
     fixture
         .until("the relay is attached", || Follow::last(&*relay).is_some())
         .await;
@@ -80,33 +75,13 @@ async fn the_counter_of_a_topic_that_never_was_does_not_grow_old_under_one_leade
     fixture.close().await;
 }
 
-/// A session whose delivery fails.
-struct Bomb;
-
-impl LiveReader for Bomb {
-    fn offer(&self, _sub: u64, blocks: &[Block], _moved: bool) {
-        assert!(blocks.is_empty(), "as the test wants it");
-    }
-
-    fn rule(&self, _sub: u64, _policy: Policy) {}
-
-    fn lost(&self, _sub: u64, _why: &Refusal) {}
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_failed_actor_returns_its_link_credit() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
-    let mut table = RuleTable::default();
-    table.version = 1;
-    let layer = RuleLayer {
-        retain_bytes: Some(1 << 30),
-        ..RuleLayer::default()
-    };
-    assert!(table.put(">".parse().unwrap(), layer));
-    fixture.cluster.rules(&table);
+    let fixture = Fixture::start().await;
+    fixture.cluster.retain_all(Slow::CatchUp);
     let mut subscriber = subscribe(&fixture).await;
-    let relay = fixture.sessions().relays().lease(&"news".parse().unwrap());
-    let bomb: Arc<dyn LiveReader> = Arc::new(Bomb);
+    let relay = fixture.lease("news");
+    let bomb = super::tests::failing_reader();
     let key = relay.join(0, Arc::downgrade(&bomb));
     // More than a link's whole credit.
     let large = "x".repeat(60_000);

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use fanfare_core::gap::Policy;
 use fanfare_core::name::TopicName;
@@ -13,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::rounds::ROUND;
 use super::{Block, Lease, LiveReader};
-use crate::config::{EdgeConfig, SessionLimits};
+use crate::config::EdgeConfig;
 use crate::testing::Fixture;
 use crate::testing::NODES;
 
@@ -45,6 +44,14 @@ impl LiveReader for Listener {
     fn lost(&self, _: u64, _: &Refusal) {}
 }
 
+/// Returns a subscriber that panics when it is offered a message.
+pub(super) fn failing_reader() -> Arc<dyn LiveReader> {
+    Arc::new(Listener {
+        fails: true,
+        ..Listener::default()
+    })
+}
+
 /// Subscribes the given number of subscribers to one topic.
 fn crowd(relay: &Lease, all: &Arc<AtomicUsize>, count: u64) -> Vec<Arc<Listener>> {
     let join = |sub| {
@@ -59,17 +66,9 @@ fn crowd(relay: &Lease, all: &Arc<AtomicUsize>, count: u64) -> Vec<Arc<Listener>
     (0..count).map(join).collect()
 }
 
-async fn attached(fixture: &Fixture, topics: usize) {
-    fixture
-        .until("all are attached", || {
-            fixture.cluster.attachments() == topics
-        })
-        .await;
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_crowd_does_not_hold_up_the_other_topics_of_its_worker() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let relays = fixture.sessions().relays().clone();
     let large = relays.lease(&"crowd".parse().unwrap());
     let names = (0..1_000).map(|n| format!("quiet.{n}").parse::<TopicName>().unwrap());
@@ -103,9 +102,9 @@ async fn a_crowd_does_not_hold_up_the_other_topics_of_its_worker() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn fan_out_over_several_workers_keeps_the_order() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
-    let relay = fixture.sessions().relays().lease(&"crowd".parse().unwrap());
-    attached(&fixture, 1).await;
+    let fixture = Fixture::start().await;
+    let relay = fixture.lease("crowd");
+    fixture.until_attached(1).await;
     let all = Arc::default();
     let many = crowd(&relay, &all, 3_000);
     let mut last = Position::NONE;
@@ -122,16 +121,12 @@ async fn fan_out_over_several_workers_keeps_the_order() {
 
 #[tokio::test(start_paused = true)]
 async fn subscribers_of_a_failed_worker_check_again() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
-    let relay = fixture.sessions().relays().lease(&"crowd".parse().unwrap());
-    attached(&fixture, 1).await;
+    let fixture = Fixture::start().await;
+    let relay = fixture.lease("crowd");
+    fixture.until_attached(1).await;
     let all = Arc::default();
     let mut many = crowd(&relay, &all, 600);
-    let bomb = Arc::new(Listener {
-        fails: true,
-        ..Listener::default()
-    });
-    let reader: Arc<dyn LiveReader> = bomb.clone();
+    let reader = failing_reader();
     relay.join(600, Arc::downgrade(&reader));
     many.extend(crowd(&relay, &all, 300));
     fixture.cluster.publish("crowd", "news");
@@ -139,28 +134,18 @@ async fn subscribers_of_a_failed_worker_check_again() {
     fixture
         .until("all have it, or look for it", || many.iter().all(told))
         .await;
-    drop((many, bomb, reader, relay));
+    drop((many, reader, relay));
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn idle_topics_leave_their_room_to_busy_ones() {
-    let sessions = SessionLimits {
-        tail_bytes: 256 << 10,
-        ..SessionLimits::default()
-    };
-    let fixture = Fixture::open(EdgeConfig {
-        sessions,
-        ..EdgeConfig::default()
-    })
-    .await;
-    let relays = fixture.sessions().relays().clone();
-    let names = (0..8).map(|n| format!("idle.{n}"));
-    let idle: Vec<Lease> = names
-        .map(|name| relays.lease(&name.parse().unwrap()))
-        .collect();
-    let busy = relays.lease(&"busy".parse().unwrap());
-    attached(&fixture, 9).await;
+    let mut config = EdgeConfig::default();
+    config.sessions.tail_bytes = 256 << 10;
+    let fixture = Fixture::open(config).await;
+    let idle = Vec::from_iter((0..8).map(|n| fixture.lease(&format!("idle.{n}"))));
+    let busy = fixture.lease("busy");
+    fixture.until_attached(9).await;
     let text = "x".repeat(20_000);
     for relay in &idle {
         fixture.cluster.publish(relay.topic().as_str(), &text);
@@ -168,7 +153,7 @@ async fn idle_topics_leave_their_room_to_busy_ones() {
     let mut known = Vec::new();
     for _ in 0..90 {
         known.push(fixture.cluster.publish("busy", &text[..1_000]));
-        fixture.deps.clock.sleep(Duration::from_secs(1)).await;
+        fixture.sleep_secs(1).await;
     }
     let behind = known[known.len() - 30];
     assert!(
@@ -181,13 +166,13 @@ async fn idle_topics_leave_their_room_to_busy_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_that_is_wanted_twice_is_attached_once() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let relays = fixture.sessions().relays().clone();
     let relay = relays.lease(&"news".parse().unwrap());
     relays.want(&relay.0);
-    attached(&fixture, 1).await;
+    fixture.until_attached(1).await;
     relays.want(&relay.0);
-    fixture.deps.clock.sleep(Duration::from_secs(2)).await;
+    fixture.sleep_secs(2).await;
     assert_eq!(fixture.cluster.attachments(), 1);
     drop(relay);
     fixture.close().await;
@@ -195,10 +180,9 @@ async fn a_topic_that_is_wanted_twice_is_attached_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_of_an_older_term_is_left_though_it_says_nothing() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
-    let relays = fixture.sessions().relays().clone();
-    let relay = relays.lease(&"news".parse().unwrap());
-    attached(&fixture, 1).await;
+    let fixture = Fixture::start().await;
+    let relay = fixture.lease("news");
+    fixture.until_attached(1).await;
     // The old leader is unaware of the election, but this node's publishers learn of it.
     let newer = fixture.cluster.usurp(NODES[1]);
     let directory = &fixture.sessions().state.directory;
@@ -219,9 +203,9 @@ async fn a_leader_of_an_older_term_is_left_though_it_says_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_delivery_is_counted_once_for_a_crowd_and_never_for_nobody() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
-    let relay = fixture.sessions().relays().lease(&"crowd".parse().unwrap());
-    attached(&fixture, 1).await;
+    let fixture = Fixture::start().await;
+    let relay = fixture.lease("crowd");
+    fixture.until_attached(1).await;
     let counted = || -> u64 { fixture.deps.metrics.deliveries.get().counts.iter().sum() };
     let first = fixture.cluster.publish("crowd", "to nobody");
     fixture

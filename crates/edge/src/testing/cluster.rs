@@ -21,11 +21,11 @@ use fanfare_core::link::{
     Attach, EdgeMessage, Ended, LeaderMessage, PageRequest, PublishAnswer, PublishRequest,
     ReadError, Redirect, ResumeRequest, Verdict,
 };
-use fanfare_core::message::{Ack, Content, Draft, Meta};
+use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_core::rule::{Class, RuleLayer, RuleTable};
+use fanfare_core::rule::{Class, RuleLayer, RuleTable, Slow};
 use fanfare_core::shard::{
     At, Batch, Command, Effects, Entry, Outcome, RuleChange, Secret, Shard, Toll,
 };
@@ -137,20 +137,7 @@ impl FakeCluster {
 
     /// Places messages of a type as one batch, and returns the last position.
     pub fn publish_as(&self, topic: &str, kind: &str, payloads: &[&str]) -> Position {
-        let draft = |payload: &&str| Draft {
-            topic: topic.parse().unwrap(),
-            content: Content {
-                payload: Bytes::copy_from_slice(payload.as_bytes()),
-                meta: Arc::new(Meta {
-                    content_type: kind.parse().unwrap(),
-                    ..Meta::default()
-                }),
-            },
-            key: None,
-            key_age_ms: 0,
-            ack: Ack::Committed,
-            expect: None,
-        };
+        let draft = |payload: &&str| draft(topic, kind, payload);
         let drafts = payloads.iter().map(draft).collect();
         let Verdict::Placed(receipt) = self.with(|inner| inner.place(drafts)) else {
             panic!("the messages were not placed")
@@ -158,10 +145,10 @@ impl FakeCluster {
         receipt.position.unwrap()
     }
 
-    /// Applies a command to the shard of a topic.
-    pub fn command(&self, topic: &str, command: Command) {
-        let shard = topic.parse::<TopicName>().unwrap().shard(2);
-        self.with(|inner| inner.apply(shard, command));
+    /// Places one message for each number as one batch, and returns the last position.
+    pub fn publish_numbers(&self, topic: &str, numbers: impl Iterator<Item = u64>) -> Position {
+        let texts: Vec<String> = numbers.map(|number| number.to_string()).collect();
+        self.publish_all(topic, &Vec::from_iter(texts.iter().map(String::as_str)))
     }
 
     /// Advances the shards' running time by an hour.
@@ -173,23 +160,33 @@ impl FakeCluster {
 
     /// Deletes a topic.
     pub fn delete(&self, topic: &str) {
-        let name = topic.parse().unwrap();
-        self.command(
-            topic,
-            Command::Delete {
-                topic: name,
-                epoch: None,
-            },
-        );
+        let topic: TopicName = topic.parse().unwrap();
+        let shard = topic.shard(2);
+        self.with(|inner| inner.apply(shard, Command::Delete { topic, epoch: None }));
     }
 
-    /// Sets the rules of all topics.
-    pub fn rules(&self, table: &RuleTable) {
+    /// Replaces all rules with those of one pattern.
+    pub fn set_rules(&self, pattern: &str, rules: RuleLayer) {
+        let mut table = RuleTable::default();
+        table.version = self.with(|inner| inner.index);
+        assert!(table.put(pattern.parse().unwrap(), rules));
         for shard in [ShardId(0), ShardId(1)] {
             self.with(|inner| inner.apply(shard, Command::SetRules(table.clone())));
         }
         // Edges receive the new rules when they attach again.
         self.with(|inner| inner.end_all(&Ended::StreamEnded));
+    }
+
+    /// Makes all topics retain more than any test publishes.
+    pub fn retain_all(&self, slow: Slow) {
+        let rules = RuleLayer {
+            retain_bytes: Some(1 << 30),
+            retain_count: Some(100_000),
+            slow: Some(slow),
+            slow_lag: Some(100),
+            ..RuleLayer::default()
+        };
+        self.set_rules(">", rules);
     }
 
     /// Changes the leader of all shards. The old leader redirects its edges.
@@ -353,6 +350,12 @@ impl Inner {
             Err(ReadError::Reroute(self.lead))
         }
     }
+}
+
+/// Returns a draft without a key.
+pub fn draft(topic: &str, content_type: &str, payload: &str) -> Draft {
+    let (topic, content_type) = (topic.parse().unwrap(), content_type.parse().unwrap());
+    Draft::new(topic, content_type, payload.to_owned())
 }
 
 /// Returns another topic of the same shard.

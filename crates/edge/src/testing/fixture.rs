@@ -52,6 +52,11 @@ pub struct Fixture {
 }
 
 impl Fixture {
+    /// Builds an edge with the default settings.
+    pub async fn start() -> Self {
+        Self::open(EdgeConfig::default()).await
+    }
+
     /// Builds the edge of node 1, which leads all shards.
     pub async fn open(config: EdgeConfig) -> Self {
         let cluster = FakeCluster::new();
@@ -86,6 +91,30 @@ impl Fixture {
         &self.edge.sessions
     }
 
+    #[cfg(test)]
+    pub(crate) fn lease(&self, topic: &str) -> crate::relay::Lease {
+        self.sessions().relays().lease(&topic.parse().unwrap())
+    }
+
+    pub fn now(&self) -> Duration {
+        self.deps.clock.now()
+    }
+
+    pub async fn sleep_secs(&self, seconds: u64) {
+        self.deps.clock.sleep(Duration::from_secs(seconds)).await;
+    }
+
+    /// Waits until the leaders have this many attachments.
+    pub async fn until_attached(&self, count: usize) {
+        let attached = || self.cluster.attachments() == count;
+        self.until("the relays are attached", attached).await;
+    }
+
+    pub async fn until_no_sessions(&self) {
+        self.until("no session is left", || self.edge.sessions() == 0)
+            .await;
+    }
+
     /// Waits until `holds` returns true, or panics with `what`.
     pub async fn until(&self, what: &str, mut holds: impl FnMut() -> bool) {
         for _ in 0..15_000 {
@@ -100,8 +129,7 @@ impl Fixture {
     /// Stops the edge, and asserts that no session, relay, attachment or task is left.
     pub async fn close(self) {
         let sessions = self.sessions().clone();
-        self.until("no session is left", || sessions.count() == 0)
-            .await;
+        self.until_no_sessions().await;
         self.until("no relay is left", || sessions.relays().count() == 0)
             .await;
         self.until("no attachment is left", || {

@@ -5,23 +5,18 @@ use parking_lot::Mutex;
 
 use super::*;
 use crate::Edge;
-use crate::config::EdgeConfig;
 use crate::testing::{Fixture, LeaderBehavior, NODES};
 
 #[derive(Default)]
 struct Keeper(Mutex<Vec<TopicPattern>>);
 
 impl RuleKeeper for Keeper {
-    fn put(
-        &self,
-        pattern: TopicPattern,
-        _: PatternRules,
-    ) -> BoxFuture<'static, Result<(), Refusal>> {
+    fn put(&self, pattern: TopicPattern, _: PatternRules) -> Reply<()> {
         self.0.lock().push(pattern);
         std::future::ready(Ok(())).boxed()
     }
 
-    fn delete(&self, pattern: TopicPattern) -> BoxFuture<'static, Result<(), Refusal>> {
+    fn delete(&self, pattern: TopicPattern) -> Reply<()> {
         self.0.lock().retain(|have| *have != pattern);
         std::future::ready(Ok(())).boxed()
     }
@@ -44,7 +39,7 @@ fn count(count: u64) -> RuleLayer {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_is_made_described_listed_and_ended_on_its_leader() {
-    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
+    let Fixture { cluster, edge, .. } = Fixture::start().await;
     cluster.elect(Some(NODES[2]));
     let admin = admin(&edge, &Arc::default());
     let caller = Caller::default;
@@ -85,22 +80,17 @@ async fn a_topic_is_made_described_listed_and_ended_on_its_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn without_a_leader_there_is_no_quorum_after_a_while() {
-    let Fixture {
-        cluster,
-        edge,
-        deps,
-        ..
-    } = Fixture::open(EdgeConfig::default()).await;
-    cluster.elect(None);
-    let start = deps.clock.now();
-    let get = admin(&edge, &Arc::default()).get(Caller::default(), "news".parse().unwrap());
+    let fixture = Fixture::start().await;
+    fixture.cluster.elect(None);
+    let start = fixture.now();
+    let get = admin(&fixture.edge, &Arc::default()).get(Caller::default(), "news".parse().unwrap());
     assert_eq!(get.await.unwrap_err().code, Code::NoQuorum);
-    assert!(deps.clock.now() - start < LEADER_TIMEOUT * 2);
+    assert!(fixture.now() - start < LEADER_TIMEOUT * 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_change_that_its_leader_took_and_did_not_answer_is_no_failure() {
-    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
+    let Fixture { cluster, edge, .. } = Fixture::start().await;
     let admin = admin(&edge, &Arc::default());
     let news: TopicName = "news".parse().unwrap();
     cluster.set_behavior(LeaderBehavior::ApplySilently);
@@ -124,7 +114,7 @@ async fn a_change_that_its_leader_took_and_did_not_answer_is_no_failure() {
 
 #[tokio::test(start_paused = true)]
 async fn rules_are_checked_and_then_kept() {
-    let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
+    let Fixture { edge, .. } = Fixture::start().await;
     let keeper = Arc::<Keeper>::default();
     let admin = admin(&edge, &keeper);
     let pattern: TopicPattern = "chat.>".parse().unwrap();
@@ -163,13 +153,11 @@ async fn rules_are_checked_and_then_kept() {
 
 #[tokio::test(start_paused = true)]
 async fn what_no_shard_can_hold_is_refused_with_what_would_fit() {
-    let Fixture { edge, view, .. } = Fixture::open(EdgeConfig::default()).await;
-    view.send_modify(|shared| {
-        let mut told = fanfare_core::view::View::clone(shared);
-        for node in told.nodes.values_mut() {
+    let Fixture { edge, view, .. } = Fixture::start().await;
+    view.send_modify(|view| {
+        for node in Arc::make_mut(view).nodes.values_mut() {
             node.history_budget = 1 << 20;
         }
-        *shared = Arc::new(told);
     });
     let keeper = Arc::<Keeper>::default();
     let admin = admin(&edge, &keeper);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use fanfare_host::LogThrottle;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::uri::Authority;
@@ -11,7 +11,6 @@ use http::{Request, StatusCode};
 
 use super::host::{address, host, is_listed};
 use crate::config::Origins;
-use crate::problem::bare;
 
 /// Our response headers, and those that htmx 2 reads from each response. Browsers log an error for
 /// each one that is not exposed.
@@ -37,7 +36,7 @@ pub(crate) struct Public;
 pub(crate) enum Origin {
     /// There is no such header, so the request is not cross-origin or not from a browser.
     Absent,
-    /// The page may read responses. It may also send cookies, unless the value is `*`.
+    /// The page may read responses. Unless the value is `*`, it may do so with cookies.
     Allowed(HeaderValue),
     Refused,
 }
@@ -48,12 +47,9 @@ impl Origin {
         let mut values = request.headers().get_all(header::ORIGIN).iter();
         match (values.next(), values.next()) {
             (None, _) => Self::Absent,
-            (Some(origin), None) if may(origin, host(request).as_ref(), allowed) => match allowed {
-                Origins::Any => Self::Allowed(HeaderValue::from_static("*")),
-                Origins::SameHost | Origins::Loopback | Origins::Listed(_) => {
-                    Self::Allowed(origin.clone())
-                }
-            },
+            (Some(origin), None) if may(origin, host(request).as_ref(), allowed) => {
+                Self::Allowed(origin.clone())
+            }
             (Some(_), _) => Self::Refused,
         }
     }
@@ -64,7 +60,7 @@ impl Origin {
         let site = headers.get(HeaderName::from_static("sec-fetch-site"));
         match self {
             Self::Absent => site.is_none_or(|site| site != "cross-site"),
-            Self::Allowed(origin) => origin != "*",
+            Self::Allowed(_) => true,
             Self::Refused => false,
         }
     }
@@ -108,7 +104,7 @@ impl Origin {
     /// An allowed page may send any header. None of them grants more than its origin does, and
     /// tracing libraries add headers that cannot be listed in advance.
     pub(crate) fn preflight(&self, allow: &'static str, asked: &HeaderMap) -> Response {
-        let mut response = bare(StatusCode::NO_CONTENT);
+        let mut response = StatusCode::NO_CONTENT.into_response();
         let headers = response.headers_mut();
         headers.insert(header::ALLOW, HeaderValue::from_static(allow));
         if matches!(self, Self::Allowed(_)) {
@@ -161,7 +157,7 @@ fn every_page(allowed: &Origins) -> Origin {
             }
             _ => Origin::Allowed(HeaderValue::from_static("*")),
         },
-        Origins::Loopback | Origins::Any => Origin::Allowed(HeaderValue::from_static("*")),
+        Origins::Loopback => Origin::Allowed(HeaderValue::from_static("*")),
     }
 }
 
@@ -199,7 +195,6 @@ fn may(origin: &HeaderValue, host: Option<&Authority>, allowed: &Origins) -> boo
         same_name && host.is_some_and(|host| port(host) == port(&page))
     };
     match allowed {
-        Origins::Any => true,
         Origins::SameHost => same_host(),
         Origins::Loopback => same_name || is_loopback(&page.host().to_ascii_lowercase()),
         Origins::Listed(listed) => {
@@ -320,12 +315,11 @@ mod tests {
     #[test]
     fn a_star_comes_without_credentials() {
         let mut answer = Response::default();
-        let origin = Origin::of(&request("x", Some("https://a.example")), &Origins::Any);
-        origin.add_cors_headers(&mut answer, &Origins::Any);
+        answer.extensions_mut().insert(Public);
+        Origin::Absent.add_cors_headers(&mut answer, &Origins::SameHost);
         let headers = answer.headers();
         assert_eq!(headers[header::ACCESS_CONTROL_ALLOW_ORIGIN], "*");
         assert!(!headers.contains_key(header::ACCESS_CONTROL_ALLOW_CREDENTIALS));
-        assert!(!origin.trusted(headers), "and cookies do not count");
     }
 
     #[test]

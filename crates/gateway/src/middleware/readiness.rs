@@ -38,24 +38,21 @@ mod tests {
     use axum::body::Body;
     use fanfare_core::readiness::Reason;
     use fanfare_edge::config::EdgeConfig;
-    use http_body_util::BodyExt as _;
-    use tower::ServiceExt as _;
 
     use super::*;
     use crate::config::GatewayConfig;
-    use crate::testing::gateway;
+    use crate::testing::{Answer, call, gateway};
 
     async fn asked(method: &str, uri: &str) -> (u16, String, String) {
         let (config, edge_config) = (GatewayConfig::default(), EdgeConfig::default());
         let router = gateway(config, &edge_config, || Err(Reason::Recovering)).router();
         let request = Request::builder().method(method).uri(uri);
-        let request = request.header("host", "edge.example").body(Body::empty());
-        let response = router.oneshot(request.unwrap()).await.unwrap();
-        let after = response.headers().get(header::RETRY_AFTER);
-        let after = after.map_or("", |value| value.to_str().unwrap()).to_owned();
-        let status = response.status().as_u16();
-        let body = response.into_body().collect().await.unwrap().to_bytes();
-        (status, after, String::from_utf8(body.to_vec()).unwrap())
+        let answer = Answer::read(call(&router, request, Body::empty()).await).await;
+        (
+            answer.status,
+            answer.header("retry-after").to_owned(),
+            answer.body,
+        )
     }
 
     #[tokio::test]

@@ -1,12 +1,26 @@
 //! Sends HTTP requests to a fixture's router, without a socket.
 
+use axum::Router;
 use axum::body::Body;
-use http::{HeaderMap, request};
+use fanfare_host::Stream;
+use fanfare_protocol::poll::PollBody;
+use http::{HeaderMap, Response, request};
 use http_body_util::BodyExt as _;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
+use hyper_util::service::TowerToHyperService;
 use serde_json::Value;
 use tower::ServiceExt as _;
 
 use super::Fixture;
+use super::pipe::pipe;
+
+/// The URI that publishes to the topic `news`.
+pub(crate) const NEWS: &str = "/v1/publish?topic=news";
+
+pub(crate) fn post(uri: &str) -> request::Builder {
+    http::Request::post(uri)
+}
 
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -14,7 +28,34 @@ pub(crate) struct Answer {
     pub(crate) body: String,
 }
 
+/// Passes a request for the host `edge.example` to a router.
+pub(crate) async fn call(
+    router: &Router,
+    request: request::Builder,
+    body: impl Into<Body>,
+) -> Response<Body> {
+    let request = request.header("host", "edge.example").body(body.into());
+    router.clone().oneshot(request.unwrap()).await.unwrap()
+}
+
 impl Answer {
+    /// Reads a response to its end.
+    pub(crate) async fn read(response: Response<Body>) -> Self {
+        let (parts, body) = response.into_parts();
+        let body = body.collect().await.unwrap().to_bytes();
+        Self {
+            status: parts.status.as_u16(),
+            headers: parts.headers,
+            body: String::from_utf8(body.to_vec()).unwrap(),
+        }
+    }
+
+    /// Returns the body of a successful poll.
+    pub(crate) fn poll(&self) -> PollBody {
+        assert_eq!(self.status, 200, "{}", self.body);
+        PollBody::read(self.body.as_bytes()).unwrap()
+    }
+
     pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("not JSON: {}", self.body))
     }
@@ -25,32 +66,36 @@ impl Answer {
             .map_or("", |value| value.to_str().unwrap())
     }
 
-    /// Checks an error response, and returns its status, code, outcome and advice.
-    pub(crate) fn problem(&self) -> (u16, String, String, String) {
+    /// Checks an error response, and returns it as `STATUS CODE OUTCOME ADVICE`.
+    pub(crate) fn problem(&self) -> String {
         let json = self.json();
         let text = |name: &str| json[name].as_str().unwrap().to_owned();
         assert_eq!(self.header("content-type"), "application/problem+json");
         assert_eq!(json["status"], self.status);
         assert_eq!(json["type"], format!("/v1/errors/{}", text("code")));
         assert_eq!(json["request_id"], self.header("fanfare-request-id"));
-        (self.status, text("code"), text("outcome"), text("advice"))
+        let [code, outcome, advice] = ["code", "outcome", "advice"].map(text);
+        format!("{} {code} {outcome} {advice}", self.status)
     }
 }
 
 impl Fixture {
+    /// Opens an HTTP connection to the router, which buffers `room` bytes in each direction.
+    pub(crate) fn connect(&self, room: usize) -> Stream {
+        let (client, server) = pipe(room);
+        let service = TowerToHyperService::new(self.router.clone());
+        self.deps.tracker.spawn(async move {
+            let connection = auto::Builder::new(TokioExecutor::new());
+            connection
+                .serve_connection_with_upgrades(TokioIo::new(server), service)
+                .await
+                .ok();
+        });
+        client
+    }
+
     pub(crate) async fn send(&self, request: request::Builder, body: impl Into<Body>) -> Answer {
-        let request = request
-            .header("host", "edge.example")
-            .body(body.into())
-            .unwrap();
-        let response = self.router.clone().oneshot(request).await.unwrap();
-        let (parts, body) = response.into_parts();
-        let body = body.collect().await.unwrap().to_bytes();
-        let answer = Answer {
-            status: parts.status.as_u16(),
-            headers: parts.headers,
-            body: String::from_utf8(body.to_vec()).unwrap(),
-        };
+        let answer = Answer::read(call(&self.router, request, body).await).await;
         assert_eq!(answer.header("fanfare-request-id").len(), 16);
         assert_eq!(answer.header("x-content-type-options"), "nosniff");
         answer

@@ -1,28 +1,12 @@
 //! A burst of messages for idle readers, with no later message that would wake them.
 
-use fanfare_core::position::Position;
-use fanfare_core::rule::Slow;
-use fanfare_protocol::json::server_frame::ServerFrame;
-
-use super::client::{Events, Socket, briefs, one, subscribed};
-use super::ws::{fixture, many};
-use crate::testing::Fixture;
+use super::*;
 
 /// The number of messages in a burst. Each has half a kilobyte.
 const BURST: u64 = 1_000;
 const BATCH: usize = 200;
 /// A socket buffer that is large enough for a whole burst.
 const MUCH: usize = 16 << 20;
-
-/// `room` is the size of the client's socket buffer.
-async fn listens(fixture: &Fixture, uri: &str, room: usize) -> Socket {
-    let mut socket = Socket::with_room(fixture, uri, room).await;
-    socket.frame().await;
-    for _ in 0..uri.matches("topic=").count() {
-        subscribed(socket.frame().await);
-    }
-    socket
-}
 
 /// Publishes in batches that each fill a session's send window. A session that is woken once for
 /// several batches must continue without another wake-up.
@@ -42,19 +26,17 @@ async fn has_all(socket: &mut Socket, first: Position) {
 
 async fn has(socket: &mut Socket, first: Position, count: u64) {
     for offset in first.offset.0..first.offset.0 + count {
-        let item = socket.one_item().await;
-        let at = Position::new(first.epoch.0, offset);
-        assert!(item.starts_with(&format!("{at} ")), "{at}: {item:.20}");
+        assert_at(&socket.one_item().await, first.epoch.0, offset);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_is_there_at_once() {
-    let fixture = fixture().await;
-    fixture.cluster.rules(&many(Slow::CatchUp));
+    let fixture = Fixture::start().await;
+    fixture.cluster.retain_all(Slow::CatchUp);
     // One client reads everything at once, and the other a little at a time.
     for room in [MUCH, 64 << 10] {
-        let mut socket = listens(&fixture, "/v1/ws?topic=news", room).await;
+        let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", room).await;
         for _ in 0..3 {
             let first = burst(&fixture, "news");
             has_all(&mut socket, first).await;
@@ -66,13 +48,13 @@ async fn a_burst_is_there_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_resuming_client_gets_all_missed_messages_at_once() {
-    let fixture = fixture().await;
-    fixture.cluster.rules(&many(Slow::CatchUp));
+    let fixture = Fixture::start().await;
+    fixture.cluster.retain_all(Slow::CatchUp);
     let seen = fixture.cluster.publish("news", "seen");
     let uri = format!("/v1/ws?topic=news&from={seen}");
     let first = burst(&fixture, "news");
     // This is read from history pages, because there is no tail yet.
-    let mut keeper = listens(&fixture, &uri, MUCH).await;
+    let mut keeper = Socket::listen_with_room(&fixture, &uri, MUCH).await;
     has_all(&mut keeper, first).await;
     // This is read from the tail, which holds most of the second burst.
     let second = burst(&fixture, "news");
@@ -80,7 +62,7 @@ async fn a_resuming_client_gets_all_missed_messages_at_once() {
     let pages = fixture.cluster.reads().1;
     let inside = Position::new(second.epoch.0, second.offset.0 + BURST / 2);
     let uri = format!("/v1/ws?topic=news&from={}", inside.before());
-    let mut back = listens(&fixture, &uri, MUCH).await;
+    let mut back = Socket::listen_with_room(&fixture, &uri, MUCH).await;
     has(&mut back, inside, BURST / 2).await;
     assert_eq!(fixture.cluster.reads().1, pages, "the tail has it");
     keeper.close().await;
@@ -90,9 +72,9 @@ async fn a_resuming_client_gets_all_missed_messages_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn topics_behind_a_burst_do_not_wait_for_it() {
-    let fixture = fixture().await;
-    fixture.cluster.rules(&many(Slow::CatchUp));
-    let mut socket = listens(&fixture, "/v1/ws?topic=news&topic=chat", MUCH).await;
+    let fixture = Fixture::start().await;
+    fixture.cluster.retain_all(Slow::CatchUp);
+    let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news&topic=chat", MUCH).await;
     burst(&fixture, "news");
     burst(&fixture, "chat");
     let (mut news, mut chat) = (0, 0);
@@ -112,23 +94,17 @@ async fn topics_behind_a_burst_do_not_wait_for_it() {
 /// A topic that needs history pages is served even while another topic always has new messages.
 #[tokio::test(start_paused = true)]
 async fn a_busy_topic_does_not_keep_another_from_its_pages() {
-    let fixture = fixture().await;
-    fixture.cluster.rules(&many(Slow::CatchUp));
+    let fixture = Fixture::start().await;
+    fixture.cluster.retain_all(Slow::CatchUp);
     let seen = fixture.cluster.publish("chat", "seen");
     let first = burst(&fixture, "chat");
     let head = fixture.cluster.publish("news", "head");
-    let mut cursor = fanfare_core::cursor::Cursor::default();
-    for (topic, at) in [("chat", seen), ("news", head)] {
-        let topic: fanfare_core::name::TopicName = topic.parse().unwrap();
-        cursor.set(topic.hash64(), at);
-    }
+    let cursor = cursor_of(&[("chat", seen), ("news", head)]);
     let uri = format!("/v1/sse?topic=news&topic=chat&cursor={cursor}");
-    let mut events = Events::open(&fixture, &uri, &[]).await;
-    subscribed(events.frame().await);
-    subscribed(events.frame().await);
+    let mut events = Events::listen(&fixture, &uri).await;
     let (mut next, mut others) = (first, 0);
     while next.offset.0 < first.offset.0 + BURST {
-        let item = one(events.frame().await);
+        let item = events.one_item().await;
         if item.starts_with(&format!("{next} ")) {
             next = next.next();
         } else {
@@ -145,9 +121,9 @@ async fn a_busy_topic_does_not_keep_another_from_its_pages() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_resumes_mid_burst_after_its_last_frame() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let uri = "/v1/ws?topic=news&topic=chat";
-    let mut socket = listens(&fixture, &format!("{uri}&cursors=true"), MUCH).await;
+    let mut socket = Socket::listen_with_room(&fixture, &format!("{uri}&cursors=true"), MUCH).await;
     let payload = "x".repeat(500);
     // One run that needs several frames.
     let last = fixture.cluster.publish_all("news", &[&*payload; 60]);

@@ -5,30 +5,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use fanfare_core::cursor::Cursor;
+use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_http::StreamReset;
 use fanfare_protocol::json::Received;
-use fanfare_protocol::json::server_frame::ServerFrame;
+use fanfare_protocol::json::problem::Problem;
+use fanfare_protocol::json::server_frame::{ServerFrame, Subscribed, Welcome};
 use fanfare_protocol::sse::{Event, Parser, SseItem};
 use futures_util::{SinkExt as _, StreamExt as _};
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt as _;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto;
-use hyper_util::service::TowerToHyperService;
 use tokio::io::AsyncWriteExt as _;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tower::ServiceExt as _;
 
-use crate::testing::{Answer, Fixture, WaitBudget, pipe};
+use crate::testing::{Answer, Fixture, WaitBudget, call};
 
 /// The number of consecutive heartbeats after which a wait fails. Heartbeats never stop by
 /// themselves.
 const QUIET: usize = 10;
 
 /// Sends a request without a body and reads the whole response.
-pub(super) async fn get(fixture: &Fixture, uri: &str, headers: &[(&str, &str)]) -> Answer {
+pub(super) async fn get(fixture: &Fixture, uri: &str) -> Answer {
+    get_with(fixture, uri, &[]).await
+}
+
+pub(super) async fn get_with(fixture: &Fixture, uri: &str, headers: &[(&str, &str)]) -> Answer {
     send(fixture, "GET", uri, headers).await
 }
 
@@ -38,33 +42,15 @@ pub(super) async fn send(
     uri: &str,
     headers: &[(&str, &str)],
 ) -> Answer {
-    let response = respond(fixture, method, uri, headers).await;
-    let (parts, body) = response.into_parts();
-    let body = fixture
+    let response = answered(fixture, request(method, uri, headers)).await;
+    fixture
         .wait_budget
-        .soon("the end of a body", body.collect());
-    let body = body.await.unwrap().to_bytes();
-    Answer {
-        status: parts.status.as_u16(),
-        headers: parts.headers,
-        body: String::from_utf8(body.to_vec()).unwrap(),
-    }
-}
-
-async fn respond(
-    fixture: &Fixture,
-    method: &str,
-    uri: &str,
-    headers: &[(&str, &str)],
-) -> http::Response<Body> {
-    answered(fixture, request(method, uri, headers)).await
+        .soon("the end of a body", Answer::read(response))
+        .await
 }
 
 pub(super) fn request(method: &str, uri: &str, headers: &[(&str, &str)]) -> http::request::Builder {
-    let mut request = Request::builder()
-        .method(method)
-        .uri(uri)
-        .header("host", "edge.example");
+    let mut request = Request::builder().method(method).uri(uri);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
@@ -75,9 +61,8 @@ pub(super) async fn answered(
     fixture: &Fixture,
     request: http::request::Builder,
 ) -> http::Response<Body> {
-    let request = request.body(Body::empty()).unwrap();
-    let answer = fixture.router.clone().oneshot(request);
-    fixture.wait_budget.soon("an answer", answer).await.unwrap()
+    let answer = call(&fixture.router, request, Body::empty());
+    fixture.wait_budget.soon("an answer", answer).await
 }
 
 /// An EventSource.
@@ -92,7 +77,19 @@ pub(super) struct Events {
 
 impl Events {
     pub(super) async fn open(fixture: &Fixture, uri: &str, headers: &[(&str, &str)]) -> Self {
-        Self::of(fixture, respond(fixture, "GET", uri, headers).await)
+        Self::of(
+            fixture,
+            answered(fixture, request("GET", uri, headers)).await,
+        )
+    }
+
+    /// Opens an EventSource, and reads the `subscribed` frames of the topics in its URI.
+    pub(super) async fn listen(fixture: &Fixture, uri: &str) -> Self {
+        let mut events = Self::open(fixture, uri, &[]).await;
+        for _ in uri.matches("topic=") {
+            subscribed(events.frame().await);
+        }
+        events
     }
 
     /// Opens an EventSource over a stream that the server can reset.
@@ -143,6 +140,11 @@ impl Events {
         self.event().await.into_frame().unwrap()
     }
 
+    /// Returns a summary of the next event, which must be an item.
+    pub(super) async fn one_item(&mut self) -> String {
+        one(self.frame().await)
+    }
+
     pub(super) fn last_id(&self) -> &str {
         self.parser.last_id().unwrap()
     }
@@ -161,17 +163,23 @@ impl Socket {
         Self::with_room(fixture, uri, 64 << 10).await
     }
 
+    /// Opens a socket, and reads `welcome` and the `subscribed` frames of the topics in its URI.
+    pub(super) async fn listen(fixture: &Fixture, uri: &str) -> Self {
+        Self::listen_with_room(fixture, uri, 64 << 10).await
+    }
+
+    pub(super) async fn listen_with_room(fixture: &Fixture, uri: &str, room: usize) -> Self {
+        let mut socket = Self::with_room(fixture, uri, room).await;
+        socket.welcome().await;
+        for _ in uri.matches("topic=") {
+            subscribed(socket.frame().await);
+        }
+        socket
+    }
+
     /// `room` is the size of the client's socket buffer.
-    pub(super) async fn with_room(fixture: &Fixture, uri: &str, room: usize) -> Self {
-        let (client, server) = pipe(room);
-        let service = TowerToHyperService::new(fixture.router.clone());
-        fixture.deps.tracker.spawn(async move {
-            let connection = auto::Builder::new(TokioExecutor::new());
-            connection
-                .serve_connection_with_upgrades(TokioIo::new(server), service)
-                .await
-                .ok();
-        });
+    async fn with_room(fixture: &Fixture, uri: &str, room: usize) -> Self {
+        let client = fixture.connect(room);
         let uri = format!("ws://edge.example{uri}");
         let handshake = tokio_tungstenite::client_async(uri, client);
         let wait_budget = fixture.wait_budget.clone();
@@ -186,6 +194,12 @@ impl Socket {
 
     pub(super) async fn say(&mut self, json: &str) {
         self.message(Message::text(json)).await;
+    }
+
+    /// Sends a request that has only an ID and a topic, such as `subscribe`.
+    pub(super) async fn request(&mut self, kind: &str, id: u64, topic: &str) {
+        let frame = format!(r#"{{"type":"{kind}","id":{id},"topic":"{topic}"}}"#);
+        self.say(&frame).await;
     }
 
     pub(super) async fn message(&mut self, message: Message) {
@@ -212,6 +226,28 @@ impl Socket {
                 Message::Ping(_) | Message::Pong(_) => {}
                 other => panic!("not a frame of the protocol: {other:?}"),
             }
+        }
+    }
+
+    pub(super) async fn welcome(&mut self) -> Welcome {
+        match self.frame().await {
+            ServerFrame::Welcome(welcome) => welcome,
+            other => panic!("not a welcome: {other:?}"),
+        }
+    }
+
+    pub(super) async fn subscribed(&mut self) -> Subscribed {
+        match self.frame().await {
+            ServerFrame::Subscribed(subscribed) => subscribed,
+            other => panic!("not subscribed: {other:?}"),
+        }
+    }
+
+    /// Returns the request ID and the problem of the next frame, which must be an error.
+    pub(super) async fn error(&mut self) -> (Option<u64>, Problem) {
+        match self.frame().await {
+            ServerFrame::Error { id, problem } => (id, problem),
+            other => panic!("not an error: {other:?}"),
         }
     }
 
@@ -341,4 +377,19 @@ pub(super) fn subscribed(frame: ServerFrame) -> (String, Option<Position>, Posit
         }
         other => panic!("not an answer: {other:?}"),
     }
+}
+
+/// Asserts that a summarized item is the message at this position.
+#[track_caller]
+pub(super) fn assert_at(item: &str, epoch: u64, offset: u64) {
+    let at = format!("{epoch}-{offset} ");
+    assert!(item.starts_with(&at), "{at}is not {item:.30}");
+}
+
+pub(super) fn cursor_of(positions: &[(&str, Position)]) -> Cursor {
+    let mut cursor = Cursor::default();
+    for (topic, at) in positions {
+        cursor.set(topic.parse::<TopicName>().unwrap().hash64(), *at);
+    }
+    cursor
 }

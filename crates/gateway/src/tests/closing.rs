@@ -1,11 +1,9 @@
 //! Publishes that were sent before a WebSocket closed are still published.
 
-use fanfare_protocol::poll::PollBody;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::client::{Socket, briefs, get};
-use super::ws::{fixture, greeted};
-use crate::testing::Fixture;
+use super::ws::greeted;
+use super::*;
 
 const TEXT: u8 = 1;
 const CLOSE: u8 = 8;
@@ -38,12 +36,10 @@ async fn close_code(socket: &mut Socket) -> u16 {
 }
 
 async fn assert_all_published(fixture: Fixture) {
-    fixture
-        .until("the session has ended", || fixture.edge.sessions() == 0)
-        .await;
+    fixture.until_no_sessions().await;
     fixture.edge.publisher().idle().await;
-    let response = get(&fixture, "/v1/poll?topic=bye&from=first&limit=1000", &[]).await;
-    let items = briefs(&PollBody::read(response.body.as_bytes()).unwrap().items);
+    let response = get(&fixture, "/v1/poll?topic=bye&from=first&limit=1000").await;
+    let items = briefs(&response.poll().items);
     let numbers = items
         .iter()
         .map(|item| item.split_once(' ').unwrap().1.parse::<u64>().unwrap());
@@ -53,7 +49,7 @@ async fn assert_all_published(fixture: Fixture) {
 
 #[tokio::test(start_paused = true)]
 async fn publishes_before_a_close_are_published() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let mut socket = publish(&fixture, &frame(CLOSE, &1_000_u16.to_be_bytes())).await;
     assert_eq!(close_code(&mut socket).await, 1_000);
     drop(socket);
@@ -62,7 +58,7 @@ async fn publishes_before_a_close_are_published() {
 
 #[tokio::test(start_paused = true)]
 async fn publishes_before_a_half_close_are_published() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let mut socket = publish(&fixture, &[]).await;
     socket.half_close().await;
     assert_all_published(fixture).await;
@@ -70,14 +66,14 @@ async fn publishes_before_a_half_close_are_published() {
 
 #[tokio::test(start_paused = true)]
 async fn publishes_of_a_client_that_is_gone_are_published() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     drop(publish(&fixture, &[]).await);
     assert_all_published(fixture).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_close_whose_reason_is_not_utf8_gets_1007() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let mut socket = greeted(&fixture).await;
     socket.raw(&frame(CLOSE, b"\x03\xe8\xff")).await;
     assert_eq!(close_code(&mut socket).await, 1_007);

@@ -3,57 +3,25 @@
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto;
-use hyper_util::service::TowerToHyperService;
-use tokio::io::DuplexStream;
-use tokio_util::task::TaskTracker;
 
-use crate::config::{GatewayConfig, Hosts};
-use crate::testing::Fixture;
 use axum::body::Body;
-use fanfare_edge::config::EdgeConfig;
 use http::{Method, Request};
 
-fn connect(fixture: &Fixture, tracker: &TaskTracker) -> TokioIo<DuplexStream> {
-    let (client, server) = tokio::io::duplex(4 << 10);
-    let service = TowerToHyperService::new(fixture.router.clone());
-    tracker.spawn(async move {
-        let server = TokioIo::new(server);
-        auto::Builder::new(TokioExecutor::new())
-            .serve_connection_with_upgrades(server, service)
-            .await
-            .ok();
-    });
-    TokioIo::new(client)
-}
-
-async fn fixture_with_host() -> Fixture {
-    let config = GatewayConfig {
-        hosts: Hosts::Listed(vec!["push.example".to_owned()]),
-        ..GatewayConfig::default()
-    };
-    Fixture::open_with(config, EdgeConfig::default()).await
-}
+use super::*;
 
 #[tokio::test]
 async fn one_connection_serves_many_requests() {
-    let fixture = fixture_with_host().await;
-    let tracker = TaskTracker::new();
-    let io = connect(&fixture, &tracker);
+    let fixture = Fixture::with_listed_host(EdgeConfig::default()).await;
+    let io = TokioIo::new(fixture.connect(4 << 10));
     let (mut client, connection) = hyper::client::conn::http1::handshake(io).await.unwrap();
-    tracker.spawn(connection);
+    fixture.deps.tracker.spawn(connection);
     let large = Bytes::from("x".repeat(60 << 10));
     for (method, uri, body, status) in [
-        (Method::POST, "/v1/publish?topic=news", large.clone(), 200),
+        (Method::POST, NEWS, large.clone(), 200),
         (Method::HEAD, "/v1/errors/internal", Bytes::new(), 200),
         (Method::OPTIONS, "/v1/publish", Bytes::new(), 204),
         (Method::DELETE, "/v1/publish", Bytes::new(), 405),
-        (
-            Method::POST,
-            "/v1/publish?topic=news",
-            Bytes::from("last"),
-            200,
-        ),
+        (Method::POST, NEWS, Bytes::from("last"), 200),
     ] {
         let request = Request::builder()
             .method(&method)
@@ -76,14 +44,13 @@ async fn one_connection_serves_many_requests() {
 
 #[tokio::test]
 async fn http2_names_the_host_in_its_uri() {
-    let fixture = fixture_with_host().await;
-    let tracker = TaskTracker::new();
-    let io = connect(&fixture, &tracker);
+    let fixture = Fixture::with_listed_host(EdgeConfig::default()).await;
+    let io = TokioIo::new(fixture.connect(4 << 10));
     let executor = TokioExecutor::new();
     let (mut client, connection) = hyper::client::conn::http2::handshake(executor, io)
         .await
         .unwrap();
-    tracker.spawn(connection);
+    fixture.deps.tracker.spawn(connection);
     for (host, status) in [("push.example", 200), ("evil.example", 403)] {
         let uri = format!("http://{host}/v1/publish?topic=news");
         let request = Request::post(uri)
@@ -100,7 +67,7 @@ async fn http2_names_the_host_in_its_uri() {
 
 #[tokio::test]
 async fn the_pages_of_a_mode_are_guarded_and_have_the_headers_of_every_answer() {
-    let fixture = fixture_with_host().await;
+    let fixture = Fixture::with_listed_host(EdgeConfig::default()).await;
     let page = axum::Router::new().route("/", axum::routing::get(async || "hi"));
     let pages = fixture.gateway.pages(page);
     for (method, host, status) in [

@@ -1,30 +1,21 @@
 //! `from=first` reads a topic from its first message, or reports a gap if that is gone.
 
-use std::time::Duration;
-
 use fanfare_core::gap::{Answer, Since};
-use fanfare_core::position::Position;
-use fanfare_core::rule::{RuleLayer, RuleTable};
-use fanfare_protocol::poll::PollBody;
-use fanfare_rpc::public::{
-    Caller, Event, History as _, HistoryRequest, Start, SubscribeRequest, Subscriber as _,
-};
+use fanfare_core::rule::RuleLayer;
+use fanfare_rpc::public::{Event, History as _};
 
-use super::client::{Events, Socket, briefs, get, one, subscribed};
-use super::ws::{fixture, greeted};
-use crate::testing::Fixture;
+use super::grpc::{page, request, start, subscribe};
+use super::ws::greeted;
+use super::*;
 
 /// `whole` has both its messages. `cut` has only the last of three.
 async fn topics() -> (Fixture, Position, Position) {
-    let fixture = fixture().await;
-    let mut table = RuleTable::default();
-    table.version = 1;
+    let fixture = Fixture::start().await;
     let layer = RuleLayer {
         retain_count: Some(1),
         ..RuleLayer::default()
     };
-    assert!(table.put("cut".parse().unwrap(), layer));
-    fixture.cluster.rules(&table);
+    fixture.cluster.set_rules("cut", layer);
     let whole = fixture.cluster.publish_all("whole", &["1", "2"]);
     let cut = fixture.cluster.publish_all("cut", &["1", "2", "3"]);
     (fixture, whole, cut)
@@ -36,8 +27,8 @@ fn gap_and_rest(cut: Position) -> [String; 2] {
 }
 
 async fn poll(fixture: &Fixture, query: &str) -> (String, Vec<String>) {
-    let response = get(fixture, &format!("/v1/poll?from=first&{query}"), &[]).await;
-    let body = PollBody::read(response.body.as_bytes()).expect(&response.body);
+    let response = get(fixture, &format!("/v1/poll?from=first&{query}")).await;
+    let body = response.poll();
     (
         body.topics[0].answer.as_str().to_owned(),
         briefs(&body.items),
@@ -68,10 +59,9 @@ async fn polls_start_at_the_first_message_or_with_a_gap() {
     let page = get(
         &fixture,
         "/v1/poll?topic=cut&from=first&format=html&follow=5",
-        &[],
     )
     .await;
-    assert!(page.body.contains("data-missed=\"2\""), "{}", page.body);
+    assert_contains(&page.body, "data-missed=\"2\"");
     fixture.close().await;
 }
 
@@ -104,7 +94,7 @@ async fn streams_start_with_the_gap_also_while_others_follow_the_topic() {
     let mut events = Events::open(&fixture, "/v1/sse?topic=cut&from=first", &[]).await;
     assert_eq!(subscribed(events.frame().await), answer);
     assert_eq!(
-        [one(events.frame().await), one(events.frame().await)],
+        [events.one_item().await, events.one_item().await],
         gap_and_rest(cut)
     );
 
@@ -126,32 +116,15 @@ async fn streams_start_with_the_gap_also_while_others_follow_the_topic() {
 #[tokio::test(start_paused = true)]
 async fn grpc_sessions_and_pages_start_with_the_gap() {
     let (fixture, _, cut) = topics().await;
-    let request = HistoryRequest {
-        topic: "cut".parse().unwrap(),
-        after: Some(Position::NONE),
-        limit: 10,
-        min_position: None,
-        wait: Duration::ZERO,
-    };
-    let start = Start {
-        topic: request.topic.clone(),
-        since: Some(Since::FIRST),
-        min_position: None,
-    };
-    let page = fixture.grpc.page(Caller::default(), request);
-    let page = page.await.unwrap();
+    let page = page(&fixture, request("cut", Some(Position::NONE))).await;
     let gap = page.page.gap.unwrap();
     assert_eq!(
         (gap.from, gap.missed, page.next),
         (cut.stream_start(), Some(2), cut)
     );
 
-    let request = SubscribeRequest {
-        topics: vec![start],
-        ..SubscribeRequest::default()
-    };
-    let events = fixture.grpc.subscribe(Caller::default(), request);
-    let Some(Event::Subscribed(subscribed)) = events.await.unwrap().recv().await else {
+    let mut events = subscribe(&fixture, vec![start("cut", Some(Since::FIRST))]).await;
+    let Some(Event::Subscribed(subscribed)) = events.recv().await else {
         panic!("not subscribed")
     };
     assert_eq!(subscribed.answer, Answer::Gap(gap));

@@ -1,22 +1,19 @@
 //! Tests of the services behind the public gRPC API, called directly.
 
-use std::time::Duration;
-
 use fanfare_core::gap::{Answer, Since};
-use fanfare_core::position::Position;
 use fanfare_core::presence::Join;
-use fanfare_core::rule::{RuleLayer, RuleTable};
+use fanfare_core::rule::RuleLayer;
 use fanfare_rpc::items;
 use fanfare_rpc::public::{
-    Caller, Event, History as _, HistoryRequest, Start, SubscribeRequest, Subscriber as _,
+    Caller, Event, History as _, HistoryPage, HistoryRequest, Start, SubscribeRequest,
+    Subscriber as _,
 };
 use tokio::sync::mpsc;
 
 use super::signed_in::SignedIn;
-use crate::testing::Fixture;
-use fanfare_edge::config::EdgeConfig;
+use super::*;
 
-fn start(topic: &str, since: Option<Since>) -> Start {
+pub(super) fn start(topic: &str, since: Option<Since>) -> Start {
     Start {
         topic: topic.parse().unwrap(),
         since,
@@ -24,11 +21,7 @@ fn start(topic: &str, since: Option<Since>) -> Start {
     }
 }
 
-async fn opened() -> Fixture {
-    Fixture::open(EdgeConfig::default()).await
-}
-
-async fn subscribe(fixture: &Fixture, topics: Vec<Start>) -> mpsc::Receiver<Event> {
+pub(super) async fn subscribe(fixture: &Fixture, topics: Vec<Start>) -> mpsc::Receiver<Event> {
     let request = SubscribeRequest {
         topics,
         ..SubscribeRequest::default()
@@ -38,11 +31,15 @@ async fn subscribe(fixture: &Fixture, topics: Vec<Start>) -> mpsc::Receiver<Even
     fixture.wait_budget.soon("an answer", answer).await.unwrap()
 }
 
+pub(super) async fn page(fixture: &Fixture, request: HistoryRequest) -> HistoryPage {
+    fixture.grpc.page(Caller::default(), request).await.unwrap()
+}
+
 async fn next(fixture: &Fixture, events: &mut mpsc::Receiver<Event>) -> Option<Event> {
     fixture.wait_budget.soon("an event", events.recv()).await
 }
 
-fn request(topic: &str, after: Option<Position>) -> HistoryRequest {
+pub(super) fn request(topic: &str, after: Option<Position>) -> HistoryRequest {
     let topic = topic.parse().unwrap();
     HistoryRequest {
         topic,
@@ -55,7 +52,7 @@ fn request(topic: &str, after: Option<Position>) -> HistoryRequest {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_hears_answers_items_and_the_end() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "1");
     let mut events = subscribe(&fixture, vec![start("news", None)]).await;
     let Some(Event::Subscribed(answer)) = next(&fixture, &mut events).await else {
@@ -70,10 +67,7 @@ async fn a_call_hears_answers_items_and_the_end() {
     let payload = b"2";
     assert!(heard.encoded.windows(1).any(|window| window == payload));
     let topic = "news".parse().unwrap();
-    let page = fixture
-        .grpc
-        .page(Caller::default(), request("news", Some(head)));
-    let page = page.await.unwrap().page;
+    let page = page(&fixture, request("news", Some(head))).await.page;
     let expected = items::encode_messages(&topic, page.messages.iter().map(AsRef::as_ref));
     assert_eq!(heard.encoded, *expected.bytes());
     assert_eq!(page.messages[0].position, at);
@@ -91,7 +85,7 @@ async fn a_call_hears_answers_items_and_the_end() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_that_is_not_read_loses_nothing_and_one_that_is_dropped_leaves_nothing() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let mut events = subscribe(&fixture, vec![start("news", None)]).await;
     let mut cursors = Vec::new();
     for n in 0..500 {
@@ -119,19 +113,11 @@ async fn a_call_that_is_not_read_loses_nothing_and_one_that_is_dropped_leaves_no
 
 #[tokio::test(start_paused = true)]
 async fn history_comes_in_pages_and_waits_if_asked() {
-    let fixture = opened().await;
-    let texts: Vec<String> = (1..=25).map(|n| n.to_string()).collect();
-    let head = fixture.cluster.publish_all(
-        "news",
-        &texts.iter().map(String::as_str).collect::<Vec<_>>(),
-    );
-    let history = &fixture.grpc;
+    let fixture = Fixture::start().await;
+    let head = fixture.cluster.publish_numbers("news", 1..=25);
     let (mut after, mut sizes) = (None, Vec::new());
     loop {
-        let answer = history
-            .page(Caller::default(), request("news", after))
-            .await
-            .unwrap();
+        let answer = page(&fixture, request("news", after)).await;
         sizes.push(answer.page.messages.len());
         after = Some(answer.next);
         if !answer.more {
@@ -144,19 +130,16 @@ async fn history_comes_in_pages_and_waits_if_asked() {
         wait: Duration::from_secs(30),
         ..request("news", Some(head))
     };
-    let waited = history.page(Caller::default(), waiting);
+    let waited = page(&fixture, waiting);
     let published = async {
-        fixture.deps.clock.sleep(Duration::from_secs(3)).await;
+        fixture.sleep_secs(3).await;
         fixture.cluster.publish("news", "26")
     };
     let (answer, at) = tokio::join!(waited, published);
-    assert_eq!(answer.unwrap().next, at);
+    assert_eq!(answer.next, at);
 
     fixture.cluster.delete("news");
-    let gone = history
-        .page(Caller::default(), request("news", Some(at)))
-        .await
-        .unwrap();
+    let gone = page(&fixture, request("news", Some(at))).await;
     assert_eq!(
         gone.page.gap.map(|gap| (gap.from, gap.to)),
         Some((at, gone.next))
@@ -166,15 +149,12 @@ async fn history_comes_in_pages_and_waits_if_asked() {
 
 #[tokio::test(start_paused = true)]
 async fn a_page_that_may_wait_says_where_the_history_begins_now() {
-    let fixture = opened().await;
-    let mut few = RuleTable::default();
-    few.version = 1;
+    let fixture = Fixture::start().await;
     let three = RuleLayer {
         retain_count: Some(3),
         ..RuleLayer::default()
     };
-    assert!(few.put("news".parse().unwrap(), three));
-    fixture.cluster.rules(&few);
+    fixture.cluster.set_rules("news", three);
     fixture.cluster.publish("news", "1");
     // This node has had a reader of the topic since then.
     let mut events = subscribe(&fixture, vec![start("news", None)]).await;
@@ -190,8 +170,7 @@ async fn a_page_that_may_wait_says_where_the_history_begins_now() {
             wait,
             ..request("news", Some(seen))
         };
-        let history = &fixture.grpc;
-        let answer = history.page(Caller::default(), request).await.unwrap();
+        let answer = page(&fixture, request).await;
         assert_eq!((answer.page.messages.len(), answer.next), (1, head));
         assert_eq!(answer.page.start.offset.0, 7, "{wait:?}");
     }
@@ -201,7 +180,7 @@ async fn a_page_that_may_wait_says_where_the_history_begins_now() {
 
 #[tokio::test(start_paused = true)]
 async fn what_may_not_be_read_is_refused_before_anything_is_attached() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let topics = vec![start("news", None), start("$vault", None)];
     let request = SubscribeRequest {
         topics,
@@ -217,10 +196,6 @@ async fn what_may_not_be_read_is_refused_before_anything_is_attached() {
 async fn a_forbidden_topic_is_reported_before_invalid_join_data() {
     let user = SignedIn::open(EdgeConfig::default()).await;
     for (topic, code) in [("secrets", "forbidden"), ("news", "invalid_argument")] {
-        let caller = Caller {
-            authorization: Some(user.bearer.clone()),
-            ..Caller::default()
-        };
         let join = Join {
             topic: topic.parse().unwrap(),
             data: Some("{bad".to_owned()),
@@ -233,7 +208,7 @@ async fn a_forbidden_topic_is_reported_before_invalid_join_data() {
             joins: vec![join],
             ..SubscribeRequest::default()
         };
-        let refused = user.fixture.grpc.subscribe(caller, request).await;
+        let refused = user.fixture.grpc.subscribe(user.caller(), request).await;
         assert_eq!(refused.unwrap_err().code.as_str(), code);
     }
     user.fixture.close().await;

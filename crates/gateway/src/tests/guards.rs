@@ -2,43 +2,31 @@
 
 use std::net::SocketAddr;
 
-use crate::config::{GatewayConfig, Hosts, Origins};
-use crate::testing::Fixture;
+use crate::config::{GatewayConfig, Origins};
 use axum::extract::ConnectInfo;
-use fanfare_edge::config::EdgeConfig;
+use fanfare_edge::limits::Rate;
 use http::Request;
 
-const NEWS: &str = "/v1/publish?topic=news";
-
-fn post(uri: &str) -> http::request::Builder {
-    Request::post(uri)
-}
+use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn an_open_node_refuses_credentials_it_cannot_check() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     for value in ["Bearer eyJ", "Bearer ffk_1", "Bearer"] {
         let answer = fixture
             .send(post(NEWS).header("Authorization", value), "x")
             .await;
         assert_eq!(
             answer.problem(),
-            (
-                401,
-                "unauthenticated".into(),
-                "not_placed".into(),
-                "reauthenticate".into()
-            )
+            "401 unauthenticated not_placed reauthenticate"
         );
         assert_eq!(answer.header("www-authenticate"), "Bearer");
         assert!(!answer.body.contains("eyJ"));
     }
     let both = Request::get("/v1/sse?topic=news&token=eyJ").header("Authorization", "Bearer eyJ");
     let answer = fixture.send(both, "").await;
-    assert_eq!(
-        (answer.problem().0, answer.json()["field"].as_str()),
-        (400, Some("token"))
-    );
+    assert_contains(&answer.problem(), "400 ");
+    assert_eq!(answer.json()["field"], "token");
     let password = post(NEWS).header("Authorization", "Basic YW5uYTpi");
     assert_eq!(
         fixture.send(password, "x").await.status,
@@ -59,19 +47,14 @@ async fn an_open_node_refuses_credentials_it_cannot_check() {
 
 #[tokio::test(start_paused = true)]
 async fn paths_and_methods_that_are_not_there_are_told() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let answer = fixture.send(Request::get("/v1/nothing"), "").await;
-    assert_eq!(
-        answer.problem(),
-        (404, "no_route".into(), "none".into(), "give_up".into())
-    );
+    assert_eq!(answer.problem(), "404 no_route none give_up");
     let answer = fixture.send(post("/v1/nothing"), "").await;
-    assert_eq!(answer.problem().2, "not_placed");
+    assert_contains(&answer.problem(), " not_placed ");
     let answer = fixture.send(Request::get(NEWS), "").await;
-    assert_eq!(
-        (answer.problem().0, answer.header("allow")),
-        (405, "POST, OPTIONS")
-    );
+    assert_contains(&answer.problem(), "405 ");
+    assert_eq!(answer.header("allow"), "POST, OPTIONS");
     let answer = fixture.send(Request::head("/v1/sse?topic=news"), "").await;
     assert_eq!(
         (answer.status, answer.header("allow")),
@@ -80,48 +63,33 @@ async fn paths_and_methods_that_are_not_there_are_told() {
     let answer = fixture.send(Request::get("/v1/errors/no_quorum"), "").await;
     assert!(answer.status == 200 && answer.body.starts_with("no_quorum: "));
     assert_eq!(answer.header("content-type"), "text/plain; charset=utf-8");
-    assert_eq!(
-        fixture
-            .send(Request::get("/v1/errors/nonsense"), "")
-            .await
-            .status,
-        404
-    );
-    assert!(
-        fixture
-            .send(Request::get("/"), "")
-            .await
-            .body
-            .contains("fanfare")
-    );
+    for path in ["/v1/errors/nonsense", "/v1/publish/"] {
+        assert_eq!(get(&fixture, path).await.status, 404, "{path}");
+    }
+    assert_contains(&get(&fixture, "/").await.body, "fanfare");
 }
 
 #[tokio::test(start_paused = true)]
 async fn pages_of_other_origins_neither_publish_nor_read() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let foreign = || post(NEWS).header("Origin", "https://evil.example");
     let answer = fixture.send(foreign(), "x").await;
     assert_eq!(
         answer.problem(),
-        (
-            403,
-            "origin_not_allowed".into(),
-            "not_placed".into(),
-            "give_up".into()
-        )
+        "403 origin_not_allowed not_placed give_up"
     );
     assert!(answer.body.contains("edge.allowed_origins"));
     assert_eq!(answer.header("access-control-allow-origin"), "");
-    let answer = fixture
-        .send(Request::get("/v1/ws").header("Origin", "null"), "")
-        .await;
-    assert_eq!(answer.problem().0, 403);
-    let answer = fixture
-        .send(
-            Request::get("/v1/errors/draining").header("Origin", "https://evil.example"),
-            "",
-        )
-        .await;
+    let evil = [("origin", "https://evil.example")];
+    for (uri, origin) in [
+        ("/v1/ws", [("origin", "null")]),
+        ("/v1/sse?topic=news", evil),
+        ("/v1/tail?topic=news", evil),
+    ] {
+        let answer = get_with(&fixture, uri, &origin).await;
+        assert_contains(&answer.problem(), "403 origin_not_allowed");
+    }
+    let answer = get_with(&fixture, "/v1/errors/draining", &evil).await;
     assert_eq!(
         (answer.status, answer.header("access-control-allow-origin")),
         (200, "")
@@ -181,15 +149,11 @@ async fn allowed_pages_read_answers_and_errors() {
 
 #[tokio::test(start_paused = true)]
 async fn a_host_that_is_not_ours_is_a_rebound_name() {
-    let config = GatewayConfig {
-        hosts: Hosts::Listed(vec!["push.example".to_owned()]),
-        ..GatewayConfig::default()
-    };
-    let fixture = Fixture::open_with(config, EdgeConfig::default()).await;
+    let fixture = Fixture::with_listed_host(EdgeConfig::default()).await;
     let answer = fixture.send(post(NEWS), "x").await;
     assert_eq!(
-        (answer.problem().0, answer.problem().1),
-        (403, "origin_not_allowed".to_owned())
+        answer.problem(),
+        "403 origin_not_allowed not_placed give_up"
     );
     assert!(answer.body.contains("allowed_hosts"));
     // Load balancers send their own Host header in health checks.
@@ -198,44 +162,24 @@ async fn a_host_that_is_not_ours_is_a_rebound_name() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_are_rate_limited_per_address() {
-    let requests = Some(fanfare_edge::limits::Rate {
-        per_second: 1,
-        burst: 2,
-    });
-    let fixture = Fixture::open(EdgeConfig {
-        requests,
+    let config = EdgeConfig {
+        requests: Rate::of(1),
         ..EdgeConfig::default()
-    })
-    .await;
-    let from = |address: &str, uri: &str| {
+    };
+    let fixture = Fixture::open(config).await;
+    let publish_from = async |address: &str| {
         let address: SocketAddr = address.parse().unwrap();
-        post(uri).extension(ConnectInfo(address))
+        let request = post(NEWS).extension(ConnectInfo(address));
+        fixture.send(request, "x").await
     };
     for _ in 0..2 {
-        assert_eq!(
-            fixture.send(from("192.0.2.1:5", NEWS), "x").await.status,
-            200
-        );
+        assert_eq!(publish_from("192.0.2.1:5").await.status, 200);
     }
-    let answer = fixture.send(from("192.0.2.1:6", NEWS), "x").await;
-    assert_eq!(
-        answer.problem(),
-        (
-            429,
-            "rate_limited".into(),
-            "not_placed".into(),
-            "retry_later".into()
-        )
-    );
+    let answer = publish_from("192.0.2.1:6").await;
+    assert_eq!(answer.problem(), "429 rate_limited not_placed retry_later");
     assert_eq!(answer.header("retry-after"), "1");
-    assert_eq!(
-        fixture.send(from("192.0.2.2:5", NEWS), "x").await.status,
-        200
-    );
-    assert_eq!(
-        fixture.send(from("127.0.0.1:5", NEWS), "x").await.status,
-        200
-    );
+    assert_eq!(publish_from("192.0.2.2:5").await.status, 200);
+    assert_eq!(publish_from("127.0.0.1:5").await.status, 200);
     let stream = Request::get("/v1/sse?topic=news");
     let stream = stream.extension(ConnectInfo("192.0.2.1:7".parse::<SocketAddr>().unwrap()));
     let answer = fixture.send(stream, "").await;
@@ -243,5 +187,5 @@ async fn requests_are_rate_limited_per_address() {
         answer.status, 200,
         "an EventSource gives up on anything else"
     );
-    assert!(answer.body.contains("rate_limited"), "{}", answer.body);
+    assert_contains(&answer.body, "rate_limited");
 }

@@ -1,14 +1,11 @@
 //! Requests with many topics: how many are allowed, and which one a refusal names.
 
 use fanfare_core::cursor::Cursor;
-use fanfare_protocol::json::server_frame::ServerFrame;
-use fanfare_protocol::poll::PollBody;
-use serde_json::Value;
 
-use super::client::{Events, Socket, get};
 use super::signed_in::SignedIn;
-use crate::testing::Fixture;
 use fanfare_edge::config::{EdgeConfig, SessionLimits};
+
+use super::*;
 
 fn numbered(name: &str, count: usize) -> String {
     let pairs: Vec<_> = (0..count).map(|n| format!("{name}=t{n}")).collect();
@@ -20,53 +17,36 @@ async fn a_refusal_names_the_topic_as_it_was_sent() {
     let user = SignedIn::open(EdgeConfig::default()).await;
     let signed_in = [("authorization", user.bearer.as_str())];
     let long = "x".repeat(300);
-    for (query, headers, code, topic) in [
+    let (topics, joins) = (numbered("topic", 102), numbered("join", 102));
+    for (query, code, topic) in [
         (
             "topic=news&topic=user.J%C3%BCrgen",
-            &signed_in[..],
             "invalid_topic",
             "user.Jürgen",
         ),
-        (
-            "topic=news&topic=a%22%0A",
-            &signed_in,
-            "invalid_topic",
-            "a\"\n",
-        ),
-        (&format!("topic={long}"), &signed_in, "invalid_topic", &long),
-        (
-            "topic=news&join=order.*",
-            &signed_in,
-            "invalid_topic",
-            "order.*",
-        ),
-        (
-            "topic=news&topic=news",
-            &signed_in,
-            "invalid_argument",
-            "news",
-        ),
-        (
-            &numbered("topic", 102),
-            &signed_in,
-            "limit_exceeded",
-            "t100",
-        ),
-        (&numbered("join", 102), &signed_in, "limit_exceeded", "t100"),
-        ("topic=news&topic=secret", &signed_in, "forbidden", "secret"),
+        ("topic=news&topic=a%22%0A", "invalid_topic", "a\"\n"),
+        (&format!("topic={long}"), "invalid_topic", &long),
+        ("topic=news&join=order.*", "invalid_topic", "order.*"),
+        ("topic=news&topic=news", "invalid_argument", "news"),
+        (&topics, "limit_exceeded", "t100"),
+        (&joins, "limit_exceeded", "t100"),
+        ("topic=news&topic=secret", "forbidden", "secret"),
         (
             "topic=news&topic=$members.news",
-            &signed_in,
             "forbidden",
             "$members.news",
         ),
-        ("topic=news&join=secret", &signed_in, "forbidden", "secret"),
-        ("topic=news", &[], "unauthenticated", "news"),
-        ("join=news", &[], "unauthenticated", "news"),
+        ("topic=news&join=secret", "forbidden", "secret"),
+        ("topic=news", "unauthenticated", "news"),
+        ("join=news", "unauthenticated", "news"),
     ] {
+        let headers = match code {
+            "unauthenticated" => &[][..],
+            _ => &signed_in,
+        };
         for route in ["sse", "tail", "poll"] {
-            let response = get(&user.fixture, &format!("/v1/{route}?{query}"), headers).await;
-            let problem: Value = serde_json::from_str(&response.body).unwrap();
+            let response = get_with(&user.fixture, &format!("/v1/{route}?{query}"), headers).await;
+            let problem = response.json();
             let named = (problem["code"].as_str(), problem["topic"].as_str());
             assert_eq!(named, (Some(code), Some(topic)), "{route}?{query}");
         }
@@ -79,22 +59,10 @@ async fn the_most_topics_can_be_polled_streamed_and_resumed_on_a_websocket() {
     let mut config = EdgeConfig::default();
     config.sessions.topics = MOST;
     let fixture = Fixture::open(config).await;
-    let polled = get(
-        &fixture,
-        &format!("/v1/poll?{}", numbered("topic", MOST)),
-        &[],
-    )
-    .await;
-    let cursor = PollBody::read(polled.body.as_bytes()).unwrap().cursor;
-    let mut events = Events::open(
-        &fixture,
-        &format!("/v1/sse?{}", numbered("topic", MOST)),
-        &[],
-    )
-    .await;
-    for _ in 0..MOST {
-        assert!(matches!(events.frame().await, ServerFrame::Subscribed(_)));
-    }
+    let topics = numbered("topic", MOST);
+    let polled = get(&fixture, &format!("/v1/poll?{topics}")).await;
+    let cursor = polled.poll().cursor;
+    let events = Events::listen(&fixture, &format!("/v1/sse?{topics}")).await;
     let streamed: Cursor = events.last_id().parse().unwrap();
     assert_eq!(streamed.rows().len(), MOST);
     drop(events);
@@ -108,16 +76,12 @@ async fn the_most_topics_can_be_polled_streamed_and_resumed_on_a_websocket() {
             r#"{{"type":"hello","cursor":"{cursor}","client":"{name}"}}"#
         ))
         .await;
-    let ServerFrame::Welcome(welcome) = socket.frame().await else {
-        panic!("no welcome")
-    };
+    let welcome = socket.welcome().await;
     assert_eq!(welcome.limits.max_topics, MOST as u64);
     let subscribe = |n| format!(r#"{{"type":"subscribe","id":1,"topic":"t{n}"}}"#);
     for n in 0..MOST {
         socket.say(&subscribe(n)).await;
-        let ServerFrame::Subscribed(subscribed) = socket.frame().await else {
-            panic!("not subscribed")
-        };
+        let subscribed = socket.subscribed().await;
         assert_eq!(
             subscribed.cursor.is_some(),
             n < SessionLimits::DEFAULT_TOPICS
@@ -125,9 +89,7 @@ async fn the_most_topics_can_be_polled_streamed_and_resumed_on_a_websocket() {
     }
     assert_eq!(socket.one_item().await, format!("{missed} missed"));
     socket.say(&subscribe(MOST)).await;
-    let ServerFrame::Error { problem, .. } = socket.frame().await else {
-        panic!("no error")
-    };
+    let (_, problem) = socket.error().await;
     assert_eq!(problem.code.as_str(), "limit_exceeded");
     socket.close().await;
     fixture.close().await;

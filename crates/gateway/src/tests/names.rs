@@ -3,12 +3,11 @@
 use fanfare_rpc::public::{Caller, SubscribeRequest, Subscriber as _};
 use fanfare_rpc::roster::{ClientOrder, SessionsAsked};
 
-use super::client::{Events, Socket};
-use super::ws::fixture;
+use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn sessions_are_listed_with_their_names_and_joins() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let mut socket = Socket::open(&fixture, "/v1/ws").await;
     for frame in [
         r#"{"type":"hello","client":"Shop/1"}"#,
@@ -53,7 +52,7 @@ async fn sessions_are_listed_with_their_names_and_joins() {
 #[tokio::test(start_paused = true)]
 async fn sessions_with_many_long_joins_are_listed_in_shorter_pages() {
     const SESSIONS: usize = 45;
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let joins: Vec<_> = (0..100).map(|n| format!("join={n:0240}")).collect();
     let uri = format!("/v1/sse?{}", joins.join("&"));
     let mut streams = Vec::new();

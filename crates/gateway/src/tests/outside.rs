@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 
 use fanfare_core::code::Outcome;
-use fanfare_protocol::json::server_frame::ServerFrame;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 
-use super::client::{Socket, get, one, send};
-use super::ws::{fixture, greeted};
+use super::ws::greeted;
+use super::*;
 use crate::config::{GatewayConfig, Origins};
-use crate::testing::{Answer, Fixture};
-use fanfare_edge::config::EdgeConfig;
 
 /// Returns everything that a cache would store of a response.
 fn kept(answer: &Answer) -> (BTreeMap<String, String>, &str) {
@@ -42,7 +39,7 @@ async fn a_poll_for_everybody_is_the_same_whoever_asks_first() {
         let fixture = Fixture::open_with(http, EdgeConfig::default()).await;
         fixture.cluster.publish("news", "1");
         let url = "/v1/poll?topic=news";
-        let first = get(&fixture, url, &[]).await;
+        let first = get(&fixture, url).await;
         assert_eq!(first.header("cache-control"), "public, max-age=5");
         assert_eq!(
             first.header("vary"),
@@ -57,29 +54,31 @@ async fn a_poll_for_everybody_is_the_same_whoever_asks_first() {
                 ("accept", "application/json"),
             ],
         ] {
-            let other = get(&fixture, url, &headers).await;
+            let other = get_with(&fixture, url, &headers).await;
             assert_eq!(kept(&other), kept(&first), "{headers:?}");
         }
-        let visitor = get(&fixture, url, &[("accept", "text/html")]).await;
+        let visitor = get_with(&fixture, url, &[("accept", "text/html")]).await;
         assert!(visitor.body.starts_with("<article"));
         assert_eq!(visitor.header("cache-control"), "private, no-cache");
         let fragment = format!("{url}&format=html");
-        let fragment = get(&fixture, &fragment, &[("accept", "text/html")]).await;
+        let fragment = get_with(&fixture, &fragment, &[("accept", "text/html")]).await;
         assert_eq!(fragment.header("cache-control"), "public, max-age=5");
+        let nothing = get(&fixture, "/v1/poll?topic=news&wait=1").await;
+        assert_eq!(nothing.header("cache-control"), "no-store");
         fixture.close().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_length_is_that_of_the_whole_answer_or_is_not_told() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     fixture.cluster.publish("news", "1");
     for url in [
         "/v1/poll?topic=news",
         "/v1/poll?topic=news&format=html",
         "/",
     ] {
-        let full = get(&fixture, url, &[]).await;
+        let full = get(&fixture, url).await;
         let head = send(&fixture, "HEAD", url, &[]).await;
         assert_eq!(head.body, "");
         assert_eq!(
@@ -88,9 +87,9 @@ async fn a_length_is_that_of_the_whole_answer_or_is_not_told() {
             "{url}"
         );
     }
-    let full = get(&fixture, "/v1/poll?topic=news", &[]).await;
+    let full = get(&fixture, "/v1/poll?topic=news").await;
     let seen = [("if-none-match", full.header("etag"))];
-    let same = get(&fixture, "/v1/poll?topic=news", &seen).await;
+    let same = get_with(&fixture, "/v1/poll?topic=news", &seen).await;
     assert_eq!((same.status, same.header("content-length")), (304, ""));
     let preflight = send(&fixture, "OPTIONS", "/v1/sse", &[]).await;
     assert_eq!(
@@ -102,14 +101,14 @@ async fn a_length_is_that_of_the_whole_answer_or_is_not_told() {
 
 #[tokio::test(start_paused = true)]
 async fn a_handshake_of_another_version_is_told_ours() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let old = [
         ("connection", "upgrade"),
         ("upgrade", "websocket"),
         ("sec-websocket-version", "8"),
         ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
     ];
-    let answer = get(&fixture, "/v1/ws", &old).await;
+    let answer = get_with(&fixture, "/v1/ws", &old).await;
     assert_eq!(
         (answer.status, answer.header("sec-websocket-version")),
         (400, "13")
@@ -119,20 +118,16 @@ async fn a_handshake_of_another_version_is_told_ours() {
 
 #[tokio::test(start_paused = true)]
 async fn a_paste_that_is_too_long_is_refused_and_the_session_goes_on() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let mut socket = greeted(&fixture).await;
-    socket
-        .say(r#"{"type":"subscribe","id":2,"topic":"chat"}"#)
-        .await;
+    socket.request("subscribe", 2, "chat").await;
     assert!(matches!(socket.frame().await, ServerFrame::Subscribed(_)));
     let paste = "é".repeat(2 << 20);
     let publish = |id: u64, text: &str| {
         format!(r#"{{"type":"publish","id":{id},"topic":"chat","data":"{text}"}}"#)
     };
     socket.say(&publish(3, &paste)).await;
-    let ServerFrame::Error { id, problem } = socket.frame().await else {
-        panic!("the paste was taken")
-    };
+    let (id, problem) = socket.error().await;
     assert_eq!((id, problem.code.as_str()), (Some(3), "payload_too_large"));
     assert_eq!(problem.publish_outcome(), Outcome::NotPlaced);
     fixture.cluster.publish("chat", "still here");
@@ -143,7 +138,7 @@ async fn a_paste_that_is_too_long_is_refused_and_the_session_goes_on() {
 
 #[tokio::test(start_paused = true)]
 async fn a_websocket_violation_is_named_in_the_close() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let text = OpCode::Data(Data::Text);
     let mut reserved = Frame::message("{}", text, true);
     reserved.header_mut().rsv1 = true;
@@ -171,7 +166,7 @@ async fn an_explanation_is_found_behind_a_base_path() {
         ..GatewayConfig::default()
     };
     let fixture = Fixture::open_with(http, EdgeConfig::default()).await;
-    let answer = get(&fixture, "/v1/nothing", &[]).await;
+    let answer = get(&fixture, "/v1/nothing").await;
     let begin = "{\"type\":\"/push/v1/errors/no_route\",";
     assert!(answer.body.starts_with(begin), "{}", answer.body);
     fixture.close().await;

@@ -1,17 +1,14 @@
 //! Payloads with unusual encodings, cuts and content types. Every transport treats them alike, and
 //! a refusal says where the fault is.
 
-use std::sync::Arc;
-
+use fanfare_edge::testing::draft;
 use fanfare_rpc::public::{Caller, Publisher as _};
 
-use crate::testing::{Answer, Fixture};
 use axum::body::Body;
 use fanfare_core::receipt::Refusal;
-use fanfare_edge::config::EdgeConfig;
 use http::Request;
 
-const NEWS: &str = "/v1/publish?topic=news";
+use super::*;
 
 async fn json(fixture: &Fixture, body: impl Into<Body>) -> Answer {
     let request = Request::post(NEWS).header("Content-Type", "application/json");
@@ -24,31 +21,15 @@ async fn batch(fixture: &Fixture, body: impl Into<Body>) -> Answer {
 }
 
 async fn grpc(fixture: &Fixture, content_type: &str, payload: &str) -> Result<(), Refusal> {
-    use fanfare_core::message::{Ack, Content, Draft, Meta};
-    let meta = Meta {
-        content_type: content_type.parse().unwrap(),
-        ..Meta::default()
-    };
-    let draft = Draft {
-        topic: "news".parse().unwrap(),
-        content: Content {
-            payload: payload.to_owned().into(),
-            meta: Arc::new(meta),
-        },
-        key: None,
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
-    };
-    let publisher = &fixture.grpc;
-    let within = std::time::Duration::from_secs(5);
-    let answer = publisher.publish(Caller::default(), draft, within).await;
+    let draft = draft("news", content_type, payload);
+    let within = Duration::from_secs(5);
+    let answer = fixture.grpc.publish(Caller::default(), draft, within).await;
     answer.map(drop)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_byte_order_mark_before_json_is_dropped() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     assert_eq!(json(&fixture, "\u{feff}{\"n\":1}").await.status, 200);
     let line = "\u{feff}{\"topic\":\"news\",\"data\":{\"n\":2}}\r\n\u{feff}\n";
     assert!(batch(&fixture, line).await.body.contains("\"ack\""));
@@ -63,36 +44,36 @@ async fn a_byte_order_mark_before_json_is_dropped() {
 
 #[tokio::test(start_paused = true)]
 async fn json_that_nobody_could_read_is_refused_on_every_way_in() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let deep = format!("{}{}", "[".repeat(10_000), "]".repeat(10_000));
     let detail = "more than 100 levels of lists and objects, at column 101";
     let answer = json(&fixture, deep.clone()).await;
-    assert_eq!(answer.problem().1, "invalid_payload");
-    assert!(answer.body.contains(detail), "{}", answer.body);
+    assert_contains(&answer.problem(), " invalid_payload ");
+    assert_contains(&answer.body, detail);
     let line = format!("{{\"topic\":\"news\",\"data\":{deep}}}");
     let answer = batch(&fixture, line).await;
-    assert!(answer.body.contains(detail), "{}", answer.body);
+    assert_contains(&answer.body, detail);
     let refusal = grpc(&fixture, "application/json", &deep).await.unwrap_err();
-    assert!(refusal.detail.contains(detail), "{}", refusal.detail);
+    assert_contains(&refusal.detail, detail);
     assert_eq!(fixture.cluster.received(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_of_json_says_what_is_wrong_and_where() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let answer = json(&fixture, "{\n  \"temp\": NaN\n}").await;
     let detail = "`NaN` is not valid JSON, at line 2, column 11";
     assert!(answer.json()["detail"].as_str().unwrap().ends_with(detail));
     let lines = "{\"topic\":\"news\",\"data\":\"a\"}\n{\"topic\":\"news\",\"data\":\"b\",}";
     let answer = batch(&fixture, lines).await;
     let detail = "a comma with nothing after it, at column 28";
-    assert!(answer.body.contains(detail), "{}", answer.body);
+    assert_contains(&answer.body, detail);
     assert_eq!(fixture.cluster.placed("news"), ["a"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_that_is_not_ndjson_gets_one_error() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let object = "{\"topic\":\"news\",\"data\":\"a\"}";
     let wide = |text: &str| {
         text.encode_utf16()
@@ -130,7 +111,7 @@ async fn a_batch_that_is_not_ndjson_gets_one_error() {
 
 #[tokio::test(start_paused = true)]
 async fn lines_of_json_have_several_names() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let line = "{\"topic\":\"news\",\"data\":\"a\"}";
     for (name, status) in [
         ("Application/JSONL; charset=utf-8", 200),
@@ -144,9 +125,9 @@ async fn lines_of_json_have_several_names() {
 
 #[tokio::test(start_paused = true)]
 async fn a_text_cut_within_an_emoji_is_placed_as_a_browser_sends_it() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let line = r#"{"topic":"news","data":"see you \ud83d","tags":{"mood":"\ud83d"}}"#;
     let answer = batch(&fixture, line).await;
-    assert!(answer.body.contains("\"ack\""), "{}", answer.body);
+    assert_contains(&answer.body, "\"ack\"");
     assert_eq!(fixture.cluster.placed("news"), ["see you \u{fffd}"]);
 }

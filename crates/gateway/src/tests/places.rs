@@ -3,32 +3,28 @@
 
 use fanfare_core::cursor::Cursor;
 use fanfare_core::name::TopicName;
-use fanfare_protocol::json::server_frame::ServerFrame;
 
-use super::client::{Socket, subscribed};
-use super::ws::fixture;
-use fanfare_edge::testing::NODES;
+use super::*;
+
+/// Returns a socket that has sent `hello` with a cursor for `news` and `chat`, and that cursor.
+async fn resuming_two_topics(fixture: &Fixture) -> (Socket, Cursor) {
+    let both =
+        cursor_of(&["news", "chat"].map(|topic| (topic, fixture.cluster.publish(topic, "1"))));
+    let mut socket = Socket::open(fixture, "/v1/ws").await;
+    let hello = format!(r#"{{"type":"hello","cursor":"{both}"}}"#);
+    socket.say(&hello).await;
+    (socket, both)
+}
 
 #[tokio::test(start_paused = true)]
 async fn the_first_answer_of_several_carries_the_place_of_the_others() {
-    let fixture = fixture().await;
-    let mut both = Cursor::default();
-    let topics = ["news", "chat"].map(|name| name.parse::<TopicName>().unwrap());
-    for topic in &topics {
-        both.set(topic.hash64(), fixture.cluster.publish(topic.as_str(), "1"));
-    }
-    let mut socket = Socket::open(&fixture, "/v1/ws").await;
-    let hello = format!(r#"{{"type":"hello","cursor":"{both}"}}"#);
-    socket.say(&hello).await;
-    for (id, topic) in (2..).zip(&topics) {
-        let subscribe = format!(r#"{{"type":"subscribe","id":{id},"topic":"{topic}"}}"#);
-        socket.say(&subscribe).await;
-    }
-    assert!(matches!(socket.frame().await, ServerFrame::Welcome(_)));
+    let fixture = Fixture::start().await;
+    let (mut socket, both) = resuming_two_topics(&fixture).await;
+    socket.request("subscribe", 2, "news").await;
+    socket.request("subscribe", 3, "chat").await;
+    socket.welcome().await;
     // The socket could break here, so the cursor must cover both topics.
-    let ServerFrame::Subscribed(answer) = socket.frame().await else {
-        panic!("no answer")
-    };
+    let answer = socket.subscribed().await;
     let cursor: Cursor = answer.cursor.unwrap().parse().unwrap();
     assert_eq!(cursor, both);
     subscribed(socket.frame().await);
@@ -38,31 +34,16 @@ async fn the_first_answer_of_several_carries_the_place_of_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_that_is_refused_for_a_moment_keeps_its_place() {
-    let fixture = fixture().await;
-    let mut both = Cursor::default();
-    let [news, chat] = ["news", "chat"].map(|name| name.parse::<TopicName>().unwrap());
-    for topic in [&news, &chat] {
-        both.set(topic.hash64(), fixture.cluster.publish(topic.as_str(), "1"));
-    }
-    let mut socket = Socket::open(&fixture, "/v1/ws").await;
-    let hello = format!(r#"{{"type":"hello","cursor":"{both}"}}"#);
-    socket.say(&hello).await;
-    assert!(matches!(socket.frame().await, ServerFrame::Welcome(_)));
+    let fixture = Fixture::start().await;
+    let (mut socket, both) = resuming_two_topics(&fixture).await;
+    socket.welcome().await;
     fixture.allow_waiting(5);
     fixture.cluster.elect(None);
-    socket
-        .say(r#"{"type":"subscribe","id":2,"topic":"chat"}"#)
-        .await;
-    let ServerFrame::Error { .. } = socket.frame().await else {
-        panic!("not refused")
-    };
+    socket.request("subscribe", 2, "chat").await;
+    socket.error().await;
     fixture.cluster.elect(Some(NODES[0]));
-    socket
-        .say(r#"{"type":"subscribe","id":3,"topic":"news"}"#)
-        .await;
-    let ServerFrame::Subscribed(answer) = socket.frame().await else {
-        panic!("no answer")
-    };
+    socket.request("subscribe", 3, "news").await;
+    let answer = socket.subscribed().await;
     // The socket could break before the client has subscribed to the other topic again.
     let cursor: Cursor = answer.cursor.unwrap().parse().unwrap();
     assert_eq!(cursor, both);
@@ -72,22 +53,18 @@ async fn a_topic_that_is_refused_for_a_moment_keeps_its_place() {
 
 #[tokio::test(start_paused = true)]
 async fn a_single_topic_session_gets_cursors_after_a_refusal() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let mut socket = Socket::open(&fixture, "/v1/ws").await;
     socket.say(r#"{"type":"hello"}"#).await;
-    assert!(matches!(socket.frame().await, ServerFrame::Welcome(_)));
+    socket.welcome().await;
     fixture.allow_waiting(5);
     let at = fixture.cluster.publish("chat", "1");
     fixture.cluster.elect(None);
     let subscribe = format!(r#"{{"type":"subscribe","id":2,"topic":"chat","from":"{at}"}}"#);
     socket.say(&subscribe).await;
-    let ServerFrame::Error { .. } = socket.frame().await else {
-        panic!("not refused")
-    };
+    socket.error().await;
     fixture.cluster.elect(Some(NODES[0]));
-    socket
-        .say(r#"{"type":"subscribe","id":3,"topic":"news"}"#)
-        .await;
+    socket.request("subscribe", 3, "news").await;
     subscribed(socket.frame().await);
     let news: TopicName = "news".parse().unwrap();
     let told = async |socket: &mut Socket| {
@@ -102,9 +79,7 @@ async fn a_single_topic_session_gets_cursors_after_a_refusal() {
     // The relay reconnects to the leader.
     fixture.allow_waiting(30);
     assert_eq!(told(&mut socket).await, 2, "the other one has its place");
-    socket
-        .say(r#"{"type":"unsubscribe","id":4,"topic":"chat"}"#)
-        .await;
+    socket.request("unsubscribe", 4, "chat").await;
     assert!(matches!(socket.frame().await, ServerFrame::Error { .. }));
     assert_eq!(told(&mut socket).await, 1, "it is not wanted any more");
     socket.close().await;

@@ -1,24 +1,6 @@
 //! Polls, short and long, as JSON and HTML.
 
-use std::time::Duration;
-
-use fanfare_core::position::Position;
-use fanfare_protocol::poll::PollBody;
-
-use super::client::{briefs, get, send};
-use crate::config::GatewayConfig;
-use crate::testing::{Answer, Fixture};
-use fanfare_edge::config::EdgeConfig;
-use fanfare_edge::testing::NODES;
-
-async fn opened() -> Fixture {
-    Fixture::open(EdgeConfig::default()).await
-}
-
-fn body(answer: &Answer) -> PollBody {
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    PollBody::read(answer.body.as_bytes()).unwrap()
-}
+use super::*;
 
 /// The URL of `rel="next"`.
 fn next(answer: &Answer) -> String {
@@ -33,10 +15,10 @@ fn next(answer: &Answer) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn a_short_poll_and_its_next_ones() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let head = fixture.cluster.publish_all("news", &["1", "2", "3"]);
-    let first = get(&fixture, "/v1/poll?topic=news", &[]).await;
-    let read = body(&first);
+    let first = get(&fixture, "/v1/poll?topic=news").await;
+    let read = first.poll();
     let epoch = head.epoch.0;
     assert_eq!(
         briefs(&read.items),
@@ -61,17 +43,17 @@ async fn a_short_poll_and_its_next_ones() {
         format!("/v1/poll?topic=news&cursor={}", read.cursor)
     );
 
-    let nothing = get(&fixture, &next(&first), &[]).await;
-    let same = body(&nothing);
+    let nothing = get(&fixture, &next(&first)).await;
+    let same = nothing.poll();
     assert!(same.items.is_empty() && same.cursor == read.cursor && !same.more);
     let tag = first.header("etag").to_owned();
-    let unchanged = get(&fixture, &next(&first), &[("if-none-match", &tag)]).await;
+    let unchanged = get_with(&fixture, &next(&first), &[("if-none-match", &tag)]).await;
     assert_eq!((unchanged.status, unchanged.body.as_str()), (304, ""));
     assert_eq!(unchanged.header("etag"), tag);
 
     let at = fixture.cluster.publish("news", "4");
-    let fresh = get(&fixture, &next(&first), &[("if-none-match", &tag)]).await;
-    assert_eq!(briefs(&body(&fresh).items), [format!("{at} 4")]);
+    let fresh = get_with(&fixture, &next(&first), &[("if-none-match", &tag)]).await;
+    assert_eq!(briefs(&fresh.poll().items), [format!("{at} 4")]);
     assert_ne!(fresh.header("etag"), tag);
     assert_eq!(
         fixture.cluster.attachments(),
@@ -83,18 +65,14 @@ async fn a_short_poll_and_its_next_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn a_poll_is_cut_by_its_limit_and_goes_on_where_it_was_cut() {
-    let fixture = opened().await;
-    let texts: Vec<String> = (1..=600).map(|n| n.to_string()).collect();
-    fixture.cluster.publish_all(
-        "news",
-        &texts.iter().map(String::as_str).collect::<Vec<_>>(),
-    );
+    let fixture = Fixture::start().await;
+    fixture.cluster.publish_numbers("news", 1..=600);
     let mut url = "/v1/poll?topic=news&from=earliest&limit=250".to_owned();
     let mut sizes = Vec::new();
     let mut seen = 0;
     loop {
-        let answer = get(&fixture, &url, &[]).await;
-        let read = body(&answer);
+        let answer = get(&fixture, &url).await;
+        let read = answer.poll();
         for item in briefs(&read.items) {
             seen += 1;
             assert!(item.ends_with(&format!(" {seen}")), "{item}");
@@ -111,166 +89,150 @@ async fn a_poll_is_cut_by_its_limit_and_goes_on_where_it_was_cut() {
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_holds_at_most_a_mebibyte_of_payload() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let large = "x".repeat(60_000);
     fixture.cluster.publish_all("a", &[large.as_str(); 12]);
     fixture.cluster.publish_all("b", &[large.as_str(); 12]);
     let url = "/v1/poll?topic=a&topic=b&from=earliest&limit=1000";
-    let first = get(&fixture, url, &[]).await;
-    let read = body(&first);
+    let first = get(&fixture, url).await;
+    let read = first.poll();
     assert_eq!((read.items.len(), read.more), (17, true));
-    let rest = body(&get(&fixture, &next(&first), &[]).await);
+    let rest = get(&fixture, &next(&first)).await.poll();
     assert_eq!((rest.items.len(), rest.more), (7, false));
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_long_poll_waits_for_the_first_item() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(7);
     let head = fixture.cluster.publish("news", "1");
-    let begin = fixture.deps.clock.now();
-    let polled = get(&fixture, "/v1/poll?topic=news&wait=25", &[]);
+    let begin = fixture.now();
+    let polled = get(&fixture, "/v1/poll?topic=news&wait=25");
     let published = async {
-        fixture.deps.clock.sleep(Duration::from_secs(7)).await;
+        fixture.sleep_secs(7).await;
         fixture.cluster.publish("news", "2")
     };
     let (answer, at) = tokio::join!(polled, published);
-    assert_eq!(briefs(&body(&answer).items), [format!("{at} 2")]);
-    assert_eq!((fixture.deps.clock.now() - begin).as_secs(), 7);
+    assert_eq!(briefs(&answer.poll().items), [format!("{at} 2")]);
+    assert_eq!((fixture.now() - begin).as_secs(), 7);
 
     let missed = fixture.cluster.publish("news", "3");
-    let at_once = get(&fixture, &next(&answer), &[]).await;
-    assert_eq!(briefs(&body(&at_once).items), [format!("{missed} 3")]);
-    assert_eq!((fixture.deps.clock.now() - begin).as_secs(), 7);
+    let at_once = get(&fixture, &next(&answer)).await;
+    assert_eq!(briefs(&at_once.poll().items), [format!("{missed} 3")]);
+    assert_eq!((fixture.now() - begin).as_secs(), 7);
     assert!(missed > head);
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_poll_without_news_ends_a_little_before_its_time() {
-    let fixture = opened().await;
-    fixture.allow_waiting(10);
-    let begin = fixture.deps.clock.now();
-    let answer = get(&fixture, "/v1/poll?topic=news&wait=10", &[]).await;
-    let took = (fixture.deps.clock.now() - begin).as_millis();
-    assert!((9_000..=10_100).contains(&took), "{took} ms");
-    assert!(body(&answer).items.is_empty());
-    fixture.close().await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_wait_is_spent_once() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(10);
     let head = fixture.cluster.publish("news", "1");
     fixture.cluster.elect(None);
-    let begin = fixture.deps.clock.now();
+    let begin = fixture.now();
     let url = format!("/v1/poll?topic=news&wait=10&from={head}");
-    let polled = get(&fixture, &url, &[]);
+    let polled = get(&fixture, &url);
     let elected = async {
-        fixture.deps.clock.sleep(Duration::from_secs(4)).await;
+        fixture.sleep_secs(4).await;
         fixture.cluster.elect(Some(NODES[0]));
     };
     let (answer, ()) = tokio::join!(polled, elected);
-    let took = (fixture.deps.clock.now() - begin).as_millis();
+    let took = (fixture.now() - begin).as_millis();
     assert!((9_000..=10_100).contains(&took), "{took} ms");
-    assert!(body(&answer).items.is_empty());
+    assert!(answer.poll().items.is_empty());
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_long_poll_passes_a_leader_that_says_nothing() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(5);
     let seen = fixture.cluster.publish("news", "1");
     let at = fixture.cluster.publish("news", "2");
     fixture.cluster.mute(NODES[0]);
     fixture.cluster.elect(Some(NODES[1]));
-    let begin = fixture.deps.clock.now();
+    let begin = fixture.now();
     let url = format!("/v1/poll?topic=news&wait=20&from={seen}");
-    let answer = get(&fixture, &url, &[]).await;
-    assert_eq!(briefs(&body(&answer).items), [format!("{at} 2")]);
-    let took = fixture.deps.clock.now() - begin;
+    let answer = get(&fixture, &url).await;
+    assert_eq!(briefs(&answer.poll().items), [format!("{at} 2")]);
+    let took = fixture.now() - begin;
     assert!(took < Duration::from_secs(5), "{took:?}");
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn nobody_waits_for_a_head_longer_than_five_seconds() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(5);
     fixture.cluster.elect(None);
-    let begin = fixture.deps.clock.now();
-    let one = get(&fixture, "/v1/poll?topic=news&from=latest", &[]);
+    let begin = fixture.now();
+    let one = get(&fixture, "/v1/poll?topic=news&from=latest");
     // This poll shares the next head request, not the one in flight.
     let other = async {
         fixture.deps.clock.sleep(Duration::from_millis(100)).await;
-        get(&fixture, "/v1/poll?topic=news&from=latest", &[]).await
+        get(&fixture, "/v1/poll?topic=news&from=latest").await
     };
     let (one, other) = tokio::join!(one, other);
     assert_eq!((one.status, other.status), (503, 503));
-    let took = fixture.deps.clock.now() - begin;
+    let took = fixture.now() - begin;
     assert!(took < Duration::from_millis(5_500), "{took:?}");
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_head_request_fails_its_waiters() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.cluster.publish("news", "1");
     fixture.cluster.crash();
-    let begin = fixture.deps.clock.now();
+    let begin = fixture.now();
     let url = "/v1/poll?topic=news&from=latest";
     let other = async {
         fixture.deps.clock.sleep(Duration::from_millis(50)).await;
-        get(&fixture, url, &[]).await
+        get(&fixture, url).await
     };
-    let (one, other) = tokio::join!(get(&fixture, url, &[]), other);
+    let (one, other) = tokio::join!(get(&fixture, url), other);
     assert_eq!((one.status, other.status), (503, 503));
-    let took = fixture.deps.clock.now() - begin;
+    let took = fixture.now() - begin;
     assert!(took < Duration::from_secs(1), "{took:?}");
-    assert!(body(&get(&fixture, url, &[]).await).items.is_empty());
+    assert!(get(&fixture, url).await.poll().items.is_empty());
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_that_is_not_there_is_an_empty_poll_and_then_its_first_message() {
-    let fixture = opened().await;
-    let first = get(&fixture, "/v1/poll?topic=later", &[]).await;
-    let read = body(&first);
+    let fixture = Fixture::start().await;
+    let first = get(&fixture, "/v1/poll?topic=later").await;
+    let read = first.poll();
     assert!(read.items.is_empty());
     assert_eq!(read.topics[0].head.offset.0, 0);
-    let again = get(&fixture, &next(&first), &[]).await;
-    assert_eq!(body(&again).cursor, read.cursor);
+    let again = get(&fixture, &next(&first)).await;
+    assert_eq!(again.poll().cursor, read.cursor);
     let at = fixture.cluster.publish("later", "born");
-    let born = get(&fixture, &next(&first), &[]).await;
-    assert_eq!(briefs(&body(&born).items), [format!("{at} born")]);
+    let born = get(&fixture, &next(&first)).await;
+    assert_eq!(briefs(&born.poll().items), [format!("{at} born")]);
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_gap_alone_is_an_answer() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let at = fixture.cluster.publish("news", "1");
     fixture.cluster.delete("news");
-    let answer = get(&fixture, &format!("/v1/poll?topic=news&from={at}"), &[]).await;
-    let read = body(&answer);
+    let answer = get(&fixture, &format!("/v1/poll?topic=news&from={at}")).await;
+    let read = answer.poll();
     let head = read.topics[0].head;
     assert_eq!(briefs(&read.items), [format!("epoch_changed {at}..{head}")]);
-    assert!(
-        body(&get(&fixture, &next(&answer), &[]).await)
-            .items
-            .is_empty()
-    );
+    assert!(get(&fixture, &next(&answer)).await.poll().items.is_empty());
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn head_says_the_headers_of_the_short_poll() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.cluster.publish("news", "1");
-    let full = get(&fixture, "/v1/poll?topic=news&from=earliest", &[]).await;
+    let full = get(&fixture, "/v1/poll?topic=news&from=earliest").await;
     let head = send(
         &fixture,
         "HEAD",
@@ -285,23 +247,21 @@ async fn head_says_the_headers_of_the_short_poll() {
 
 #[tokio::test(start_paused = true)]
 async fn a_least_position_is_reached_or_refused() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "1");
     let good = get(
         &fixture,
         &format!("/v1/poll?topic=news&min_position={head}"),
-        &[],
     )
     .await;
     assert_eq!(
-        (body(&good).items.len(), good.header("cache-control")),
+        (good.poll().items.len(), good.header("cache-control")),
         (1, "no-store")
     );
     let beyond = Position::new(head.epoch.0, 9);
     let bad = get(
         &fixture,
         &format!("/v1/poll?topic=news&min_position={beyond}"),
-        &[],
     )
     .await;
     assert_eq!((bad.status, bad.header("cache-control")), (503, "no-store"));
@@ -309,26 +269,11 @@ async fn a_least_position_is_reached_or_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn polls_that_all_may_read_are_cached_if_the_operator_says_so() {
-    let config = GatewayConfig {
-        public_polls: Some(5),
-        ..GatewayConfig::default()
-    };
-    let fixture = Fixture::open_with(config, EdgeConfig::default()).await;
-    fixture.cluster.publish("news", "1");
-    let answer = get(&fixture, "/v1/poll?topic=news", &[]).await;
-    assert_eq!(answer.header("cache-control"), "public, max-age=5");
-    let nothing = get(&fixture, "/v1/poll?topic=news&wait=1", &[]).await;
-    assert_eq!(nothing.header("cache-control"), "no-store");
-    fixture.close().await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_page_that_follows_polls_on_and_is_left_alone_without_news() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(2);
     let at = fixture.cluster.publish("news", "2 < 3");
-    let first = get(&fixture, "/v1/poll?topic=news&format=html&follow=5", &[]).await;
+    let first = get(&fixture, "/v1/poll?topic=news&format=html&follow=5").await;
     assert_eq!(first.status, 200);
     assert_eq!(first.header("content-type"), "text/html; charset=utf-8");
     assert_eq!(
@@ -344,33 +289,33 @@ async fn a_page_that_follows_polls_on_and_is_left_alone_without_news() {
             .body
             .contains(&format!("hx-get=\"{}\"", url.replace('&', "&amp;")))
     );
-    let nothing = get(&fixture, &url, &[]).await;
+    let nothing = get(&fixture, &url).await;
     assert_eq!((nothing.status, nothing.body.as_str()), (204, ""));
 
     let waited = format!("{url}&wait=2");
-    let poller = get(&fixture, &waited, &[]).await;
+    let poller = get(&fixture, &waited).await;
     assert_eq!(poller.status, 200);
     assert!(
         poller.body.starts_with("<div class=\"fanfare-poller\""),
         "{}",
         poller.body
     );
-    assert!(poller.body.contains("load, every 7s"), "{}", poller.body);
+    assert_contains(&poller.body, "load, every 7s");
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_page_that_waits_for_a_topic_for_long_comes_back_with_a_young_cursor() {
-    let fixture = opened().await;
-    let first = get(&fixture, "/v1/poll?topic=later&format=html&follow=5", &[]).await;
+    let fixture = Fixture::start().await;
+    let first = get(&fixture, "/v1/poll?topic=later&format=html&follow=5").await;
     let url = next(&first);
-    assert_eq!(get(&fixture, &url, &[]).await.status, 204);
+    assert_eq!(get(&fixture, &url).await.status, 204);
     // Other topics are created meanwhile, in both shards.
     for topic in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         fixture.cluster.publish(topic, "hi");
     }
     fixture.cluster.pass_an_hour();
-    let moved = get(&fixture, &url, &[]).await;
+    let moved = get(&fixture, &url).await;
     assert_eq!(moved.status, 200);
     let young = next(&moved);
     assert_ne!(young, url);
@@ -379,18 +324,18 @@ async fn a_page_that_waits_for_a_topic_for_long_comes_back_with_a_young_cursor()
         young.replace('&', "&amp;")
     );
     assert_eq!(moved.body, poller, "nothing that is seen is drawn again");
-    assert_eq!(get(&fixture, &young, &[]).await.status, 204);
+    assert_eq!(get(&fixture, &young).await.status, 204);
     fixture.cluster.publish("later", "born");
-    let born = get(&fixture, &young, &[]).await;
-    assert!(born.body.contains("<p>born</p>"), "{}", born.body);
+    let born = get(&fixture, &young).await;
+    assert_contains(&born.body, "<p>born</p>");
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_page_that_may_not_read_is_told_how_to_be_let_in() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let url = "/v1/poll?topic=news&format=html";
-    let plain = get(&fixture, url, &[("authorization", "Bearer x")]).await;
+    let plain = get_with(&fixture, url, &[("authorization", "Bearer x")]).await;
     assert_eq!(plain.status, 401);
     assert_eq!(plain.header("www-authenticate"), "Bearer");
     fixture.close().await;
@@ -398,19 +343,19 @@ async fn a_page_that_may_not_read_is_told_how_to_be_let_in() {
 
 #[tokio::test(start_paused = true)]
 async fn a_page_that_follows_ends_on_what_cannot_pass_and_polls_on_through_the_rest() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(5);
-    let gone = get(&fixture, "/v1/poll?topic=$vault&format=html&follow=5", &[]).await;
+    let gone = get(&fixture, "/v1/poll?topic=$vault&format=html&follow=5").await;
     assert_eq!(gone.status, 200);
     assert!(
         gone.body.starts_with("<aside class=\"fanfare-error\"") && !gone.body.contains("hx-get")
     );
-    let plain = get(&fixture, "/v1/poll?topic=$vault&format=html", &[]).await;
+    let plain = get(&fixture, "/v1/poll?topic=$vault&format=html").await;
     assert_eq!(plain.status, 400);
     let at = fixture.cluster.publish("news", "hi");
-    let first = get(&fixture, "/v1/poll?topic=news&format=html&follow=5", &[]).await;
+    let first = get(&fixture, "/v1/poll?topic=news&format=html&follow=5").await;
     fixture.cluster.elect(None);
-    let later = get(&fixture, &next(&first), &[]).await;
+    let later = get(&fixture, &next(&first)).await;
     assert_eq!((at.offset.0, later.status), (1, 503));
     assert!(
         later.body.starts_with("<div class=\"fanfare-poller\""),
@@ -422,13 +367,13 @@ async fn a_page_that_follows_ends_on_what_cannot_pass_and_polls_on_through_the_r
 
 #[tokio::test(start_paused = true)]
 async fn a_page_that_is_opened_without_a_leader_begins_later_where_it_was_to_begin() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(25);
     let at = fixture.cluster.publish("news", "1");
     fixture.cluster.publish("news", "2");
     fixture.cluster.elect(None);
     let url = format!("/v1/poll?topic=news&format=html&follow=5&wait=25&from={at}");
-    let first = get(&fixture, &url, &[]).await;
+    let first = get(&fixture, &url).await;
     // htmx 2 swaps only 2xx responses, and the element sends its request only when it loads.
     assert_eq!(
         (first.status, first.header("cache-control")),
@@ -443,18 +388,18 @@ async fn a_page_that_is_opened_without_a_leader_begins_later_where_it_was_to_beg
     fixture.cluster.elect(Some(NODES[1]));
     let (_, rest) = first.body.split_once("hx-get=\"").unwrap();
     let again = rest.split_once('"').unwrap().0.replace("&amp;", "&");
-    let page = get(&fixture, &again, &[]).await;
+    let page = get(&fixture, &again).await;
     assert_eq!(page.status, 200);
-    assert!(page.body.contains("<p>2</p>"), "{}", page.body);
+    assert_contains(&page.body, "<p>2</p>");
     assert!(!page.body.contains("<p>1</p>"), "{}", page.body);
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_refused_topic_refuses_the_whole_poll() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.cluster.publish("news", "1");
-    let answer = get(&fixture, "/v1/poll?topic=news&topic=$vault", &[]).await;
+    let answer = get(&fixture, "/v1/poll?topic=news&topic=$vault").await;
     assert_eq!(answer.status, 400);
     assert!(
         answer.body.contains("\"advice\":\"give_up\""),

@@ -1,28 +1,20 @@
 //! Every outcome of a publish over HTTP.
 
-use std::time::Duration;
-
 use fanfare_core::code::Outcome;
 use futures_util::StreamExt as _;
 
-use crate::testing::Fixture;
 use axum::body::Body;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
-use fanfare_edge::config::EdgeConfig;
 use fanfare_edge::testing::LeaderBehavior;
-use http::Request;
 
-const NEWS: &str = "/v1/publish?topic=news";
+use super::*;
+
 const BATCH: &str = "/v1/publish/batch";
-
-fn post(uri: &str) -> http::request::Builder {
-    Request::post(uri)
-}
 
 #[tokio::test(start_paused = true)]
 async fn a_publish_is_answered_with_its_position() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let answer = fixture.send(post(NEWS), "hi").await;
     assert_eq!(answer.status, 200);
     assert_eq!(
@@ -46,7 +38,7 @@ async fn a_publish_is_answered_with_its_position() {
 
 #[tokio::test(start_paused = true)]
 async fn ack_none_is_202_and_placed_in_the_background() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let answer = fixture
         .send(post("/v1/publish?topic=news&ack=none"), "quiet")
         .await;
@@ -62,122 +54,61 @@ async fn ack_none_is_202_and_placed_in_the_background() {
 
 #[tokio::test(start_paused = true)]
 async fn what_a_client_has_wrong_is_named_and_nothing_is_placed() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
-    let json = |body: &'static str| (post(NEWS).header("Content-Type", "application/json"), body);
-    let cases = [
-        ((post("/v1/publish"), "x"), 400, "invalid_argument", "topic"),
-        (
-            (post("/v1/publish?topic=a..b"), "x"),
-            400,
-            "invalid_topic",
-            "topic",
-        ),
-        (
-            (post("/v1/publish?topic=$sys.a"), "x"),
-            400,
-            "invalid_topic",
-            "topic",
-        ),
-        (
-            (post("/v1/publish?topic=news&colour=red"), "x"),
-            400,
-            "invalid_argument",
-            "colour",
-        ),
-        (
-            (post("/v1/publish?topic=news&timeout=31"), "x"),
-            400,
-            "invalid_argument",
-            "timeout",
-        ),
-        (
-            (post("/v1/publish?topic=news&event=$gap"), "x"),
-            400,
-            "invalid_argument",
-            "event",
-        ),
-        (
-            (post("/v1/publish?topic=news&tag=A:1"), "x"),
-            400,
-            "invalid_argument",
-            "tag",
-        ),
-        (json("{oops"), 400, "invalid_payload", "body"),
-        (
-            (post(NEWS).header("Idempotency-Key", ""), "x"),
-            400,
-            "invalid_argument",
-            "Idempotency-Key",
-        ),
-        (
-            (post(NEWS).header("Idempotency-Age", "5"), "x"),
-            400,
-            "invalid_argument",
-            "Idempotency-Age",
-        ),
-        (
-            (post(NEWS).header("Content-Type", "nonsense"), "x"),
-            400,
-            "invalid_argument",
-            "Content-Type",
-        ),
-        (
-            (post(NEWS).header("Content-Encoding", "gzip"), "x"),
-            415,
-            "invalid_argument",
-            "Content-Encoding",
-        ),
-        ((post(BATCH), "{}"), 400, "invalid_argument", "Content-Type"),
-    ];
-    for ((request, body), status, code, field) in cases {
+    let fixture = Fixture::start().await;
+    let refused = async |request, body: &'static str, status_and_code: &str, field: &str| {
         let answer = fixture.send(request, body).await;
-        let (s, c, outcome, advice) = answer.problem();
-        assert_eq!(
-            (s, &*c, &*outcome, &*advice),
-            (status, code, "not_placed", "give_up"),
-            "{field}"
-        );
+        let expected = format!("{status_and_code} not_placed give_up");
+        assert_eq!(answer.problem(), expected, "{field}");
         assert_eq!(answer.json()["field"], field);
+    };
+    const INVALID: &str = "400 invalid_argument";
+    for (query, problem, field) in [
+        ("", INVALID, "topic"),
+        ("?topic=a..b", "400 invalid_topic", "topic"),
+        ("?topic=$sys.a", "400 invalid_topic", "topic"),
+        ("?topic=news&colour=red", INVALID, "colour"),
+        ("?topic=news&timeout=31", INVALID, "timeout"),
+        ("?topic=news&event=$gap", INVALID, "event"),
+        ("?topic=news&tag=A:1", INVALID, "tag"),
+    ] {
+        refused(post(&format!("/v1/publish{query}")), "x", problem, field).await;
     }
+    for (name, value, problem) in [
+        ("Idempotency-Key", "", INVALID),
+        ("Idempotency-Age", "5", INVALID),
+        ("Content-Type", "nonsense", INVALID),
+        ("Content-Encoding", "gzip", "415 invalid_argument"),
+    ] {
+        refused(post(NEWS).header(name, value), "x", problem, name).await;
+    }
+    let json = post(NEWS).header("Content-Type", "application/json");
+    refused(json, "{oops", "400 invalid_payload", "body").await;
+    refused(post(BATCH), "{}", INVALID, "Content-Type").await;
     let twice = post(NEWS)
         .header("Idempotency-Key", "a")
         .header("Idempotency-Key", "b");
-    assert_eq!(
-        fixture.send(twice, "x").await.json()["field"],
-        "Idempotency-Key"
-    );
+    refused(twice, "x", INVALID, "Idempotency-Key").await;
     assert_eq!(fixture.cluster.received(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_payload_above_the_limit_is_413_with_and_without_a_length() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let fits = "x".repeat(64 << 10);
     assert_eq!(fixture.send(post(NEWS), fits.clone()).await.status, 200);
     let answer = fixture.send(post(NEWS), fits.clone() + "x").await;
-    assert_eq!(answer.problem().0, 413);
+    assert_contains(&answer.problem(), "413 ");
     let parts = futures_util::stream::iter([fits, "x".to_owned()]).map(Ok::<_, std::io::Error>);
     let answer = fixture.send(post(NEWS), Body::from_stream(parts)).await;
-    assert_eq!(
-        answer.problem(),
-        (
-            413,
-            "payload_too_large".into(),
-            "not_placed".into(),
-            "give_up".into()
-        )
-    );
+    assert_eq!(answer.problem(), "413 payload_too_large not_placed give_up");
     let sized = post(NEWS).header("Content-Length", (64 << 10) + 1);
-    assert_eq!(
-        fixture.send(sized, Body::empty()).await.problem().0,
-        413,
-        "before the body is read"
-    );
+    // The declared length is refused before the body is read.
+    assert_contains(&fixture.send(sized, Body::empty()).await.problem(), "413 ");
 }
 
 #[tokio::test(start_paused = true)]
 async fn refusals_of_the_leader_keep_code_status_outcome_and_advice() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let cases = [
         (Code::NoQuorum, 503, "retry_later"),
         (Code::Overloaded, 503, "retry_later"),
@@ -198,13 +129,8 @@ async fn refusals_of_the_leader_keep_code_status_outcome_and_advice() {
             .set_behavior(LeaderBehavior::Refuse(refusal));
         let answer = fixture.send(post(NEWS), "x").await;
         let outcome = code.publish_outcome();
-        let said = (
-            status,
-            code.to_string(),
-            outcome.as_str().to_owned(),
-            advice.to_owned(),
-        );
-        assert_eq!(answer.problem(), said);
+        let expected = format!("{status} {code} {} {advice}", outcome.as_str());
+        assert_eq!(answer.problem(), expected);
         assert_eq!(answer.header("retry-after"), "2", "seconds, rounded up");
         assert_eq!(answer.header("cache-control"), "no-store");
         assert_ne!(outcome, Outcome::None);
@@ -213,54 +139,38 @@ async fn refusals_of_the_leader_keep_code_status_outcome_and_advice() {
 
 #[tokio::test(start_paused = true)]
 async fn expectations_and_keys_are_judged_by_the_leader() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let first = "/v1/publish?topic=news&expect=0-0";
     assert_eq!(fixture.send(post(first), "a").await.status, 200);
     let answer = fixture.send(post(first), "b").await;
-    assert_eq!(answer.problem().0, 412);
+    assert_contains(&answer.problem(), "412 ");
     assert_eq!(answer.json()["head"], "101-1");
     let keyed = || post(NEWS).header("Idempotency-Key", "k");
     fixture.send(keyed(), "c").await;
     let answer = fixture.send(keyed(), "another body").await;
-    assert_eq!(
-        (answer.problem().0, answer.problem().1),
-        (422, "idempotency_mismatch".to_owned())
-    );
+    assert_contains(&answer.problem(), "422 idempotency_mismatch");
 }
 
 #[tokio::test(start_paused = true)]
 async fn what_is_not_known_in_time_is_504_and_what_was_not_sent_503() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let url = "/v1/publish?topic=news&timeout=2";
     fixture.cluster.set_behavior(LeaderBehavior::Ignore);
     let answer = fixture.send(post(url), "x").await;
     assert_eq!(
         answer.problem(),
-        (
-            504,
-            "outcome_unknown".into(),
-            "unknown".into(),
-            "retry_same_key".into()
-        )
+        "504 outcome_unknown unknown retry_same_key"
     );
     assert_eq!(answer.json()["topic"], "news");
     fixture.cluster.elect(None);
     fixture.cluster.set_behavior(LeaderBehavior::Serve);
     let answer = fixture.send(post(url), "x").await;
-    assert_eq!(
-        answer.problem(),
-        (
-            503,
-            "no_quorum".into(),
-            "not_placed".into(),
-            "retry_later".into()
-        )
-    );
+    assert_eq!(answer.problem(), "503 no_quorum not_placed retry_later");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_body_that_does_not_come_is_408_without_a_body() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let never = futures_util::stream::pending::<Result<Vec<u8>, std::io::Error>>();
     let answer = fixture.send(post(NEWS), Body::from_stream(never)).await;
     assert_eq!((answer.status, answer.body.as_str()), (408, ""));
@@ -268,16 +178,8 @@ async fn a_body_that_does_not_come_is_408_without_a_body() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leaving_node_sends_publishers_elsewhere() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     fixture.edge.drain(Duration::from_secs(1)).await;
     let answer = fixture.send(post(NEWS), "x").await;
-    assert_eq!(
-        answer.problem(),
-        (
-            503,
-            "draining".into(),
-            "not_placed".into(),
-            "reroute".into()
-        )
-    );
+    assert_eq!(answer.problem(), "503 draining not_placed reroute");
 }

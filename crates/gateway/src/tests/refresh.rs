@@ -1,12 +1,9 @@
 //! A `refresh` that changes a WebSocket's rights while its requests are in flight.
 
 use fanfare_core::grant::Grants;
-use fanfare_protocol::json::server_frame::ServerFrame;
 
-use super::client::Socket;
 use super::signed_in::{SignedIn, token};
-use fanfare_edge::config::EdgeConfig;
-use fanfare_edge::testing::NODES;
+use super::*;
 
 /// A socket that may read `news`, and a `refresh` frame after which it may only publish there.
 async fn reader() -> (SignedIn, Socket, String) {
@@ -63,9 +60,7 @@ async fn a_pending_subscribe_that_the_new_token_does_not_allow_is_forbidden() {
     let (user, mut socket, refresh) = reader().await;
     user.fixture.cluster.mute(NODES[0]);
     user.fixture.allow_waiting(6);
-    socket
-        .say(r#"{"type":"subscribe","id":1,"topic":"news"}"#)
-        .await;
+    socket.request("subscribe", 1, "news").await;
     socket.say(&refresh).await;
     assert_eq!(response(&mut socket).await, "forbidden");
 }

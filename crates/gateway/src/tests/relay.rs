@@ -1,41 +1,30 @@
 //! Failures of a topic's attachment, which its sessions must not notice.
 
 use fanfare_core::relay::LINGER;
-use fanfare_core::rule::{RuleLayer, RuleTable};
 
-use super::client::{Events, get, one, subscribed};
-use crate::testing::Fixture;
-use fanfare_edge::config::{EdgeConfig, SessionLimits};
 use fanfare_edge::testing::{NODES, neighbour};
 
+use super::*;
+
 async fn listening(fixture: &Fixture) -> Events {
-    let mut events = Events::open(fixture, "/v1/sse?topic=news", &[]).await;
-    subscribed(events.frame().await);
-    fixture
-        .until("the relay is attached", || {
-            fixture.cluster.attachments() == 1
-        })
-        .await;
+    let events = Events::listen(fixture, "/v1/sse?topic=news").await;
+    fixture.until_attached(1).await;
     events
 }
 
 async fn hears(fixture: &Fixture, events: &mut Events, text: &str) {
     let at = fixture.cluster.publish("news", text);
-    assert_eq!(one(events.frame().await), format!("{at} {text}"));
-}
-
-async fn opened() -> Fixture {
-    Fixture::open(EdgeConfig::default()).await
+    assert_eq!(events.one_item().await, format!("{at} {text}"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_leader_is_followed_from_the_last_position() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     hears(&fixture, &mut events, "old leader").await;
     let at = fixture.cluster.publish("news", "last words");
     fixture.cluster.elect(Some(NODES[1]));
-    assert_eq!(one(events.frame().await), format!("{at} last words"));
+    assert_eq!(events.one_item().await, format!("{at} last words"));
     hears(&fixture, &mut events, "new leader").await;
     // Messages in flight were either delivered or dropped by the old leader. The relay asks the new
     // leader for the rest.
@@ -48,14 +37,10 @@ async fn a_new_leader_is_followed_from_the_last_position() {
 
 #[tokio::test(start_paused = true)]
 async fn a_time_without_a_leader_is_a_pause_and_no_storm() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     fixture.cluster.elect(None);
-    fixture
-        .deps
-        .clock
-        .sleep(std::time::Duration::from_secs(30))
-        .await;
+    fixture.sleep_secs(30).await;
     assert!(
         fixture.cluster.asked().len() < 80,
         "{} wishes",
@@ -69,13 +54,12 @@ async fn a_time_without_a_leader_is_a_pause_and_no_storm() {
 
 #[tokio::test(start_paused = true)]
 async fn an_attachment_without_an_answer_begins_again_and_leaves_the_others_alone() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     let other = &neighbour("news");
     fixture.cluster.ignore(other);
     let uri = format!("/v1/sse?topic={other}");
-    let mut waiting = Events::open(&fixture, &uri, &[]).await;
-    subscribed(waiting.frame().await);
+    let waiting = Events::listen(&fixture, &uri).await;
     let asked = |topic: &str| {
         let asked = fixture.cluster.asked();
         asked
@@ -95,7 +79,7 @@ async fn an_attachment_without_an_answer_begins_again_and_leaves_the_others_alon
 
 #[tokio::test(start_paused = true)]
 async fn a_link_that_breaks_is_another_link() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     for round in 0..5 {
         fixture.cluster.cut();
@@ -107,7 +91,7 @@ async fn a_link_that_breaks_is_another_link() {
 
 #[tokio::test(start_paused = true)]
 async fn a_link_that_fell_silent_is_left_for_another() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     hears(&fixture, &mut events, "before").await;
     fixture.cluster.hush();
@@ -117,10 +101,7 @@ async fn a_link_that_fell_silent_is_left_for_another() {
             fixture.cluster.asked().len() == 2
         })
         .await;
-    assert_eq!(
-        one(events.frame().await),
-        format!("{at} not heard at first")
-    );
+    assert_eq!(events.one_item().await, format!("{at} not heard at first"));
     hears(&fixture, &mut events, "after").await;
     drop(events);
     fixture.close().await;
@@ -128,7 +109,7 @@ async fn a_link_that_fell_silent_is_left_for_another() {
 
 #[tokio::test(start_paused = true)]
 async fn a_run_lost_on_its_way_is_missed_at_the_next() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     fixture.cluster.lose_runs(1);
     let lost = fixture.cluster.publish("news", "lost");
@@ -136,25 +117,25 @@ async fn a_run_lost_on_its_way_is_missed_at_the_next() {
         .until("it is on its way", || fixture.cluster.lost() == 1)
         .await;
     let next = fixture.cluster.publish("news", "next");
-    assert_eq!(one(events.frame().await), format!("{lost} lost"));
-    assert_eq!(one(events.frame().await), format!("{next} next"));
+    assert_eq!(events.one_item().await, format!("{lost} lost"));
+    assert_eq!(events.one_item().await, format!("{next} next"));
     drop(events);
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_subscription_that_died_in_silence_is_found_by_its_digest() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(5);
     let mut events = listening(&fixture).await;
     fixture.cluster.lose_runs(1);
     let lost = fixture.cluster.publish("news", "the last one is lost");
-    let begin = fixture.deps.clock.now();
+    let begin = fixture.now();
     assert_eq!(
-        one(events.frame().await),
+        events.one_item().await,
         format!("{lost} the last one is lost")
     );
-    let took = fixture.deps.clock.now() - begin;
+    let took = fixture.now() - begin;
     assert!(took.as_secs() < 5, "{took:?}");
     assert_eq!(fixture.deps.metrics.digest_mismatches.get(), 1);
     drop(events);
@@ -163,15 +144,11 @@ async fn a_subscription_that_died_in_silence_is_found_by_its_digest() {
 
 #[tokio::test(start_paused = true)]
 async fn digests_that_match_leave_everything_alone() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     for n in 0..10 {
         hears(&fixture, &mut events, &n.to_string()).await;
-        fixture
-            .deps
-            .clock
-            .sleep(std::time::Duration::from_secs(1))
-            .await;
+        fixture.sleep_secs(1).await;
     }
     assert_eq!(fixture.cluster.asked().len(), 1);
     drop(events);
@@ -180,7 +157,7 @@ async fn digests_that_match_leave_everything_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn what_came_while_nobody_led_is_filled_once_for_all() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let mut all = Vec::new();
     for _ in 0..20 {
         all.push(listening(&fixture).await);
@@ -194,8 +171,7 @@ async fn what_came_while_nobody_led_is_filled_once_for_all() {
     fixture.cluster.elect(Some(NODES[0]));
     for events in &mut all {
         for n in 0..900 {
-            let item = one(events.frame().await);
-            assert!(item.ends_with(&format!(" {n}")), "{item}");
+            hears_from(events, n).await;
         }
     }
     let (_, after) = fixture.cluster.reads();
@@ -210,28 +186,16 @@ async fn what_came_while_nobody_led_is_filled_once_for_all() {
 
 #[tokio::test(start_paused = true)]
 async fn a_hole_too_large_for_the_tail_is_read_by_each_for_itself() {
-    let fixture = opened().await;
-    let mut table = RuleTable::default();
-    table.version = 1;
-    let layer = RuleLayer {
-        retain_count: Some(100_000),
-        retain_bytes: Some(1 << 30),
-        ..RuleLayer::default()
-    };
-    assert!(table.put(">".parse().unwrap(), layer));
-    fixture.cluster.rules(&table);
+    let fixture = Fixture::start().await;
+    fixture.cluster.retain_all(Slow::CatchUp);
     let mut events = listening(&fixture).await;
     fixture.cluster.elect(None);
-    let payloads: Vec<String> = (0..6_000).map(|n| n.to_string()).collect();
-    for some in payloads.chunks(500) {
-        fixture
-            .cluster
-            .publish_all("news", &some.iter().map(String::as_str).collect::<Vec<_>>());
+    for first in (0..6_000).step_by(500) {
+        fixture.cluster.publish_numbers("news", first..first + 500);
     }
     fixture.cluster.elect(Some(NODES[0]));
     for n in 0..6_000 {
-        let item = one(events.frame().await);
-        assert!(item.ends_with(&format!(" {n}")), "{n}: {item}");
+        hears_from(&mut events, n).await;
     }
     hears(&fixture, &mut events, "live again").await;
     drop(events);
@@ -240,16 +204,16 @@ async fn a_hole_too_large_for_the_tail_is_read_by_each_for_itself() {
 
 #[tokio::test(start_paused = true)]
 async fn a_position_ahead_of_the_topic_is_told_and_left() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "1");
-    let ahead = fanfare_core::position::Position::new(head.epoch.0, 7);
+    let ahead = Position::new(head.epoch.0, 7);
     let mut events = Events::open(&fixture, &format!("/v1/sse?topic=news&from={ahead}"), &[]).await;
     assert_eq!(
         subscribed(events.frame().await),
         ("gap".to_owned(), Some(ahead), head)
     );
     assert_eq!(
-        one(events.frame().await),
+        events.one_item().await,
         format!("position_ahead {ahead}..{head}")
     );
     hears(&fixture, &mut events, "2").await;
@@ -259,15 +223,9 @@ async fn a_position_ahead_of_the_topic_is_told_and_left() {
 
 #[tokio::test(start_paused = true)]
 async fn tails_over_the_nodes_budget_keep_their_newest_run() {
-    let sessions = SessionLimits {
-        tail_bytes: 1,
-        ..SessionLimits::default()
-    };
-    let fixture = Fixture::open(EdgeConfig {
-        sessions,
-        ..EdgeConfig::default()
-    })
-    .await;
+    let mut config = EdgeConfig::default();
+    config.sessions.tail_bytes = 1;
+    let fixture = Fixture::open(config).await;
     let mut events = listening(&fixture).await;
     let first = fixture.cluster.publish("news", "1");
     for n in 2..=9 {
@@ -276,8 +234,7 @@ async fn tails_over_the_nodes_budget_keep_their_newest_run() {
     }
     hears_from(&mut events, 9).await;
     let (_, before) = fixture.cluster.reads();
-    let mut late = Events::open(&fixture, &format!("/v1/sse?topic=news&from={first}"), &[]).await;
-    subscribed(late.frame().await);
+    let mut late = Events::listen(&fixture, &format!("/v1/sse?topic=news&from={first}")).await;
     for n in 2..=9 {
         hears_from(&mut late, n).await;
     }
@@ -290,13 +247,13 @@ async fn tails_over_the_nodes_budget_keep_their_newest_run() {
 }
 
 async fn hears_from(events: &mut Events, n: u64) {
-    let item = one(events.frame().await);
+    let item = events.one_item().await;
     assert!(item.ends_with(&format!(" {n}")), "{item}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_relay_outlives_its_sessions_for_a_while() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     hears(&fixture, &mut events, "1").await;
     let id = events.last_id().to_owned();
@@ -306,7 +263,7 @@ async fn a_relay_outlives_its_sessions_for_a_while() {
     let reads = fixture.cluster.reads();
     let mut back = Events::open(&fixture, "/v1/sse?topic=news", &[("last-event-id", &id)]).await;
     assert_eq!(subscribed(back.frame().await).0, "recovered");
-    assert_eq!(one(back.frame().await), format!("{missed} 2"));
+    assert_eq!(back.one_item().await, format!("{missed} 2"));
     assert_eq!(fixture.cluster.reads(), reads, "the tail answered");
     drop(back);
     fixture.close().await;
@@ -314,9 +271,9 @@ async fn a_relay_outlives_its_sessions_for_a_while() {
 
 #[tokio::test(start_paused = true)]
 async fn those_who_ask_for_the_head_at_once_share_the_question() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.cluster.publish("news", "1");
-    let polls = (0..50).map(|_| get(&fixture, "/v1/poll?topic=news&from=latest", &[]));
+    let polls = (0..50).map(|_| get(&fixture, "/v1/poll?topic=news&from=latest"));
     let answers = futures_util::future::join_all(polls).await;
     assert!(answers.iter().all(|answer| answer.status == 200));
     assert!(
@@ -329,14 +286,14 @@ async fn those_who_ask_for_the_head_at_once_share_the_question() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_says_nothing_is_not_waited_for_without_end() {
-    let fixture = opened().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(5);
     fixture.cluster.mute(NODES[0]);
-    let begin = fixture.deps.clock.now();
-    let answer = get(&fixture, "/v1/poll?topic=news", &[]).await;
+    let begin = fixture.now();
+    let answer = get(&fixture, "/v1/poll?topic=news").await;
     assert_eq!(answer.status, 503);
-    assert!(answer.body.contains("\"not_ready\""), "{}", answer.body);
-    let took = (fixture.deps.clock.now() - begin).as_secs();
+    assert_contains(&answer.body, "\"not_ready\"");
+    let took = (fixture.now() - begin).as_secs();
     assert!((5..7).contains(&took), "{took} s");
     fixture.close().await;
 }

@@ -3,15 +3,13 @@
 use std::net::SocketAddr;
 
 use axum::extract::ConnectInfo;
-use fanfare_core::cursor::Cursor;
-use fanfare_core::name::TopicName;
 
-use super::client::{answered, request};
 use super::signed_in::{LIFETIME, SignedIn};
 use crate::PollShortcut;
-use fanfare_edge::config::EdgeConfig;
 use fanfare_edge::limits::Rate;
 use fanfare_http::PollShortcut as _;
+
+use super::*;
 
 /// A user who has made one short poll and one long poll.
 struct Poller {
@@ -25,8 +23,7 @@ impl Poller {
         let user = SignedIn::open(config).await;
         let head = user.fixture.cluster.publish("news", "1");
         let poll = async |at, wait| {
-            let hash = "news".parse::<TopicName>().unwrap().hash64();
-            let cursor = Cursor::text_of_one(hash, at);
+            let cursor = cursor_of(&[("news", at)]);
             let uri = format!("/v1/poll?topic=news&wait={wait}&cursor={cursor}");
             // Private addresses have no rate limit. This one is reserved for documentation, and is never contacted.
             let from = ConnectInfo(SocketAddr::from(([192, 0, 2, 1], 1)));

@@ -1,18 +1,15 @@
 //! A node that is low on memory keeps serving its sessions and refuses new ones.
 
-use super::client::{Socket, get, send, subscribed};
-use super::ws::fixture;
+use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn a_node_low_on_memory_serves_only_existing_sessions() {
-    let fixture = fixture().await;
-    let mut here = Socket::open(&fixture, "/v1/ws?topic=news").await;
-    here.frame().await;
-    subscribed(here.frame().await);
+    let fixture = Fixture::start().await;
+    let mut here = Socket::listen(&fixture, "/v1/ws?topic=news").await;
     fixture.deps.pressure.set(true);
-    let refused = get(&fixture, "/v1/tail?topic=news", &[]).await;
+    let refused = get(&fixture, "/v1/tail?topic=news").await;
     assert_eq!(refused.status, 503);
-    assert!(refused.body.contains("\"overloaded\""), "{}", refused.body);
+    assert_contains(&refused.body, "\"overloaded\"");
     // Publishes still work. Each one evicts the oldest message of a full history.
     let published = send(&fixture, "POST", "/v1/publish?topic=other", &[]).await;
     assert!(
@@ -23,11 +20,9 @@ async fn a_node_low_on_memory_serves_only_existing_sessions() {
     let at = fixture.cluster.publish("news", "hi");
     assert_eq!(here.one_item().await, format!("{at} hi"));
     // A read that is answered immediately holds no memory for long.
-    assert_eq!(get(&fixture, "/v1/poll?topic=news", &[]).await.status, 200);
+    assert_eq!(get(&fixture, "/v1/poll?topic=news").await.status, 200);
     fixture.deps.pressure.set(false);
-    let mut next = Socket::open(&fixture, "/v1/ws?topic=news").await;
-    next.frame().await;
-    subscribed(next.frame().await);
+    let next = Socket::listen(&fixture, "/v1/ws?topic=news").await;
     next.close().await;
     here.close().await;
     fixture.close().await;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fanfare_core::credential::{Revocations, Revoked};
 use fanfare_core::grant::Grants;
+use fanfare_rpc::public::Caller;
 use tokio::sync::watch;
 
 use crate::testing::Fixture;
@@ -61,6 +62,13 @@ impl SignedIn {
             fixture,
             bearer,
             keys,
+        }
+    }
+
+    pub(super) fn caller(&self) -> Caller {
+        Caller {
+            authorization: Some(self.bearer.clone()),
+            ..Caller::default()
         }
     }
 

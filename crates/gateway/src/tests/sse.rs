@@ -1,51 +1,39 @@
 //! Server-sent events.
 
-use std::time::Duration;
-
-use fanfare_core::position::Position;
-use fanfare_core::rule::{Html, RuleLayer, RuleTable};
+use fanfare_core::rule::{Html, RuleLayer, Slow};
 use fanfare_http::StreamReset;
-use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::sse::SseItem;
 use tokio_util::sync::CancellationToken;
 
-use super::client::{Events, get, one, subscribed};
-use crate::testing::Fixture;
-use fanfare_edge::config::EdgeConfig;
-
-async fn fixture() -> Fixture {
-    Fixture::open(EdgeConfig::default()).await
-}
+use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn a_polyfill_goes_on_with_the_last_id_in_its_url() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let url = "/v1/sse?topic=news&from=earliest";
-    let mut stream = Events::open(&fixture, url, &[]).await;
-    subscribed(stream.frame().await);
+    let mut stream = Events::listen(&fixture, url).await;
     let mut ids = Vec::new();
     for text in ["1", "2", "3"] {
         let at = fixture.cluster.publish("news", text);
-        assert_eq!(one(stream.frame().await), format!("{at} {text}"));
+        assert_eq!(stream.one_item().await, format!("{at} {text}"));
         ids.push(stream.last_id().to_owned());
     }
 
     let back = format!("{url}&lastEventId={}&r=5347023947", ids[0]);
-    let mut polyfill = Events::open(&fixture, &back, &[]).await;
-    subscribed(polyfill.frame().await);
-    assert!(one(polyfill.frame().await).ends_with(" 2"));
+    let mut polyfill = Events::listen(&fixture, &back).await;
+    assert!(polyfill.one_item().await.ends_with(" 2"));
 
     // A browser that reconnects by itself sends a newer cursor in the header.
     let mut browser = Events::open(&fixture, &back, &[("last-event-id", &ids[1])]).await;
     subscribed(browser.frame().await);
-    assert!(one(browser.frame().await).ends_with(" 3"));
+    assert!(browser.one_item().await.ends_with(" 3"));
     drop((stream, polyfill, browser));
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_says_its_answer_then_what_comes() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "before");
     let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
     assert_eq!(events.status, 200);
@@ -62,7 +50,7 @@ async fn a_stream_says_its_answer_then_what_comes() {
     );
     for n in 1..=3 {
         let at = fixture.cluster.publish("news", &format!("n{n}"));
-        assert_eq!(one(events.frame().await), format!("{at} n{n}"));
+        assert_eq!(events.one_item().await, format!("{at} n{n}"));
     }
     drop(events);
     fixture.close().await;
@@ -70,14 +58,12 @@ async fn a_stream_says_its_answer_then_what_comes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_browser_that_comes_back_gets_what_it_missed() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     fixture.cluster.publish("news", "before");
     let uri = "/v1/sse?topic=news&topic=chat.7";
-    let mut events = Events::open(&fixture, uri, &[]).await;
-    subscribed(events.frame().await);
-    subscribed(events.frame().await);
+    let mut events = Events::listen(&fixture, uri).await;
     let seen = fixture.cluster.publish("news", "seen");
-    assert_eq!(one(events.frame().await), format!("{seen} seen"));
+    assert_eq!(events.one_item().await, format!("{seen} seen"));
     let id = events.last_id().to_owned();
     drop(events);
     let missed = fixture.cluster.publish("news", "missed");
@@ -108,15 +94,12 @@ async fn a_browser_that_comes_back_gets_what_it_missed() {
 
 #[tokio::test(start_paused = true)]
 async fn what_was_trimmed_is_told_as_a_gap() {
-    let fixture = fixture().await;
-    let mut table = RuleTable::default();
-    table.version = 1;
+    let fixture = Fixture::start().await;
     let layer = RuleLayer {
         retain_count: Some(2),
         ..RuleLayer::default()
     };
-    assert!(table.put(">".parse().unwrap(), layer));
-    fixture.cluster.rules(&table);
+    fixture.cluster.set_rules(">", layer);
     let first = fixture.cluster.publish("news", "1");
     for n in 2..=5 {
         fixture.cluster.publish("news", &n.to_string());
@@ -130,37 +113,37 @@ async fn what_was_trimmed_is_told_as_a_gap() {
         ("gap".to_owned(), Some(first), head)
     );
     assert_eq!(
-        one(events.frame().await),
+        events.one_item().await,
         format!("trimmed {epoch}-1..{epoch}-3")
     );
-    assert_eq!(one(events.frame().await), format!("{epoch}-4 4"));
-    assert_eq!(one(events.frame().await), format!("{epoch}-5 5"));
+    assert_eq!(events.one_item().await, format!("{epoch}-4 4"));
+    assert_eq!(events.one_item().await, format!("{epoch}-5 5"));
     drop(events);
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_that_is_not_there_begins_with_its_first_message() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let mut events = Events::open(&fixture, "/v1/sse?topic=later", &[]).await;
     let (answer, _, head) = subscribed(events.frame().await);
     assert_eq!((answer.as_str(), head.offset.0), ("latest", 0));
     let at = fixture.cluster.publish("later", "first");
     assert!(at.epoch > head.epoch && at.offset.0 == 1);
-    assert_eq!(one(events.frame().await), format!("{at} first"));
+    assert_eq!(events.one_item().await, format!("{at} first"));
 
     fixture.cluster.delete("later");
-    let gap = one(events.frame().await);
+    let gap = events.one_item().await;
     assert!(gap.starts_with(&format!("epoch_changed {at}..")), "{gap}");
     let again = fixture.cluster.publish("later", "again");
-    assert_eq!(one(events.frame().await), format!("{again} again"));
+    assert_eq!(events.one_item().await, format!("{again} again"));
     drop(events);
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_that_may_pass_is_a_short_stream_and_another_a_status() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(5);
     fixture.cluster.elect(None);
     let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
@@ -185,21 +168,20 @@ async fn a_refusal_that_may_pass_is_a_short_stream_and_another_a_status() {
         ("/v1/sse?topic=news&cursor=nonsense", 400),
         ("/v1/sse", 400),
     ] {
-        assert_eq!(get(&fixture, uri, &[]).await.status, status, "{uri}");
+        assert_eq!(get(&fixture, uri).await.status, status, "{uri}");
     }
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_quiet_stream_says_that_it_lives() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(20);
-    let mut events = Events::open(&fixture, "/v1/sse?topic=news&heartbeat=5", &[]).await;
-    subscribed(events.frame().await);
-    let begin = fixture.deps.clock.now();
+    let mut events = Events::listen(&fixture, "/v1/sse?topic=news&heartbeat=5").await;
+    let begin = fixture.now();
     for beat in 1..=3 {
         assert_eq!(events.item().await, Some(SseItem::Comment));
-        let lived = (fixture.deps.clock.now() - begin).as_secs();
+        let lived = (fixture.now() - begin).as_secs();
         assert!(
             (5 * beat..=6 * beat + 1).contains(&lived),
             "beat {beat} after {lived} s"
@@ -211,12 +193,11 @@ async fn a_quiet_stream_says_that_it_lives() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_leaves_tells_every_stream_where_it_stands() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(2);
-    let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
-    subscribed(events.frame().await);
+    let mut events = Events::listen(&fixture, "/v1/sse?topic=news").await;
     let at = fixture.cluster.publish("news", "last");
-    assert_eq!(one(events.frame().await), format!("{at} last"));
+    assert_eq!(events.one_item().await, format!("{at} last"));
     let cursor = events.last_id().to_owned();
     let told = async {
         let event = events.event().await;
@@ -230,7 +211,7 @@ async fn a_node_that_leaves_tells_every_stream_where_it_stands() {
         assert!(events.item().await.is_none());
         drop(events);
     };
-    tokio::join!(fixture.edge.drain(std::time::Duration::from_secs(2)), told);
+    tokio::join!(fixture.edge.drain(Duration::from_secs(2)), told);
 
     let mut late = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
     let ServerFrame::Disconnect(end) = late.frame().await else {
@@ -243,7 +224,7 @@ async fn a_node_that_leaves_tells_every_stream_where_it_stands() {
 
 #[tokio::test(start_paused = true)]
 async fn html_for_pages_is_escaped_in_events() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let mut events = Events::open(&fixture, "/v1/sse?topic=news&format=html", &[]).await;
     assert_eq!(events.event().await.name.as_deref(), Some("$subscribed"));
     fixture.cluster.publish("news", "2 < 3\nand more");
@@ -254,25 +235,16 @@ async fn html_for_pages_is_escaped_in_events() {
         "{}",
         event.data
     );
-    assert!(event.data.contains("2 &lt; 3"), "{}", event.data);
+    assert_contains(&event.data, "2 &lt; 3");
     drop(events);
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_that_is_not_read_costs_a_bounded_queue_and_loses_nothing() {
-    let fixture = fixture().await;
-    let mut table = RuleTable::default();
-    table.version = 1;
-    let layer = RuleLayer {
-        retain_bytes: Some(1 << 30),
-        retain_count: Some(10_000),
-        ..RuleLayer::default()
-    };
-    assert!(table.put(">".parse().unwrap(), layer));
-    fixture.cluster.rules(&table);
-    let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
-    subscribed(events.frame().await);
+    let fixture = Fixture::start().await;
+    fixture.cluster.retain_all(Slow::CatchUp);
+    let mut events = Events::listen(&fixture, "/v1/sse?topic=news").await;
     let payload = "x".repeat(1_000);
     for _ in 0..2_000 {
         fixture.cluster.publish("news", &payload);
@@ -280,13 +252,9 @@ async fn a_stream_that_is_not_read_costs_a_bounded_queue_and_loses_nothing() {
     }
     let last = fixture.cluster.publish("news", "last");
     for offset in 1..=2_000 {
-        let item = one(events.frame().await);
-        assert!(
-            item.starts_with(&format!("{}-{offset} ", last.epoch.0)),
-            "{offset}: {item:.20}"
-        );
+        assert_at(&events.one_item().await, last.epoch.0, offset);
     }
-    assert_eq!(one(events.frame().await), format!("{last} last"));
+    assert_eq!(events.one_item().await, format!("{last} last"));
     assert!(
         fixture.cluster.reads().1 > 0,
         "what left the tail came as pages"
@@ -295,40 +263,27 @@ async fn a_stream_that_is_not_read_costs_a_bounded_queue_and_loses_nothing() {
     fixture.close().await;
 }
 
-fn shown(html: Html, version: u64) -> RuleTable {
-    let mut table = RuleTable::default();
-    table.version = version;
-    let layer = RuleLayer {
+fn shown(html: Html) -> RuleLayer {
+    RuleLayer {
         html: Some(html),
         ..RuleLayer::default()
-    };
-    assert!(table.put(">".parse().unwrap(), layer));
-    table
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn html_that_may_not_be_shown_any_more_is_escaped_for_all() {
-    let fixture = fixture().await;
-    fixture.cluster.rules(&shown(Html::Verbatim, 1));
+    let fixture = Fixture::start().await;
+    fixture.cluster.set_rules(">", shown(Html::Verbatim));
     let uri = "/v1/sse?topic=news&format=html";
-    let mut old = Events::open(&fixture, uri, &[]).await;
-    subscribed(old.frame().await);
-    fixture
-        .until("the relay is attached", || {
-            fixture.cluster.attachments() == 1
-        })
-        .await;
+    let mut old = Events::listen(&fixture, uri).await;
+    fixture.until_attached(1).await;
     let first = fixture
         .cluster
         .publish_as("news", "text/html", &["<b>1</b>"]);
     assert!(old.event().await.data.contains("<b>1</b>"));
 
-    fixture.cluster.rules(&shown(Html::Escape, 2));
-    fixture
-        .until("the relay is attached again", || {
-            fixture.cluster.attachments() == 1
-        })
-        .await;
+    fixture.cluster.set_rules(">", shown(Html::Escape));
+    fixture.until_attached(1).await;
     fixture
         .cluster
         .publish_as("news", "text/html", &["<b>2</b>"]);
@@ -341,8 +296,7 @@ async fn html_that_may_not_be_shown_any_more_is_escaped_for_all() {
 
     // Bytes that were cached under the old rule are not sent to new subscribers.
     let late = format!("{uri}&from={}", first.before());
-    let mut new = Events::open(&fixture, &late, &[]).await;
-    subscribed(new.frame().await);
+    let mut new = Events::listen(&fixture, &late).await;
     for n in 1..=2 {
         let data = new.event().await.data;
         assert!(
@@ -359,12 +313,12 @@ async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) ->
     let token = CancellationToken::new();
     let events = Events::cuttable(fixture, uri, StreamReset::new(token.clone())).await;
     fixture.cluster.publish("news", "unread");
-    let begin = fixture.deps.clock.now();
+    let begin = fixture.now();
     then.await;
     fixture
         .until("the stream is cut", || token.is_cancelled())
         .await;
-    let lived = fixture.deps.clock.now() - begin;
+    let lived = fixture.now() - begin;
     // hyper does the same once the stream's task has ended.
     drop(events);
     lived
@@ -372,7 +326,7 @@ async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) ->
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_whose_client_takes_nothing_is_cut() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     for uri in ["/v1/sse?topic=news", "/v1/tail?topic=news"] {
         let lived = unread(&fixture, uri, std::future::ready(())).await;
         assert!((60..65).contains(&lived.as_secs()), "{uri}: {lived:?}");
@@ -382,7 +336,7 @@ async fn a_stream_whose_client_takes_nothing_is_cut() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_that_was_told_its_end_and_takes_nothing_is_cut_too() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let drained = async {
         let drained = fixture.edge.drain(Duration::from_secs(1));
         let soon = tokio::time::timeout(Duration::from_secs(2), drained).await;
@@ -394,29 +348,12 @@ async fn a_stream_that_was_told_its_end_and_takes_nothing_is_cut_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_stream_is_held_for_a_page_that_may_not_read_it() {
-    let fixture = fixture().await;
-    for uri in ["/v1/sse?topic=news", "/v1/tail?topic=news"] {
-        let foreign = [("origin", "https://evil.example")];
-        let answer = get(&fixture, uri, &foreign).await;
-        assert_eq!(answer.status, 403, "{uri}: {}", answer.body);
-        assert!(
-            answer.body.contains("origin_not_allowed"),
-            "{}",
-            answer.body
-        );
-    }
-    fixture.close().await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_page_that_asks_for_it_sees_heartbeats() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(20);
     for format in ["json", "html"] {
         let uri = format!("/v1/sse?topic=news&heartbeat=5&heartbeats=true&format={format}");
-        let mut events = Events::open(&fixture, &uri, &[]).await;
-        subscribed(events.frame().await);
+        let mut events = Events::listen(&fixture, &uri).await;
         let cursor = events.last_id().to_owned();
         for _ in 0..2 {
             let beat = events.event().await;

@@ -1,15 +1,10 @@
 //! Start positions in a URL: one `from` for all topics, or one for each.
 
-use fanfare_protocol::json::server_frame::ServerFrame;
-use fanfare_protocol::poll::PollBody;
-
-use super::client::{Events, Socket, brief, briefs, get, one};
-use crate::testing::Fixture;
-use fanfare_edge::config::EdgeConfig;
+use super::*;
 
 /// Three messages in each of three topics, and a query that wants one of `a`, none of `b` and two of `c`.
 async fn told() -> (Fixture, String, Vec<String>) {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let heads = ["a", "b", "c"].map(|topic| {
         let texts = [1, 2, 3].map(|n| format!("{topic}{n}"));
         let texts = texts.each_ref().map(String::as_str);
@@ -31,9 +26,8 @@ async fn told() -> (Fixture, String, Vec<String>) {
 #[tokio::test(start_paused = true)]
 async fn a_poll_reads_each_topic_from_its_own_position() {
     let (fixture, query, items) = told().await;
-    let answer = get(&fixture, &format!("/v1/poll?{query}"), &[]).await;
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    let mut found = briefs(&PollBody::read(answer.body.as_bytes()).unwrap().items);
+    let answer = get(&fixture, &format!("/v1/poll?{query}")).await;
+    let mut found = briefs(&answer.poll().items);
     found.sort_by_key(|item| item.split(' ').next_back().map(str::to_owned));
     assert_eq!(found, items);
     fixture.close().await;

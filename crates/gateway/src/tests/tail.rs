@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::ndjson::Lines;
 use http::Request;
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 use tower::ServiceExt as _;
 
-use crate::testing::{Fixture, WaitBudget};
-use fanfare_edge::config::EdgeConfig;
+use super::*;
 
 struct Tail {
     body: Body,
@@ -22,12 +20,7 @@ struct Tail {
 
 impl Tail {
     async fn open(fixture: &Fixture, uri: &str) -> Self {
-        let request = Request::get(uri)
-            .header("host", "edge.example")
-            .body(Body::empty())
-            .unwrap();
-        let answer = fixture.router.clone().oneshot(request);
-        let response = fixture.wait_budget.soon("an answer", answer).await.unwrap();
+        let response = answered(fixture, Request::get(uri)).await;
         assert_eq!(response.status(), 200);
         assert_eq!(response.headers()["content-type"], "application/x-ndjson");
         assert_eq!(response.headers()["x-accel-buffering"], "no");
@@ -58,7 +51,7 @@ impl Tail {
 
 #[tokio::test(start_paused = true)]
 async fn each_line_of_one_topic_says_where_it_stands() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let first = fixture.cluster.publish("news", "1");
     let mut tail = Tail::open(&fixture, "/v1/tail?topic=news&from=earliest").await;
     let answer = tail.line().await.unwrap();
@@ -86,7 +79,7 @@ async fn each_line_of_one_topic_says_where_it_stands() {
 
 #[tokio::test(start_paused = true)]
 async fn a_quiet_tail_beats_and_a_leaving_node_ends_it() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(7);
     let mut tail = Tail::open(&fixture, "/v1/tail?topic=a&topic=b&heartbeat=5").await;
     tail.line().await;
@@ -102,6 +95,6 @@ async fn a_quiet_tail_beats_and_a_leaving_node_ends_it() {
         assert!(tail.line().await.is_none());
         drop(tail);
     };
-    tokio::join!(fixture.edge.drain(std::time::Duration::from_secs(1)), told);
+    tokio::join!(fixture.edge.drain(Duration::from_secs(1)), told);
     fixture.close().await;
 }

@@ -1,17 +1,11 @@
 //! Long polls that wait at the same position.
 
-use std::time::Duration;
-
-use fanfare_core::position::Position;
-use fanfare_protocol::poll::PollBody;
 use futures_util::future::join_all;
 
-use super::client::{briefs, get};
-use crate::testing::Fixture;
-use fanfare_edge::config::EdgeConfig;
+use super::*;
 
 async fn opened() -> (Fixture, Position) {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     fixture.allow_waiting(30);
     let head = fixture.cluster.publish("news", "1");
     // The node follows the topic from now on.
@@ -19,19 +13,13 @@ async fn opened() -> (Fixture, Position) {
     (fixture, head)
 }
 
-async fn after(fixture: &Fixture, seconds: u64) {
-    let time = Duration::from_secs(seconds);
-    fixture.deps.clock.sleep(time).await;
-}
-
 /// Polls `news` after the given number of seconds. Returns the items and the wait in milliseconds.
 async fn poll(fixture: &Fixture, begins: u64, query: String) -> (Vec<String>, u128) {
-    after(fixture, begins).await;
-    let begin = fixture.deps.clock.now();
-    let answer = get(fixture, &format!("/v1/poll?topic=news&{query}"), &[]).await;
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    let body = PollBody::read(answer.body.as_bytes()).unwrap();
-    let took = fixture.deps.clock.now() - begin;
+    fixture.sleep_secs(begins).await;
+    let begin = fixture.now();
+    let answer = get(fixture, &format!("/v1/poll?topic=news&{query}")).await;
+    let body = answer.poll();
+    let took = fixture.now() - begin;
     (briefs(&body.items), took.as_millis())
 }
 
@@ -40,7 +28,7 @@ async fn one_of_them_follows_the_topic_and_all_receive() {
     let (fixture, head) = opened().await;
     let polls = (0..50).map(|n| poll(&fixture, n % 3, format!("from={head}&wait=25")));
     let published = async {
-        after(&fixture, 5).await;
+        fixture.sleep_secs(5).await;
         assert_eq!(fixture.readers("news"), 1);
         assert_eq!(fixture.deps.metrics.sessions.get(), 50);
         fixture.cluster.publish("news", "2")
@@ -76,7 +64,7 @@ async fn the_others_receive_though_the_first_has_gone() {
     let goes = async {
         tokio::select! { biased;
             _ = wait(0) => panic!("nothing was published"),
-            () = after(&fixture, 2) => {}
+            () = fixture.sleep_secs(2) => {}
         }
         fixture.cluster.publish("news", "2")
     };
@@ -101,9 +89,9 @@ async fn another_limit_or_other_topics_are_another_wait() {
     let wait = |begins, more: &str| poll(&fixture, begins, format!("from={head}&wait=25{more}"));
     let both = format!("&topic=chat&from={chat}");
     let published = async {
-        after(&fixture, 5).await;
+        fixture.sleep_secs(5).await;
         fixture.cluster.publish("chat", "a");
-        after(&fixture, 1).await;
+        fixture.sleep_secs(1).await;
         fixture.cluster.publish_all("news", &["2", "3"]);
     };
     // These two limits have the same slot.
@@ -121,7 +109,7 @@ async fn each_is_told_of_a_gap() {
     let (fixture, head) = opened().await;
     let wait = |begins| poll(&fixture, begins, format!("from={head}&wait=25"));
     let deleted = async {
-        after(&fixture, 3).await;
+        fixture.sleep_secs(3).await;
         fixture.cluster.delete("news");
     };
     let (first, other, ()) = tokio::join!(wait(0), wait(1), deleted);
@@ -137,13 +125,13 @@ async fn a_poll_at_another_position_gets_its_own_response() {
     let (fixture, head) = opened().await;
     let wait = |from: Position| poll(&fixture, 0, format!("from={from}&wait=25"));
     let others = async {
-        after(&fixture, 1).await;
+        fixture.sleep_secs(1).await;
         assert_eq!(wait(head.before()).await.0, [format!("{head} 1")]);
         // This node does not receive the message, so the first poll keeps waiting.
         fixture.cluster.lose_runs(1);
         let two = fixture.cluster.publish("news", "2");
         let published = async {
-            after(&fixture, 1).await;
+            fixture.sleep_secs(1).await;
             fixture.cluster.publish("news", "3")
         };
         let ((items, _), three) = tokio::join!(wait(two), published);
@@ -159,7 +147,7 @@ async fn all_are_answered_when_their_node_leaves() {
     let (fixture, head) = opened().await;
     let wait = |begins| poll(&fixture, begins, format!("from={head}&wait=25"));
     let leaves = async {
-        after(&fixture, 3).await;
+        fixture.sleep_secs(3).await;
         fixture.edge.drain(Duration::ZERO).await;
     };
     let (first, other, ()) = tokio::join!(wait(0), wait(1), leaves);

@@ -1,15 +1,9 @@
 //! Requests that wait for `min_position` end when their credentials do, and when the node stops.
 
-use std::time::Duration;
+use fanfare_rpc::public::{History as _, HistoryRequest};
 
-use fanfare_core::position::Position;
-use fanfare_rpc::public::{Caller, History as _, HistoryRequest};
-use serde_json::Value;
-
-use super::client::get;
 use super::signed_in::SignedIn;
-use fanfare_edge::config::EdgeConfig;
-use fanfare_edge::testing::NODES;
+use super::*;
 
 /// The codes with which a long poll and a page of history end, if `event` happens while they wait.
 async fn codes(event: impl AsyncFnOnce(&SignedIn)) -> [String; 2] {
@@ -21,31 +15,24 @@ async fn codes(event: impl AsyncFnOnce(&SignedIn)) -> [String; 2] {
     fixture.cluster.mute(NODES[0]);
     fixture.allow_waiting(60);
     let headers = [("authorization", bearer.as_str())];
-    let poll = get(
+    let poll = get_with(
         fixture,
         "/v1/poll?topic=news&wait=50&min_position=999-1",
         &headers,
     );
-    let caller = Caller {
-        authorization: Some(bearer.clone()),
-        ..Caller::default()
-    };
     let request = HistoryRequest {
-        topic: "news".parse().unwrap(),
-        after: None,
-        limit: 10,
         min_position: Some(Position::new(999, 1)),
         wait: Duration::from_secs(50),
+        ..super::grpc::request("news", None)
     };
-    let page = fixture.grpc.page(caller, request);
+    let page = fixture.grpc.page(user.caller(), request);
     let happens = async {
-        fixture.deps.clock.sleep(Duration::from_secs(1)).await;
+        fixture.sleep_secs(1).await;
         event(&user).await;
     };
     let (poll, page, ()) = tokio::join!(poll, page, happens);
-    let problem: Value = serde_json::from_str(&poll.body).unwrap();
     [
-        problem["code"].as_str().unwrap().to_owned(),
+        poll.json()["code"].as_str().unwrap().to_owned(),
         page.unwrap_err().code.to_string(),
     ]
 }

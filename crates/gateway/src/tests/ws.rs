@@ -1,26 +1,14 @@
 //! WebSocket.
 
-use std::time::Duration;
-
-use fanfare_core::rule::{RuleLayer, RuleTable, Slow};
-use fanfare_protocol::json::server_frame::ServerFrame;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, frame::coding::CloseCode};
 
-use super::client::{Socket, briefs, one, subscribed};
-use crate::testing::Fixture;
-use fanfare_edge::config::EdgeConfig;
-
-pub(super) async fn fixture() -> Fixture {
-    Fixture::open(EdgeConfig::default()).await
-}
+use super::*;
 
 pub(super) async fn greeted(fixture: &Fixture) -> Socket {
     let mut socket = Socket::open(fixture, "/v1/ws").await;
     socket.say(r#"{"type":"hello","id":1}"#).await;
-    let ServerFrame::Welcome(welcome) = socket.frame().await else {
-        panic!("no welcome")
-    };
+    let welcome = socket.welcome().await;
     assert_eq!((welcome.id, welcome.heartbeat_ms), (Some(1), 15_000));
     assert_eq!(
         (welcome.node.as_str(), welcome.limits.max_topics),
@@ -29,31 +17,13 @@ pub(super) async fn greeted(fixture: &Fixture) -> Socket {
     socket
 }
 
-pub(super) fn many(slow: Slow) -> RuleTable {
-    let mut table = RuleTable::default();
-    table.version = 1;
-    let layer = RuleLayer {
-        retain_bytes: Some(1 << 30),
-        retain_count: Some(100_000),
-        slow: Some(slow),
-        slow_lag: Some(100),
-        ..RuleLayer::default()
-    };
-    assert!(table.put(">".parse().unwrap(), layer));
-    table
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_session_from_hello_to_close() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "before");
     let mut socket = greeted(&fixture).await;
-    socket
-        .say(r#"{"type":"subscribe","id":2,"topic":"news"}"#)
-        .await;
-    let ServerFrame::Subscribed(answer) = socket.frame().await else {
-        panic!("no answer")
-    };
+    socket.request("subscribe", 2, "news").await;
+    let answer = socket.subscribed().await;
     assert_eq!(
         (answer.id, answer.answer.as_str(), answer.head),
         (Some(2), "latest", head)
@@ -78,9 +48,7 @@ async fn a_session_from_hello_to_close() {
 
     socket.say(r#"{"type":"ping","id":4}"#).await;
     assert_eq!(socket.frame().await, ServerFrame::Pong { id: Some(4) });
-    socket
-        .say(r#"{"type":"unsubscribe","id":5,"topic":"news"}"#)
-        .await;
+    socket.request("unsubscribe", 5, "news").await;
     assert!(matches!(socket.frame().await, ServerFrame::Unsubscribed(end) if end.id == Some(5)));
     fixture.cluster.publish("news", "unheard");
     socket.say(r#"{"type":"ping","id":6}"#).await;
@@ -91,11 +59,11 @@ async fn a_session_from_hello_to_close() {
 
 #[tokio::test(start_paused = true)]
 async fn topics_of_the_url_need_no_frame() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let first = fixture.cluster.publish("news", "1");
     fixture.cluster.publish_all("news", &["2", "3"]);
     let mut socket = Socket::open(&fixture, &format!("/v1/ws?topic=news&from={first}")).await;
-    assert!(matches!(socket.frame().await, ServerFrame::Welcome(_)));
+    socket.welcome().await;
     assert_eq!(subscribed(socket.frame().await).0, "recovered");
     let (items, _) = socket.items(2).await;
     let epoch = first.epoch.0;
@@ -104,25 +72,18 @@ async fn topics_of_the_url_need_no_frame() {
         [format!("{epoch}-2 2"), format!("{epoch}-3 3")]
     );
     socket.say(r#"{"type":"hello","id":1}"#).await;
-    assert!(matches!(
-        socket.frame().await,
-        ServerFrame::Error { id: Some(1), .. }
-    ));
+    assert_eq!(socket.error().await.0, Some(1));
     socket.close().await;
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_cursor_of_the_url_is_for_what_is_subscribed_later() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let seen = fixture.cluster.publish("news", "1");
     let other = fixture.cluster.publish("chat", "1");
     let missed = fixture.cluster.publish("news", "2");
-    let mut both = fanfare_core::cursor::Cursor::default();
-    for (topic, at) in [("news", seen), ("chat", other)] {
-        let topic: fanfare_core::name::TopicName = topic.parse().unwrap();
-        both.set(topic.hash64(), at);
-    }
+    let both = cursor_of(&[("news", seen), ("chat", other)]);
     // Only a frame that carries a per-session cursor differs.
     for (url, hello, answer) in [
         ("", r#"{"type":"hello","id":1}"#.to_owned(), "recovered"),
@@ -138,13 +99,11 @@ async fn a_cursor_of_the_url_is_for_what_is_subscribed_later() {
         if !hello.is_empty() {
             socket.say(&hello).await;
         }
-        assert!(matches!(socket.frame().await, ServerFrame::Welcome(_)));
+        socket.welcome().await;
         if !url.is_empty() {
             subscribed(socket.frame().await);
         }
-        socket
-            .say(r#"{"type":"subscribe","id":2,"topic":"news"}"#)
-            .await;
+        socket.request("subscribe", 2, "news").await;
         let resumed = (answer.to_owned(), Some(seen), missed);
         assert_eq!(subscribed(socket.frame().await), resumed, "{uri} {hello}");
         let (items, cursor) = socket.items(1).await;
@@ -160,10 +119,8 @@ async fn a_cursor_of_the_url_is_for_what_is_subscribed_later() {
 
 #[tokio::test(start_paused = true)]
 async fn bad_frames_are_read_no_faster_than_they_are_answered() {
-    let fixture = fixture().await;
-    let mut socket = Socket::with_room(&fixture, "/v1/ws?topic=news", 1_000).await;
-    socket.frame().await;
-    subscribed(socket.frame().await);
+    let fixture = Fixture::start().await;
+    let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 1_000).await;
     let mut sent = 0;
     // The server stops reading, so the socket buffer eventually fills.
     while socket.text_soon("{}").await {
@@ -179,15 +136,13 @@ async fn bad_frames_are_read_no_faster_than_they_are_answered() {
 
 #[tokio::test(start_paused = true)]
 async fn a_resume_inside_a_run_of_the_tail_asks_nobody() {
-    let fixture = fixture().await;
-    let mut keeper = Socket::open(&fixture, "/v1/ws?topic=news").await;
-    keeper.frame().await;
-    subscribed(keeper.frame().await);
+    let fixture = Fixture::start().await;
+    let mut keeper = Socket::listen(&fixture, "/v1/ws?topic=news").await;
     let last = fixture.cluster.publish_all("news", &["1", "2", "3", "4"]);
     keeper.items(4).await;
     let reads = fixture.cluster.reads();
 
-    let inside = fanfare_core::position::Position::new(last.epoch.0, 2);
+    let inside = Position::new(last.epoch.0, 2);
     let mut socket = Socket::open(&fixture, &format!("/v1/ws?topic=news&from={inside}")).await;
     socket.frame().await;
     assert_eq!(
@@ -212,7 +167,7 @@ async fn a_resume_inside_a_run_of_the_tail_asks_nobody() {
 
 #[tokio::test(start_paused = true)]
 async fn bad_frames_are_answered_and_worse_ones_end_the_session() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let mut socket = greeted(&fixture).await;
     for (frame, field) in [
         (
@@ -223,19 +178,12 @@ async fn bad_frames_are_answered_and_worse_ones_end_the_session() {
         (r#"{"type":"unsubscribe","id":5,"topic":"news"}"#, "topic"),
     ] {
         socket.say(frame).await;
-        let ServerFrame::Error { id, problem } = socket.frame().await else {
-            panic!("{frame}")
-        };
+        let (id, problem) = socket.error().await;
         assert!(id.is_some());
         assert_eq!(problem.field.as_deref(), Some(field), "{frame}");
     }
-    socket
-        .say(r#"{"type":"subscribe","id":6,"topic":"$vault"}"#)
-        .await;
-    assert!(matches!(
-        socket.frame().await,
-        ServerFrame::Error { id: Some(6), .. }
-    ));
+    socket.request("subscribe", 6, "$vault").await;
+    assert_eq!(socket.error().await.0, Some(6));
     socket.message(Message::binary(vec![1, 2, 3])).await;
     assert_eq!(socket.ending().await, ("protocol_error".to_owned(), 4605));
 
@@ -251,14 +199,10 @@ async fn bad_frames_are_answered_and_worse_ones_end_the_session() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_reader_gets_everything_in_order_and_stops_nobody() {
-    let fixture = fixture().await;
-    fixture.cluster.rules(&many(Slow::CatchUp));
-    let mut slow = Socket::with_room(&fixture, "/v1/ws?topic=news", 300).await;
-    slow.frame().await;
-    subscribed(slow.frame().await);
-    let mut fast = Socket::open(&fixture, "/v1/ws?topic=news").await;
-    fast.frame().await;
-    subscribed(fast.frame().await);
+    let fixture = Fixture::start().await;
+    fixture.cluster.retain_all(Slow::CatchUp);
+    let mut slow = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 300).await;
+    let mut fast = Socket::listen(&fixture, "/v1/ws?topic=news").await;
     let payload = "y".repeat(2_000);
     let mut last = None;
     for n in 1..=1_500_u64 {
@@ -271,13 +215,9 @@ async fn a_slow_reader_gets_everything_in_order_and_stops_nobody() {
     for n in 1..=1_500_u64 {
         // Pings are answered by the reader, and a Pong never lands inside another frame.
         if n % 200 == 0 {
-            fixture.deps.clock.sleep(Duration::from_secs(25)).await;
+            fixture.sleep_secs(25).await;
         }
-        let items = slow.one_item().await;
-        assert!(
-            items.starts_with(&format!("{epoch}-{n} ")),
-            "{n}: {items:.20}"
-        );
+        assert_at(&slow.one_item().await, epoch, n);
     }
     fast.close().await;
     slow.close().await;
@@ -286,11 +226,9 @@ async fn a_slow_reader_gets_everything_in_order_and_stops_nobody() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_reader_of_a_conflating_topic_skips_to_the_newest() {
-    let fixture = fixture().await;
-    fixture.cluster.rules(&many(Slow::Conflate));
-    let mut socket = Socket::with_room(&fixture, "/v1/ws?topic=news", 300).await;
-    socket.frame().await;
-    subscribed(socket.frame().await);
+    let fixture = Fixture::start().await;
+    fixture.cluster.retain_all(Slow::Conflate);
+    let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 300).await;
     let payload = "y".repeat(2_000);
     let mut last = fixture.cluster.publish("news", &payload);
     for n in 2..=600_u64 {
@@ -308,10 +246,7 @@ async fn a_slow_reader_of_a_conflating_topic_skips_to_the_newest() {
             at = gap.parse().unwrap();
             gaps += 1;
         } else {
-            assert!(
-                item.starts_with(&format!("{epoch}-{} ", at + 1)),
-                "{at}: {item:.30}"
-            );
+            assert_at(&item, epoch, at + 1);
             at += 1;
         }
     }
@@ -322,12 +257,9 @@ async fn a_slow_reader_of_a_conflating_topic_skips_to_the_newest() {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_of_two_topics_has_cursors_if_it_asks() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     let uri = "/v1/ws?topic=a&topic=b&cursors=true";
-    let mut socket = Socket::open(&fixture, uri).await;
-    socket.frame().await;
-    subscribed(socket.frame().await);
-    subscribed(socket.frame().await);
+    let mut socket = Socket::listen(&fixture, uri).await;
     fixture.cluster.publish("a", "1");
     let (_, cursor) = socket.items(1).await;
     let cursor = cursor.expect("asked for");
@@ -363,10 +295,8 @@ async fn a_session_of_two_topics_has_cursors_if_it_asks() {
 
 #[tokio::test(start_paused = true)]
 async fn a_close_is_echoed() {
-    let fixture = fixture().await;
-    let mut socket = Socket::open(&fixture, "/v1/ws?topic=news").await;
-    socket.frame().await;
-    subscribed(socket.frame().await);
+    let fixture = Fixture::start().await;
+    let mut socket = Socket::listen(&fixture, "/v1/ws?topic=news").await;
     let close = CloseFrame {
         code: CloseCode::Away,
         reason: "bye".into(),
@@ -379,10 +309,8 @@ async fn a_close_is_echoed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_asks_and_does_not_read_is_read_no_more_until_it_does() {
-    let fixture = fixture().await;
-    let mut socket = Socket::with_room(&fixture, "/v1/ws?topic=news", 1_000).await;
-    socket.frame().await;
-    subscribed(socket.frame().await);
+    let fixture = Fixture::start().await;
+    let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 1_000).await;
     let mut asked = 0;
     // The server stops reading, so the socket buffer fills and the server's memory stays bounded.
     while socket.ping_soon().await {
@@ -408,18 +336,14 @@ async fn a_client_that_asks_and_does_not_read_is_read_no_more_until_it_does() {
 /// at any time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn relay_and_pumps_on_threads_keep_the_order() {
-    let fixture = fixture().await;
+    let fixture = Fixture::start().await;
     // This test uses the real clock.
     fixture.allow_waiting(3_600);
-    fixture.cluster.rules(&many(Slow::CatchUp));
+    fixture.cluster.retain_all(Slow::CatchUp);
     let mut sockets = Vec::new();
     for n in 0..24 {
         let room = 200 + 100 * (n % 8);
-        let mut socket = Socket::with_room(&fixture, "/v1/ws?topic=a&topic=b", room).await;
-        socket.frame().await;
-        subscribed(socket.frame().await);
-        subscribed(socket.frame().await);
-        sockets.push(socket);
+        sockets.push(Socket::listen_with_room(&fixture, "/v1/ws?topic=a&topic=b", room).await);
     }
     let count = 1_000_u64;
     let first = fixture.cluster.publish("a", "a 0");
@@ -445,8 +369,6 @@ async fn relay_and_pumps_on_threads_keep_the_order() {
     let readers: Vec<_> = sockets.into_iter().map(read).collect();
     futures_util::future::join_all(readers).await;
     publisher.await.unwrap();
-    fixture
-        .until("no session is left", || fixture.edge.sessions() == 0)
-        .await;
+    fixture.until_no_sessions().await;
     fixture.deps.stop.cancel();
 }

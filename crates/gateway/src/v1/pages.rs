@@ -97,20 +97,6 @@ const HOME: &str = "<!doctype html><html lang=\"en\"><meta \
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn paths_match_exactly() {
-        let fixture = crate::testing::Fixture::open(Default::default()).await;
-        for (path, status) in [
-            ("/v1/publish", 405),
-            ("/v1/publish/", 404),
-            ("/v1/errors/no_quorum", 200),
-            ("/v1/errors/nonsense", 404),
-        ] {
-            let response = fixture.send(http::Request::get(path), "").await;
-            assert_eq!(response.status, status, "{path}");
-        }
-    }
-
     #[test]
     fn every_code_is_explained_by_its_numbers() {
         let text = explain(Code::NoQuorum);

@@ -21,7 +21,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use crate::Gateway;
 use crate::call::Call;
 use crate::middleware::mount;
-use crate::problem::{bare, problem, with_status};
+use crate::problem::{problem, with_status};
 use crate::route::{Rejection, Route};
 
 pub(super) fn router(gateway: &Gateway) -> Router {
@@ -60,11 +60,11 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         biased;
         payload = collect(body, limits.payload, &stream, &mut room) => payload?,
         () = edge.deps().clock.sleep(edge.config().publish.body_timeout) => {
-            return Ok(bare(StatusCode::REQUEST_TIMEOUT));
+            return Ok(StatusCode::REQUEST_TIMEOUT.into_response());
         }
     };
     let Some(payload) = payload else {
-        return Ok(bare(StatusCode::BAD_REQUEST));
+        return Ok(StatusCode::BAD_REQUEST.into_response());
     };
     // The timeout starts only now, so that it does not include the upload.
     let timeout = query.timeout;

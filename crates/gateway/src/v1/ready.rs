@@ -44,30 +44,24 @@ fn respond(gateway: &Gateway) -> Response {
 
 #[cfg(test)]
 mod tests {
+    use axum::extract::ConnectInfo;
     use fanfare_core::readiness::Reason;
     use fanfare_edge::config::EdgeConfig;
     use fanfare_edge::limits::Rate;
     use http::Request;
 
-    use crate::config::{GatewayConfig, Hosts};
     use crate::testing::Fixture;
 
     #[tokio::test(start_paused = true)]
     async fn readiness_checks_are_not_rate_limited() {
-        let http = GatewayConfig {
-            // Whatever name or address it uses.
-            hosts: Hosts::Listed(vec!["push.example".to_owned()]),
-            ..GatewayConfig::default()
-        };
         let config = EdgeConfig {
-            requests: Some(Rate {
-                per_second: 1,
-                burst: 1,
-            }),
+            requests: Rate::of(1),
             ..EdgeConfig::default()
         };
-        let fixture = Fixture::open_with(http, config).await;
-        let ask = || fixture.send(Request::get("/v1/ready"), "");
+        let fixture = Fixture::with_listed_host(config).await;
+        // Only a public address is rate limited. The request also names a host that is not listed.
+        let from = ConnectInfo(std::net::SocketAddr::from(([192, 0, 2, 1], 1)));
+        let ask = || fixture.send(Request::get("/v1/ready").extension(from), "");
         for _ in 0..5 {
             let answer = ask().await;
             assert_eq!((answer.status, answer.body.as_str()), (200, "ok\n"));

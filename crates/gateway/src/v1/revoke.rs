@@ -16,7 +16,6 @@ use super::publish::reject_encoding;
 use crate::Gateway;
 use crate::call::Call;
 use crate::middleware::mount;
-use crate::problem::bare;
 use crate::route::{Rejection, Route};
 
 /// The largest body, in bytes. A subject and a full list of the longest patterns fit into it.
@@ -44,7 +43,7 @@ async fn revoke(call: Call, body: Body) -> Result<Response, Rejection> {
         biased;
         body = Limited::new(body, MAX_BODY).collect() => body,
         () = edge.deps().clock.sleep(edge.config().publish.body_timeout) => {
-            return Ok(bare(StatusCode::REQUEST_TIMEOUT));
+            return Ok(StatusCode::REQUEST_TIMEOUT.into_response());
         }
     };
     let body = match body {
@@ -55,7 +54,7 @@ async fn revoke(call: Call, body: Body) -> Result<Response, Rejection> {
                 .field("body")
                 .into());
         }
-        Err(_) => return Ok(bare(StatusCode::BAD_REQUEST)),
+        Err(_) => return Ok(StatusCode::BAD_REQUEST.into_response()),
     };
     let (subject, topics) = parse(&body)?;
     // The credential may have expired or been revoked while the body was arriving.

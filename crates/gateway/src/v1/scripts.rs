@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(fixture.send(older, "").await.status, 200);
         for none in ["", "nothing.js", "../src/index.js", "index.js/"] {
             let none = Request::get(format!("/v1/client/{none}"));
-            assert_eq!(fixture.send(none, "").await.problem().0, 404);
+            assert!(fixture.send(none, "").await.problem().starts_with("404 "));
         }
     }
 

@@ -9,10 +9,6 @@ use crate::testing::{Client, Endpoint};
 
 const REQUEST: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 
-fn limits() -> Limits {
-    test_limits(8)
-}
-
 /// Opens an endpoint that responds to every request with `here`.
 async fn endpoint(limits: Limits) -> Endpoint {
     let responses = tower::service_fn(async |_| Ok(Response::new(Body::from("here"))));
@@ -22,7 +18,7 @@ async fn endpoint(limits: Limits) -> Endpoint {
 #[tokio::test]
 async fn a_connection_without_a_request_is_closed() {
     for sent in ["", "PRI * HTTP/2", "GET / HT"] {
-        let endpoint = endpoint(limits()).await;
+        let endpoint = endpoint(test_limits(8)).await;
         let mut client = endpoint.connect().await;
         client.send(sent).await;
         endpoint
@@ -35,7 +31,7 @@ async fn a_connection_without_a_request_is_closed() {
 
 #[tokio::test]
 async fn a_connection_may_be_idle_after_a_request() {
-    let endpoint = endpoint(limits()).await;
+    let endpoint = endpoint(test_limits(8)).await;
     let mut client = endpoint.connect().await;
     client.send(REQUEST).await;
     client.read_to("here").await;
@@ -49,7 +45,7 @@ async fn an_idle_connection_is_closed_after_the_idle_timeout() {
     let idle_timeout = Duration::from_millis(50);
     let endpoint = endpoint(Limits {
         idle_timeout,
-        ..limits()
+        ..test_limits(8)
     });
     let endpoint = endpoint.await;
     for request in [REQUEST, "GET / HTTP/1.1\r\nHost: a\r\nTE: trailers\r\n\r\n"] {
@@ -88,6 +84,14 @@ fn on_stream(stream: u8, kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
     [&[0, 0, length, kind, flags, 0, 0, 0, stream], payload].concat()
 }
 
+/// Connects, and sends the HTTP/2 preface and settings.
+async fn connect_http2(endpoint: &Endpoint) -> Client {
+    let mut client = endpoint.connect().await;
+    let preface = [HTTP2, &frame(SETTINGS, 0, b"")].concat();
+    client.send(preface).await;
+    client
+}
+
 /// Returns the payload of the next frame with this type and these flags.
 async fn next(client: &mut Client, kind: u8, flags: u8) -> Vec<u8> {
     loop {
@@ -101,11 +105,8 @@ async fn next(client: &mut Client, kind: u8, flags: u8) -> Vec<u8> {
 
 #[tokio::test]
 async fn an_http2_connection_may_be_idle_and_ends_with_goaway() {
-    let endpoint = endpoint(limits()).await;
-    let mut client = endpoint.connect().await;
-    client
-        .send([HTTP2, &frame(SETTINGS, 0, b"")].concat())
-        .await;
+    let endpoint = endpoint(test_limits(8)).await;
+    let mut client = connect_http2(&endpoint).await;
     next(&mut client, SETTINGS, 0).await;
     endpoint.clock.advance(Duration::from_secs(600));
     client.send(frame(PING, 0, b"is there")).await;
@@ -127,11 +128,8 @@ async fn a_stream_may_fill_its_window_with_small_frames() {
         std::future::pending::<()>().await;
         Ok(Response::new(request.into_body()))
     });
-    let endpoint = Endpoint::open(limits(), never).await;
-    let mut client = endpoint.connect().await;
-    client
-        .send([HTTP2, &frame(SETTINGS, 0, b"")].concat())
-        .await;
+    let endpoint = Endpoint::open(test_limits(8), never).await;
+    let mut client = connect_http2(&endpoint).await;
     // The server's windows take effect once they are acknowledged.
     next(&mut client, SETTINGS, 0).await;
     client.send(frame(SETTINGS, ACK, b"")).await;
@@ -148,10 +146,7 @@ async fn a_stream_may_fill_its_window_with_small_frames() {
 #[tokio::test]
 async fn the_stream_limit_equals_the_connection_limit() {
     let endpoint = endpoint(test_limits(5_000)).await;
-    let mut client = endpoint.connect().await;
-    client
-        .send([HTTP2, &frame(SETTINGS, 0, b"")].concat())
-        .await;
+    let mut client = connect_http2(&endpoint).await;
     let settings = next(&mut client, SETTINGS, 0).await;
     // SETTINGS_MAX_CONCURRENT_STREAMS (RFC 9113, 6.5.2).
     let most = settings.chunks(6).find(|row| row[..2] == [0, 3]).unwrap();

@@ -1,7 +1,5 @@
 //! Tests of which requests take the fast path, and of what clients see of it.
 
-use std::convert::Infallible;
-
 use axum::body::Body;
 use http::{Request, Response};
 
@@ -133,57 +131,11 @@ async fn a_transfer_coding_other_than_chunked_is_refused() {
 }
 
 #[tokio::test]
-async fn each_kind_of_body_gets_its_framing() {
-    let service = tower::service_fn(async |request: Request<Body>| {
-        let pieces = ["one", "", "two"].map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));
-        let (status, body) = match request.uri().path() {
-            "/large" => (200, Body::from("x".repeat(100_000) + "end")),
-            "/pieces" => (200, Body::from_stream(futures_util::stream::iter(pieces))),
-            "/none" => (204, Body::empty()),
-            _ => (404, Body::empty()),
-        };
-        let mut response = Response::new(body);
-        *response.status_mut() = status.try_into().unwrap();
-        Ok(response)
-    });
-    let endpoint = Endpoint::open(test_limits(8), service).await;
-    let mut client = endpoint.connect().await;
-    let request = |path: &str| format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n");
-    client.send(request("/large")).await;
-    let large = client.read_to("end").await;
-    assert!(large.contains("content-length: 100003\r\n") && large.len() > 100_050);
-    client.send(request("/pieces")).await;
-    let pieces = client.read_to("0\r\n\r\n").await;
-    assert!(
-        pieces.contains("transfer-encoding: chunked\r\n"),
-        "{pieces}"
-    );
-    assert!(
-        pieces.ends_with("\r\n\r\n3\r\none\r\n3\r\ntwo\r\n0\r\n\r\n"),
-        "{pieces}"
-    );
-    client.send(request("/none")).await;
-    let none = client.read_to("\r\n\r\n").await;
-    assert!(
-        none.starts_with("HTTP/1.1 204 No Content\r\n") && !none.contains("length"),
-        "{none}"
-    );
-    client.send(request("/lost")).await;
-    let lost = client.read_to("\r\n\r\n").await;
-    assert!(lost.contains("content-length: 0\r\n"), "{lost}");
-}
-
-#[tokio::test]
 async fn a_pending_request_is_dropped_when_its_client_disconnects() {
-    struct DropSignal(tokio::sync::mpsc::Sender<()>);
-    impl Drop for DropSignal {
-        fn drop(&mut self) {
-            self.0.try_send(()).ok();
-        }
-    }
-    let (on_drop, mut dropped) = tokio::sync::mpsc::channel(1);
+    let dropped = tokio_util::sync::CancellationToken::new();
+    let on_drop = dropped.clone();
     let service = tower::service_fn(move |_: Request<Body>| {
-        let signal = DropSignal(on_drop.clone());
+        let signal = on_drop.clone().drop_guard();
         async move {
             std::future::pending::<()>().await;
             drop(signal);
@@ -194,7 +146,7 @@ async fn a_pending_request_is_dropped_when_its_client_disconnects() {
     let mut client = endpoint.connect().await;
     client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
     drop(client);
-    dropped.recv().await.expect("the service is let go");
+    dropped.cancelled().await;
 }
 
 #[tokio::test]

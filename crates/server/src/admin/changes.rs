@@ -16,7 +16,7 @@ use fanfare_core::view::{self, Command, Node, NodeState, Outcome, View};
 use fanfare_rpc::public::{Changed, ClusterChange};
 
 use super::{Admin, leaders, no_cluster, propose_error, wait_for_version};
-use crate::gauges::replica_report;
+use crate::gauges::replica_reports;
 use guards::ClusterState;
 
 /// Interval between reachability checks. `MAX_RECHECKS` of them take five seconds, in which a
@@ -92,7 +92,7 @@ impl Admin {
                 "there is no shard {shard}: shards are numbered 0 to {}",
                 view.shards.len() - 1
             );
-            return Err(refusal(Code::InvalidArgument, why).field("shard"));
+            return Err(Refusal::new(Code::InvalidArgument, why).field("shard"));
         };
         let Some(replica) = row.on(to.id) else {
             let why = format!(
@@ -100,7 +100,7 @@ impl Admin {
                 to.name,
                 names(view, row.replicas.iter().map(|r| r.node))
             );
-            return Err(refusal(Code::InvalidArgument, why).field("node"));
+            return Err(Refusal::new(Code::InvalidArgument, why).field("node"));
         };
         let done = Changed {
             node: to.id,
@@ -112,7 +112,7 @@ impl Admin {
             Some(own) if own.group.role.leads && self.broker.transfer(shard, replica) => Ok(done),
             Some(_) | None => {
                 let why = format!("this node does not lead shard {shard}: ask the node that does");
-                Err(refusal(Code::NotReady, why))
+                Err(Refusal::new(Code::NotReady, why))
             }
         }
     }
@@ -147,7 +147,7 @@ fn check_level(view: &View, command: &Command) -> Result<(), view::Refusal> {
 pub(crate) fn leaderless_after_stop(handle: &ClusterHandle, broker: &Broker) -> Option<String> {
     let view = handle.view().borrow().clone();
     let node = view.nodes.get(&handle.identity().node)?;
-    let own: Vec<_> = broker.status().into_iter().map(replica_report).collect();
+    let own = replica_reports(broker);
     let state = ClusterState {
         view: &view,
         alive: &alive(handle),
@@ -167,9 +167,7 @@ fn reachable_within(handle: &ClusterHandle, time: Duration) -> BTreeSet<NodeId> 
 
 /// Returns the nodes that this node can reach, including itself.
 pub(crate) fn alive(handle: &ClusterHandle) -> BTreeSet<NodeId> {
-    let seen = handle.seen().into_iter();
-    let reachable = seen.filter(|(_, seen)| seen.alive).map(|(node, _)| node);
-    reachable.chain([handle.identity().node]).collect()
+    reachable_within(handle, Duration::MAX)
 }
 
 /// The reason why a change cannot be made.
@@ -231,7 +229,7 @@ fn check_change(
                          replace {second} {first}`"
                     );
                 }
-                let why = refusal(Code::InvalidArgument, why).field("new");
+                let why = Refusal::new(Code::InvalidArgument, why).field("new");
                 return Err(Obstacle::Unreachable(why));
             }
             let can_move = state.can_move(old, Some(successor.id));
@@ -240,17 +238,13 @@ fn check_change(
         }
         ClusterChange::Transfer { .. } => {
             let why = "a transfer does not change which nodes the cluster has";
-            return Err(Obstacle::Refused(refusal(Code::Internal, why.to_owned())));
+            return Err(Obstacle::Refused(Refusal::new(Code::Internal, why)));
         }
     })
 }
 
 fn departs(node: NodeId, successor: Option<NodeId>) -> Command {
     Command::Depart { node, successor }
-}
-
-fn refusal(code: Code, why: String) -> Refusal {
-    Refusal::new(code, why)
 }
 
 /// Finds a node by name or id, unless it has been removed. `field` names the argument in the error.
@@ -272,7 +266,7 @@ pub(super) fn named<'a>(view: &'a View, name: &str, field: &str) -> Result<&'a N
             names(view, view.living().map(|node| node.id))
         ),
     };
-    Err(refusal(Code::InvalidArgument, why).field(field))
+    Err(Refusal::new(Code::InvalidArgument, why).field(field))
 }
 
 fn name(view: &View, id: NodeId) -> String {
@@ -303,38 +297,38 @@ fn refused(view: &View, why: &view::Refusal) -> Refusal {
         let text = format!(
             "{why}; add a node first (run `fanfare serve` with an empty disk and these nodes as seeds){fewer}"
         );
-        return refusal(Code::InvalidArgument, text);
+        return Refusal::new(Code::InvalidArgument, text);
     }
     if let view::Refusal::LevelBelow { .. } = why {
         let text = format!(
             "{why}: `fanfare cluster upgrade` raises it once every node runs the new version. If a node is \
              gone for good, remove it first with `fanfare cluster remove NODE --fewer-replicas`"
         );
-        return refusal(Code::InvalidArgument, text);
+        return Refusal::new(Code::InvalidArgument, text);
     }
     if let view::Refusal::KeyExists = why {
         let text = format!("{why}: revoke that key first, or choose another name");
-        return refusal(Code::InvalidArgument, text).field("name");
+        return Refusal::new(Code::InvalidArgument, text).field("name");
     }
     if let view::Refusal::NoSuchKey = why {
         let text = format!("{why}: `fanfare token key list` shows the existing keys");
-        return refusal(Code::InvalidArgument, text).field("name");
+        return Refusal::new(Code::InvalidArgument, text).field("name");
     }
     if matches!(why, view::Refusal::KeysFull | view::Refusal::RevokedFull) {
-        return refusal(Code::LimitExceeded, why.to_string());
+        return Refusal::new(Code::LimitExceeded, why.to_string());
     }
     if let view::Refusal::NoMajority { .. } = why {
         let text = format!("{why}; start the nodes that are down, or see `fanfare cluster repair`");
-        return refusal(Code::NoQuorum, text);
+        return Refusal::new(Code::NoQuorum, text);
     }
     if let view::Refusal::BadSuccessor { node } = why {
         let text = format!(
             "{} cannot take over replicas; choose a node that stays in the cluster and has its data",
             name(view, *node)
         );
-        return refusal(Code::InvalidArgument, text);
+        return Refusal::new(Code::InvalidArgument, text);
     }
-    refusal(Code::InvalidArgument, why.to_string())
+    Refusal::new(Code::InvalidArgument, why.to_string())
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use changes::{alive, leaderless_after_stop};
 pub(crate) use revoke::SubjectRevoker;
 
-use crate::gauges::{applied, lags, replica_report};
+use crate::gauges::{applied, lags, replica_reports};
 use crate::health::Health;
 use crate::metrics::Metrics;
 
@@ -214,13 +214,7 @@ impl Admin {
     }
 
     fn leaders(&self, view: &View) -> Vec<ShardStatus> {
-        let own: Vec<ReplicaStatus> = self
-            .broker
-            .status()
-            .into_iter()
-            .map(replica_report)
-            .collect();
-        leaders(&self.handle, &own, view)
+        leaders(&self.handle, &replica_reports(&self.broker), view)
     }
 
     fn status(&self) -> ClusterStatus {

@@ -138,11 +138,13 @@ impl Layers {
     /// first, to report problems with the rest of the configuration.
     pub fn logs(&self) -> Logs {
         let mut logs = Logs::default();
-        let value_of = |key: &str| Some(self.values.get(key)?.0.clone());
-        if let Some(format) = value_of("logs.format").and_then(|format| format.try_into().ok()) {
+        if let Some(format) = self
+            .value("logs.format")
+            .and_then(|format| format.try_into().ok())
+        {
             logs.format = format;
         }
-        let filter = value_of("logs.filter");
+        let filter = self.value("logs.filter");
         if let Some(filter) = filter.as_ref().and_then(Value::as_str)
             && validate::is_filter(filter)
         {
@@ -166,7 +168,7 @@ impl Layers {
         Ok(config)
     }
 
-    fn checked(mut self, check: fn(&Config, &mut Vec<Problem>)) -> Result<Config, Problems> {
+    fn checked(mut self, check: fn(&Config, &mut Problems)) -> Result<Config, Problems> {
         // After a syntax error, any key that seems to be missing may be in the file, so nothing
         // else is reported.
         if !self.problems.is_empty() {
@@ -201,8 +203,9 @@ impl Layers {
         for text in [&mut config.ops.token.0, &mut config.auth.jwks_url] {
             *text = text.trim().to_owned();
         }
-        let mut invalid = Vec::new();
+        let mut invalid = Problems(Vec::new());
         check(&config, &mut invalid);
+        let Problems(mut invalid) = invalid;
         // A rejected value was replaced by its default, and a problem with that would only confuse.
         invalid.retain(|found| self.problems.iter().all(|known| known.key != found.key));
         self.problems.extend(invalid);
@@ -218,24 +221,14 @@ impl Layers {
         }
     }
 
-    fn table(&mut self, prefix: &str, table: Table, source: &impl Fn(&str) -> Source) {
+    fn table(&mut self, prefix: &str, table: Table, source: &dyn Fn(&str) -> Source) {
         for (name, value) in table {
-            let key = if prefix.is_empty() {
-                name
+            let key = lines::join_key(prefix, &name);
+            if let Value::Table(inner) = value {
+                self.table(&key, inner, source);
             } else {
-                format!("{prefix}.{name}")
-            };
-            match value {
-                Value::Table(inner) => self.table(&key, inner, source),
-                other @ (Value::String(_)
-                | Value::Integer(_)
-                | Value::Float(_)
-                | Value::Boolean(_)
-                | Value::Datetime(_)
-                | Value::Array(_)) => {
-                    let source = source(&key);
-                    self.set(key, other, source);
-                }
+                let source = source(&key);
+                self.set(key, value, source);
             }
         }
     }
@@ -286,11 +279,7 @@ fn default_of(key: &str) -> Option<Value> {
 
 fn flatten(prefix: &str, table: &Table, out: &mut Vec<String>) {
     for (name, value) in table {
-        let key = if prefix.is_empty() {
-            name.clone()
-        } else {
-            format!("{prefix}.{name}")
-        };
+        let key = lines::join_key(prefix, name);
         match value.as_table() {
             Some(inner) => flatten(&key, inner, out),
             None => out.push(key),

@@ -22,20 +22,19 @@ pub(super) fn line(text: &str, place: &Range<usize>) -> usize {
 
 fn walk(prefix: &str, table: &DeTable<'_>, text: &str, out: &mut BTreeMap<String, usize>) {
     for (name, value) in table.iter() {
-        let key = match prefix {
-            "" => name.get_ref().to_string(),
-            prefix => format!("{prefix}.{}", name.get_ref()),
-        };
-        match value.get_ref() {
-            DeValue::Table(inner) => walk(&key, inner, text, out),
-            DeValue::String(_)
-            | DeValue::Integer(_)
-            | DeValue::Float(_)
-            | DeValue::Boolean(_)
-            | DeValue::Datetime(_)
-            | DeValue::Array(_) => {
-                out.insert(key, line(text, &name.span()));
-            }
+        let key = join_key(prefix, name.get_ref());
+        if let DeValue::Table(inner) = value.get_ref() {
+            walk(&key, inner, text, out);
+        } else {
+            out.insert(key, line(text, &name.span()));
         }
+    }
+}
+
+/// Returns the dotted key of a name in a table, which is "" at the top level.
+pub(super) fn join_key(table: &str, name: &str) -> String {
+    match table {
+        "" => name.to_owned(),
+        _ => format!("{table}.{name}"),
     }
 }

@@ -23,13 +23,13 @@ fn layers(text: &str) -> Layers {
 }
 
 fn problems(layers: Layers) -> Vec<(String, String)> {
-    layers
-        .resolve()
-        .unwrap_err()
-        .0
-        .into_iter()
-        .map(|p| (p.key, p.what))
-        .collect()
+    let Problems(all) = layers.resolve().unwrap_err();
+    all.into_iter().map(|p| (p.key, p.what)).collect()
+}
+
+fn problem_keys(text: &str) -> Vec<String> {
+    let all = problems(layers(text));
+    all.into_iter().map(|(key, _)| key).collect()
 }
 
 #[test]
@@ -71,10 +71,7 @@ fn an_unknown_key_is_refused_with_the_nearest_name() {
 #[test]
 fn all_problems_are_reported_together() {
     let text = "name = \"n 1\"\nseeds = [\"nowhere\"]\n[edge]\nmax_sessions = \"many\"\nheader_timeout = \"soon\"";
-    let keys: Vec<String> = problems(layers(text))
-        .into_iter()
-        .map(|(key, _)| key)
-        .collect();
+    let keys = problem_keys(text);
     for key in [
         "cluster",
         "name",
@@ -226,8 +223,7 @@ fn proxy_settings_are_parsed() {
     let config = layers(&format!("{GOOD}{edge}per_ip = {{ requests = 5 }}\n"));
     assert_eq!(config.resolve().unwrap().edge.per_ip.requests, 5);
     let edge = "[edge]\nbase_path = \"/push/\"\ntrusted_proxies = [\"10.0.0.0/40\"]\n";
-    let found = problems(layers(&format!("{GOOD}{edge}")));
-    let keys: Vec<&str> = found.iter().map(|(key, _)| key.as_str()).collect();
+    let keys = problem_keys(&format!("{GOOD}{edge}"));
     assert_eq!(keys, ["edge.base_path", "edge.trusted_proxies"]);
 }
 
@@ -242,10 +238,7 @@ fn log_settings_are_available_despite_other_problems() {
     // An invalid filter falls back to the default, so that the error can be logged.
     let bad = "[logs]\nformat = \"yaml\"\nfilter = \"a=b=c\"";
     assert_eq!(layers(bad).logs(), Logs::default());
-    let keys: Vec<_> = problems(layers(bad))
-        .into_iter()
-        .map(|(key, _)| key)
-        .collect();
+    let keys = problem_keys(bad);
     assert!(
         ["logs.format", "logs.filter"]
             .iter()
@@ -272,23 +265,14 @@ fn a_node_that_listens_everywhere_is_known_by_one_name() {
 }
 
 #[test]
-fn one_entry_may_hold_several_seeds() {
-    let text = GOOD.replace(
-        r#"["n1:7070", "n2:7070"]"#,
-        r#"["n1:7070, n2:7070 n3:7070"]"#,
+fn an_entry_may_hold_several_seeds_or_look_like_a_url() {
+    let written = r#"["n1:7070, n2:7070 n3:7070", "http://n4:7070/", "https://[::1]:7070"]"#;
+    let text = GOOD.replace(r#"["n1:7070", "n2:7070"]"#, written);
+    let seeds = layers(&text).resolve().unwrap().seeds;
+    assert_eq!(
+        seeds.join(" "),
+        "n1:7070 n2:7070 n3:7070 n4:7070 [::1]:7070"
     );
-    let config = layers(&text).resolve().unwrap();
-    assert_eq!(config.seeds, ["n1:7070", "n2:7070", "n3:7070"]);
-}
-
-#[test]
-fn a_seed_may_look_like_a_url() {
-    let text = GOOD.replace(
-        r#"["n1:7070", "n2:7070"]"#,
-        r#"["http://n1:7070/", "https://[::1]:7070"]"#,
-    );
-    let config = layers(&text).resolve().unwrap();
-    assert_eq!(config.seeds, ["n1:7070", "[::1]:7070"]);
 }
 
 #[test]

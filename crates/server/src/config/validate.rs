@@ -117,25 +117,33 @@ pub fn check_data(config: &Config, disk: &dyn Disk) -> Result<(), Problem> {
     })
 }
 
-pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
-    out.extend(config.port_conflicts());
-    let mut require = |condition: bool, key: &str, what: &str| {
+impl Problems {
+    fn require(&mut self, condition: bool, key: &str, what: &str) {
         if !condition {
-            out.push(Problem::new(key, what));
+            self.0.push(Problem::new(key, what));
         }
-    };
+    }
+
+    /// Requires a size of at least 64 KiB.
+    fn require_64_kib(&mut self, key: &str, bytes: u64) {
+        self.require(bytes >= 64 << 10, key, "must be at least 64 KiB (65536)");
+    }
+}
+
+pub(super) fn check(config: &Config, problems: &mut Problems) {
+    problems.0.extend(config.port_conflicts());
     let names = [("cluster", &config.cluster), ("name", &config.name)];
     for (key, name) in names {
         let what = "required: 1 to 64 of a-z, A-Z, 0-9, `_`, `-`, and no spaces";
-        require(is_name(name), key, what);
+        problems.require(is_name(name), key, what);
     }
-    require(
+    problems.require(
         !config.data.as_os_str().is_empty(),
         "data",
         "required: the directory for this node's data",
     );
     for seed in &config.seeds {
-        require(
+        problems.require(
             is_address(seed.trim_end_matches('/')),
             "seeds",
             &format!("`{seed}` is not HOST:PORT"),
@@ -148,7 +156,7 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
         ("ops.advertise", &config.ops.advertise),
     ];
     for (key, advertise) in listeners {
-        require(
+        problems.require(
             advertise.is_empty() || is_address(advertise),
             key,
             "is not HOST:PORT",
@@ -162,21 +170,21 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
     for (table, tls) in certificates {
         let missing_key = tls.missing_key();
         let key = format!("{table}.{}", missing_key.unwrap_or_default());
-        require(
+        problems.require(
             missing_key.is_none(),
             &key,
             "required: TLS needs a certificate (`cert`) and its private key (`key`)",
         );
     }
     let missing_key = config.peer.tls.missing_key();
-    require(
+    problems.require(
         missing_key.is_none(),
         &format!("peer.tls.{}", missing_key.unwrap_or_default()),
         "required: nodes prove their identity with a certificate (`cert`), its private key (`key`) and the \
          authorities that they trust (`ca`); `fanfare cluster cert` creates all of them",
     );
     for (key, name) in names {
-        require(
+        problems.require(
             !config.peer.tls.is_on() || !is_name(name) || is_label(name),
             key,
             "with `peer.tls` this is part of the names in certificates: at most 63 characters, and no `-` at \
@@ -184,12 +192,12 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
         );
     }
     let reached = !config.peer.listen.ip().is_unspecified() || !config.peer.advertise.is_empty();
-    require(
+    problems.require(
         reached,
         "peer.advertise",
         "required when `peer.listen` is 0.0.0.0 or [::]: the address where other nodes reach this one",
     );
-    require(
+    problems.require(
         config.insecure_open || config.auth.has_key(),
         "insecure_open",
         "no client could connect: give the node a key to check tokens with, such as `auth.secret` (`openssl rand \
@@ -197,7 +205,7 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
          reach the ports publish and subscribe",
     );
     let closed = !config.insecure_open && config.auth.has_key();
-    require(
+    problems.require(
         !closed
             || config.peer.tls.is_on()
             || config.peer.cleartext
@@ -208,13 +216,13 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
          and set `peer.cleartext = true`, or listen on a loopback address",
     );
     let token = &config.ops.token.0;
-    require(
+    problems.require(
         config.ops.listen.ip().is_loopback() || !token.is_empty(),
         "ops.token",
         "required when `ops.listen` is not a loopback address: anybody who can reach it can read metrics and \
          create a cluster. `openssl rand -hex 32` creates one",
     );
-    require(
+    problems.require(
         token.is_empty() || token.len() >= 16 && token.bytes().all(|b| b.is_ascii_graphic()),
         "ops.token",
         "must have at least 16 printable ASCII characters, without spaces",
@@ -222,143 +230,118 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
     for origin in &config.edge.allowed_origins {
         if let Some(why) = origins::refused(origin) {
             let what = format!("`{origin}` is not an origin: {why}");
-            require(false, "edge.allowed_origins", &what);
+            problems.require(false, "edge.allowed_origins", &what);
         }
     }
-    require(
+    problems.require(
         (1..=SessionLimits::MAX_TOPICS).contains(&config.edge.max_topics),
         "edge.max_topics",
         &format!("must be from 1 to {}", SessionLimits::MAX_TOPICS),
     );
-    require(
+    problems.require(
         config.edge.max_sessions > 0,
         "edge.max_sessions",
         "must be at least 1",
     );
-    require(
+    problems.require(
         (Duration::from_secs(1)..=Duration::from_secs(86_400)).contains(&config.edge.idle_timeout),
         "edge.idle_timeout",
         "must be from 1s to 1d",
     );
-    require(
+    problems.require(
         config.edge.publish_bytes >= 1 << 20,
         "edge.publish_bytes",
         "must be at least 1 MiB (1048576)",
     );
-    require(
-        config.edge.tail_bytes >= 1 << 16,
-        "edge.tail_bytes",
-        "must be at least 64 KiB (65536)",
-    );
-    require(
-        config.edge.waiting_bytes >= 1 << 16,
-        "edge.waiting_bytes",
-        "must be at least 64 KiB (65536)",
-    );
-    require(
+    problems.require_64_kib("edge.tail_bytes", config.edge.tail_bytes as u64);
+    problems.require_64_kib("edge.waiting_bytes", config.edge.waiting_bytes as u64);
+    problems.require(
         config.edge.public_polls <= 60,
         "edge.public_polls",
         "must be from 0 to 60 seconds",
     );
     let base = &config.edge.base_path;
-    require(
+    problems.require(
         base.is_empty() || is_path(base),
         "edge.base_path",
         "must be empty, or a path such as /push without a `/` at the end",
     );
     for network in &config.edge.trusted_proxies {
-        require(
+        problems.require(
             network.parse::<Network>().is_ok(),
             "edge.trusted_proxies",
             &format!("`{network}` is not a network such as 10.0.0.0/8"),
         );
     }
-    require(
+    problems.require(
         (1 << 20..=1 << 30).contains(&config.log.segment),
         "log.segment",
         "must be from 1 MiB to 1 GiB",
     );
-    require(
+    problems.require(
         (Duration::from_millis(500)..=Duration::from_secs(60)).contains(&config.raft.election),
         "raft.election",
         "must be from 500ms to 60s",
     );
-    require(
-        config.history.budget >= 64 << 10,
-        "history.budget",
-        "must be at least 64 KiB (65536)",
-    );
-    require(
-        config.presence.bytes >= 64 << 10,
-        "presence.bytes",
-        "must be at least 64 KiB (65536)",
-    );
-    require(
-        config.log.snapshot_after >= 64 << 10,
-        "log.snapshot_after",
-        "must be at least 64 KiB (65536)",
-    );
-    require(
+    problems.require_64_kib("history.budget", config.history.budget);
+    problems.require_64_kib("presence.bytes", config.presence.bytes);
+    problems.require_64_kib("log.snapshot_after", config.log.snapshot_after);
+    problems.require(
         config.log.budget / 4 >= config.log.segment,
         "log.budget",
         "must be at least 4 segments (4 × log.segment)",
     );
-    require(
+    problems.require(
         is_filter(&config.logs.filter),
         "logs.filter",
         "is not a list of log filters such as `info` or `warn,fanfare::session=info`",
     );
-    check_auth(config, out);
+    check_auth(config, problems);
 }
 
 /// Validates the `auth` section.
-pub(super) fn check_auth(config: &Config, out: &mut Vec<Problem>) {
+pub(super) fn check_auth(config: &Config, problems: &mut Problems) {
     let auth = &config.auth;
-    let mut require = |condition: bool, key: &str, what: &str| {
-        if !condition {
-            out.push(Problem::new(key, what));
-        }
-    };
     if !auth.secret.0.is_empty() {
         let read = Keys::secrets(&auth.secret.0);
         let one = auth.secret.0.lines().count() == 1;
-        require(one, "auth.secret", "must be one line");
+        problems.require(one, "auth.secret", "must be one line");
         let why = read.map_or_else(|why| why.to_string(), |_| String::new());
         // The secret has only one line, so the line number is noise.
         let why = why.strip_prefix("line 1: ").unwrap_or(&why);
-        require(!one || why.is_empty(), "auth.secret", why);
-        require(auth.secret.0 != DEV_SECRET, "auth.secret", DEV_SECRET_ERROR);
+        problems.require(!one || why.is_empty(), "auth.secret", why);
+        problems.require(auth.secret.0 != DEV_SECRET, "auth.secret", DEV_SECRET_ERROR);
     }
     if !auth.jwks_url.is_empty() {
         let why = check_url(&auth.jwks_url).err().unwrap_or_default();
-        require(why.is_empty(), "auth.jwks_url", why);
+        problems.require(why.is_empty(), "auth.jwks_url", why);
         for (key, value) in [
             ("auth.issuer", &auth.issuer),
             ("auth.audience", &auth.audience),
         ] {
             let why = "required with `auth.jwks_url`: otherwise tokens that this issuer made for other \
                        services would be accepted here";
-            require(!value.0.is_empty(), key, why);
+            problems.require(!value.0.is_empty(), key, why);
         }
     }
-    require(
+    problems.require(
         auth.max_lifetime >= Duration::from_secs(60),
         "auth.max_lifetime",
         "must be at least 1m",
     );
-    require(
+    problems.require(
         auth.clock_skew <= Duration::from_secs(3_600),
         "auth.clock_skew",
         "must be at most 1h",
     );
     let claim = &auth.claim;
-    require(
+    problems.require(
         !auth.subject_claim.is_empty() && (auth.subject_claim != *claim || claim == "sub"),
         "auth.subject_claim",
         "must be the name of the claim that identifies the user, such as `sub`, `oid` or `uid`",
     );
     let registered = ["iss", "sub", "aud", "exp", "nbf", "iat", "jti"];
-    require(
+    problems.require(
         !claim.is_empty() && !registered.contains(&claim.as_str()),
         "auth.claim",
         "must be the name of a claim that has no other meaning",
@@ -373,14 +356,14 @@ pub(super) fn check_auth(config: &Config, out: &mut Vec<Problem>) {
                                see `auth.user`"
                 );
             }
-            require(why.is_empty(), &key, &why);
+            problems.require(why.is_empty(), &key, &why);
         }
     }
     for (key, list) in auth.user.lists("auth.user") {
         for template in list {
             let good = is_template(template);
             let why = format!("`{template}` is not a pattern such as user.{{sub}}.>");
-            require(good, &key, &why);
+            problems.require(good, &key, &why);
         }
     }
 }

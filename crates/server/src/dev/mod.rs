@@ -20,7 +20,7 @@ use fanfare_core::id::{NodeId, ShardId};
 use fanfare_host::{Disk as _, FailPoints, Faults, Open, RealDisk};
 use parking_lot::Mutex;
 
-use crate::config::{Auth, Config, Edge};
+use crate::config::{self, Auth, Config, Edge};
 use crate::descriptors::DescriptorBudget;
 use crate::node::{Budgets, Look, Mode};
 use callers::Callers;
@@ -44,15 +44,15 @@ impl Addresses {
     /// Returns the addresses of node `i`, counted from 1: edge 8079+i, grpc 9089+i, peer 7069+i and
     /// ops 9099+i, each plus `offset`. Returns `None` if a port would be out of range.
     pub fn of(i: u16, offset: u16) -> Option<Self> {
-        let local = |base: u16| {
-            let port = base.checked_add(i)?.checked_add(offset)?;
+        let local = |first: u16| {
+            let port = (first - 1).checked_add(i)?.checked_add(offset)?;
             Some(SocketAddr::from(([127, 0, 0, 1], port)))
         };
         Some(Self {
-            edge: local(8079)?,
-            grpc: local(9089)?,
-            peer: local(7069)?,
-            ops: local(9099)?,
+            edge: local(config::EDGE_PORT)?,
+            grpc: local(config::GRPC_PORT)?,
+            peer: local(config::PEER_PORT)?,
+            ops: local(config::OPS_PORT)?,
         })
     }
 
@@ -145,7 +145,8 @@ struct SlotStatus {
 }
 
 /// The lifecycle phase of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
 enum Phase {
     Starting,
     Up,

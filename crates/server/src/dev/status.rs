@@ -42,18 +42,6 @@ struct ShardLeadership {
     replicas: Vec<usize>,
 }
 
-impl Serialize for Phase {
-    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(match self {
-            Self::Starting => "starting",
-            Self::Up => "up",
-            Self::Paused => "paused",
-            Self::Stopping => "stopping",
-            Self::Down => "down",
-        })
-    }
-}
-
 /// Collects the status from all nodes that can be inspected. `topics` is a comma-separated list.
 pub(super) fn collect(cluster: &Cluster, topics: &str) -> DevStatus {
     let mut nodes = Vec::new();

@@ -83,15 +83,7 @@ impl Public {
             Arc::clone(&base.metrics.connections),
         );
         let open = |name, listener, router: &DeferredRouter| {
-            let (listener_context, tasks) = (base.listener_context(), &base.tracker);
-            listeners::open(
-                listener_context,
-                tasks,
-                name,
-                listener,
-                router.clone(),
-                limits,
-            );
+            listeners::open(base, name, listener, router.clone(), limits);
         };
         let addresses = settings::connections(&config.edge)?;
         open(
@@ -114,15 +106,7 @@ pub(crate) fn operators(
     let gate = ops::Gate::new(&config.ops);
     let router = DeferredRouter::new(|later| ops::early(base.health.clone(), later, gate));
     let limits = listeners::public_limits(DescriptorBudget::for_process().operators, &config.edge);
-    let (listener_context, tasks) = (base.listener_context(), &base.tracker);
-    listeners::open(
-        listener_context,
-        tasks,
-        "ops",
-        listener,
-        router.clone(),
-        limits,
-    );
+    listeners::open(base, "ops", listener, router.clone(), limits);
     router
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fanfare_cluster::StartError;
 use fanfare_core::view::{NodeState, Refusal, StoreState, View};
+use fanfare_host::within;
 use futures_util::future::maybe_done;
 
 use super::running::RunningNode;
@@ -88,13 +89,13 @@ pub(crate) async fn follow(shared: Arc<Shared>, running: Arc<RunningNode>) {
             .is_ok()
     };
     let gone = async {
-        let (_, ended) = tokio::join!(within(&shared, &mut drained, grace), ended);
+        let (_, ended) = tokio::join!(within(&*shared.clock, grace, &mut drained), ended);
         ended
     };
     tokio::select! { biased;
         () = shared.stop.cancelled() => {}
         ended = gone => if ended {
-            within(&shared, &mut drained, REMOVED_GRACE.min(grace)).await;
+            within(&*shared.clock, REMOVED_GRACE.min(grace), &mut drained).await;
             let view = running.handle.view().borrow().clone();
             let row = view.nodes.get(&running.handle.identity().node);
             match row.is_some_and(|row| row.store == StoreState::DataLoss) {
@@ -103,12 +104,6 @@ pub(crate) async fn follow(shared: Arc<Shared>, running: Arc<RunningNode>) {
             }
         },
     }
-}
-
-/// Waits for `work`, but no longer than `time`.
-async fn within(shared: &Shared, work: impl Future<Output = ()>, time: Duration) {
-    let over = shared.clock.sleep(time);
-    tokio::select! { biased; () = work => {}, () = over => {} }
 }
 
 fn desired(view: &View, me: fanfare_consensus::Identity) -> Desired {

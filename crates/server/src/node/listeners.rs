@@ -8,8 +8,8 @@ use axum::middleware::{self, Next};
 use axum::response::Response;
 use fanfare_edge::config::SessionLimits;
 use fanfare_gateway::PollShortcut;
-use fanfare_host::{Listener, Shown, Tasks};
-use fanfare_http::{ClientLimits, Limits, ListenerContext, accept};
+use fanfare_host::{Listener, Shown};
+use fanfare_http::{ClientLimits, Limits, accept};
 use fanfare_rpc::client::ClientSettings;
 use fanfare_rpc::identity::Local;
 use fanfare_rpc::proof::Proof;
@@ -17,6 +17,7 @@ use fanfare_rpc::public::Remote;
 use fanfare_rpc::server::{PeerServices, Routes, peer_routes};
 use std::net::SocketAddr;
 
+use super::base::Base;
 use super::deferred_router::DeferredRouter;
 use super::grpc_guard::guarded;
 use super::shared::Shared;
@@ -29,7 +30,6 @@ use crate::tls::Names;
 
 /// Serves the peer and ops ports, which a node needs before it has joined a cluster.
 pub(crate) fn serve_internal(
-    listener_context: ListenerContext,
     shared: &Arc<Shared>,
     peer: Box<dyn Listener>,
     operators: &DeferredRouter,
@@ -43,21 +43,14 @@ pub(crate) fn serve_internal(
         tasks: shared.tracker.unwatched(),
         close: shared.close.clone(),
     });
-    let (tasks, limits) = (&shared.tracker, peer_limits());
     let check = PeerIdentityCheck {
         cluster: shared.config.cluster.clone(),
         local: shared.local.clone(),
         metrics: Arc::clone(&shared.metrics),
     };
     let peers = router(peers).layer(middleware::from_fn_with_state(Arc::new(check), verify_peer));
-    open(
-        listener_context,
-        tasks,
-        "peer",
-        peer,
-        DeferredRouter::new(|_| peers),
-        limits,
-    );
+    let peers = DeferredRouter::new(|_| peers);
+    open(shared, "peer", peer, peers, peer_limits());
     let state = Ops {
         health: shared.health.clone(),
         metrics: Exposition::new(Arc::clone(&shared.metrics)),
@@ -147,17 +140,16 @@ fn peer_limits() -> Limits {
 
 /// Spawns an accept loop.
 pub(crate) fn open(
-    listener_context: ListenerContext,
-    tasks: &Tasks,
+    base: &Base,
     name: &'static str,
     listener: Box<dyn Listener>,
     service: DeferredRouter,
     limits: Limits,
 ) {
-    let connections = listener_context.tracker.clone();
+    let context = base.listener_context();
     // A panic in a connection ends only that connection, but one in the accept loop stops the node.
-    let accepting = accept::<_, PollShortcut>(name, listener, service, limits, listener_context);
-    connections.spawn(tasks.watch(accepting));
+    let accepting = accept::<_, PollShortcut>(name, listener, service, limits, context);
+    base.connections.spawn(base.tracker.watch(accepting));
 }
 
 #[test]

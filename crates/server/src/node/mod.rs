@@ -33,7 +33,7 @@ use crate::admin::leaders;
 use crate::config::Config;
 pub use crate::deps::{Deps, Listeners};
 use crate::descriptors::DescriptorBudget;
-use crate::gauges::replica_report;
+use crate::gauges::replica_reports;
 use crate::health::Health;
 use crate::keys;
 use crate::tls;
@@ -140,7 +140,7 @@ impl Node {
         shared.run(certificates.run(reload.subscribe()));
         let extra = mode.routes.clone().unwrap_or_default();
         shared.health.set_cluster(shared.cluster.clone());
-        listeners::serve_internal(listener_context, &shared, peer, &operators, extra);
+        listeners::serve_internal(&shared, peer, &operators, extra);
         shared
             .tracker
             .spawn(startup::run(Arc::clone(&shared), mode, public, running_tx));
@@ -263,13 +263,7 @@ impl Look {
     pub(crate) fn view(&self) -> Option<(Arc<View>, Vec<ShardStatus>)> {
         let running = self.0.borrow().clone()?;
         let view = Arc::clone(&running.handle.view().borrow());
-        let own: Vec<_> = running
-            .broker
-            .status()
-            .into_iter()
-            .map(replica_report)
-            .collect();
-        let shards = leaders(&running.handle, &own, &view);
+        let shards = leaders(&running.handle, &replica_reports(&running.broker), &view);
         Some((view, shards))
     }
 }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::SocketAddr;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -21,7 +20,7 @@ use fanfare_core::repair::Copy;
 use fanfare_core::view::{Addresses, View};
 use fanfare_edge::config::Tokens;
 use fanfare_edge::limits::Pressure;
-use fanfare_host::{Connector, Disk, Listener, Operation, PowerLost, run_blocking_for};
+use fanfare_host::{Connector, Disk, Operation, PowerLost, run_blocking_for};
 use fanfare_rpc::client::{ClientSettings, PeerClients};
 use fanfare_rpc::identity::{Identity, Local};
 use fanfare_rpc::members::ReplicaStatus;
@@ -259,18 +258,15 @@ async fn open_store(
 
 /// Returns the advertised address of each listener, or its bound address if none is configured.
 pub(crate) fn addresses(config: &Config, listeners: &Listeners) -> Result<Addresses> {
-    let of = |advertised: &str, listener: &dyn Listener| -> Result<String> {
-        let bound: SocketAddr = listener.local_addr()?;
-        Ok(if advertised.is_empty() {
-            bound.to_string()
-        } else {
-            advertised.to_owned()
-        })
+    let of = |advertised: &str, bound| match advertised {
+        "" => bound,
+        _ => advertised.to_owned(),
     };
+    let bound = listeners.addresses()?;
     Ok(Addresses {
-        peer: of(&config.peer.advertise, &*listeners.peer)?,
-        edge: of(&config.edge.advertise, &*listeners.edge)?,
-        grpc: of(&config.grpc.advertise, &*listeners.grpc)?,
-        ops: of(&config.ops.advertise, &*listeners.ops)?,
+        peer: of(&config.peer.advertise, bound.peer),
+        edge: of(&config.edge.advertise, bound.edge),
+        grpc: of(&config.grpc.advertise, bound.grpc),
+        ops: of(&config.ops.advertise, bound.ops),
     })
 }

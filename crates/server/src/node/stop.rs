@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_host::Clock;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::watch;
 
 use super::running::{RunningNode, StartedParts};
@@ -27,11 +28,12 @@ pub(crate) async fn stop(
     grace: Duration,
 ) {
     let clock = &*shared.clock;
+
     shared.health.drain();
     shared.leave.cancel();
     // The startup task drops the sender when it ends.
     let started = async { while start.changed().await.is_ok() {} };
-    stage(clock, "cancelling the start", STOP_TIMEOUT, started).await;
+    stage(clock, "cancelling the start", STOP_TIMEOUT, started.boxed()).await;
     let running = start.borrow().clone();
     let StartedParts {
         handle,
@@ -55,7 +57,13 @@ pub(crate) async fn stop(
         running.grpc.set(false).await;
         if has_others {
             let announced = async { drop(running.handle.drain().await) };
-            stage(clock, "notifying the cluster", ANNOUNCE_TIMEOUT, announced).await;
+            stage(
+                clock,
+                "notifying the cluster",
+                ANNOUNCE_TIMEOUT,
+                announced.boxed(),
+            )
+            .await;
         }
     }
     if let (true, Some(handle), Some(broker)) = (has_others, handle.get(), broker.get()) {
@@ -64,17 +72,12 @@ pub(crate) async fn stop(
             handle.hand_over().await;
         };
         let within = HANDOVER_TIMEOUT.min(grace);
-        stage(clock, "handing over leadership", within, handed).await;
+        stage(clock, "handing over leadership", within, handed.boxed()).await;
     }
     if let Some(edge) = edge.get() {
         let spread = grace.mul_f64(0.8);
-        stage(
-            clock,
-            "moving clients to other nodes",
-            grace,
-            edge.drain(spread),
-        )
-        .await;
+        let moved = edge.drain(spread);
+        stage(clock, "moving clients to other nodes", grace, moved.boxed()).await;
     }
     shared.close.cancel();
     shared.connections.close();
@@ -85,23 +88,19 @@ pub(crate) async fn stop(
             clock,
             "writing snapshots",
             SNAPSHOT_TIMEOUT.min(grace),
-            snapshots,
+            snapshots.boxed(),
         )
         .await;
-        stage(
-            clock,
-            "stopping the shards",
-            STOP_TIMEOUT,
-            broker.shutdown(),
-        )
-        .await;
+        let stopped = broker.shutdown();
+        stage(clock, "stopping the shards", STOP_TIMEOUT, stopped.boxed()).await;
     }
     if let Some(handle) = handle.get() {
+        let stopped = handle.stop();
         stage(
             clock,
             "stopping the metadata group",
             STOP_TIMEOUT,
-            handle.stop(),
+            stopped.boxed(),
         )
         .await;
     }
@@ -110,37 +109,27 @@ pub(crate) async fn stop(
         clock,
         "stopping the remaining groups",
         STOP_TIMEOUT,
-        replicas,
+        replicas.boxed(),
     )
     .await;
     let closed = shared.connections.wait();
-    stage(clock, "closing connections", CLOSE_TIMEOUT, closed).await;
+    stage(clock, "closing connections", CLOSE_TIMEOUT, closed.boxed()).await;
     shared.stop.cancel();
     shared.clients.close();
     let ended = async {
         shared.connections.wait().await;
         shared.tracker.wait().await;
     };
-    stage(clock, "ending tasks", STOP_TIMEOUT, ended).await;
+    stage(clock, "ending tasks", STOP_TIMEOUT, ended.boxed()).await;
     // If this times out, a write may still be in flight, so the directory stays locked until the
     // process exits.
-    stage(
-        clock,
-        "closing the log",
-        STOP_TIMEOUT,
-        shared.groups.store.close(),
-    )
-    .await;
+    let closed = shared.groups.store.close();
+    stage(clock, "closing the log", STOP_TIMEOUT, closed.boxed()).await;
     tracing::info!("stopped");
 }
 
 /// Runs one stage, and abandons it with a warning if it takes longer than `within`.
-async fn stage(
-    clock: &dyn Clock,
-    name: &'static str,
-    within: Duration,
-    work: impl Future<Output = ()>,
-) {
+async fn stage(clock: &dyn Clock, name: &'static str, within: Duration, work: BoxFuture<'_, ()>) {
     let began = clock.now();
     tokio::select! { biased;
         () = work => {

@@ -17,6 +17,7 @@ use fanfare_rpc::received::CallError;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
+use crate::testing;
 
 /// Maximum duration of a shutdown that has nothing to wait for.
 const PROMPT_STOP: Duration = Duration::from_millis(500);
@@ -83,33 +84,21 @@ impl Process {
     }
 }
 
-fn config(seeds: &[String]) -> Config {
-    let mut config = Config {
-        cluster: "test".to_owned(),
-        name: "n1".to_owned(),
-        data: "/data".into(),
-        seeds: seeds.to_vec(),
-        insecure_open: true,
-        ..Config::default()
-    };
-    config.edge.listen.set_port(0);
-    config.grpc.listen.set_port(0);
-    config.peer.listen.set_port(0);
-    config.ops.listen.set_port(0);
-    config.log.segment = 1 << 20;
-    config
+async fn deps(disk: impl Disk) -> Deps {
+    Deps {
+        rng: Arc::new(SeededRng::new(7)),
+        disk: Arc::new(disk),
+        ..testing::deps().await
+    }
 }
 
 async fn start(disk: &MemDisk, seeds: &[String], mode: Mode) -> Process {
-    let config = config(seeds);
-    let disk = VolatileDisk::new(Arc::new(disk.clone()));
-    let deps = Deps {
-        clock: Arc::new(RealClock::new()),
-        rng: Arc::new(SeededRng::new(7)),
-        disk: Arc::new(InstantDisk(disk.clone(), None)),
-        connector: Arc::new(TcpConnector),
-        listeners: Listeners::bind(&config).await.unwrap(),
+    let config = Config {
+        seeds: seeds.to_vec(),
+        ..testing::config()
     };
+    let disk = VolatileDisk::new(Arc::new(disk.clone()));
+    let deps = deps(InstantDisk(disk.clone(), None)).await;
     let node = Node::start(config, deps, mode).await.unwrap();
     Process { node, disk }
 }
@@ -206,14 +195,8 @@ async fn a_node_whose_log_does_not_close_keeps_its_directory_locked() {
     let (dir, faults) = (tempfile::tempdir().unwrap(), Faults::default());
     let volatile = VolatileDisk::new(Arc::new(MemDisk::new()));
     let quick = InstantDisk(volatile, Some(dir.path().to_owned()));
-    let config = config(&[]);
-    let deps = Deps {
-        clock: Arc::new(RealClock::new()),
-        rng: Arc::new(SeededRng::new(7)),
-        disk: Arc::new(FaultyDisk::new(Arc::new(quick), faults.clone())),
-        connector: Arc::new(TcpConnector),
-        listeners: Listeners::bind(&config).await.unwrap(),
-    };
+    let config = testing::config();
+    let deps = deps(FaultyDisk::new(Arc::new(quick), faults.clone())).await;
     let mode = Mode {
         init: Some(1),
         ..Mode::default()
@@ -264,17 +247,9 @@ async fn a_starting_node_asks_clients_to_retry() {
 async fn a_recovering_node_is_live_but_not_ready() {
     let faults = Faults::default();
     let hung = faults.hold(Operation::Create);
-    let config = config(&[]);
-    let listeners = Listeners::bind(&config).await.unwrap();
-    let at = |listener: &dyn Listener| listener.local_addr().unwrap().to_string();
-    let (edge, ops) = (at(&*listeners.edge), at(&*listeners.ops));
-    let deps = Deps {
-        clock: Arc::new(RealClock::new()),
-        rng: Arc::new(SeededRng::new(7)),
-        disk: Arc::new(FaultyDisk::new(Arc::new(MemDisk::new()), faults)),
-        connector: Arc::new(TcpConnector),
-        listeners,
-    };
+    let deps = deps(FaultyDisk::new(Arc::new(MemDisk::new()), faults)).await;
+    let Addresses { edge, ops, .. } = deps.listeners.addresses().unwrap();
+    let config = testing::config();
     let asked = async {
         let lives = get(&ops, "/healthz").await;
         assert!(lives.ends_with("\r\n\r\nok\n"), "{lives}");

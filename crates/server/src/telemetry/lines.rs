@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use fanfare_host::Counter;
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 use tracing_subscriber::fmt::MakeWriter;
 
 /// Maximum number of queued bytes. Further lines are dropped, so that a stalled reader cannot stall
@@ -55,7 +55,7 @@ impl LineWriter {
 
     /// Queues whole lines, or counts them as lost if the queue is full.
     pub(super) fn put(&self, text: &[u8]) {
-        let mut queue = self.0.lock();
+        let mut queue = self.0.queue.lock();
         if queue.bytes.len() + text.len() > MAX_QUEUED_BYTES {
             return self.0.lost.add(count(text));
         }
@@ -72,19 +72,15 @@ impl LineWriter {
     /// Waits until the queue has been written, but no longer than `within`.
     pub(super) fn flush(&self, within: Duration) {
         let busy = |queue: &mut Queue| queue.writing || !queue.bytes.is_empty();
-        let mut queue = self.0.lock();
+        let mut queue = self.0.queue.lock();
         // A timeout is ignored, because there is nowhere to report it.
         self.0.changed.wait_while_for(&mut queue, busy, within);
     }
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock()
-    }
-
     fn take(&self) -> Vec<u8> {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         queue.writing = false;
         self.changed.notify_all();
         let idle = |queue: &mut Queue| queue.bytes.is_empty();

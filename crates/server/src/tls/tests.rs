@@ -4,16 +4,15 @@ mod files;
 
 use std::path::PathBuf;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
-use fanfare_host::{
-    Open, RealClock, RealDisk, Shown, SystemRng, TcpConnector, TcpListener, TlsConnector,
-};
+use fanfare_host::{RealClock, RealDisk, Shown, TcpConnector, TlsConnector};
+use fanfare_http::ManualClock;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
-use crate::config::{Edge, Listen, Ops};
+use crate::testing;
 
 const CA: &str = include_str!("../../../host/testdata/ca.pem");
 const NODE: [&str; 2] = [
@@ -40,10 +39,7 @@ impl Pair {
     }
 
     fn put(&self, name: &str, text: &str) {
-        let path = self.path(name);
-        drop(RealDisk.remove(&path));
-        let file = RealDisk.open(&path, Open::Create).unwrap();
-        file.write_all_at(text.as_bytes(), 0).unwrap();
+        testing::write(&self.path(name), text);
     }
 
     fn tls(&self) -> Tls {
@@ -55,18 +51,9 @@ impl Pair {
 }
 
 async fn machine(clock: Arc<dyn Clock>) -> Deps {
-    let listener = async || Box::new(TcpListener::bind("127.0.0.1:0").await.unwrap());
     Deps {
         clock,
-        rng: Arc::new(SystemRng),
-        disk: Arc::new(RealDisk),
-        connector: Arc::new(TcpConnector),
-        listeners: Listeners {
-            edge: listener().await,
-            grpc: listener().await,
-            peer: listener().await,
-            ops: listener().await,
-        },
+        ..testing::deps().await
     }
 }
 
@@ -98,13 +85,8 @@ async fn handshake(listener: &dyn Listener, scheme: &str) -> (String, Option<Sho
 #[tokio::test]
 async fn a_certificate_is_renewed_by_its_files_and_stays_when_they_are_broken() {
     let files = Pair::of(NODE);
-    let config = Config {
-        edge: Edge {
-            tls: files.tls(),
-            ..Edge::default()
-        },
-        ..Config::default()
-    };
+    let mut config = Config::default();
+    config.edge.tls = files.tls();
     let node = enable(machine(now_here()).await, &config, Arc::default());
     let (Deps { listeners, .. }, mut reloader) = node.unwrap();
     let shown = async || handshake(&*listeners.edge, "https://").await.1.unwrap();
@@ -129,13 +111,8 @@ async fn a_certificate_is_renewed_by_its_files_and_stays_when_they_are_broken() 
 #[tokio::test]
 async fn a_port_without_a_certificate_speaks_no_tls() {
     let files = Pair::of(NODE);
-    let config = Config {
-        ops: Ops {
-            tls: files.tls(),
-            ..Ops::default()
-        },
-        ..Config::default()
-    };
+    let mut config = Config::default();
+    config.ops.tls = files.tls();
     let node = enable(machine(now_here()).await, &config, Arc::default());
     let Deps { listeners, .. } = node.unwrap().0;
     let (cleartext, none) = handshake(&*listeners.edge, "").await;
@@ -147,13 +124,8 @@ async fn a_port_without_a_certificate_speaks_no_tls() {
 #[test]
 fn certificate_problems_are_reported_before_a_node_starts() {
     let files = Pair::of([NODE[0], OTHER[1]]);
-    let config = Config {
-        grpc: Listen {
-            tls: files.tls(),
-            ..Listen::default()
-        },
-        ..Config::default()
-    };
+    let mut config = Config::default();
+    config.grpc.tls = files.tls();
     let why = check(&config, &RealDisk, &now_here())
         .unwrap_err()
         .to_string();
@@ -163,47 +135,30 @@ fn certificate_problems_are_reported_before_a_node_starts() {
     );
 }
 
-/// A clock that the test sets, in seconds since the Unix epoch.
-struct SetClock(AtomicU64);
-
-impl Clock for SetClock {
-    fn now(&self) -> Duration {
-        Duration::from_secs(self.0.load(Ordering::Relaxed))
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.0.load(Ordering::Relaxed) * 1_000
-    }
-
-    fn sleep_until(&self, _: Duration) -> BoxFuture<'static, ()> {
-        std::future::pending().boxed()
-    }
+/// Returns a stopped clock at this many seconds since the Unix epoch.
+fn clock_at(seconds: u64) -> Arc<ManualClock> {
+    let clock = ManualClock::default();
+    clock.advance(Duration::from_secs(seconds));
+    Arc::new(clock)
 }
 
 #[tokio::test]
 async fn an_expiring_certificate_is_logged_daily_and_shown_in_metrics() {
     let files = Pair::of(NODE);
-    let config = Config {
-        edge: Edge {
-            tls: files.tls(),
-            ..Edge::default()
-        },
-        ..Config::default()
-    };
+    let mut config = Config::default();
+    config.edge.tls = files.tls();
     let node = Certificate::read(NODE[0], NODE[1]).unwrap();
     let ends = node.shown().unwrap().ends().unwrap().as_secs();
     let (hour, day) = (3_600, 86_400);
-    let clock = Arc::new(SetClock((ends - 15 * day).into()));
+    let clock = clock_at(ends - 15 * day);
     let metrics = Arc::new(Metrics::default());
     let of_node = Arc::clone(&metrics);
     let (_, mut reloader) = enable(machine(clock.clone()).await, &config, of_node).unwrap();
     let mut last_warned = Vec::new();
-    for hours in 0..72 {
+    for _ in 0..72 {
         reloader.report_expiry();
         last_warned.extend(reloader.files[0].expiry.last_warned.map(|at| at.as_secs()));
-        clock
-            .0
-            .store(ends - 15 * day + (hours + 1) * hour, Ordering::Relaxed);
+        clock.advance(Duration::from_secs(hour));
     }
     last_warned.dedup();
     // Warnings start 14 days before expiry.
@@ -212,16 +167,15 @@ async fn an_expiring_certificate_is_logged_daily_and_shown_in_metrics() {
         [14 * day - hour, 13 * day - hour].map(|left| ends - left)
     );
     assert_eq!(metrics.certificates.get(), [("edge", 12 * day + hour)]);
-    let same: Arc<dyn Clock> = clock.clone();
-    let warning = |left| {
-        clock.0.store(ends - left, Ordering::Relaxed);
-        check(&config, &RealDisk, &same).unwrap().join(" ")
+    let warning_at = |seconds| {
+        let clock: Arc<dyn Clock> = clock_at(seconds);
+        check(&config, &RealDisk, &clock).unwrap().join(" ")
     };
+    let warning = |left| warning_at(ends - left);
     assert!(warning(9 * day + hour).contains("it expires in 9 days, on 2"));
     assert!(warning(hour).contains("within a day"));
     assert_eq!(warning(15 * day), "");
-    clock.0.store(ends + day, Ordering::Relaxed);
-    let expired = check(&config, &RealDisk, &same).unwrap().join(" ");
+    let expired = warning_at(ends + day);
     let file = files.path("cert").display().to_string();
     assert!(
         expired.contains(&file) && expired.contains("it expired on 2"),

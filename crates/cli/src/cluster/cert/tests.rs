@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::args::{Args, ClusterCommand, Command};
+use crate::failure::usage_error;
 
 fn made(dir: &TempDir, line: &str) -> Result<(), Failure> {
     let line = format!("fanfare cluster cert {line} --dir {}", dir.path().display());
@@ -58,9 +59,7 @@ fn a_cluster_gets_an_authority_and_its_nodes_certificates_for_their_names() {
 #[test]
 fn renewing_in_the_wrong_directory_creates_no_authority() {
     let dir = TempDir::new().unwrap();
-    let Err(Failure::Usage(why)) = made(&dir, "--cluster prod n1 --renew") else {
-        panic!("made")
-    };
+    let why = usage_error(made(&dir, "--cluster prod n1 --renew"));
     assert!(why.contains("--dir"), "{why}");
     assert!(!dir.path().join("ca.pem").exists());
 }
@@ -70,9 +69,7 @@ fn a_new_certificate_is_for_the_old_key() {
     let dir = TempDir::new().unwrap();
     made(&dir, "--cluster prod n1").unwrap();
     let (cert, key) = (text_of(&dir, "n1.pem"), text_of(&dir, "n1.key"));
-    let Err(Failure::Usage(why)) = made(&dir, "--cluster prod n1") else {
-        panic!("replaced without a word")
-    };
+    let why = usage_error(made(&dir, "--cluster prod n1"));
     assert!(why.contains("--renew"), "{why}");
     made(&dir, "--cluster prod n1 --renew --host push.example").unwrap();
     assert_ne!(text_of(&dir, "n1.pem"), cert);
@@ -121,9 +118,7 @@ fn a_missing_authority_key_is_reported() {
     made(&dir, "--cluster prod n1").unwrap();
     let other = TempDir::new().unwrap();
     create(&other.path().join("ca.pem"), &text_of(&dir, "ca.pem")).unwrap();
-    let Err(Failure::Usage(why)) = made(&other, "--cluster prod n2") else {
-        panic!("signed without a key")
-    };
+    let why = usage_error(made(&other, "--cluster prod n2"));
     assert!(
         why.contains("ca.key") && why.contains("both files"),
         "{why}"

@@ -67,6 +67,13 @@ fn token(algorithm: Algorithm, key: &EncodingKey, id: Option<&str>, claims: &Val
     encode(&head, claims, key).unwrap()
 }
 
+/// Signs the claims with the issuer's RSA key, and reads the token at the given time.
+fn sign_and_read(claims: &Value, wall_ms: u64) -> Result<Rights, BadToken> {
+    let [(algorithm, private, _, public), ..] = issuer();
+    let token = token(algorithm, &private, None, claims);
+    read(&token, &Keys::public(public).unwrap(), &rules(), wall_ms)
+}
+
 #[test]
 fn an_issuers_token_opens_the_topics_of_its_subject() {
     let set = include_str!("../../../testdata/jwks.json");
@@ -83,16 +90,9 @@ fn an_issuers_token_opens_the_topics_of_its_subject() {
             let token = token(algorithm, &private, id, &claims());
             let rights = read(&token, keys, &rules(), NOW).unwrap();
             assert_eq!(rights.subject.as_deref(), Some("7f3a"));
-            assert!(
-                rights
-                    .grants
-                    .may(Act::Subscribe, &"user.7f3a.inbox".parse().unwrap())
-            );
-            assert!(
-                !rights
-                    .grants
-                    .may(Act::Subscribe, &"user.other.inbox".parse().unwrap())
-            );
+            let may = |topic: &str| rights.grants.may(Act::Subscribe, &topic.parse().unwrap());
+            assert!(may("user.7f3a.inbox"));
+            assert!(!may("user.other.inbox"));
         }
         let other = token(algorithm, &private, Some("gone"), &claims());
         let why = read(&other, &set, &rules(), NOW).unwrap_err();
@@ -105,12 +105,9 @@ fn an_issuers_token_opens_the_topics_of_its_subject() {
 
 #[test]
 fn an_issuer_must_say_who_it_is() {
-    let [(algorithm, private, _, public), ..] = issuer();
-    let keys = Keys::public(public).unwrap();
     let mut nameless = claims();
     nameless.as_object_mut().unwrap().remove("iss");
-    let token = token(algorithm, &private, None, &nameless);
-    let why = read(&token, &keys, &rules(), NOW).unwrap_err();
+    let why = sign_and_read(&nameless, NOW).unwrap_err();
     assert_eq!(
         why,
         BadToken::Claims("`iss` must be \"https://login.example\", but is missing".to_owned())
@@ -184,31 +181,21 @@ fn an_issued_token_is_read_as_it_was_meant() {
 
 #[test]
 fn the_longest_token_is_good_at_a_node_whose_clock_is_behind() {
-    let [(algorithm, private, _, public), ..] = issuer();
-    let keys = Keys::public(public).unwrap();
     let mut longest = claims();
     longest["exp"] = json!(NOW / 1_000 + rules().max_lifetime.as_secs());
-    let token = token(algorithm, &private, None, &longest);
     for (behind, good) in [(0, true), (9_000, true), (11_000, false)] {
-        let read = read(&token, &keys, &rules(), NOW - behind);
+        let read = sign_and_read(&longest, NOW - behind);
         assert_eq!(read.is_ok(), good, "{behind} ms: {read:?}");
     }
 }
 
 #[test]
 fn a_token_is_no_older_than_a_revocation_is_remembered() {
-    let [(algorithm, private, _, public), ..] = issuer();
-    let keys = Keys::public(public).unwrap();
     let mut old = claims();
     let life = rules().max_lifetime.as_secs();
     for (age, good) in [(life, true), (life + 11, false)] {
         old["iat"] = json!(NOW / 1_000 - age);
-        let read = read(
-            &token(algorithm, &private, None, &old),
-            &keys,
-            &rules(),
-            NOW,
-        );
+        let read = sign_and_read(&old, NOW);
         assert_eq!(read.is_ok(), good, "{age} s: {read:?}");
     }
 }

@@ -4,10 +4,9 @@ use futures_util::StreamExt as _;
 use http::Request;
 use http::request::Builder;
 use serde_json::Value;
-use tower::ServiceExt as _;
 
 use super::*;
-use crate::testing::{Answer, Fixture};
+use crate::testing::{Answer, Fixture, assert_contains, call};
 use fanfare_edge::config::EdgeConfig;
 
 fn lines(answer: &Answer) -> Vec<Value> {
@@ -24,7 +23,7 @@ fn batch() -> Builder {
 
 #[tokio::test(start_paused = true)]
 async fn a_bad_line_of_a_batch_spoils_itself_alone() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let long = format!(r#"{{"topic":"news","data":"{}"}}"#, "x".repeat(130 << 10));
     let body = [
         r#"{"topic":"news","data":{"n": 1},"key":"k1"}"#,
@@ -93,7 +92,7 @@ async fn a_batch_has_its_limits() {
     let answer = fixture
         .send(batch().header("Content-Length", 201), Body::empty())
         .await;
-    assert_eq!(answer.problem().0, 413);
+    assert_contains(&answer.problem(), "413 ");
     let large = format!("{{\"topic\":\"news\",\"data\":\"{}\"}}", "x".repeat(200));
     let parts = futures_util::stream::iter([large]).map(Ok::<_, std::io::Error>);
     let answer = fixture.send(batch(), Body::from_stream(parts)).await;
@@ -102,11 +101,10 @@ async fn a_batch_has_its_limits() {
 
 #[tokio::test(start_paused = true)]
 async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let (client, lines) = mpsc::channel::<Result<String, std::io::Error>>(1);
     let body = Body::from_stream(tokio_stream::wrappers::ReceiverStream::new(lines));
-    let request = batch().header("host", "edge.example").body(body).unwrap();
-    let response = fixture.router.clone().oneshot(request).await.unwrap();
+    let response = call(&fixture.router, batch(), body).await;
     let mut answers = response.into_body().into_data_stream();
     let mut hear = async || -> Value {
         let line = answers.next().await.unwrap().unwrap();
@@ -128,7 +126,7 @@ async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_that_is_cut_publishes_no_half_line() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let cut = [
         Ok(
             "{\"topic\":\"news\",\"data\":\"whole\"}\n{\"topic\":\"news\",\"data\":\"cut\"}"

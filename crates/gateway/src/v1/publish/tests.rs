@@ -6,26 +6,22 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::Request;
-use tower::ServiceExt as _;
 
-use crate::testing::Fixture;
+use crate::testing::{Fixture, NEWS, call};
 use fanfare_edge::config::EdgeConfig;
-
-const NEWS: &str = "/v1/publish?topic=news";
 
 #[tokio::test(start_paused = true)]
 async fn bodies_that_do_not_come_keep_no_room_from_others() {
-    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let fixture = Fixture::start().await;
     let mut idle = Vec::new();
     for n in 0..1_100 {
-        let mut request = Request::post(NEWS).header("host", "edge.example");
+        let mut request = Request::post(NEWS);
         if n % 2 == 0 {
             // The body is announced but never sent.
             request = request.header("content-length", "65536");
         }
         let nothing = stream::pending::<Result<Bytes, Infallible>>();
-        let request = request.body(Body::from_stream(nothing)).unwrap();
-        let mut answer = Box::pin(fixture.router.clone().oneshot(request));
+        let mut answer = Box::pin(call(&fixture.router, request, Body::from_stream(nothing)));
         assert!(futures_util::poll!(&mut answer).is_pending());
         idle.push(answer);
     }

@@ -182,7 +182,10 @@ mod tests {
 
     /// Filters and parses bytes that arrive in pieces of `piece` bytes.
     fn read(bytes: &[u8], piece: usize) -> Vec<Message> {
-        let mut filter = FrameSizeFilter::new(LIMIT);
+        read_through(FrameSizeFilter::new(LIMIT), bytes, piece)
+    }
+
+    fn read_through(mut filter: FrameSizeFilter, bytes: &[u8], piece: usize) -> Vec<Message> {
         let mut out = Vec::new();
         for piece in bytes.chunks(piece) {
             filter.push(piece, &mut out);
@@ -212,12 +215,8 @@ mod tests {
     #[test]
     fn the_first_message_may_have_a_limit_of_its_own() {
         let sent = [text(&"x".repeat(60)), text(&"y".repeat(60))].concat();
-        let mut out = Vec::new();
-        FrameSizeFilter::new(LIMIT).first(50).push(&sent, &mut out);
-        let mut reader = WebSocketContext::from_partially_read(out, Role::Server, None);
-        let mut nothing = std::io::Cursor::new(Vec::new());
-        let sizes = std::iter::from_fn(|| reader.read(&mut nothing).ok());
-        assert_eq!(sizes.map(|read| read.len()).collect::<Vec<_>>(), [51, 60]);
+        let read = read_through(FrameSizeFilter::new(LIMIT).first(50), &sent, sent.len());
+        assert_eq!(Vec::from_iter(read.iter().map(Message::len)), [51, 60]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{Node, NodeState, Replica, ShardRow, StoreState, View};
 use fanfare_rpc::public::ShardStatus;
 
-use super::{names, refusal};
+use super::names;
 
 /// The cluster as this node sees it when a change is requested.
 #[derive(Clone, Copy)]
@@ -35,7 +35,7 @@ impl ClusterState<'_> {
                 "{} does not respond: it is not running, so there is nothing to drain",
                 node.name
             );
-            return Err(refusal(Code::InvalidArgument, why).field("node"));
+            return Err(Refusal::new(Code::InvalidArgument, why).field("node"));
         }
         self.check_shards(node, |row, status| {
             self.keeps_majority(row, status, node.id)
@@ -69,7 +69,7 @@ impl ClusterState<'_> {
             node.name,
             self.remedy(&absent)
         );
-        Err(refusal(Code::NoQuorum, why))
+        Err(Refusal::new(Code::NoQuorum, why))
     }
 
     /// Returns the unavailable nodes that keep a shard from having all its replicas without
@@ -154,7 +154,7 @@ impl ClusterState<'_> {
             "shard {} would have no majority without {}: {what}",
             row.id, node.name
         );
-        Err(refusal(Code::NoQuorum, why))
+        Err(Refusal::new(Code::NoQuorum, why))
     }
 
     /// Returns the action that would make these unavailable nodes available.

@@ -28,15 +28,15 @@ fn cluster(nodes: u64) -> View {
         node: *id,
     };
     let mut view = View::empty();
-    let made = view.apply(&Command::Bootstrap(Bootstrap {
+    let bootstrap = Bootstrap {
         cluster: ClusterId(1),
         level: fanfare_core::level::KNOWN,
         payload_limit: 65_536,
         nodes: ids.iter().map(node).collect(),
         meta: ids.iter().map(meta).collect(),
         shards: placement::first(&ids, 4),
-    }));
-    assert!(matches!(made, Outcome::Done { .. }), "{made:?}");
+    };
+    done(&mut view, &Command::Bootstrap(bootstrap));
     for shard in (0..4).map(ShardId) {
         done(&mut view, &Command::ShardBegun { shard });
     }
@@ -153,21 +153,10 @@ fn replace(old: &str, new: &str) -> ClusterChange {
 #[test]
 fn an_unreachable_or_unknown_successor_is_waited_for() {
     let view = cluster(4);
-    let silent = check(&view, &reachable(&[1, 2, 3]), &replace("n2", "n4"));
-    assert!(
-        matches!(silent, Err(Obstacle::Unreachable(why)) if why.detail.contains("n4 does not respond"))
-    );
-    // The operator has swapped the two names.
-    let Err(Obstacle::Unreachable(why)) =
-        check(&view, &reachable(&[1, 2, 3]), &replace("n2", "n4"))
-    else {
-        panic!("n4 does not respond");
-    };
-    assert!(
-        why.detail.ends_with("`fanfare cluster replace n4 n2`"),
-        "{}",
-        why.detail
-    );
+    let why = blocked_reason(check(&view, &reachable(&[1, 2, 3]), &replace("n2", "n4")));
+    assert!(why.contains("n4 does not respond"), "{why}");
+    // The operator may have swapped the two names.
+    assert!(why.ends_with("`fanfare cluster replace n4 n2`"), "{why}");
     let unknown = check(&view, &reachable(&[1, 2, 3]), &replace("n2", "n5"));
     assert!(
         matches!(unknown, Err(Obstacle::Unreachable(why)) if why.field.as_deref() == Some("new"))
@@ -184,9 +173,7 @@ fn an_unreachable_majority_is_waited_for() {
     let view = cluster(3);
     let remove = remove_now("n2");
     let lacking = check(&view, &reachable(&[1, 2]), &remove);
-    assert!(
-        matches!(lacking, Err(Obstacle::Unreachable(why)) if why.detail.contains("start n3 first"))
-    );
+    assert!(blocked_reason(lacking).contains("start n3 first"));
     assert!(check(&view, &reachable(&[1, 2, 3]), &remove).is_ok());
 }
 

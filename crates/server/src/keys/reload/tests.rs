@@ -15,10 +15,11 @@ use fanfare_http::ManualClock;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use super::*;
+use crate::testing;
 
 const SET: &str = include_str!("../../../../edge/testdata/jwks.json");
 const CA: &str = include_str!("../../../../host/testdata/ca.pem");
@@ -31,7 +32,7 @@ struct FakeIssuer {
     asked: watch::Receiver<u64>,
     /// The number of requests that have been completed or deliberately left without a response.
     responded: watch::Receiver<u64>,
-    over: CancellationToken,
+    _over: DropGuard,
 }
 
 fn response(status: &str, body: &str) -> String {
@@ -98,7 +99,7 @@ impl FakeIssuer {
             response,
             asked,
             responded,
-            over,
+            _over: over.drop_guard(),
         }
     }
 
@@ -126,13 +127,53 @@ impl FakeIssuer {
     }
 }
 
-impl Drop for FakeIssuer {
-    fn drop(&mut self) {
-        self.over.cancel();
-    }
+/// The key reloader of a node.
+struct Node {
+    manual_clock: ManualClock,
+    tokens: Tokens,
+    metrics: Arc<Metrics>,
+    reload: watch::Sender<()>,
+    _over: DropGuard,
 }
 
 impl Node {
+    fn begin(auth: &Auth, disk: Arc<dyn Disk>) -> Self {
+        Self::begin_with(auth, disk, Arc::new(TcpConnector))
+    }
+
+    fn begin_with(auth: &Auth, disk: Arc<dyn Disk>, connector: Arc<dyn Connector>) -> Self {
+        let manual_clock = ManualClock::default();
+        let connector = TlsConnector::trusting(connector, CA).unwrap();
+        let (metrics, (reload, reloads)) = (Arc::<Metrics>::default(), watch::channel(()));
+        let clock = Arc::new(manual_clock.clone());
+        let begun = begin(auth, disk, clock, connector, Arc::clone(&metrics));
+        let (tokens, reloader) = begun.unwrap().unwrap();
+        let over = CancellationToken::new();
+        TaskTracker::new().spawn(
+            over.clone()
+                .run_until_cancelled_owned(reloader.run(reloads)),
+        );
+        Self {
+            manual_clock,
+            tokens,
+            metrics,
+            reload,
+            _over: over.drop_guard(),
+        }
+    }
+
+    fn issuer(&self) -> &dyn Issuer {
+        self.tokens.issuer.as_deref().unwrap()
+    }
+
+    /// Waits until the node has these keys.
+    async fn has(&mut self, set: &str) {
+        let wanted = Keys::set(set).unwrap().0;
+        let same = self.tokens.keys.wait_for(|keys| keys.is_same(&wanted));
+        let same = tokio::time::timeout(TEST_TIMEOUT, same).await;
+        drop(same.expect("other keys").unwrap());
+    }
+
     /// Advances the clock until a watched value satisfies a condition. Each advance times out a
     /// fetch in flight, so the real wait doubles every round to suit slow machines.
     async fn advance_until<T>(
@@ -151,71 +192,12 @@ impl Node {
         }
         panic!("timed out waiting for {what}");
     }
-}
-
-/// The key reloader of a node.
-struct Node {
-    manual_clock: ManualClock,
-    tokens: Tokens,
-    metrics: Arc<Metrics>,
-    reload: watch::Sender<()>,
-    over: CancellationToken,
-}
-
-impl Node {
-    fn begin(auth: &Auth, disk: Arc<dyn Disk>) -> Self {
-        Self::begin_with(auth, disk, Arc::new(TcpConnector))
-    }
-
-    fn begin_with(auth: &Auth, disk: Arc<dyn Disk>, connector: Arc<dyn Connector>) -> Self {
-        let manual_clock = ManualClock::default();
-        let connector = TlsConnector::trusting(connector, CA).unwrap();
-        let (metrics, (reload, reloads)) = (Arc::<Metrics>::default(), watch::channel(()));
-        let begun = begin(
-            auth,
-            disk,
-            Arc::new(manual_clock.clone()),
-            connector,
-            Arc::clone(&metrics),
-        );
-        let (tokens, reloader) = begun.unwrap().unwrap();
-        let over = CancellationToken::new();
-        TaskTracker::new().spawn(
-            over.clone()
-                .run_until_cancelled_owned(reloader.run(reloads)),
-        );
-        Self {
-            manual_clock,
-            tokens,
-            metrics,
-            reload,
-            over,
-        }
-    }
-
-    fn issuer(&self) -> &dyn Issuer {
-        self.tokens.issuer.as_deref().unwrap()
-    }
-
-    /// Waits until the node has these keys.
-    async fn has(&mut self, set: &str) {
-        let wanted = Keys::set(set).unwrap().0;
-        let same = self.tokens.keys.wait_for(|keys| keys.is_same(&wanted));
-        let same = tokio::time::timeout(TEST_TIMEOUT, same).await;
-        drop(same.expect("other keys").unwrap());
-    }
 
     /// Advances the clock until the node has these keys.
     async fn advance_until_keys(&self, set: &str) {
         let (wanted, keys) = (Keys::set(set).unwrap().0, self.tokens.keys.clone());
         let same = |keys: &Arc<Keys>| keys.is_same(&wanted);
         self.advance_until("new keys", keys, same).await;
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.over.cancel();
     }
 }
 
@@ -306,11 +288,7 @@ impl Disk for Broken {
 async fn rereading_continues_after_a_failure() {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("jwks.json");
-    let write = |text: &str| {
-        drop(RealDisk.remove(&path));
-        let file = RealDisk.open(&path, Open::Create).unwrap();
-        file.write_all_at(text.as_bytes(), 0).unwrap();
-    };
+    let write = |text: &str| testing::write(&path, text);
     let (old, new) = (only("rsa", "old"), only("p256", "new"));
     write(&old);
     let auth = Auth {
@@ -332,11 +310,7 @@ async fn rereading_continues_after_a_failure() {
 async fn the_last_secret_is_taken_out_like_any_other() {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("secrets");
-    let write = |text: &str| {
-        drop(RealDisk.remove(&path));
-        let file = RealDisk.open(&path, Open::Create).unwrap();
-        file.write_all_at(text.as_bytes(), 0).unwrap();
-    };
+    let write = |text: &str| testing::write(&path, text);
     write(&"s".repeat(32));
     let auth = Auth {
         secret_file: path.clone(),

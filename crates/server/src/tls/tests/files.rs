@@ -7,10 +7,8 @@ const SHORT: &str = include_str!("../../../../host/testdata/six-days.pem");
 
 fn problem(cert: &[u8], key: &[u8]) -> String {
     let files = Pair::of(NODE);
-    for (name, bytes) in [("cert", cert), ("key", key)] {
-        let path = files.path(name);
-        fanfare_host::replace_file(&RealDisk, path.parent().unwrap(), &path, bytes).unwrap();
-    }
+    testing::write(&files.path("cert"), cert);
+    testing::write(&files.path("key"), key);
     let why = read("edge.tls", &files.tls(), &RealDisk).unwrap_err();
     why.to_string()
 }
@@ -58,7 +56,7 @@ async fn a_reload_installs_a_new_certificate_immediately() {
     let mut config = Config::default();
     config.edge.tls = files.tls();
     let metrics = Arc::new(Metrics::default());
-    let stopped = Arc::new(SetClock(0.into()));
+    let stopped = clock_at(0);
     let (_deps, reloader) = enable(machine(stopped).await, &config, Arc::clone(&metrics)).unwrap();
     files.put("cert", SHORT);
     let (reload, reloads) = watch::channel(());

@@ -106,7 +106,7 @@ async fn a_reload_withdraws_the_keys_of_one_file_although_another_is_unreadable(
     let dir = TempDir::new().unwrap();
     let write = |name: &str, text: &str| {
         let path = dir.path().join(name);
-        fanfare_host::replace_file(&RealDisk, dir.path(), &path, text.as_bytes()).unwrap();
+        testing::write(&path, text);
         path
     };
     let secret = "s".repeat(32);
