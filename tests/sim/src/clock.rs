@@ -33,13 +33,13 @@ pub fn now() -> Duration {
     turmoil::sim_elapsed().unwrap_or_default()
 }
 
-/// Converts a possibly skewed wall clock reading to milliseconds since the simulation started.
+/// Converts a possibly skewed wall clock reading to that of a clock without skew.
 pub fn true_ms(wall_ms: u64) -> u64 {
     let now = u64::try_from(now().as_millis()).unwrap_or(u64::MAX);
     // Hosts run one after another, so another host may be a tick ahead.
     let latest = now + 2;
     let age = (BEGIN_MS + latest).wrapping_sub(wall_ms).cast_signed();
-    latest.saturating_sub(age.rem_euclid(STEP_MS.cast_signed()).cast_unsigned())
+    BEGIN_MS + latest.saturating_sub(age.rem_euclid(STEP_MS.cast_signed()).cast_unsigned())
 }
 
 impl Clock for SimClock {

@@ -1,31 +1,24 @@
 //! Deterministic simulation of whole nodes. One seed determines the network, clocks, disks, faults
 //! and load. The nodes, the client library and the checker are the production code.
 
-pub mod book;
+pub mod client;
 pub mod clock;
+mod connection;
 pub mod disk;
-pub mod finals;
+mod fault_tracker;
 pub mod logs;
 pub mod net;
 pub mod peer_proxy;
-pub mod people;
 pub mod place;
 pub mod plan;
-pub mod publisher;
-pub mod reader;
+pub mod random_faults;
 pub mod run;
 pub mod safety;
 pub mod story;
-mod troubles;
-pub mod unrest;
-mod visit;
+pub mod users;
 pub mod world;
 
-/// The generated client of `fanfare.v1`.
-#[expect(clippy::all, reason = "generated")]
-pub mod pb {
-    tonic::include_proto!("fanfare.v1");
-}
+pub use fanfare_workload::grpc::pb;
 
 /// Derives all randomness and clocks of this process from `seed`, including those that the standard
 /// library and dependencies get from the OS.

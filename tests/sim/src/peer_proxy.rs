@@ -5,16 +5,12 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use fanfare_workload::grpc::peer_pb as pb;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use turmoil::net::{TcpListener, TcpStream};
 
 use crate::place::{PEER, PROXY};
-
-/// The generated messages of Raft calls between nodes.
-pub mod pb {
-    tonic::include_proto!("fanfare.peer.v1");
-}
 
 #[path = "../../src/peer_proxy/calls.rs"]
 mod calls;

@@ -85,7 +85,7 @@ pub struct Plan {
     /// The kinds of faults that may occur in this run.
     pub faults: Vec<Kind>,
     /// How long faults are injected. `calm` is how long the load continues after them.
-    pub unrest: Duration,
+    pub fault_time: Duration,
     pub calm: Duration,
     /// The number of topics under load.
     pub topics: usize,
@@ -102,7 +102,7 @@ pub struct Plan {
     pub member_data: usize,
     /// How long the members stay unchanged after the load, to expose stale members and wrong
     /// counts.
-    pub vigil: Duration,
+    pub frozen_time: Duration,
 }
 
 impl Plan {
@@ -121,7 +121,7 @@ impl Plan {
             snapshot_after: 256 << 10,
             log_cache: 64 << 20,
             faults: Vec::new(),
-            unrest: Duration::ZERO,
+            fault_time: Duration::ZERO,
             calm: Duration::from_secs(5),
             topics: 4,
             ephemeral: 0,
@@ -131,7 +131,7 @@ impl Plan {
             payload: 64,
             people: 40,
             member_data: 8,
-            vigil: Duration::ZERO,
+            frozen_time: Duration::ZERO,
         }
     }
 
@@ -157,7 +157,7 @@ impl Plan {
             snapshot_after: [32 << 10, 128 << 10, 1 << 20][rng.random_range(0..3)],
             log_cache: [4 << 10, 64 << 10, 64 << 20][rng.random_range(0..3)],
             faults,
-            unrest: ms(rng.random_range(15_000..=35_000)),
+            fault_time: ms(rng.random_range(15_000..=35_000)),
             // With so few nodes, every fault excuses every member, so presence needs time to be
             // checked after the last one.
             calm: ms(if nodes < 3 { 25_000 } else { 15_000 }),
@@ -176,7 +176,7 @@ impl Plan {
             proxies,
             faults,
             member_data: [8, 8, 500][rng.random_range(0..3)],
-            vigil: ms([0, 0, 25_000][rng.random_range(0..3)]),
+            frozen_time: ms([0, 0, 25_000][rng.random_range(0..3)]),
             ..plan
         }
     }

@@ -6,20 +6,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_checker::{Judge, Line, Report, Run};
+use fanfare_checker::{Event, Report, Run};
 use fanfare_client::Transport;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::{Class, RuleLayer};
-use fanfare_host::SeededRng;
-use futures_util::future::join_all;
-use tokio::sync::watch;
+use fanfare_workload::{
+    Balancer, Environment, Publisher, PublisherOptions, Replicas, Start, Subscriber,
+    SubscriberOptions, verify,
+};
+use futures_util::future::try_join_all;
+use tokio_util::sync::CancellationToken;
 
-use crate::finals;
-use crate::people::{Crowd, ROOMS};
+use crate::client::{connector, machine, node};
+use crate::clock::true_ms;
 use crate::plan::Plan;
-use crate::publisher::Publisher;
-use crate::reader::Reader;
-use crate::unrest;
+use crate::random_faults;
+use crate::users::{ROOMS, Users};
 use crate::world::{Running, World, endpoint};
 
 /// The maximum time to recover after the last fault (C26).
@@ -29,6 +31,9 @@ const SETTLE: Duration = Duration::from_secs(60);
 /// The simulated network never retransmits, so a node reaches another only after its pings have
 /// timed out (7 s) and it has tried to reconnect (1.5 s).
 const RELINK_MS: u64 = 8_500;
+/// The grace period of members. Readers continue for this long after the load, so that they observe
+/// the departures that were under way.
+const GRACE: Duration = Duration::from_secs(15);
 /// The number of subscribers to each room's member list.
 const FOLLOWERS: usize = 2;
 
@@ -52,10 +57,10 @@ impl fmt::Display for Outcome {
 
 /// The clients of a world, which run until they are stopped.
 pub struct Load {
-    over: watch::Sender<bool>,
-    publishing: watch::Sender<bool>,
-    publishers: Running<()>,
-    readers: Running<()>,
+    stop_publishing: CancellationToken,
+    stop_reading: CancellationToken,
+    publishers: Running<Result<()>>,
+    readers: Running<Result<()>>,
 }
 
 /// Runs a plan. An error is a failure too: a panic, a node that exited, or a timeout.
@@ -64,13 +69,15 @@ pub fn run(plan: Plan) -> Result<Outcome> {
     world.start().context("the cluster does not begin")?;
     let load = Load::begin(&mut world)?;
     world.pass(Duration::from_secs(2))?;
-    unrest::unrest(&mut world)?;
+    random_faults::inject(&mut world)?;
     let calm = world.plan.calm;
     world.pass(calm)?;
     // A list that is settling until the end reports no departure, and every run must check at least
     // one.
     let end = world.now() + SETTLE;
-    while world.plan.people > 0 && !world.book.saw_a_departure() && world.now() < end {
+    let is_departure =
+        |event: &Event| matches!(event, Event::Change { roll, .. } if !roll.left.is_empty());
+    while world.plan.people > 0 && world.events.count(is_departure) == 0 && world.now() < end {
         world.pass(Duration::from_secs(1))?;
     }
     load.judge(world)
@@ -89,24 +96,22 @@ impl Load {
             // Wait until every shard has the rule.
             world.pass(Duration::from_secs(1))?;
         }
-        let (over, publishing) = (watch::Sender::new(false), watch::Sender::new(false));
-        let publishers = publishers(world, &publishing);
-        let readers = readers(world, &over, &publishing);
+        let (stop_publishing, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         Ok(Self {
-            over,
-            publishing,
-            publishers,
-            readers,
+            publishers: publishers(world, &stop_publishing),
+            readers: readers(world, &stop_reading, &stop_publishing),
+            stop_publishing,
+            stop_reading,
         })
     }
 
     /// Stops the load, waits until everything is answered and read, and checks the observations.
     pub fn judge(self, mut world: World) -> Result<Outcome> {
-        self.publishing.send_replace(true);
-        world.finish("an outcome for each draft", &self.publishers, SETTLE)?;
-        world.pass(world.plan.vigil)?;
-        self.over.send_replace(true);
-        world.finish("readers at the head", &self.readers, SETTLE)?;
+        self.stop_publishing.cancel();
+        world.finish("an outcome for each draft", &self.publishers, SETTLE)??;
+        world.pass(world.plan.frozen_time + GRACE)?;
+        self.stop_reading.cancel();
+        world.finish("readers at the head", &self.readers, SETTLE)??;
         let replicas = dump(&mut world)?;
         ensure!(world.safety.states() > 0, "nobody looked into the nodes");
         let run = Run {
@@ -117,10 +122,7 @@ impl Load {
             relink_ms: RELINK_MS,
             ..Run::with_replicas(replicas)
         };
-        let lines: Vec<Line> = world.book.take();
-        let mut judge = Judge::of(run);
-        lines.iter().for_each(|line| judge.see(line));
-        let report = judge.finish();
+        let report = verify(&world.events.take(), run);
         if report.is_clean() && world.plan.people > 0 {
             let lacks = report.presence.lacks().unwrap_or_default();
             ensure!(lacks.is_empty(), "no {lacks} were judged\n{report}");
@@ -137,19 +139,18 @@ impl Load {
 fn dump(world: &mut World) -> Result<usize> {
     // The first nodes may have been removed.
     let member = world.places.last().expect("a node");
-    let (book, from) = (Arc::clone(&world.book), endpoint(member));
+    let (events, from) = (Arc::clone(&world.events), endpoint(member));
     let dumped = async move {
         let mut tries = 0;
         loop {
             tries += 1;
-            match finals::dumps(&from, &book).await {
-                Ok((dumps, replicas)) => {
-                    for (node, dump) in dumps {
-                        finals::note(&book, &node, dump);
-                    }
-                    return Ok(replicas);
+            let replicas = Replicas::dump(&connector(), &from).await;
+            match replicas.and_then(|all| all.ensure_converged(&events).map(|()| all)) {
+                Ok(replicas) => {
+                    replicas.record(&events);
+                    return Ok(replicas.per_shard);
                 }
-                Err(why) if tries == 100 => return Err(why),
+                Err(why) if tries == 150 => return Err(why),
                 Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
             }
         }
@@ -159,79 +160,90 @@ fn dump(world: &mut World) -> Result<usize> {
     replicas.context("replicas are not equally far")
 }
 
-fn topic(world: &World, n: usize) -> TopicName {
-    world.plan.topic(n).parse().expect("a topic's name")
+/// Returns the environment of client `n`. `salt` gives each kind of client its own random numbers.
+fn environment(world: &World, salt: u64, n: usize) -> Environment {
+    let nodes: Vec<_> = world.places.iter().map(|place| node(&place.name)).collect();
+    Environment {
+        machine: machine(world.plan.seed.wrapping_mul(salt).wrapping_add(n as u64)),
+        nodes: Balancer::round_robin(&nodes),
+        events: Arc::clone(&world.events),
+        // The world limits how long it waits for a client.
+        deadline: CancellationToken::new(),
+    }
 }
 
-fn publishers(world: &mut World, over: &watch::Sender<bool>) -> Running<()> {
-    let plan = world.plan.clone();
-    let mut endpoints: Vec<String> = world.places.iter().map(endpoint).collect();
-    let mut all = Vec::new();
-    for n in 0..plan.publishers {
-        endpoints.rotate_left(1);
-        let publisher = Publisher {
-            name: format!("p{n}"),
-            topics: (0..plan.topics).map(|n| topic(world, n)).collect(),
-            endpoints: endpoints.clone(),
-            pace: plan.pace,
-            payload: plan.payload,
-            keys: n % 2 == 0,
-            chance: SeededRng::new(plan.seed.wrapping_mul(31).wrapping_add(n as u64)),
-            book: Arc::clone(&world.book),
-            over: over.subscribe(),
-        };
-        all.push(publisher.run());
-    }
-    world.begin("publishers", async { drop(join_all(all).await) })
+fn publishers(world: &mut World, stop: &CancellationToken) -> Running<Result<()>> {
+    let plan = &world.plan;
+    let publisher = |n: usize| Publisher {
+        name: format!("p{n}"),
+        topics: (0..plan.topics).map(|n| plan.topic(n)).collect(),
+        home: n + 1,
+        options: PublisherOptions {
+            interval: plan.pace,
+            catch_up: false,
+            in_flight: 32,
+            payload_bytes: plan.payload,
+            content_type: "application/octet-stream",
+            keys: n.is_multiple_of(2),
+            abandon_refused: true,
+            draft_timeout: Duration::from_secs(5),
+            idle_timeout: Some(Duration::from_secs(10)),
+        },
+        env: environment(world, 31, n),
+        stop: stop.clone(),
+    };
+    let all = try_join_all((0..plan.publishers).map(|n| publisher(n).run()));
+    world.begin("publishers", async { all.await.map(drop) })
 }
 
 /// Starts the readers and the presence users on one host, because each extra host slows every step.
 fn readers(
     world: &mut World,
-    over: &watch::Sender<bool>,
-    still: &watch::Sender<bool>,
-) -> Running<()> {
+    stop: &CancellationToken,
+    frozen: &CancellationToken,
+) -> Running<Result<()>> {
     use Transport::{Grpc, LongPoll, Poll, Sse, Tail, Ws};
-    let plan = world.plan.clone();
-    let mut nodes: Vec<String> = world
-        .places
-        .iter()
-        .map(|place| place.name.clone())
-        .collect();
-    let mut transports = vec![Ws, Grpc, Sse, LongPoll, Tail, Poll];
-    let mut all = Vec::new();
-    let crowd = Crowd {
+    let plan = &world.plan;
+    let users = Users {
         plan: plan.clone(),
-        nodes: nodes.clone(),
-        book: Arc::clone(&world.book),
-        still: still.subscribe(),
+        nodes: world.places.iter().map(|one| one.name.clone()).collect(),
+        events: Arc::clone(&world.events),
+        frozen: frozen.clone(),
     };
-    let read = (0..plan.subscribers).map(|n| topic(world, n % plan.topics));
+    let options = SubscriberOptions {
+        transports: vec![Ws, Grpc, Sse, LongPoll, Tail, Poll],
+        heartbeat: Duration::from_secs(5),
+        session_time: |rng| Some(Duration::from_millis(1_000 + rng.below(20_000))),
+        reconnect_delay: |_| Duration::from_millis(100),
+        true_time: true_ms,
+        ..SubscriberOptions::default()
+    };
+    let parse = |name: &str| name.parse::<TopicName>().expect("a topic's name");
+    let read = (0..plan.subscribers).map(|n| parse(&plan.topic(n % plan.topics)));
     let rooms = ROOMS.iter().cycle().take(ROOMS.len() * FOLLOWERS);
-    let followed = rooms.map(|room| {
-        let room: TopicName = room.parse().expect("a topic's name");
-        room.members().expect("a room has members")
-    });
-    for (n, topic) in read.chain(followed).enumerate() {
-        nodes.rotate_left(1);
-        transports.rotate_left(1);
-        let reader = Reader {
-            name: format!("s{n}"),
-            topic,
-            nodes: nodes.clone(),
-            transports: transports.clone(),
-            latest: n % 4 == 3,
-            seed: plan.seed.wrapping_mul(37).wrapping_add(n as u64),
-            book: Arc::clone(&world.book),
-            over: over.subscribe(),
-        };
-        all.push(reader.run());
-    }
+    let followed = rooms.map(|room| parse(room).members().expect("a room has members"));
+    let reader = |(n, topic)| Subscriber {
+        name: format!("s{n}"),
+        topic,
+        home: n,
+        options: SubscriberOptions {
+            start: if n % 4 == 3 {
+                Start::AlwaysLatest
+            } else {
+                Start::Earliest
+            },
+            ..options.rotated(n + 1)
+        },
+        env: environment(world, 37, n),
+        stop: stop.clone(),
+    };
+    let readers = read.chain(followed).enumerate().map(reader);
+    let all = try_join_all(readers.map(Subscriber::run));
     // The users stay for as long as any reader runs.
     let both = async {
         tokio::select! { biased;
-            _ = join_all(all) => {}
-            () = crowd.run() => {}
+            ended = all => ended.map(drop),
+            () = users.run() => Ok(()),
         }
     };
     world.begin("readers", both)

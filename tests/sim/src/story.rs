@@ -86,7 +86,7 @@ fn told(
     let load = Load::begin(&mut world)?;
     world.pass(Duration::from_secs(2))?;
     tell(&mut world)?;
-    crate::unrest::mend(&mut world)?;
+    crate::random_faults::heal(&mut world)?;
     let calm = world.plan.calm;
     world.pass(calm)?;
     let report = load.judge(world)?.report;

@@ -9,17 +9,17 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use fanfare_checker::Event;
 use fanfare_client::{Admin, AdminError};
+use fanfare_workload::{EventLog, grpc};
 use turmoil::{Builder, Sim};
 
-use crate::book::Book;
-use crate::finals;
+use crate::client::{connector, endpoints, machine};
+use crate::clock::SimClock;
+use crate::fault_tracker::FaultTracker;
 use crate::pb;
 use crate::peer_proxy::Rule;
 use crate::place::{GRPC, Place};
 use crate::plan::Plan;
-use crate::reader::{endpoints, machine};
 use crate::safety::{self, Safety};
-use crate::troubles::Troubles;
 
 /// How long a host runs before the next one does.
 const TICK: Duration = Duration::from_millis(1);
@@ -33,12 +33,12 @@ const BLINK: u64 = 10;
 pub struct World {
     pub plan: Plan,
     pub places: Vec<Arc<Place>>,
-    pub book: Arc<Book>,
+    pub events: Arc<EventLog>,
     sim: Sim<'static>,
     /// The client hosts created so far.
     clients: Vec<String>,
     pub safety: Safety,
-    troubles: Troubles,
+    faults: FaultTracker,
     /// The highest network latency that was set in this run.
     latency: Duration,
     ticks: u64,
@@ -65,11 +65,11 @@ impl World {
             sim.host(place.name.clone(), move || Arc::clone(&of_host).run());
         }
         Self {
-            troubles: Troubles::default(),
+            faults: FaultTracker::default(),
             latency: plan.latency,
             plan,
             places,
-            book: Arc::default(),
+            events: EventLog::new(Arc::new(SimClock::default())),
             sim,
             clients: Vec::new(),
             safety: Safety::default(),
@@ -90,8 +90,8 @@ impl World {
     /// Advances every host by one step. Fails if a node or client panicked, a node exited or
     /// blocked on its disk, or an invariant is violated.
     pub fn step(&mut self) -> Result<()> {
-        self.troubles
-            .note(&self.places, &self.book, self.sim.elapsed());
+        self.faults
+            .record(&self.places, &self.events, self.sim.elapsed());
         self.sim.step().map_err(|why| anyhow!("{why}"))?;
         self.ticks += 1;
         if self.ticks.is_multiple_of(BLINK) {
@@ -174,7 +174,7 @@ impl World {
                 let mut last = String::new();
                 let mut tries = 0;
                 while tries < 600 {
-                    match finals::view(endpoint).await {
+                    match grpc::view(&connector(), endpoint).await {
                         Ok(view) if is_led(&view) => break,
                         Ok(_) => "a shard without a leader".clone_into(&mut last),
                         Err(why) => last = format!("{why:#}"),
@@ -197,7 +197,7 @@ impl World {
     /// Returns the cluster as node `at` sees it.
     pub fn view(&mut self, at: usize) -> Result<pb::ClusterView> {
         let endpoint = endpoint(&self.places[at]);
-        let asked = async move { finals::view(&endpoint).await };
+        let asked = async move { grpc::view(&connector(), &endpoint).await };
         self.ask("the view", Duration::from_secs(10), asked)?
     }
 
@@ -231,7 +231,7 @@ impl World {
             target: target.to_owned(),
             phase: phase.to_owned(),
         };
-        self.book.note_at(self.now(), "run", event);
+        self.events.record_at(self.now(), "run", event);
     }
 
     /// Cuts the power of node `at`, which loses its unsynced writes.
@@ -240,8 +240,8 @@ impl World {
         self.fault("kill", &place.name, "installed");
         place.power_off();
         // Record the outage now, because the node may be restarted before the next step.
-        self.troubles
-            .note(&self.places, &self.book, self.sim.elapsed());
+        self.faults
+            .record(&self.places, &self.events, self.sim.elapsed());
         self.sim.bounce(place.name.as_str());
     }
 
@@ -301,7 +301,7 @@ impl World {
 
     /// Drops the traffic between two nodes in both directions.
     pub fn cut(&mut self, a: usize, b: usize) {
-        self.troubles.set_link(a, b, true);
+        self.faults.set_link(a, b, true);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
         self.fault("cut", &format!("{a} {b}"), "installed");
         self.sim.partition(a, b);
@@ -309,7 +309,7 @@ impl World {
 
     /// Drops the traffic from one node to another.
     pub fn cut_one_way(&mut self, from: usize, to: usize) {
-        self.troubles.set_link(from, to, true);
+        self.faults.set_link(from, to, true);
         let (from, to) = (self.places[from].name.clone(), self.places[to].name.clone());
         self.fault("one-way", &format!("{from} {to}"), "installed");
         self.sim.partition_oneway(from, to);
@@ -328,7 +328,7 @@ impl World {
 
     /// Holds back the traffic between two nodes.
     pub fn hold(&mut self, a: usize, b: usize) {
-        self.troubles.set_link(a, b, true);
+        self.faults.set_link(a, b, true);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
         self.fault("hold", &format!("{a} {b}"), "installed");
         self.sim.hold(a, b);
@@ -336,7 +336,7 @@ impl World {
 
     /// Delivers the held traffic between two nodes, and repairs their link.
     pub fn heal(&mut self, a: usize, b: usize) {
-        self.troubles.set_link(a, b, false);
+        self.faults.set_link(a, b, false);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
         self.fault("link", &format!("{a} {b}"), "healed");
         self.sim.release(a.as_str(), b.as_str());
@@ -347,7 +347,7 @@ impl World {
     pub fn set_calls(&mut self, of: Option<usize>, rule: Rule) {
         let is_hit = |at: &usize| rule != Rule::Whole && of.is_none_or(|of| of == *at);
         let callers = (0..self.places.len()).filter(is_hit);
-        self.troubles.set_callers(callers.collect());
+        self.faults.set_callers(callers.collect());
         let of = of.map(|at| self.places[at].name.clone());
         self.fault("calls", &format!("{rule:?} {of:?}"), "installed");
         let proxies = self.places.iter().filter_map(|place| place.proxy.as_ref());

@@ -164,7 +164,7 @@ fn a_disk_that_is_slow_to_read_costs_no_leadership() {
     story(plan, |world| {
         let topic = world.plan.topic(3);
         let ShardId(shard) = topic.parse::<TopicName>()?.shard(world.plan.shards);
-        let head = |world: &World| world.book.acked(&topic).map_or(0, |at| at.offset.0);
+        let head = |world: &World| world.events.acked(&topic).map_or(0, |at| at.offset.0);
         for _ in 0..3 {
             // Elections decide how many shards each node leads, but this one leads at least the
             // topic's shard.

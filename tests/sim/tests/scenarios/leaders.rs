@@ -10,9 +10,9 @@ use fanfare_core::id::ShardId;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_rpc::public::ClusterChange;
+use fanfare_sim::client::{endpoints, machine};
 use fanfare_sim::peer_proxy::Rule;
 use fanfare_sim::plan::Plan;
-use fanfare_sim::reader::{endpoints, machine};
 use fanfare_sim::story::story;
 use fanfare_sim::world::World;
 use parking_lot::Mutex;
@@ -85,9 +85,9 @@ fn the_last_replica_standing_acks_nothing_alone() {
         world.kill(leader);
         world.revive(others[1]);
         world.pass(secs(8))?;
-        let before = world.book.acks();
+        let before = world.events.acks();
         world.pass(secs(4))?;
-        ensure!(world.book.acks() == before, "a node alone acked");
+        ensure!(world.events.acks() == before, "a node alone acked");
         Ok(())
     });
 }
@@ -101,9 +101,9 @@ fn without_metadata_shards_go_on() {
     };
     story(plan, |world| {
         let acks = |world: &mut World, seconds| -> Result<u64> {
-            let before = world.book.acks();
+            let before = world.events.acks();
             world.pass(secs(seconds))?;
-            Ok((world.book.acks() - before) / seconds)
+            Ok((world.events.acks() - before) / seconds)
         };
         let (calm, before) = (acks(world, 10)?, world.view(0)?);
         world.set_calls(None, Rule::WithoutMetadata);
@@ -208,12 +208,12 @@ fn who_listens_to_a_deposed_leader_goes_over_to_the_new_one() {
         world.begin("follow", follow(node, topic.clone(), Arc::clone(&at)));
         world.pass(secs(3))?;
         ensure!(heard().is_some(), "nothing is heard");
-        let before = world.book.acked(topic.as_str());
+        let before = world.events.acked(topic.as_str());
         let others = with.iter().filter(|at| **at != old);
         others.for_each(|at| world.hold(old, *at));
         world.pass(secs(5))?;
         ensure!(world.leader(0, without[0])? != old, "nobody else leads");
-        let acked = world.book.acked(topic.as_str());
+        let acked = world.events.acked(topic.as_str());
         ensure!(acked > before, "nothing new was acked");
         let end = world.now() + secs(5);
         while heard() < acked {

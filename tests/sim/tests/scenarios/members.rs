@@ -6,9 +6,9 @@ use anyhow::ensure;
 use fanfare_client::probe::{Probe, Target};
 use fanfare_core::rule::RuleLayer;
 use fanfare_rpc::public::ClusterChange;
+use fanfare_sim::client::machine;
 use fanfare_sim::place::EDGE;
 use fanfare_sim::plan::Plan;
-use fanfare_sim::reader::machine;
 use fanfare_sim::story::{story, story_that};
 use fanfare_sim::world::World;
 

@@ -14,7 +14,7 @@ fn crowded(seed: u64) -> Plan {
     Plan {
         shards: 1,
         pace: secs(1),
-        vigil: secs(25),
+        frozen_time: secs(25),
         ..three(seed)
     }
 }

@@ -15,9 +15,9 @@ const SLOW: Duration = Duration::from_millis(800);
 const BETWEEN_ROTS: Duration = Duration::from_secs(25);
 
 /// Injects and heals faults for the duration that the plan gives. None remains afterwards.
-pub fn unrest(world: &mut World) -> Result<()> {
+pub fn inject(world: &mut World) -> Result<()> {
     let mut rng = StdRng::seed_from_u64(world.plan.seed.wrapping_add(1));
-    let end = world.now() + world.plan.unrest;
+    let end = world.now() + world.plan.fault_time;
     let ms = |rng: &mut StdRng, from, to| Duration::from_millis(rng.random_range(from..to));
     // A second corruption before the first replica is rebuilt could destroy a majority.
     let mut rots = world.now();
@@ -35,7 +35,7 @@ pub fn unrest(world: &mut World) -> Result<()> {
         }
         let bad = ms(&mut rng, 200, 8_000);
         world.pass(bad)?;
-        mend(world)?;
+        heal(world)?;
         let good = ms(&mut rng, 100, 6_000);
         world.pass(good)?;
     }
@@ -114,7 +114,7 @@ fn begin(world: &mut World, rng: &mut StdRng, kind: Kind) {
 }
 
 /// Heals all faults, and waits for any node that is shutting down gracefully.
-pub fn mend(world: &mut World) -> Result<()> {
+pub fn heal(world: &mut World) -> Result<()> {
     world.heal_all();
     if world.plan.proxies {
         world.set_calls(None, Rule::Whole);

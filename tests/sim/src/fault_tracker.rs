@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_checker::{Event, Trouble};
+use fanfare_workload::EventLog;
 
-use crate::book::Book;
 use crate::place::Place;
 
 /// The current faults. Nodes are identified by their index.
 #[derive(Default)]
-pub(crate) struct Troubles {
+pub(crate) struct FaultTracker {
     /// The links that drop or hold traffic, with the lower node first.
     links: BTreeSet<(usize, usize)>,
     /// The nodes whose calls the proxies drop.
@@ -22,7 +22,7 @@ pub(crate) struct Troubles {
     noted: BTreeSet<(usize, Trouble)>,
 }
 
-impl Troubles {
+impl FaultTracker {
     pub(crate) fn set_link(&mut self, a: usize, b: usize, is_broken: bool) {
         let link = (a.min(b), a.max(b));
         match is_broken {
@@ -37,7 +37,7 @@ impl Troubles {
     }
 
     /// Records the faults that have started or ended since the last call.
-    pub(crate) fn note(&mut self, places: &[Arc<Place>], book: &Book, now: Duration) {
+    pub(crate) fn record(&mut self, places: &[Arc<Place>], events: &EventLog, now: Duration) {
         for (at, place) in places.iter().enumerate() {
             let is_cut = self.hung_up
                 || self.callers.contains(&at)
@@ -50,7 +50,7 @@ impl Troubles {
                 };
                 if is_news {
                     let (node, over) = (place.name.clone(), !is);
-                    book.note_at(now, "run", Event::Trouble { node, what, over });
+                    events.record_at(now, "run", Event::Trouble { node, what, over });
                 }
             }
         }

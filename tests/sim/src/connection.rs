@@ -18,16 +18,16 @@ use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
 use crate::clock::now;
 use crate::net::SimConnector;
-use crate::people::{Person, get};
 use crate::place::EDGE;
+use crate::users::{User, get};
 
 /// The timeout for a node's response.
-const PATIENCE: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time within which the member of a silent WebSocket must be removed (C31).
 const SILENCE_MS: u64 = 60_000;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Way {
+pub(crate) enum Transport {
     Ws,
     Sse,
     Poll,
@@ -42,8 +42,8 @@ pub(crate) enum Ending {
 }
 
 /// One user's stay in a room through one node.
-pub(crate) struct Visit<'a> {
-    person: &'a Person<'a>,
+pub(crate) struct Connection<'a> {
+    user: &'a User<'a>,
     node: &'a str,
     session: String,
     until: Duration,
@@ -52,45 +52,45 @@ pub(crate) struct Visit<'a> {
 
 type Socket = WebSocketStream<Stream>;
 
-impl<'a> Visit<'a> {
-    pub(crate) fn new(person: &'a Person, node: &'a str, until: Duration, ending: Ending) -> Self {
+impl<'a> Connection<'a> {
+    pub(crate) fn new(user: &'a User, node: &'a str, until: Duration, ending: Ending) -> Self {
         Self {
-            person,
+            user,
             node,
-            session: format!("{}/{}", person.name, person.crowd.book.op()),
+            session: format!("{}/{}", user.name, user.users.events.op()),
             until,
             ending,
         }
     }
 
     /// Runs the visit until its time is up or the node ends it.
-    pub(crate) async fn pay(self, way: Way) {
-        if let Way::Poll = way {
+    pub(crate) async fn run(self, transport: Transport) {
+        if let Transport::Poll = transport {
             return self.poll().await;
         }
         let connecting = SimConnector.connect(&format!("{}:{EDGE}", self.node));
-        let Ok(Ok(stream)) = timeout(PATIENCE, connecting).await else {
+        let Ok(Ok(stream)) = timeout(RESPONSE_TIMEOUT, connecting).await else {
             return;
         };
-        let how = match way {
-            Way::Ws => self.socket(stream).await,
-            Way::Sse | Way::Poll => self.stream(stream).await,
+        let how = match transport {
+            Transport::Ws => self.socket(stream).await,
+            Transport::Sse | Transport::Poll => self.stream(stream).await,
         };
         self.parted(how.unwrap_or(Parting::Closed));
     }
 
-    fn note(&self, event: impl FnOnce(String, String) -> Event) {
-        let Person { name, room, .. } = self.person;
+    fn record(&self, event: impl FnOnce(String, String) -> Event) {
+        let User { name, room, .. } = self.user;
         let event = event(self.session.clone(), room.to_string());
-        self.person.crowd.book.note(name, event);
+        self.user.users.events.record(name, event);
     }
 
     fn joined(&self) {
-        self.note(|session, topic| Event::Joined { session, topic });
+        self.record(|session, topic| Event::Joined { session, topic });
     }
 
     fn parted(&self, how: Parting) {
-        self.note(|session, topic| Event::Parted {
+        self.record(|session, topic| Event::Parted {
             session,
             topic,
             how,
@@ -99,23 +99,23 @@ impl<'a> Visit<'a> {
 
     /// Builds and records the next join, usually with data that is unique in the run.
     fn join(&self) -> Join {
-        let person = self.person;
-        let member = (!person.is_guest).then(|| person.name.clone());
-        let data = (member.is_some() && person.below(4) > 0).then(|| {
-            let (crowd, filling) = (person.crowd, person.crowd.plan.member_data);
-            format!("1{:0filling$}", crowd.book.op())
+        let user = self.user;
+        let member = (!user.is_guest).then(|| user.name.clone());
+        let data = (member.is_some() && user.below(4) > 0).then(|| {
+            let (users, filling) = (user.users, user.users.plan.member_data);
+            format!("1{:0filling$}", users.events.op())
         });
         // A string of digits needs only its quotes escaped in a URL.
         let data = data.map(|digits| format!("\"{digits}\""));
         let join = Join {
-            topic: person.room.clone(),
+            topic: user.room.clone(),
             member: member.as_ref().map(|id| id.parse().expect("an id")),
-            guest: person.is_guest,
+            guest: user.is_guest,
             data: data.as_ref().map(|json| member_data(json).expect("JSON")),
             data_age_ms: 0,
         };
         let node = self.node.to_owned();
-        self.note(|session, topic| Event::Join {
+        self.record(|session, topic| Event::Join {
             session,
             topic,
             node,
@@ -135,21 +135,21 @@ impl<'a> Visit<'a> {
     }
 
     async fn time_is_over(&self) {
-        let crowd = self.person.crowd;
-        crowd.linger(self.until.saturating_sub(now())).await;
+        let users = self.user.users;
+        users.linger(self.until.saturating_sub(now())).await;
     }
 
     async fn poll(&self) {
-        let person = self.person;
-        let stay = [0, 18, 20][person.below(3) as usize];
+        let user = self.user;
+        let stay = [0, 18, 20][user.below(3) as usize];
         let path = format!("/v1/poll?{}&stay={stay}", self.query());
-        let answer = get(&person.machine, self.node, &path).await;
+        let answer = get(&user.machine, self.node, &path).await;
         if answer.is_some() {
             self.joined();
         }
         let stay_ms = stay * 1_000;
         self.parted(Parting::Polled { stay_ms });
-        sleep(person.up_to(10_000)).await;
+        sleep(user.up_to(10_000)).await;
     }
 
     /// Runs the visit over SSE. Returns `None` if it ended early.
@@ -159,11 +159,13 @@ impl<'a> Visit<'a> {
         stream.write_all(request.as_bytes()).await.ok()?;
         let mut first = String::new();
         while !first.contains("\n\n") {
-            first += &timeout(PATIENCE, read_on(&mut stream)).await.ok()??;
+            first += &timeout(RESPONSE_TIMEOUT, read_chunk(&mut stream))
+                .await
+                .ok()??;
         }
         (first.starts_with("HTTP/1.1 200") && !first.contains("$disconnect")).then_some(())?;
         self.joined();
-        let ends = async { while read_on(&mut stream).await.is_some() {} };
+        let ends = async { while read_chunk(&mut stream).await.is_some() {} };
         tokio::select! { biased;
             () = ends => None,
             () = self.time_is_over() => Some(Parting::Closed),
@@ -175,23 +177,23 @@ impl<'a> Visit<'a> {
         let url = format!("ws://{}:{EDGE}/v1/ws", self.node);
         let config = WebSocketConfig::default().read_buffer_size(1 << 10);
         let opened = client_async_with_config(url, stream, Some(config));
-        let (mut socket, _) = timeout(PATIENCE, opened).await.ok()?.ok()?;
-        say(&mut socket, ClientFrame::Hello(Hello::default())).await?;
-        self.say_join(&mut socket).await?;
+        let (mut socket, _) = timeout(RESPONSE_TIMEOUT, opened).await.ok()?.ok()?;
+        send(&mut socket, ClientFrame::Hello(Hello::default())).await?;
+        self.send_join(&mut socket).await?;
         self.joined();
         loop {
-            let changes_data = self.person.crowd.linger(self.person.up_to(12_000));
+            let changes_data = self.user.users.linger(self.user.up_to(12_000));
             tokio::select! { biased;
-                _ = hear(&mut socket) => return None,
+                _ = receive(&mut socket) => return None,
                 () = self.time_is_over() => break,
-                () = changes_data => self.say_join(&mut socket).await?,
+                () = changes_data => self.send_join(&mut socket).await?,
             }
         }
         match self.ending {
             Ending::Close => Some(Parting::Closed),
             Ending::Leave => {
-                self.note(|session, topic| Event::Leave { session, topic });
-                let topic = self.person.room.clone();
+                self.record(|session, topic| Event::Leave { session, topic });
+                let topic = self.user.room.clone();
                 let answer = ask(&mut socket, ClientFrame::Leave { id: 2, topic }).await?;
                 matches!(answer, ServerFrame::Left(_)).then_some(Parting::Left)
             }
@@ -204,7 +206,7 @@ impl<'a> Visit<'a> {
         }
     }
 
-    async fn say_join(&self, socket: &mut Socket) -> Option<()> {
+    async fn send_join(&self, socket: &mut Socket) -> Option<()> {
         let join = self.join();
         let answer = ask(socket, ClientFrame::Join { id: 1, join }).await?;
         matches!(answer, ServerFrame::Joined { .. }).then_some(())
@@ -213,14 +215,14 @@ impl<'a> Visit<'a> {
 
 /// Reads the next chunk of an SSE stream. Returns `None` if the stream has ended, even if its
 /// connection stays open. A node that is not ready also ends it this way, with status 200.
-async fn read_on(stream: &mut Stream) -> Option<String> {
+async fn read_chunk(stream: &mut Stream) -> Option<String> {
     let mut buffer = [0; 4_096];
     let read = stream.read(&mut buffer).await.ok()?;
     let text = String::from_utf8_lossy(&buffer[..read]).into_owned();
     (read > 0 && !text.contains("$disconnect")).then_some(text)
 }
 
-async fn say(socket: &mut Socket, frame: ClientFrame<String>) -> Option<()> {
+async fn send(socket: &mut Socket, frame: ClientFrame<String>) -> Option<()> {
     let mut json = Vec::new();
     frame.put(&mut json);
     let text = String::from_utf8(json).expect("JSON is text");
@@ -228,12 +230,12 @@ async fn say(socket: &mut Socket, frame: ClientFrame<String>) -> Option<()> {
 }
 
 async fn ask(socket: &mut Socket, frame: ClientFrame<String>) -> Option<ServerFrame> {
-    say(socket, frame).await?;
-    timeout(PATIENCE, hear(socket)).await.ok()?
+    send(socket, frame).await?;
+    timeout(RESPONSE_TIMEOUT, receive(socket)).await.ok()?
 }
 
 /// Returns the next frame other than a welcome or heartbeat, or `None` if the socket has closed.
-async fn hear(socket: &mut Socket) -> Option<ServerFrame> {
+async fn receive(socket: &mut Socket) -> Option<ServerFrame> {
     loop {
         if let Message::Text(text) = socket.next().await?.ok()? {
             match ServerFrame::read(text.as_bytes()).expect("a frame can be read") {
