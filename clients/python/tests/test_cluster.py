@@ -166,12 +166,12 @@ async def reaches(push: Fanfare, state: str) -> None:
 
 def test_200_cuts_lose_double_and_reorder_nothing(nodes: Cluster) -> None:
     async def story() -> None:
-        topic, over = fresh("torture"), asyncio.Event()
+        topic, over, sent = fresh("torture"), asyncio.Event(), []
 
         async def publish_on(push: Fanfare) -> int:
             count = 0
             while not over.is_set():
-                push.publish(topic, count)
+                sent.append(push.publish(topic, count))
                 count += 1
                 await asyncio.sleep(0.01)
             await push.flush()
@@ -186,7 +186,10 @@ def test_200_cuts_lose_double_and_reorder_nothing(nodes: Cluster) -> None:
             await asyncio.gather(*(reader.ready() for reader in readers))
             publishing = asyncio.create_task(publish_on(clients[0]))
             reading = [asyncio.create_task(numbers(reader, "over")) for reader in readers]
-            for _ in range(200):
+            for cuts in range(200):
+                if cuts % 10 == 9:
+                    # On a slow machine each cut comes before the acks, which would fill the queue.
+                    await sent[-1]
                 await asyncio.gather(*(reaches(push, "live") for push in clients))
                 for one in relays:
                     one.cut()
