@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use crate::endpoint::{Address, Endpoints, grpc};
 use crate::failover::Failover;
-use crate::machine::Machine;
+use crate::machine::{Machine, authorize};
 use crate::server_error::{AdminError, ServerError, admin_error};
 use crate::transport::grpc::received;
 
@@ -297,10 +297,7 @@ impl Admin {
 
     pub(crate) async fn client_of(&self, address: &str) -> Option<PublicClient> {
         let client = self.machine.grpc(&grpc(address, self.secure))?;
-        match self.machine.authorization().await {
-            Some(text) => client.authorized(&text),
-            None => Some(client),
-        }
+        authorize(client, self.machine.authorization().await.as_deref()).ok()
     }
 
     /// Creates an API key that is valid on every node. This response is the only place where its

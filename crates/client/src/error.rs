@@ -3,13 +3,12 @@
 use fanfare_core::code::Outcome;
 use fanfare_core::message::BadField;
 use fanfare_core::name::BadTopicName;
-use fanfare_protocol::json::problem::Problem;
 use fanfare_protocol::spelling::Named;
 
 use crate::endpoint::BadEndpoint;
 use crate::machine::NO_TOKEN;
 use crate::outbox::PublishError;
-use crate::server_error::{Ending, ServerError, Status};
+use crate::server_error::{Ending, ServerError, Status, problem_with_code};
 use crate::subscriber::Stopped;
 use crate::transport::TopicEnd;
 
@@ -86,21 +85,6 @@ impl Error {
         }
         error
     }
-
-    fn refused(code: Named<fanfare_core::code::Code>, detail: String) -> Self {
-        let problem = Problem {
-            code,
-            outcome: None,
-            advice: None,
-            detail,
-            field: None,
-            topic: None,
-            head: None,
-            retry_after_ms: None,
-            request_id: None,
-        };
-        Self::Refused(Box::new(ServerError::new(problem, Status::None)))
-    }
 }
 
 /// Returns a hint to check the address, unless the token function is the cause.
@@ -145,7 +129,11 @@ impl From<Ending> for Error {
 impl From<TopicEnd> for Error {
     fn from(end: TopicEnd) -> Self {
         match end.code {
-            Some(code) => Self::refused(code, format!("`{}` ended: {}", end.topic, end.detail)),
+            Some(code) => {
+                let mut problem = problem_with_code(code);
+                problem.detail = format!("`{}` ended: {}", end.topic, end.detail);
+                Self::Refused(ServerError::new(problem, Status::None).into())
+            }
             None => Self::Ended,
         }
     }

@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use fanfare_core::code::Advice;
-use fanfare_host::Clock;
+use fanfare_host::{Clock, within};
 use fanfare_rpc::client::PublicClient;
 use fanfare_rpc::received::CallError;
 use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::FuturesUnordered;
 
-use crate::machine::NO_HEADER;
+use crate::machine::authorize;
 use crate::server_error::{AdminError, admin_error};
 
 /// The delay before the next node is pinged as well.
@@ -47,16 +47,11 @@ impl Failover {
         authorization: Option<&str>,
         call: &impl AsyncFn(PublicClient) -> Result<T, CallError>,
     ) -> Result<T, AdminError> {
-        let mut clients = Vec::with_capacity(self.clients.len());
-        for client in &self.clients {
-            clients.push(match authorization {
-                None => client.clone(),
-                Some(text) => {
-                    let client = client.clone().authorized(text);
-                    client.ok_or_else(|| AdminError::Unreachable(NO_HEADER.to_owned()))?
-                }
-            });
-        }
+        let clients = self
+            .clients
+            .iter()
+            .map(|client| authorize(client.clone(), authorization));
+        let clients = clients.collect::<Result<Vec<_>, _>>()?;
         let first = self.first.load(Ordering::Relaxed);
         let count = clients.len();
         let mut left = (0..count).map(|n| (first + n) % count.max(1));
@@ -123,10 +118,8 @@ fn ping(at: usize, client: PublicClient) -> Ping {
 
 /// Completes if a node does not respond to a ping in time, and otherwise never.
 pub(crate) async fn hangs(clock: &dyn Clock, client: &PublicClient, timeout: Duration) {
-    let asked = async { client.sample(&[]).await };
-    tokio::select! { biased;
-        _ = asked => std::future::pending().await,
-        () = clock.sleep(timeout) => {}
+    if within(clock, timeout, client.sample(&[])).await.is_some() {
+        std::future::pending().await
     }
 }
 

@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use fanfare_host::within;
+use http::request::Builder;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
@@ -11,7 +13,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 
 use crate::endpoint::Address;
-use crate::machine::Machine;
+use crate::machine::{Machine, NO_HEADER};
 use crate::server_error::{Ending, ServerError};
 
 /// The `User-Agent`, which nodes show in their list of clients.
@@ -99,6 +101,22 @@ impl Http {
         Ok(Response::from_parts(parts, body.to_bytes()))
     }
 
+    /// Like [`ask`](Self::ask), but returns only the body, and an error unless the status is 200 or
+    /// 202.
+    pub(crate) async fn fetch(&mut self, request: Request<Full<Bytes>>) -> Result<Bytes, Ending> {
+        let response = self.ask(request).await?;
+        match response.status() {
+            StatusCode::OK | StatusCode::ACCEPTED => Ok(response.into_body()),
+            _ => Err(ServerError::from_response(&response, self.machine.clock.wall_ms()).into()),
+        }
+    }
+
+    /// Sends a `GET`, and returns the body of a successful response.
+    pub(crate) async fn get(&mut self, path: &[u8], header: Option<&str>) -> Result<Bytes, Ending> {
+        let request = authorized(Request::get(path), header)?.body(Full::default());
+        self.fetch(request.map_err(not_connected)?).await
+    }
+
     /// Sends a request, and returns the streaming body if the status is 200.
     pub(crate) async fn open(&mut self, request: Request<Full<Bytes>>) -> Result<Incoming, Ending> {
         let response = self.send(request).await?;
@@ -124,18 +142,26 @@ impl Http {
     }
 }
 
+/// Adds the `authorization` header, if there is one, as a value that is never logged.
+pub(crate) fn authorized(request: Builder, header: Option<&str>) -> Result<Builder, Ending> {
+    let Some(header) = header else {
+        return Ok(request);
+    };
+    let mut value = HeaderValue::from_str(header).map_err(|_| not_connected(NO_HEADER))?;
+    value.set_sensitive(true);
+    Ok(request.header(header::AUTHORIZATION, value))
+}
+
 /// Connects to a node, with a timeout.
 pub(crate) async fn connect(
     machine: &Machine,
     address: &Address,
 ) -> Result<fanfare_host::Stream, Ending> {
-    let late = || Ending::NotConnected(format!("{address}: could not connect in time"));
-    tokio::select! { biased;
-        connected = machine.connector.connect(&address.dial()) => {
-            connected.map_err(|error| Ending::NotConnected(format!("{address}: {error}")))
-        }
-        () = machine.clock.sleep(CONNECT_TIMEOUT) => Err(late()),
-    }
+    let connecting = machine.connector.connect(&address.dial());
+    let connected = within(&*machine.clock, CONNECT_TIMEOUT, connecting).await;
+    let connected =
+        connected.ok_or_else(|| not_connected(format!("{address}: could not connect in time")))?;
+    connected.map_err(|error| not_connected(format!("{address}: {error}")))
 }
 
 fn not_connected(error: impl std::fmt::Display) -> Ending {

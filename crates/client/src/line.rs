@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use crate::credential::Refreshed;
 use crate::endpoint::Address;
 use crate::http::Http;
-use crate::machine::{Machine, NO_HEADER};
+use crate::machine::Machine;
 use crate::outbox::Sent;
 use crate::sending::Uploaded;
 use crate::server_error::Ending;
@@ -165,12 +165,7 @@ impl Line {
             }
             Via::Grpc => {
                 let bad = |why: &str| Ending::NotConnected(why.to_owned());
-                let client = machine.grpc(&address.dial_grpc());
-                let mut client = client.ok_or_else(|| bad("that is not an address"))?;
-                if let Some(text) = header {
-                    let client_of = client.authorized(&text);
-                    client = client_of.ok_or_else(|| bad(NO_HEADER))?;
-                }
+                let client = machine.grpc_with(&address, header.as_deref())?;
                 let opened = within(&*machine.clock, OPEN_TIMEOUT, client.publish_stream(rx)).await;
                 let responses =
                     opened.ok_or_else(|| bad(&format!("{address}: no answer in time")))?;

@@ -14,6 +14,8 @@ use http::{header, request};
 use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
+use crate::endpoint::Address;
+use crate::server_error::Ending;
 use crate::token_request::{TokenReason, TokenRequest};
 
 /// A source of credentials. The client keeps a token until it is about to expire or a node refuses
@@ -131,6 +133,18 @@ impl Machine {
         PublicClient::connect(address, connector, tasks, settings)
     }
 
+    /// Returns a gRPC client that sends this `authorization` header.
+    pub(crate) fn grpc_with(
+        &self,
+        address: &Address,
+        header: Option<&str>,
+    ) -> Result<PublicClient, Ending> {
+        let client = self.grpc(&address.dial_grpc());
+        let client =
+            client.ok_or_else(|| Ending::NotConnected("that is not an address".to_owned()))?;
+        authorize(client, header)
+    }
+
     /// Adds the `authorization` header to a request, if there is a credential.
     pub(crate) async fn authorized(&self, request: request::Builder) -> request::Builder {
         match self.authorization().await {
@@ -153,6 +167,19 @@ pub(crate) const NO_HEADER: &str = "the token has characters that a header canno
 /// Formats a credential as the value of an `authorization` header.
 pub(crate) fn bearer(token: &Secret) -> String {
     format!("Bearer {}", token.expose().trim())
+}
+
+/// Makes a gRPC client send this `authorization` header, if there is one.
+pub(crate) fn authorize(
+    client: PublicClient,
+    header: Option<&str>,
+) -> Result<PublicClient, Ending> {
+    match header {
+        Some(header) => client
+            .authorized(header)
+            .ok_or_else(|| Ending::NotConnected(NO_HEADER.to_owned())),
+        None => Ok(client),
+    }
 }
 
 /// A stored future that its owner polls across calls. The mutex only makes the owner `Sync`, and is

@@ -137,21 +137,22 @@ mod tests {
     #[tokio::test]
     async fn an_ops_response_is_returned_whatever_its_status() {
         let node = FakeEdge::start(|_| answer(503, "not ready: draining\n")).await;
-        let ops = Address::read(&format!("http://{}", node.address)).unwrap();
         let limit = Duration::from_secs(60);
-        let told = ask_ops(&machine(), &ops, "/readyz", limit).await.unwrap();
+        let told = ask_ops(&machine(), &ops(&node), "/readyz", limit)
+            .await
+            .unwrap();
         assert_eq!(
             (told.status, told.text.as_str()),
             (503, "not ready: draining")
         );
         assert_eq!(node.asked()[0].uri, "/readyz");
-        let ops = Address::read(&format!("http://{}", nowhere().await)).unwrap();
+        let ops = Address::read(&nowhere().await).unwrap();
         let failed = ask_ops(&machine(), &ops, "/readyz", limit).await;
         assert!(matches!(failed, Err(AdminError::Unreachable(_))));
     }
 
     fn ops(edge: &FakeEdge) -> Address {
-        Address::read(&format!("http://{}", edge.address)).unwrap()
+        Address::read(&edge.server.url).unwrap()
     }
 
     #[tokio::test]
@@ -178,7 +179,7 @@ mod tests {
             panic!("made")
         };
         assert_eq!(told.problem.detail, "origin_not_allowed: no pages");
-        let address = Address::read(&format!("http://{}", nowhere().await)).unwrap();
+        let address = Address::read(&nowhere().await).unwrap();
         let failed = init_cluster(&machine(), &address, 4).await;
         assert!(matches!(failed, Err(AdminError::Unreachable(_))));
     }

@@ -127,10 +127,7 @@ impl ReadPage {
             if let Some(position) = self.at_least {
                 path.extend(format!("&min_position={position}").bytes());
             }
-            let body = self
-                .requester
-                .get(&mut http, &path, token.as_deref())
-                .await?;
+            let body = http.get(&path, token.as_deref()).await?;
             let body = PollBody::read(&body).map_err(malformed)?;
             if let Some(row) = body.topics.first() {
                 page.head = row.head;

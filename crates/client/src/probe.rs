@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::name::TopicName;
-use fanfare_host::Shown;
+use fanfare_host::{Shown, within as timeout};
 use fanfare_protocol::json::problem::Problem;
 use fanfare_protocol::query::put_encoded;
 use http::{HeaderMap, Method, Request, Response, header};
@@ -137,20 +137,18 @@ impl Probe {
     pub async fn listens(&self, within: Duration) -> bool {
         let address = &self.target.address;
         let plain = address.strip_prefix("https://").unwrap_or(address);
-        tokio::select! { biased;
-            connected = self.machine.connector.connect(plain) => connected.is_ok(),
-            () = self.machine.clock.sleep(within) => false,
-        }
+        let connecting = self.machine.connector.connect(plain);
+        matches!(
+            timeout(&*self.machine.clock, within, connecting).await,
+            Some(Ok(_))
+        )
     }
 
     /// Returns whether the node sees this connection's own source address, or `None` if it does not
     /// report that. Address translation looks the same as a proxy.
     pub async fn is_direct(&self, within: Duration) -> Option<bool> {
         let asked = self.send(Method::GET, "/v1/errors/internal", Bytes::new());
-        let (response, from) = tokio::select! { biased;
-            answered = asked => answered.ok()?,
-            () = self.machine.clock.sleep(within) => return None,
-        };
+        let (response, from) = timeout(&*self.machine.clock, within, asked).await?.ok()?;
         let seen = response.headers().get("fanfare-seen-from")?;
         let seen: SocketAddr = seen.to_str().ok()?.parse().ok()?;
         let same = |from: SocketAddr| {
@@ -195,10 +193,9 @@ impl Probe {
             let (response, _) = self.send(method, path, body).await?;
             self.whole(response, began).await
         };
-        tokio::select! { biased;
-            answered = asked => answered,
-            () = clock.sleep_until(began.saturating_add(within)) => Err(Silence::Late),
-        }
+        timeout(&**clock, within, asked)
+            .await
+            .ok_or(Silence::Late)?
     }
 
     /// Reads the body of a response to a request that was sent at `began`.
@@ -262,10 +259,8 @@ pub async fn certificate_of(machine: &Machine, at: &Address, within: Duration) -
 
 async fn shown_at(machine: &Machine, address: &str, within: Duration) -> Option<Shown> {
     let connecting = machine.connector.connect(address);
-    tokio::select! { biased;
-        stream = connecting => stream.ok()?.socket().shown(),
-        () = machine.clock.sleep(within) => None,
-    }
+    let stream = timeout(&*machine.clock, within, connecting).await?;
+    stream.ok()?.socket().shown()
 }
 
 /// Appends a percent-encoded topic to a path and query.

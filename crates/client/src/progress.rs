@@ -308,6 +308,7 @@ impl FromStr for Progress {
 #[error("line {0} is not valid: the first line is a cursor, the others are `POSITION TOPIC`")]
 pub struct BadProgress(usize);
 
+/// The shared vectors (`vectors_tests`) cover which items are new, and how they move a position.
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -322,43 +323,6 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_new_once_however_often_it_comes() {
-        let mut progress = Progress::default();
-        let got: Vec<bool> = [41, 42, 42, 41, 43]
-            .map(|offset| take(&mut progress, &message("news", 7, offset)))
-            .into();
-        assert_eq!(got, [true, true, false, false, true]);
-        assert!(
-            take(&mut progress, &message("chat", 7, 1)),
-            "topics are independent"
-        );
-        assert!(
-            take(&mut progress, &message("news", 8, 1)),
-            "a newer epoch is above"
-        );
-        assert!(
-            !take(&mut progress, &message("news", 7, 99)),
-            "an older one is not"
-        );
-    }
-
-    #[test]
-    fn every_gap_is_delivered_and_raises_the_position() {
-        let mut progress = Progress::default();
-        take(&mut progress, &message("news", 7, 42));
-        let trimmed = gap("news", "trimmed", "7-42", "7-100");
-        assert!(take(&mut progress, &trimmed));
-        assert!(!take(&mut progress, &message("news", 7, 100)));
-        assert!(take(&mut progress, &trimmed), "told again after a resume");
-        let strange = gap("news", "eclipse", "7-100", "7-110");
-        assert!(take(&mut progress, &strange));
-        assert_eq!(
-            progress.highest(&"news".parse().unwrap()),
-            Some(Position::new(7, 110))
-        );
-    }
-
-    #[test]
     fn a_confirmation_sets_the_position_until_an_item_is_processed() {
         let (mut progress, news) = (Progress::default(), "news".parse().unwrap());
         progress.on_attached(&news, Position::new(7, 41));
@@ -366,16 +330,6 @@ mod tests {
         assert!(take(&mut progress, &message("news", 7, 42)));
         progress.on_attached(&news, Position::new(7, 40));
         assert_eq!(progress.highest(&news), Some(Position::new(7, 42)));
-    }
-
-    #[test]
-    fn only_position_ahead_lowers_the_position() {
-        let mut progress = Progress::default();
-        take(&mut progress, &message("news", 7, 42));
-        take(&mut progress, &gap("news", "trimmed", "7-1", "7-9"));
-        assert!(!take(&mut progress, &message("news", 7, 10)));
-        take(&mut progress, &gap("news", "position_ahead", "7-42", "7-9"));
-        assert!(take(&mut progress, &message("news", 7, 10)));
     }
 
     #[test]

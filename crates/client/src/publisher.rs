@@ -236,10 +236,8 @@ impl Publisher {
     /// [`PublishError::Unknown`] if they may have been published, and otherwise with
     /// [`PublishError::Ended`].
     pub async fn close(&self, within: Duration) {
-        tokio::select! { biased;
-            () = self.drafts.open.earlier() => {}
-            () = self.setup.machine.clock.sleep(within) => {}
-        }
+        let clock = &*self.setup.machine.clock;
+        fanfare_host::within(clock, within, self.drafts.open.earlier()).await;
         self.setup.status.halt.cancel();
         self.drafts.open.earlier().await;
     }

@@ -36,10 +36,7 @@ pub(crate) fn wait_before(
     after: Duration,
     ending: &Ending,
 ) -> Option<Duration> {
-    let asked = match ending {
-        Ending::Told(error) => error.retry_after(),
-        Ending::NotConnected(_) | Ending::Cut(_) => Duration::ZERO,
-    };
+    let asked = ending.retry_after();
     let left = deadline.saturating_sub(now);
     let after = match left > LAST_ATTEMPT {
         true => after.min(left - LAST_ATTEMPT).max(asked.min(after)),
@@ -192,6 +189,7 @@ impl ReconnectPolicy {
     }
 }
 
+/// The shared vectors (`vectors_tests`) cover the backoff, the addresses and the advice of nodes.
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,78 +209,6 @@ mod tests {
             Next::Again { after, .. } => after,
             Next::GiveUp => panic!("gave up"),
         }
-    }
-
-    #[test]
-    fn back_off_doubles_up_to_half_a_minute_and_is_random() {
-        let longest = |tries: u32| (0..=40_000).map(|chance| back_off(tries, chance)).max();
-        assert_eq!(longest(0), Some(S / 2));
-        assert_eq!(longest(3), Some(4 * S));
-        assert_eq!(longest(6), Some(30 * S));
-        assert_eq!(longest(1_000), Some(30 * S));
-        assert_eq!(back_off(5, 0), Duration::ZERO);
-        assert_ne!(back_off(5, 1_234), back_off(5, 4_321));
-    }
-
-    #[test]
-    fn each_cut_waits_longer_until_half_a_minute_was_good() {
-        let mut reconnect = ReconnectPolicy::default();
-        let chance = 500;
-        assert_eq!(waits(reconnect.on_end(&cut(), S, chance)), S / 2);
-        reconnect.on_good(2 * S);
-        assert_eq!(reconnect.tries, 1);
-        reconnect.on_end(&cut(), 31 * S, chance);
-        assert_eq!(reconnect.tries, 2, "29 s were not enough");
-        reconnect.on_good(40 * S);
-        reconnect.on_end(&cut(), 70 * S, chance);
-        assert_eq!(reconnect.tries, 1, "30 s begin anew");
-    }
-
-    #[test]
-    fn all_known_addresses_are_tried_before_it_waits() {
-        let mut reconnect = ReconnectPolicy::among(3);
-        let refused = Ending::NotConnected("refused".to_owned());
-        let mut ends = || waits(reconnect.on_end(&refused, S, 500));
-        let rounds: Vec<_> = (0..6).map(|_| ends()).collect();
-        let none = Duration::ZERO;
-        assert_eq!(rounds, [none, none, S / 2, none, none, S / 2]);
-        assert_eq!(reconnect.tries, 2, "one for each round");
-    }
-
-    #[test]
-    fn a_node_that_leaves_sends_us_elsewhere_at_once_but_only_once() {
-        let draining = told(r#"{"code":"draining","advice":"reroute","retry_after_ms":800}"#);
-        let mut reconnect = ReconnectPolicy::default();
-        let at_once = Next::Again {
-            after: Duration::ZERO,
-            elsewhere: true,
-            renew: false,
-        };
-        assert_eq!(reconnect.on_end(&draining, S, 77), at_once);
-        let later = reconnect.on_end(&draining, 2 * S, 77);
-        assert_eq!(
-            later,
-            Next::Again {
-                after: Duration::from_millis(877),
-                elsewhere: true,
-                renew: false
-            }
-        );
-    }
-
-    #[test]
-    fn the_delay_that_a_node_requests_is_added() {
-        let busy = told(r#"{"code":"overloaded","retry_after_ms":1500}"#);
-        let mut reconnect = ReconnectPolicy::default();
-        let next = reconnect.on_end(&busy, S, 100);
-        assert_eq!(
-            next,
-            Next::Again {
-                after: Duration::from_millis(1600),
-                elsewhere: false,
-                renew: false
-            }
-        );
     }
 
     #[test]
@@ -319,16 +245,5 @@ mod tests {
             let after = waits(reconnect.on_end(&offline, S, chance * 7_919));
             assert!(S / 2 < after && after <= S, "{after:?}");
         }
-    }
-
-    #[test]
-    fn a_permanent_refusal_is_not_retried() {
-        let mut reconnect = ReconnectPolicy::default();
-        assert_eq!(
-            reconnect.on_end(&told(r#"{"code":"forbidden"}"#), S, 0),
-            Next::GiveUp
-        );
-        let close = Ending::from(ServerError::from_close(4_700, ""));
-        assert_eq!(reconnect.on_end(&close, S, 0), Next::GiveUp);
     }
 }

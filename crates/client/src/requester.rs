@@ -3,20 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use fanfare_core::name::TopicName;
-use http::Request;
-use http_body_util::Full;
 
 use crate::credential::{Cause, Credential};
 use crate::endpoint::{Address, Endpoints};
 use crate::error::Error;
-use crate::http::Http;
 use crate::machine::Machine;
 use crate::reconnect::{Next, ReconnectPolicy, wait_before};
-use crate::server_error::{Ending, ServerError};
+use crate::server_error::Ending;
 use crate::tokens::{Need, Store};
-use crate::transport::malformed;
 
 /// The timeout for one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -111,25 +106,6 @@ impl Requester {
             };
             node = node.wrapping_add(usize::from(elsewhere));
             machine.clock.sleep(after).await;
-        }
-    }
-
-    /// Sends a `GET`, and returns the body of a successful response.
-    pub(crate) async fn get(
-        &self,
-        http: &mut Http,
-        path: &[u8],
-        token: Option<&str>,
-    ) -> Result<Bytes, Ending> {
-        let mut request = Request::get(path);
-        if let Some(token) = token {
-            request = request.header(http::header::AUTHORIZATION, token);
-        }
-        let request = request.body(Full::<Bytes>::default()).map_err(malformed)?;
-        let response = http.ask(request).await?;
-        match response.status() {
-            http::StatusCode::OK => Ok(response.into_body()),
-            _ => Err(ServerError::from_response(&response, self.machine.clock.wall_ms()).into()),
         }
     }
 }

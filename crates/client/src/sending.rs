@@ -2,18 +2,20 @@
 
 mod batch;
 
+use std::fmt;
+
 use bytes::Bytes;
 use fanfare_core::code::{Advice, Code};
 use fanfare_core::message::{Ack, Content, Draft, Meta};
+use fanfare_host::within;
 use fanfare_protocol::header::{KEY, KEY_AGE};
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::ndjson;
 use fanfare_protocol::query::put_encoded;
-use http::request::Builder;
 use http::{HeaderValue, Request, header};
 use http_body_util::Full;
 
-use crate::http::Http;
+use crate::http::{Http, authorized};
 use crate::machine::Machine;
 use crate::outbox::{GRACE, PublishTimeouts, Sent};
 use crate::server_error::{Ending, ServerError, Status};
@@ -72,7 +74,7 @@ fn request(
     draft: &Draft,
     timeouts: &PublishTimeouts,
     authorization: Option<&str>,
-) -> Result<Request<Full<Bytes>>, http::Error> {
+) -> Result<Request<Full<Bytes>>, Ending> {
     let Content { payload, meta } = &draft.content;
     let mut request = Request::post(path(draft, timeouts))
         .header(header::CONTENT_TYPE, meta.content_type.as_str());
@@ -86,31 +88,34 @@ fn request(
             quoted.push(*byte);
         }
         quoted.push(b'"');
-        request = request.header(KEY, HeaderValue::from_bytes(&quoted)?);
+        request = request.header(KEY, HeaderValue::from_bytes(&quoted).map_err(unsendable)?);
         if draft.key_age_ms > 0 {
             request = request.header(KEY_AGE, draft.key_age_ms);
         }
     }
-    authorized(request, authorization)?.body(Full::new(payload.clone()))
+    authorized(request, authorization)?
+        .body(Full::new(payload.clone()))
+        .map_err(unsendable)
 }
 
 fn batch_request(
     body: Vec<u8>,
     timeouts: &PublishTimeouts,
     authorization: Option<&str>,
-) -> Result<Request<Full<Bytes>>, http::Error> {
+) -> Result<Request<Full<Bytes>>, Ending> {
     let path = format!("/v1/publish/batch?timeout={}", timeout_secs(timeouts));
     let request = Request::post(path).header(header::CONTENT_TYPE, ndjson::CONTENT_TYPE);
-    authorized(request, authorization)?.body(Full::from(body))
+    authorized(request, authorization)?
+        .body(Full::from(body))
+        .map_err(unsendable)
 }
 
-fn authorized(request: Builder, authorization: Option<&str>) -> Result<Builder, http::Error> {
-    let Some(text) = authorization else {
-        return Ok(request);
-    };
-    let mut value = HeaderValue::from_str(text)?;
-    value.set_sensitive(true);
-    Ok(request.header(header::AUTHORIZATION, value))
+/// Returns the final error for a message that has a value which is not valid in a header.
+fn unsendable(why: impl fmt::Display) -> Ending {
+    let detail = format!("HTTP cannot carry this message: {why}");
+    let mut refusal = ServerError::local(Code::InvalidArgument.as_str(), detail).not_placed();
+    refusal.status = Status::Http(400);
+    refusal.into()
 }
 
 /// Sends one request, and returns the results of its drafts.
@@ -156,25 +161,12 @@ pub(crate) async fn send(
 async fn exchange(
     machine: &Machine,
     http: &mut Http,
-    request: Result<Request<Full<Bytes>>, http::Error>,
+    request: Result<Request<Full<Bytes>>, Ending>,
     timeouts: &PublishTimeouts,
 ) -> Result<Bytes, Ending> {
-    let request = request.map_err(|error| {
-        let json = br#"{"code":"invalid_argument","outcome":"not_placed","advice":"give_up"}"#;
-        let mut refusal = ServerError::from_http(400, json);
-        refusal.problem.detail = format!("HTTP cannot carry this message: {error}");
-        refusal
-    })?;
-    let response = tokio::select! { biased;
-        response = http.ask(request) => response?,
-        () = machine.clock.sleep(timeouts.sending.saturating_add(GRACE)) => {
-            return Err(Ending::Cut("no answer in time".to_owned()));
-        }
-    };
-    match response.status().as_u16() {
-        200 | 202 => Ok(response.into_body()),
-        _ => Err(ServerError::from_response(&response, machine.clock.wall_ms()).into()),
-    }
+    let timeout = timeouts.sending.saturating_add(GRACE);
+    let response = within(&*machine.clock, timeout, http.fetch(request?)).await;
+    response.ok_or_else(|| Ending::Cut("no answer in time".to_owned()))?
 }
 
 /// Marks a proxy's "too large" as final and not published, since the proxy has not forwarded the

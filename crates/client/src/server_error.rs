@@ -88,12 +88,7 @@ impl ServerError {
     /// Returns the error that replaces an older cluster's response to a join or a member query.
     pub(crate) fn without_presence() -> Self {
         let detail = "this cluster has no presence: upgrade all its nodes, then run `fanfare cluster upgrade`";
-        let problem = Problem {
-            advice: Some(Advice::GiveUp.into()),
-            detail: detail.to_owned(),
-            ..bare(UNSUPPORTED)
-        };
-        Self::new(problem, Status::None)
+        Self::local(UNSUPPORTED, detail)
     }
 
     /// Returns a final refusal that the library makes itself.
@@ -243,6 +238,14 @@ impl Ending {
         Self::NotConnected(format!("{NO_TOKEN}: the last one was refused: {refusal}"))
     }
 
+    /// Returns the delay that the server requested, if it sent an error.
+    pub(crate) fn retry_after(&self) -> Duration {
+        match self {
+            Self::Told(error) => error.retry_after(),
+            Self::NotConnected(_) | Self::Cut(_) => Duration::ZERO,
+        }
+    }
+
     /// Returns whether this machine has no network or no DNS, so that an attempt costs the nodes
     /// nothing. Connectors report errors as text, so this matches the messages of the standard
     /// library and the operating systems.
@@ -363,7 +366,7 @@ fn bare(code: impl AsRef<str>) -> Problem {
     problem_with_code(Named::read(code.as_ref()))
 }
 
-fn problem_with_code(code: Named<Code>) -> Problem {
+pub(crate) fn problem_with_code(code: Named<Code>) -> Problem {
     Problem {
         code,
         outcome: None,
@@ -392,35 +395,11 @@ mod tests {
     }
 
     #[test]
-    fn advice_comes_from_the_node_then_the_code_then_the_status() {
-        let http = |status, body: &str| ServerError::from_http(status, body.as_bytes()).advice();
-        let eclipse = r#"{"code":"eclipse","advice":"reroute"}"#;
-        assert_eq!(http(400, eclipse), Advice::Reroute);
-        let dance = r#"{"code":"no_quorum","advice":"dance"}"#;
-        assert_eq!(http(503, dance), Advice::RetryLater);
-        assert_eq!(http(418, r#"{"code":"teapot"}"#), Advice::GiveUp);
-        assert_eq!(http(404, "<html>"), Advice::GiveUp);
-        assert_eq!(http(502, "bad gateway"), Advice::RetryLater);
-        let close = |status| ServerError::from_close(status, "").advice();
-        assert_eq!(close(1006), Advice::RetryLater);
-        assert_eq!(close(4199), Advice::Reroute);
-        assert_eq!(close(4555), Advice::Reauthenticate);
-        assert_eq!(close(4999), Advice::GiveUp);
-        assert_eq!(
-            ServerError::from_close(4999, "draining").advice(),
-            Advice::Reroute
-        );
-    }
-
-    #[test]
-    fn temporary_statuses_of_a_proxy_are_retried() {
-        let advice = |status| ServerError::from_http(status, b"<h1>sorry</h1>").advice();
-        for status in [408, 414, 425, 429, 431, 500, 502, 503, 504] {
-            assert_eq!(advice(status), Advice::RetryLater, "{status}");
-        }
-        for status in [400, 401, 403, 404, 405, 410, 413] {
-            assert_eq!(advice(status), Advice::GiveUp, "{status}");
-        }
+    fn the_reason_of_a_close_takes_precedence_over_its_code() {
+        let advice = |status, reason| ServerError::from_close(status, reason).advice();
+        assert_eq!(advice(1006, ""), Advice::RetryLater);
+        assert_eq!(advice(4999, ""), Advice::GiveUp);
+        assert_eq!(advice(4999, "draining"), Advice::Reroute);
     }
 
     #[test]

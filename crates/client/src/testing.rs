@@ -1,14 +1,18 @@
-//! Shared test helpers: drafts, items, and a fake node with scripted responses.
+//! Shared test helpers: drafts, items, and fake nodes with scripted responses.
+
+mod server;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use fanfare_core::message::{Ack, Content, Draft, Key, Message, Meta};
 use fanfare_core::position::Position;
-use fanfare_host::{FastClock, Listener as _, SeededRng, TcpListener};
+use fanfare_host::{FastClock, SeededRng};
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::json::{Received, ReceivedMessage};
+use fanfare_protocol::secret::Secret;
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody as BoxBody;
@@ -18,12 +22,13 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::endpoint::Endpoints;
-use crate::machine::Machine;
+use crate::machine::{Machine, Tokens};
+
+pub(crate) use server::{FakeSocket, Replies, Server, nowhere, offline, replies};
 
 pub(crate) fn draft(topic: &str, key: Option<&'static str>) -> Draft {
     Draft {
@@ -50,6 +55,43 @@ pub(crate) fn ack_json(topic: &str, offset: u64) -> String {
     format!(
         r#"{{"topic":"{topic}","position":"7-{offset}","class":"durable","reached":"durable","duplicate":false}}"#
     )
+}
+
+/// Returns the message at position 7-`offset` as a node sends it. Its text is `m<offset>`.
+pub(crate) fn message_json(topic: &str, offset: u64) -> Value {
+    json!({
+        "type": "message", "topic": topic, "position": format!("7-{offset}"), "time": "2026-03-01T10:15:30.123Z",
+        "content_type": "text/plain", "data": format!("m{offset}"),
+    })
+}
+
+/// Returns the `subscribed` frame of a topic whose head is 7-41.
+pub(crate) fn subscribed_json(topic: &str, cursor: &str) -> Value {
+    json!({"type": "subscribed", "id": 2, "topic": topic, "class": "durable", "answer": "latest", "head": "7-41", "cursor": cursor})
+}
+
+/// Returns an `items` frame with one message of `news`.
+pub(crate) fn items_json(offset: u64) -> Value {
+    json!({"type": "items", "items": [message_json("news", offset)], "cursor": format!("C{offset}")})
+}
+
+/// Returns a `welcome` frame that offers these features.
+pub(crate) fn welcome_json(features: &[&str]) -> Value {
+    json!({"type": "welcome", "id": 1, "session": "s", "node": "n1", "heartbeat_ms": 55_000, "limits": {}, "features": features})
+}
+
+/// Returns the `ack` frame for a `publish` frame.
+pub(crate) fn ack_frame(publish: &Value, offset: u64) -> Value {
+    let mut ack: Value = ack_json("news", offset).parse().unwrap();
+    (ack["type"], ack["id"]) = (json!("ack"), publish["id"].clone());
+    ack
+}
+
+/// Returns the response to a poll of `news`, whose head is 7-43.
+pub(crate) fn poll(items: &[Value], more: bool, cursor: &str) -> Answer {
+    let topics = json!({"news": {"class": "durable", "answer": "recovered", "from": "7-39", "head": "7-43"}});
+    let body = json!({"topics": topics, "items": items, "more": more, "cursor": cursor});
+    answer(200, &body.to_string())
 }
 
 pub(crate) fn message(topic: &str, epoch: u64, offset: u64) -> Received {
@@ -89,13 +131,22 @@ pub(crate) fn real_time() -> Machine {
     }
 }
 
+/// Returns the token `old`, and this one when it is asked to renew.
+pub(crate) struct Renewing(pub(crate) Option<&'static str>);
+
+impl Tokens for Renewing {
+    fn token(&self, renew: bool) -> BoxFuture<'static, Option<Secret>> {
+        let token = if renew { self.0 } else { Some("old") };
+        std::future::ready(token.map(Secret::new)).boxed()
+    }
+}
+
 pub(crate) type Answer = Response<BoxBody<Bytes, std::io::Error>>;
 
 /// A fake node that responds from a script and records the requests.
 pub(crate) struct FakeEdge {
-    pub(crate) address: String,
-    pub(crate) asked: Arc<Mutex<Vec<Recorded>>>,
-    _accepting: AbortOnDropHandle<()>,
+    pub(crate) server: Server,
+    asked: Arc<Mutex<Vec<Recorded>>>,
 }
 
 /// The parts of a request that tests check.
@@ -165,48 +216,35 @@ impl FakeEdge {
     pub(crate) async fn requests(
         script: impl Fn(usize, &Recorded) -> Answer + Send + Sync + 'static,
     ) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
         let asked = Arc::new(Mutex::new(Vec::new()));
         let (script, kept) = (Arc::new(script), asked.clone());
-        let tasks = TaskTracker::new();
-        let connections = tasks.clone();
-        let accepting = tasks.spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let (script, asked) = (script.clone(), kept.clone());
-                let service = service_fn(move |request: Request<Incoming>| {
-                    let (script, asked) = (script.clone(), asked.clone());
-                    async move {
-                        let (parts, body) = request.into_parts();
-                        let request = Recorded {
-                            uri: parts.uri.to_string(),
-                            headers: parts.headers,
-                            body: body.collect().await?.to_bytes(),
-                        };
-                        let number = {
-                            let mut asked = asked.lock();
-                            asked.push(request.clone());
-                            asked.len() - 1
-                        };
-                        Ok::<_, hyper::Error>(script(number, &request))
-                    }
-                });
-                let served = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-                connections.spawn(async move { served.await.ok() });
-            }
-        });
-        Self {
-            address,
-            asked,
-            _accepting: AbortOnDropHandle::new(accepting),
-        }
+        let server = Server::start(move |_, stream| {
+            let (script, asked) = (script.clone(), kept.clone());
+            let service = service_fn(move |request: Request<Incoming>| {
+                let (script, asked) = (script.clone(), asked.clone());
+                async move {
+                    let (parts, body) = request.into_parts();
+                    let request = Recorded {
+                        uri: parts.uri.to_string(),
+                        headers: parts.headers,
+                        body: body.collect().await?.to_bytes(),
+                    };
+                    let number = {
+                        let mut asked = asked.lock();
+                        asked.push(request.clone());
+                        asked.len() - 1
+                    };
+                    Ok::<_, hyper::Error>(script(number, &request))
+                }
+            });
+            http1::Builder::new().serve_connection(TokioIo::new(stream), service)
+        })
+        .await;
+        Self { server, asked }
     }
 
     pub(crate) fn endpoints(edges: &[&Self]) -> Endpoints {
-        let urls: Vec<String> = edges
-            .iter()
-            .map(|e| format!("http://{}", e.address))
-            .collect();
+        let urls: Vec<&String> = edges.iter().map(|edge| &edge.server.url).collect();
         Endpoints::read(&urls, &[]).unwrap()
     }
 
@@ -258,10 +296,4 @@ fn stream(pieces: &[&str], silent: bool) -> Answer {
     Response::new(http_body_util::BodyExt::boxed_unsync(StreamBody::new(
         frames,
     )))
-}
-
-/// Returns an address on which nothing listens.
-pub(crate) async fn nowhere() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    listener.local_addr().unwrap().to_string()
 }

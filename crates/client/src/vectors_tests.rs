@@ -7,6 +7,7 @@ use fanfare_core::position::Position;
 use fanfare_protocol::json::problem::Problem;
 use serde_json::{Value, json};
 
+use crate::item::distance;
 use crate::outbox::{Outbox, PublishError, PublishTimeouts, Report};
 use crate::progress::{Mark, Progress};
 use crate::reconnect::{Next, ReconnectPolicy, back_off};
@@ -73,11 +74,7 @@ fn positions() {
         let result = match text(case, "do") {
             "valid" => json!(text(case, "text").parse::<Position>().is_ok()),
             "above" => json!(position(case, "a") > position(case, "b")),
-            "distance" => {
-                let (from, to) = (position(case, "from"), position(case, "to"));
-                let same = from.epoch == to.epoch;
-                json!(same.then(|| to.offset.0 - from.offset.0))
-            }
+            "distance" => json!(distance(position(case, "from"), position(case, "to"))),
             "receive" => return receive(case),
             other => panic!("what is `{other}`?"),
         };

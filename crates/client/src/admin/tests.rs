@@ -5,10 +5,7 @@ use crate::testing::{machine, nowhere};
 
 #[tokio::test]
 async fn every_address_is_tried_before_a_request_is_unreachable() {
-    let urls = [
-        format!("http://{}", nowhere().await),
-        format!("http://{}", nowhere().await),
-    ];
+    let urls = [nowhere().await, nowhere().await];
     let endpoints = Endpoints::read(&[], &urls).unwrap();
     let failed = Admin::new(machine(), &endpoints).overview().await;
     assert!(

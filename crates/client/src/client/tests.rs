@@ -6,13 +6,14 @@ mod recovery;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::publish::MAX_PENDING;
 use super::*;
 use crate::item::Item;
 use crate::testing::{
-    Answer, FakeEdge, ack_json, answer, cut_after, machine, nowhere, silent_after,
+    Answer, FakeEdge, Renewing, ack_json, answer, cut_after, machine, message_json, nowhere,
+    offline, poll, silent_after,
 };
 use crate::{Outcome, Pending, Position};
 
@@ -26,24 +27,12 @@ fn over_http(machine: Machine, edge: &FakeEdge) -> Client {
     Client::with(machine, FakeEdge::endpoints(&[edge])).transports([Transport::Sse])
 }
 
-fn message(offset: u64) -> String {
-    json!({
-        "type": "message", "topic": "news", "position": format!("7-{offset}"), "time": "2026-03-01T10:15:30.123Z",
-        "content_type": "text/plain", "data": format!("m{offset}"),
-    })
-    .to_string()
+fn message(offset: u64) -> serde_json::Value {
+    message_json("news", offset)
 }
 
 fn event(offset: u64) -> String {
     format!("data: {}\n\n", message(offset))
-}
-
-/// Returns the script of a proxy that blocks WebSockets. `publish` responds to other requests.
-fn behind_a_proxy(publish: impl Fn(usize) -> Answer) -> impl Fn(usize, &str) -> Answer {
-    move |number, uri| match uri.starts_with("/v1/ws") {
-        true => answer(404, "<h1>Not found</h1>"),
-        false => publish(number),
-    }
 }
 
 fn refusal(code: &str, advice: &str) -> Answer {
@@ -53,7 +42,11 @@ fn refusal(code: &str, advice: &str) -> Answer {
 
 #[tokio::test]
 async fn where_no_web_socket_gets_through_messages_go_over_http() {
-    let edge = FakeEdge::routes(behind_a_proxy(|_| answer(200, &ack_json("news", 45)))).await;
+    let edge = FakeEdge::requests(|_, request| match request.uri.starts_with("/v1/ws") {
+        true => answer(404, "<h1>Not found</h1>"),
+        false => request.ack_all(),
+    })
+    .await;
     let client = client(&[&edge]).token("secret");
     let publish = client.publish("news", json!({"home": 2}));
     let publish = publish.event("score").tag("lang", "en").key("goal-2");
@@ -201,8 +194,7 @@ async fn close_settles_pending_messages_and_refuses_new_ones() {
 
 #[tokio::test]
 async fn an_unpolled_message_blocks_neither_other_messages_nor_close() {
-    let url = format!("http://{}", nowhere().await);
-    let client = Client::with(machine(), Endpoints::read(&[url], &[]).unwrap());
+    let client = Client::with(machine(), offline().await);
     // Each message is polled once and then ignored.
     let mut left: Vec<_> = (0..80)
         .map(|_| client.publish("news", "left").submit().boxed())
@@ -215,23 +207,13 @@ async fn an_unpolled_message_blocks_neither_other_messages_nor_close() {
     client.close().await.unwrap();
 }
 
-/// Returns one token, and `None` once that is refused.
-struct SignedOut;
-
-impl crate::Tokens for SignedOut {
-    fn token(&self, renew: bool) -> BoxFuture<'static, Option<Secret>> {
-        let token = (!renew).then(|| Secret::new("old"));
-        std::future::ready(token).boxed()
-    }
-}
-
 #[tokio::test]
 async fn a_client_without_credentials_is_signed_out() {
     let expired = "event: $disconnect\ndata: {\"type\":\"disconnect\",\"code\":\"token_expired\",\"advice\":\"reauthenticate\",\"detail\":\"\"}\n\n";
     let edge = FakeEdge::start(move |_| silent_after(&[SUBSCRIBED, expired])).await;
     let mut machine = machine();
-    machine.tokens = Arc::new(SignedOut);
-    let client = Client::with(machine, FakeEdge::endpoints(&[&edge])).transports([Transport::Sse]);
+    machine.tokens = Arc::new(Renewing(None));
+    let client = over_http(machine, &edge);
     let mut news = client.subscribe("news").await.unwrap();
     let told = [
         news.next().await.err(),
@@ -247,8 +229,7 @@ async fn a_client_without_credentials_is_signed_out() {
 
 #[tokio::test]
 async fn a_thousand_messages_may_wait_and_no_more() {
-    let url = format!("http://{}", nowhere().await);
-    let client = Client::new(&url).unwrap();
+    let client = Client::new(&nowhere().await).unwrap();
     let publish = |_| client.publish("news", "hi").into_future();
     let mut waiting: FuturesUnordered<_> = (0..=MAX_PENDING).map(publish).collect();
     let refused = waiting.next().await.unwrap().unwrap_err();
@@ -260,9 +241,7 @@ async fn a_thousand_messages_may_wait_and_no_more() {
 
 #[tokio::test]
 async fn calls_time_out_if_no_node_is_reachable() {
-    let url = format!("http://{}", nowhere().await);
-    let endpoints = Endpoints::read(&[url], &[]).unwrap();
-    let client = Client::with(machine(), endpoints).timeout(Duration::from_secs(3));
+    let client = Client::with(machine(), offline().await).timeout(Duration::from_secs(3));
     let told = [
         client.publish("news", "hi").await.unwrap_err(),
         client.subscribe("news").await.err().unwrap(),
@@ -302,23 +281,15 @@ async fn an_invalid_argument_is_named_and_never_sent() {
     ));
 }
 
-/// Returns the response to a poll.
-fn page(items: &[String], more: bool) -> Answer {
-    let items: Vec<Value> = items.iter().map(|item| item.parse().unwrap()).collect();
-    let topics = json!({"news": {"class": "durable", "answer": "recovered", "from": "7-39", "head": "7-43"}});
-    let body = json!({"topics": topics, "items": items, "more": more, "cursor": "C"});
-    answer(200, &body.to_string())
-}
-
 #[tokio::test]
 async fn older_messages_are_read_a_page_at_a_time() {
     let edge = FakeEdge::start(|number| match number {
-        0 => page(&[message(42), message(43)], false),
-        1 => page(&[message(40)], true),
-        2 => page(&[message(41)], false),
+        0 => poll(&[message(42), message(43)], false, "C"),
+        1 => poll(&[message(40)], true, "C"),
+        2 => poll(&[message(41)], false, "C"),
         _ => {
             let gap = json!({"type": "gap", "topic": "news", "reason": "trimmed", "from": "7-0", "to": "7-39", "missed": 39});
-            page(&[gap.to_string(), message(40)], false)
+            poll(&[gap, message(40)], false, "C")
         }
     })
     .await;

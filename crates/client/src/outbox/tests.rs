@@ -1,6 +1,5 @@
-//! Tests of how drafts are sent, retried and failed.
-
-use fanfare_core::position::Position;
+//! Tests of how drafts are sent, retried and failed. The shared vectors (`vectors_tests`) cover the
+//! rules that all libraries have.
 
 use fanfare_core::receipt::Refusal;
 
@@ -24,34 +23,6 @@ fn no_answer() -> Sent {
 
 fn ids(outbox: &mut Outbox, now: Duration) -> Vec<u64> {
     std::iter::from_fn(|| outbox.next_due(now).map(|due| due.id)).collect()
-}
-
-#[test]
-fn an_unknown_draft_is_sent_again_as_it_was_with_the_age_of_its_key() {
-    let mut outbox = outbox();
-    let id = outbox.push(draft("news", Some("k1")), S);
-    let first = outbox.next_due(S).unwrap().draft;
-    assert_eq!(first.key_age_ms, 0);
-    assert_eq!(
-        outbox.on_sent(id, refused(Code::OutcomeUnknown), 3 * S, 200),
-        None
-    );
-    assert!(outbox.next_due(3 * S).is_none(), "after a back-off");
-    let again = outbox.next_due(4 * S).unwrap().draft;
-    assert_eq!(again.key_age_ms, 3_000);
-    assert_eq!(
-        Draft {
-            key_age_ms: 0,
-            ..again
-        },
-        first
-    );
-    let report = outbox.on_sent(id, Ok(acked("news", 45)), 4 * S, 0);
-    assert_eq!(
-        report.unwrap().unwrap().position,
-        Some(Position::new(7, 45))
-    );
-    assert!(outbox.is_empty());
 }
 
 #[test]
@@ -96,31 +67,6 @@ fn after_half_the_window_an_unknown_draft_is_reported_unknown() {
 }
 
 #[test]
-fn an_expired_key_leaves_the_outcome_unknown() {
-    let mut outbox = outbox();
-    let id = outbox.push(draft("news", Some("k")), S);
-    outbox.next_due(S).unwrap();
-    let report = outbox.on_sent(id, refused(Code::IdempotencyExpired), S, 0);
-    assert!(matches!(report, Some(Err(PublishError::Unknown(_)))));
-}
-
-#[test]
-fn a_refusal_is_reported_unless_an_earlier_attempt_is_unknown() {
-    let mut outbox = outbox();
-    let id = outbox.push(draft("news", Some("k")), S);
-    outbox.next_due(S).unwrap();
-    let report = outbox.on_sent(id, refused(Code::Forbidden), S, 0);
-    assert!(matches!(report, Some(Err(PublishError::Refused(_)))));
-
-    let id = outbox.push(draft("news", Some("k")), S);
-    outbox.next_due(S).unwrap();
-    assert_eq!(outbox.on_sent(id, no_answer(), S, 0), None);
-    outbox.next_due(S).unwrap();
-    let report = outbox.on_sent(id, refused(Code::Forbidden), S, 0);
-    assert!(matches!(report, Some(Err(PublishError::Unknown(_)))), "C9");
-}
-
-#[test]
 fn temporary_refusals_are_retried_without_a_key_until_the_timeout() {
     let mut outbox = outbox();
     let id = outbox.push(draft("news", None), S);
@@ -139,19 +85,6 @@ fn temporary_refusals_are_retried_without_a_key_until_the_timeout() {
     };
     assert_eq!(told.problem.code.known(), Some(Code::NoQuorum));
     assert!(now > 25 * S);
-}
-
-#[test]
-fn a_new_stream_gets_the_unanswered_drafts_in_the_first_order() {
-    let mut outbox = outbox();
-    for _ in 0..4 {
-        outbox.push(draft("news", Some("k")), S);
-    }
-    assert_eq!(ids(&mut outbox, S), [1, 2, 3, 4]);
-    outbox.on_sent(2, Ok(acked("news", 1)), S, 0);
-    outbox.push(draft("news", Some("k")), S);
-    assert!(outbox.on_broken("cut", 2 * S).is_empty());
-    assert_eq!(ids(&mut outbox, 2 * S), [1, 3, 4, 5]);
 }
 
 #[test]
@@ -243,26 +176,6 @@ fn rate_limited_drafts_do_not_time_out() {
         assert!(placed.unwrap().is_ok());
     }
     assert!(outbox.is_empty());
-}
-
-#[test]
-fn the_key_of_a_draft_that_was_placed_nowhere_does_not_grow_old() {
-    let mut outbox = outbox();
-    let id = outbox.push(draft("news", Some("k1")), S);
-    let mut now = S;
-    for _ in 0..5 {
-        assert_eq!(outbox.next_due(now).unwrap().draft.key_age_ms, 0);
-        assert_eq!(outbox.on_sent(id, refused(Code::RateLimited), now, 0), None);
-        now = outbox.due_at().unwrap().max(now + 4 * S);
-    }
-    assert_eq!(outbox.sent_again, 4);
-    // From here on it may have been published.
-    outbox.next_due(now).unwrap();
-    assert_eq!(outbox.on_sent(id, no_answer(), now, 0), None);
-    assert_eq!(
-        outbox.next_due(now + 3 * S).unwrap().draft.key_age_ms,
-        3_000
-    );
 }
 
 #[test]

@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use fanfare_host::{Listener as _, TcpListener};
-use fanfare_protocol::json::server_frame::{ServerFrame, Welcome};
-use futures_util::{SinkExt as _, StreamExt as _};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use serde_json::{Value, json};
-use tokio_tungstenite::tungstenite::Message;
 
 use super::visitor::ending::capped_delay;
-use crate::testing::{FakeEdge, answer, cut_after, machine, real_time, silent_after};
+use crate::testing::{
+    FakeEdge, FakeSocket, Server, answer, cut_after, machine, real_time, replies, silent_after,
+    welcome_json,
+};
 use crate::{Client, Endpoints, Member, Transport, back_off};
 
 const ALIVE: &str = ":\n\n";
@@ -194,58 +193,37 @@ async fn an_older_node_is_named_as_such_over_http() {
 
 #[tokio::test]
 async fn an_older_node_is_named_as_such_over_grpc() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let unimplemented = service_fn(|_| async {
-        let answer = http::Response::builder().header("content-type", "application/grpc");
-        answer.header("grpc-status", "12").body(String::new())
-    });
-    let older = async {
-        let (stream, _) = listener.accept().await.unwrap();
+    let older = Server::start(|_, stream| async {
+        let unimplemented = service_fn(|_| async {
+            let answer = http::Response::builder().header("content-type", "application/grpc");
+            answer.header("grpc-status", "12").body(String::new())
+        });
         let server = Builder::new(TokioExecutor::new());
-        drop(
-            server
-                .serve_connection(TokioIo::new(stream), unimplemented)
-                .await,
-        );
-    };
-    let client = Client::with(real_time(), Endpoints::read(&[], &[url]).unwrap());
-    let asked = tokio::select! { biased;
-        asked = client.who("chat") => asked,
-        () = older => panic!("the connection ended first"),
-    };
+        server
+            .serve_connection(TokioIo::new(stream), unimplemented)
+            .await
+    })
+    .await;
+    let client = Client::with(real_time(), Endpoints::read(&[], &[&older.url]).unwrap());
+    let asked = client.who("chat").await;
     assert_eq!(asked.unwrap_err().code(), "unsupported");
 }
 
 #[tokio::test]
 async fn an_older_node_is_known_by_its_welcome() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let older = async {
-        let mut sockets = Vec::new();
-        loop {
-            let (stream, _) = listener.accept().await.unwrap();
-            let mut socket = tokio_tungstenite::accept_async(stream).await.unwrap();
-            socket.next().await.unwrap().unwrap();
-            let mut welcome = Vec::new();
-            ServerFrame::Welcome(Welcome::default()).put(&mut welcome);
-            let refusal = r#"{"type":"error","id":2,"code":"forbidden","advice":"give_up"}"#;
-            for frame in [str::from_utf8(&welcome).unwrap(), refusal] {
-                socket.send(Message::text(frame)).await.unwrap();
-            }
-            sockets.push(socket);
-        }
-    };
-    let client = Client::with(real_time(), Endpoints::read(&[url], &[]).unwrap());
-    let failover = async {
-        let codes = [
-            client.join("chat").await.err(),
-            client.members("chat").await.err(),
-            client.subscribe("chat").await.err(),
-        ];
-        codes.map(|error| error.unwrap().code().to_owned())
-    };
-    let codes = tokio::select! { codes = failover => codes, () = older => unreachable!() };
+    let refusal = json!({"type": "error", "id": 2, "code": "forbidden", "advice": "give_up"});
+    let older = FakeSocket::start(move |_, frame| match frame["type"] == "hello" {
+        true => replies(&[welcome_json(&[]), refusal.clone()]),
+        false => replies(&[]),
+    })
+    .await;
+    let client = Client::with(real_time(), older.server.endpoints());
+    let errors = [
+        client.join("chat").await.err(),
+        client.members("chat").await.err(),
+        client.subscribe("chat").await.err(),
+    ];
+    let codes = errors.map(|error| error.unwrap().code().to_owned());
     assert_eq!(codes, ["unsupported", "unsupported", "forbidden"]);
 }
 

@@ -186,10 +186,7 @@ impl PresenceTask {
             Ok::<_, Ending>(())
         };
         // Without a response, the end of the connection removes the member.
-        tokio::select! { biased;
-            _ = left => {}
-            () = self.requester.machine.clock.sleep(SHORT_TIMEOUT) => {}
-        }
+        fanfare_host::within(&*self.requester.machine.clock, SHORT_TIMEOUT, left).await;
     }
 
     async fn stay(&mut self, hurry: &mut watch::Receiver<()>) -> Error {

@@ -15,7 +15,6 @@ use super::member::{Member, id_of, members_of};
 use crate::endpoint::Address;
 use crate::error::Error;
 use crate::http::Http;
-use crate::machine::NO_HEADER;
 use crate::requester::Requester;
 use crate::server_error::{Ending, ServerError};
 use crate::transport::{URL_LIMIT, malformed};
@@ -97,9 +96,12 @@ impl Who {
             Error::invalid(named.next().unwrap_or("member"), &why.detail)
         })?;
         let is_grpc = requester.endpoints.edges.is_empty();
-        let ask = |address, token| async move {
+        let ask = |address, token: Option<String>| async move {
             let response = match is_grpc {
-                true => over_grpc(requester, address, token, query).await,
+                true => {
+                    let client = requester.machine.grpc_with(&address, token.as_deref())?;
+                    client.members(query.clone()).await.map_err(Ending::from)
+                }
                 false => over_http(requester, address, token, query).await,
             };
             response.map_err(|ending| match is_too_old(&ending) {
@@ -150,10 +152,7 @@ async fn over_http(
         let url = request.url("");
         let can_split = part.members.len() > 1;
         if url.len() <= URL_LIMIT || !can_split {
-            match requester
-                .get(&mut http, url.as_bytes(), token.as_deref())
-                .await
-            {
+            match http.get(url.as_bytes(), token.as_deref()).await {
                 // A proxy has a lower limit.
                 Err(Ending::Told(error)) if error.is_url_too_long() && can_split => {}
                 response => {
@@ -189,21 +188,6 @@ fn merge(earlier: Option<MemberList>, next: MemberList) -> MemberList {
         }
     }
     list
-}
-
-async fn over_grpc(
-    requester: &Requester,
-    address: Address,
-    token: Option<String>,
-    query: &MemberQuery,
-) -> Result<MemberList, Ending> {
-    let bad = |why: &str| Ending::NotConnected(why.to_owned());
-    let client = requester.machine.grpc(&address.dial_grpc());
-    let mut client = client.ok_or_else(|| bad("that is not an address"))?;
-    if let Some(token) = token {
-        client = client.authorized(&token).ok_or_else(|| bad(NO_HEADER))?;
-    }
-    Ok(client.members(query.clone()).await?)
 }
 
 impl IntoFuture for Who {

@@ -1,23 +1,23 @@
 //! Tests of a publisher against a scripted gRPC endpoint and a fake HTTP node.
 
 mod batches;
-mod closed;
 
 use fanfare_core::code::Code;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::rule::Class;
-use fanfare_host::{Listener as _, TcpListener};
 use fanfare_rpc::public::{self, Caller, StreamAnswer, StreamAnswers, StreamDraft};
-use fanfare_rpc::server::{PublicServices, public_routes};
+use fanfare_rpc::server::publisher_routes;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
-use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+use tokio_util::task::TaskTracker;
 
 use super::*;
-use crate::testing::{FakeEdge, ack_json, answer, cut_after, draft, machine, nowhere, real_time};
+use crate::testing::{
+    FakeEdge, Renewing, Server, ack_json, answer, cut_after, draft, machine, nowhere, real_time,
+};
 
 /// What a fake node does with the n-th draft it gets.
 type Script = fn(usize, &Draft) -> Act;
@@ -49,9 +49,7 @@ fn receipt(draft: &Draft, number: usize, duplicate: bool) -> Receipt {
     }
 }
 
-fn no_route<T: Send + 'static>() -> BoxFuture<'static, Result<T, Refusal>> {
-    std::future::ready(Err(Refusal::new(Code::NoRoute, "not in this test"))).boxed()
-}
+type Answer<T> = BoxFuture<'static, Result<T, Refusal>>;
 
 #[derive(Clone)]
 struct Shared(Arc<Node>);
@@ -61,20 +59,15 @@ impl public::Publisher for Shared {
         1 << 16
     }
 
-    fn publish(
-        &self,
-        _: Caller,
-        _: Draft,
-        _: Duration,
-    ) -> BoxFuture<'static, Result<Receipt, Refusal>> {
-        no_route()
+    fn publish(&self, _: Caller, _: Draft, _: Duration) -> Answer<Receipt> {
+        unreachable!("a publisher uses only streams")
     }
 
     fn publish_stream(
         &self,
         caller: Caller,
         mut drafts: mpsc::Receiver<StreamDraft>,
-    ) -> BoxFuture<'static, Result<StreamAnswers, Refusal>> {
+    ) -> Answer<StreamAnswers> {
         let (answers, rx) = mpsc::channel(64);
         let node = self.0.clone();
         node.shown.lock().extend(caller.authorization);
@@ -104,8 +97,7 @@ impl public::Publisher for Shared {
 /// A gRPC endpoint whose publish streams follow `script`.
 struct Served {
     node: Arc<Node>,
-    url: String,
-    _accepting: AbortOnDropHandle<()>,
+    server: Server,
 }
 
 async fn node(script: Script) -> Served {
@@ -115,42 +107,27 @@ async fn node(script: Script) -> Served {
         shown: Mutex::default(),
         tasks: TaskTracker::new(),
     });
-    let closed = Arc::new(closed::Closed);
-    let services = PublicServices {
-        publisher: Arc::new(Shared(node.clone())),
-        subscriber: closed.clone(),
-        history: closed.clone(),
-        presence: closed.clone(),
-        topics: closed.clone(),
-        cluster: closed,
-        gate: Arc::new(|_, _| Ok(())),
-        request_ids: Arc::new(|| "r".to_owned()),
-        tasks: TaskTracker::new(),
-        max_message: 1 << 20,
-    };
-    let (routes, _) = public_routes(services).unwrap();
+    let routes = publisher_routes(
+        Arc::new(Shared(node.clone())),
+        Arc::new(|_, _| Ok(())),
+        Arc::new(|| "r".to_owned()),
+        TaskTracker::new(),
+        1 << 20,
+    );
     let service = TowerToHyperService::new(routes.into_axum_router());
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let tasks = TaskTracker::new();
-    let connections = tasks.clone();
-    let accepting = tasks.spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let service = service.clone();
-            connections.spawn(async move {
-                let builder = Builder::new(TokioExecutor::new()).http2_only();
-                builder
-                    .serve_connection(TokioIo::new(stream), service)
-                    .await
-                    .ok();
-            });
+    let server = Server::start(move |_, stream| {
+        let (service, builder) = (
+            service.clone(),
+            Builder::new(TokioExecutor::new()).http2_only(),
+        );
+        async move {
+            builder
+                .serve_connection(TokioIo::new(stream), service)
+                .await
         }
-    });
-    Served {
-        node,
-        url,
-        _accepting: AbortOnDropHandle::new(accepting),
-    }
+    })
+    .await;
+    Served { node, server }
 }
 
 impl Served {
@@ -160,7 +137,7 @@ impl Served {
 }
 
 fn grpc(nodes: &[&Served]) -> Endpoints {
-    let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
+    let urls: Vec<&str> = nodes.iter().map(|node| node.server.url.as_str()).collect();
     Endpoints::read(&[], &urls).unwrap()
 }
 
@@ -269,8 +246,7 @@ async fn a_leaving_nodes_drafts_go_to_the_next_one() {
 
 #[tokio::test]
 async fn a_draft_is_unreachable_if_no_node_listens() {
-    let url = format!("http://{}", nowhere().await);
-    let endpoints = Endpoints::read(&[], &[url]).unwrap();
+    let endpoints = Endpoints::read(&[], &[nowhere().await]).unwrap();
     let publisher = Publisher::start(machine(), endpoints, PublishOptions::default());
     let outcome = publisher.publish(numbered(1)).await;
     assert!(
@@ -334,16 +310,6 @@ async fn over_http_an_unknown_draft_is_repeated_with_the_age_of_its_key() {
     );
 }
 
-/// Returns one token, and another one when it is asked to renew.
-struct Renewed;
-
-impl crate::Tokens for Renewed {
-    fn token(&self, renew: bool) -> BoxFuture<'static, Option<crate::Secret>> {
-        let text = if renew { "new" } else { "old" };
-        std::future::ready(Some(crate::Secret::new(text))).boxed()
-    }
-}
-
 #[tokio::test]
 async fn a_draft_whose_token_has_ended_goes_with_the_next_one() {
     let script: Script = |number, _| match number {
@@ -352,7 +318,7 @@ async fn a_draft_whose_token_has_ended_goes_with_the_next_one() {
     };
     let served = node(script).await;
     let mut machine = machine();
-    machine.tokens = Arc::new(Renewed);
+    machine.tokens = Arc::new(Renewing(Some("new")));
     let publisher = Publisher::start(machine, grpc(&[&served]), PublishOptions::default());
     publisher.publish(numbered(1)).await.unwrap();
     let shown = served.node.shown.lock().join(", ");
@@ -367,7 +333,7 @@ async fn a_draft_that_failed_for_its_token_stops_the_next_one_of_its_topic() {
     })
     .await;
     let mut machine = machine();
-    machine.tokens = Arc::new(Renewed);
+    machine.tokens = Arc::new(Renewing(Some("new")));
     let mut options = PublishOptions::default();
     options.patience.refused = Duration::from_secs(3_600);
     let publisher = Publisher::start(machine, grpc(&[&served]), options);

@@ -1,14 +1,17 @@
 //! Tests of a subscriber against fake nodes, with a fast clock.
 
 use fanfare_core::position::Position;
-use fanfare_host::{Listener as _, TcpListener};
 use fanfare_protocol::json::Reason;
-use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
+use futures_util::FutureExt as _;
+use serde_json::json;
 use tokio_tungstenite::tungstenite::Message as WsMessage;
-use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 
 use super::*;
-use crate::testing::{FakeEdge, answer, cut_after, machine, nowhere, real_time, silent_after};
+use crate::testing::{
+    FakeEdge, FakeSocket, answer, cut_after, items_json, machine, message_json, offline, poll,
+    real_time, replies, silent_after, subscribed_json, welcome_json,
+};
 
 fn news() -> TopicName {
     "news".parse().unwrap()
@@ -21,14 +24,13 @@ fn options(transports: &[Transport]) -> SubscribeOptions {
     }
 }
 
-fn message(topic: &str, offset: u64) -> String {
-    format!(
-        r#"{{"type":"message","topic":"{topic}","position":"7-{offset}","time":"2026-03-01T10:15:30.123Z","content_type":"text/plain","data":"m{offset}""#
-    )
+/// Returns a subscriber to `news` at this node.
+fn subscriber(machine: Machine, edge: &FakeEdge, transport: Transport) -> Subscriber {
+    Subscriber::new(machine, edge.server.endpoints(), options(&[transport]))
 }
 
 fn sse(id: &str, offset: u64) -> String {
-    format!("id: {id}\ndata: {}}}\n\n", message("news", offset))
+    format!("id: {id}\ndata: {}\n\n", message_json("news", offset))
 }
 
 const SUBSCRIBED: &str = "retry: 2000\n\nid: C41\nevent: $subscribed\ndata: {\"type\":\"subscribed\",\"topic\":\"news\",\"answer\":\"latest\",\"head\":\"7-41\"}\n\n";
@@ -58,8 +60,7 @@ async fn a_cut_event_stream_is_resumed_after_the_last_item_processed() {
         _ => silent_after(&[SUBSCRIBED, &sse("C42", 42), &sse("C43", 43)]),
     })
     .await;
-    let endpoints = FakeEdge::endpoints(&[&edge]);
-    let mut subscriber = Subscriber::new(machine(), endpoints, options(&[Transport::Sse]));
+    let mut subscriber = subscriber(machine(), &edge, Transport::Sse);
     assert_eq!(
         items(&mut subscriber, 2).await,
         [at(42), at(43)],
@@ -79,25 +80,25 @@ async fn a_cut_event_stream_is_resumed_after_the_last_item_processed() {
 
 #[tokio::test]
 async fn half_a_write_is_resumed_from_the_old_cursor_and_what_was_done_is_dropped() {
-    let line = |topic, offset, cursor: &str| format!("{}{cursor}}}\n", message(topic, offset));
+    let line = |topic, offset| format!("{}\n", message_json(topic, offset));
     let subscribed = |topic, cursor| {
-        format!(
-            r#"{{"type":"subscribed","topic":"{topic}","answer":"latest","head":"7-0","cursor":"{cursor}"}}"#
-        ) + "\n"
+        let frame = json!({"type": "subscribed", "topic": topic, "answer": "latest", "head": "7-0", "cursor": cursor});
+        format!("{frame}\n")
     };
     let edge = FakeEdge::start(move |number| {
         let begin = subscribed("news", "N0") + &subscribed("chat", "B0");
-        let write = line("news", 1, "") + &line("chat", 1, "") + &line("news", 2, "");
+        let write = line("news", 1) + &line("chat", 1) + &line("news", 2);
+        let mut last = message_json("chat", 2);
+        last["cursor"] = json!("B4");
         match number {
             0 => cut_after(&[&begin, &write]),
-            _ => silent_after(&[&begin, &write, &line("chat", 2, r#","cursor":"B4""#)]),
+            _ => silent_after(&[&begin, &write, &format!("{last}\n")]),
         }
     })
     .await;
     let mut options = options(&[Transport::Tail]);
     options.topics.push("chat".parse().unwrap());
-    let endpoints = FakeEdge::endpoints(&[&edge]);
-    let mut subscriber = Subscriber::new(machine(), endpoints, options);
+    let mut subscriber = Subscriber::new(machine(), edge.server.endpoints(), options);
     assert_eq!(
         items(&mut subscriber, 4).await,
         [at(1), at(1), at(2), at(2)]
@@ -112,29 +113,19 @@ async fn half_a_write_is_resumed_from_the_old_cursor_and_what_was_done_is_droppe
 
 #[tokio::test]
 async fn each_poll_continues_from_the_last_and_gaps_are_delivered() {
-    let body = |items: &str, more: bool, cursor: &str| {
-        format!(
-            r#"{{"topics":{{"news":{{"class":"durable","answer":"recovered","from":"7-40","head":"7-43"}}}},"items":[{items}],"more":{more},"cursor":"{cursor}"}}"#
-        )
-    };
-    let first = body(&(message("news", 41) + "}"), true, "C41");
-    let gap =
-        r#"{"type":"gap","topic":"news","reason":"eclipse","from":"7-41","to":"7-90","missed":49}"#;
-    let second = body(gap, false, "C90");
-    let third = body(&(message("news", 91) + "}"), false, "C91");
+    let gap = json!({"type": "gap", "topic": "news", "reason": "eclipse", "from": "7-41", "to": "7-90", "missed": 49});
     let edge = FakeEdge::start(move |number| match number {
-        0 => answer(200, &first),
+        0 => poll(&[message_json("news", 41)], true, "C41"),
         1 => answer(503, r#"{"code":"not_ready","advice":"reroute"}"#),
-        2 => answer(200, &second),
-        _ => answer(200, &third),
+        2 => poll(std::slice::from_ref(&gap), false, "C90"),
+        _ => poll(&[message_json("news", 91)], false, "C91"),
     })
     .await;
     let options = SubscribeOptions {
         progress: "C40\n7-40 news\n".parse().unwrap(),
         ..options(&[Transport::LongPoll, Transport::Poll])
     };
-    let endpoints = FakeEdge::endpoints(&[&edge]);
-    let mut subscriber = Subscriber::new(machine(), endpoints, options);
+    let mut subscriber = Subscriber::new(machine(), edge.server.endpoints(), options);
     let mut reasons = Vec::new();
     let mut positions = Vec::new();
     while positions.len() < 2 {
@@ -186,8 +177,7 @@ async fn a_silent_session_is_given_up_after_two_heartbeats_and_five_seconds() {
     .await;
     let machine = machine();
     let clock = machine.clock.clone();
-    let endpoints = FakeEdge::endpoints(&[&edge]);
-    let mut subscriber = Subscriber::new(machine, endpoints, options(&[Transport::Sse]));
+    let mut subscriber = subscriber(machine, &edge, Transport::Sse);
     assert!(matches!(subscriber.next().await, Ok(Event::Attached(_))));
     let heard = clock.now();
     let Ok(Event::Resuming { why, .. }) = subscriber.next().await else {
@@ -208,8 +198,7 @@ async fn a_permanent_refusal_stops_the_subscriber() {
         )
     })
     .await;
-    let endpoints = FakeEdge::endpoints(&[&edge]);
-    let mut subscriber = Subscriber::new(machine(), endpoints, options(&[Transport::Tail]));
+    let mut subscriber = subscriber(machine(), &edge, Transport::Tail);
     let Err(Stopped::Told(told)) = subscriber.next().await else {
         panic!("not told")
     };
@@ -223,9 +212,7 @@ async fn the_first_contact_times_out() {
         first_contact: Some(Duration::from_secs(5)),
         ..options(&[Transport::Ws, Transport::Sse])
     };
-    let url = format!("http://{}", nowhere().await);
-    let endpoints = Endpoints::read(&[url], &[]).unwrap();
-    let mut subscriber = Subscriber::new(machine(), endpoints, options);
+    let mut subscriber = Subscriber::new(machine(), offline().await, options);
     let stopped = loop {
         match subscriber.next().await {
             Ok(Event::Resuming { .. }) => {}
@@ -236,153 +223,74 @@ async fn the_first_contact_times_out() {
     assert!(matches!(stopped, Stopped::Unreachable(_)), "{stopped}");
 }
 
-/// Starts a WebSocket node that sends the frames of `script` after the hello and subscribes.
-async fn socket_edge(
-    scripts: Vec<Vec<WsMessage>>,
-) -> (
-    Endpoints,
-    tokio::sync::mpsc::Receiver<String>,
-    AbortOnDropHandle<()>,
-) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let (heard, rx) = tokio::sync::mpsc::channel(16);
-    let serving = TaskTracker::new().spawn(async move {
-        let mut kept = Vec::new();
-        for script in scripts {
-            let (stream, _) = listener.accept().await.unwrap();
-            #[expect(
-                clippy::result_large_err,
-                reason = "the callback's type is tungstenite's"
-            )]
-            let answer = |request: &http::Request<()>, mut response: http::Response<()>| {
-                let wanted = request.headers()["sec-websocket-protocol"].clone();
-                response
-                    .headers_mut()
-                    .insert("sec-websocket-protocol", wanted);
-                Ok(response)
-            };
-            let mut socket = tokio_tungstenite::accept_hdr_async(stream, answer)
-                .await
-                .unwrap();
-            for _ in 0..2 {
-                let frame = socket.next().await.unwrap().unwrap();
-                heard
-                    .send(frame.into_text().unwrap().to_string())
-                    .await
-                    .unwrap();
-            }
-            for frame in script {
-                socket.send(frame).await.unwrap();
-            }
-            kept.push(socket);
-        }
-        std::future::pending::<()>().await;
-    });
-    let endpoints = Endpoints::read(&[url], &[]).unwrap();
-    (endpoints, rx, AbortOnDropHandle::new(serving))
+/// Starts a WebSocket node that sends the n-th script on the n-th connection, after its `hello`.
+async fn socket_edge(scripts: Vec<Vec<WsMessage>>) -> FakeSocket {
+    FakeSocket::start(move |number, frame| match frame["type"] == "hello" {
+        true => scripts.get(number).cloned(),
+        false => replies(&[]),
+    })
+    .await
+}
+
+fn text(frame: &serde_json::Value) -> WsMessage {
+    WsMessage::text(frame.to_string())
 }
 
 #[tokio::test]
 async fn a_socket_sends_hello_subscribes_and_resumes_from_its_cursor() {
-    let text = |json: &str| WsMessage::text(json.to_owned());
-    let welcome = text(
-        r#"{"type":"welcome","id":1,"session":"s","node":"n1","heartbeat_ms":15000,"limits":{}}"#,
-    );
-    let subscribed = text(
-        r#"{"type":"subscribed","id":2,"topic":"news","class":"durable","answer":"latest","head":"7-41","cursor":"C41"}"#,
-    );
-    let items = |offset, cursor| {
-        let item = message("news", offset);
-        text(&format!(
-            r#"{{"type":"items","items":[{item}}}],"cursor":"{cursor}"}}"#
-        ))
-    };
-    let close = WsMessage::Close(Some(tokio_tungstenite::tungstenite::protocol::CloseFrame {
+    let begin = [welcome_json(&[]), subscribed_json("news", "C41")].map(|frame| text(&frame));
+    let close = WsMessage::Close(Some(CloseFrame {
         code: 1012.into(),
         reason: "draining".into(),
     }));
-    let first = vec![welcome.clone(), subscribed.clone(), items(42, "C42"), close];
-    let second = vec![
-        welcome,
-        subscribed,
-        WsMessage::Ping("x".into()),
-        items(43, "C43"),
-    ];
-    let (endpoints, mut heard, _serving) = socket_edge(vec![first, second]).await;
-    let mut subscriber = Subscriber::new(machine(), endpoints, options(&[Transport::Ws]));
-    assert_eq!(
-        super::tests::items(&mut subscriber, 2).await,
-        [at(42), at(43)]
+    let first = [begin.clone(), [text(&items_json(42)), close]];
+    let second = [begin, [WsMessage::Ping("x".into()), text(&items_json(43))]];
+    let edge = socket_edge(vec![first.concat(), second.concat()]).await;
+    let mut subscriber = Subscriber::new(
+        machine(),
+        edge.server.endpoints(),
+        options(&[Transport::Ws]),
     );
-    let mut frames = Vec::new();
-    while let Ok(frame) = heard.try_recv() {
-        frames.push(frame);
-    }
-    let version = env!("CARGO_PKG_VERSION");
+    assert_eq!(items(&mut subscriber, 2).await, [at(42), at(43)]);
+    let hellos = edge.received(&["hello"], 2).await;
+    let client = format!("fanfare-client/{}", env!("CARGO_PKG_VERSION"));
     assert_eq!(
-        frames[0],
-        format!(
-            r#"{{"type":"hello","id":1,"heartbeat_ms":15000,"cursors":true,"client":"fanfare-client/{version}"}}"#
-        )
+        hellos[0],
+        json!({"type": "hello", "id": 1, "heartbeat_ms": 15_000, "cursors": true, "client": client})
     );
     assert_eq!(
-        frames[1],
-        r#"{"type":"subscribe","id":2,"topic":"news","from":"latest"}"#
+        edge.received(&["subscribe"], 1).await[0],
+        json!({"type": "subscribe", "id": 2, "topic": "news", "from": "latest"})
     );
-    assert!(frames[2].contains(r#""cursor":"C42""#), "{}", frames[2]);
+    assert_eq!(hellos[1]["cursor"], "C42");
 }
 
 #[tokio::test]
 async fn a_cut_while_topics_are_asked_for_again_forgets_none_of_them() {
-    let text = |json: &str| WsMessage::text(json.to_owned());
-    let subscribed = |topic: &str, cursor: &str| {
-        text(&format!(
-            r#"{{"type":"subscribed","id":2,"topic":"{topic}","class":"durable","answer":"latest","head":"7-41","cursor":"{cursor}"}}"#
-        ))
-    };
+    let subscribed = |topic, cursor| text(&subscribed_json(topic, cursor));
     let close = || WsMessage::Close(None);
     let both = vec![subscribed("news", "C1"), subscribed("chat", "C2"), close()];
     let one = vec![subscribed("news", "C3"), close()];
-    let (endpoints, mut heard, _serving) = socket_edge(vec![both, one, Vec::new()]).await;
-    let topics = vec!["news".parse().unwrap(), "chat".parse().unwrap()];
-    let options = SubscribeOptions {
-        topics,
-        ..options(&[Transport::Ws])
-    };
-    let mut subscriber = Subscriber::new(machine(), endpoints, options);
-    let reading = async {
-        loop {
-            subscriber.next().await.unwrap();
-        }
-    };
-    // Each connection sends two frames: a hello and a subscribe.
-    let hellos = async {
-        let mut hellos = Vec::new();
-        while hellos.len() < 3 {
-            let frame = heard.recv().await.unwrap();
-            if frame.contains("hello") {
-                hellos.push(frame);
-            }
-        }
-        hellos
-    };
+    let edge = socket_edge(vec![both, one, Vec::new()]).await;
+    let mut options = options(&[Transport::Ws]);
+    options.topics.push("chat".parse().unwrap());
+    let mut subscriber = Subscriber::new(machine(), edge.server.endpoints(), options);
     let hellos = tokio::select! { biased;
-        hellos = hellos => hellos,
-        () = reading => unreachable!("it reads for ever"),
+        hellos = edge.received(&["hello"], 3) => hellos,
+        items = items(&mut subscriber, 1) => panic!("{items:?}"),
     };
-    assert!(hellos[1].contains(r#""cursor":"C2""#), "{}", hellos[1]);
-    assert!(hellos[2].contains(r#""cursor":"C2""#), "{}", hellos[2]);
+    assert_eq!([&hellos[1]["cursor"], &hellos[2]["cursor"]], ["C2", "C2"]);
 }
 
 #[tokio::test]
 async fn an_ended_topic_is_reported_and_not_requested_again() {
-    let text = |json: &str| WsMessage::text(json.to_owned());
-    let ended = text(
-        r#"{"type":"unsubscribed","topic":"news","code":"topic_not_found","advice":"give_up","detail":"deleted"}"#,
+    let ended = json!({"type": "unsubscribed", "topic": "news", "code": "topic_not_found", "advice": "give_up", "detail": "deleted"});
+    let edge = socket_edge(vec![vec![text(&ended)]]).await;
+    let mut subscriber = Subscriber::new(
+        machine(),
+        edge.server.endpoints(),
+        options(&[Transport::Ws]),
     );
-    let (endpoints, _heard, _serving) = socket_edge(vec![vec![ended]]).await;
-    let mut subscriber = Subscriber::new(machine(), endpoints, options(&[Transport::Ws]));
     let Ok(Event::TopicEnded(end)) = subscriber.next().await else {
         panic!("not told")
     };
@@ -392,19 +300,12 @@ async fn an_ended_topic_is_reported_and_not_requested_again() {
 
 #[tokio::test]
 async fn a_subscriber_connects_even_if_next_keeps_being_cancelled() {
-    let body = |items: &str, cursor: &str| {
-        let topics = r#"{"news":{"class":"durable","answer":"latest","head":"7-41"}}"#;
-        format!(r#"{{"topics":{topics},"items":[{items}],"more":false,"cursor":"{cursor}"}}"#)
-    };
-    let first = body("", "C41");
-    let second = body(&(message("news", 42) + "}"), "C42");
-    let edge = FakeEdge::start(move |number| match number {
-        0 => answer(200, &first),
-        _ => answer(200, &second),
+    let edge = FakeEdge::start(|number| match number {
+        0 => poll(&[], false, "C41"),
+        _ => poll(&[message_json("news", 42)], false, "C42"),
     })
     .await;
-    let endpoints = FakeEdge::endpoints(&[&edge]);
-    let mut subscriber = Subscriber::new(real_time(), endpoints, options(&[Transport::LongPoll]));
+    let mut subscriber = subscriber(real_time(), &edge, Transport::LongPoll);
     loop {
         // This is too short for anything to finish.
         let event = subscriber.next().now_or_never();
@@ -430,8 +331,7 @@ async fn each_topic_has_its_own_start_in_a_url_unless_the_node_is_too_old_for_th
         progress: "last:5 chat\n".parse().unwrap(),
         ..options(&[Transport::Sse])
     };
-    let endpoints = FakeEdge::endpoints(&[&edge]);
-    let mut subscriber = Subscriber::new(machine(), endpoints, options);
+    let mut subscriber = Subscriber::new(machine(), edge.server.endpoints(), options);
     assert_eq!(items(&mut subscriber, 1).await, [at(42)]);
     let uris: Vec<String> = edge.asked().into_iter().map(|asked| asked.uri).collect();
     let asked = "/v1/sse?topic=news&topic=chat&from=latest&from=last%3A5&heartbeat=15";
@@ -445,8 +345,7 @@ async fn each_topic_has_its_own_start_in_a_url_unless_the_node_is_too_old_for_th
 #[tokio::test]
 async fn a_retry_just_before_a_cut_skips_the_backoff() {
     let edge = FakeEdge::start(|_| cut_after(&[SUBSCRIBED])).await;
-    let endpoints = FakeEdge::endpoints(&[&edge]);
-    let mut subscriber = Subscriber::new(real_time(), endpoints, options(&[Transport::Sse]));
+    let mut subscriber = subscriber(real_time(), &edge, Transport::Sse);
     let mut waits = Vec::new();
     while waits.len() < 6 {
         match subscriber.next().await.unwrap() {
@@ -460,17 +359,12 @@ async fn a_retry_just_before_a_cut_skips_the_backoff() {
 
 #[tokio::test]
 async fn a_retry_detects_a_dead_connection_within_seconds() {
-    let text = |json: &str| WsMessage::text(json.to_owned());
-    let subscribed = r#"{"type":"subscribed","id":2,"topic":"news","class":"durable","answer":"latest","head":"7-41","cursor":"C41"}"#;
-    let item = format!(
-        r#"{{"type":"items","items":[{}}}],"cursor":"C42"}}"#,
-        message("news", 42)
-    );
-    let scripts = vec![vec![text(subscribed)], vec![text(subscribed), text(&item)]];
-    let (endpoints, _heard, _serving) = socket_edge(scripts).await;
+    let (subscribed, item) = (text(&subscribed_json("news", "C41")), text(&items_json(42)));
+    let edge = socket_edge(vec![vec![subscribed.clone()], vec![subscribed, item]]).await;
     let machine = real_time();
     let clock = machine.clock.clone();
-    let mut subscriber = Subscriber::new(machine, endpoints, options(&[Transport::Ws]));
+    let mut subscriber =
+        Subscriber::new(machine, edge.server.endpoints(), options(&[Transport::Ws]));
     assert!(matches!(subscriber.next().await, Ok(Event::Attached(_))));
     let began = clock.now();
     // The user keeps pressing the retry button.

@@ -9,7 +9,7 @@ use fanfare_rpc::public::{Start, SubscribeRequest};
 use fanfare_rpc::received::{GrpcAnswer, GrpcEvent, GrpcItem, GrpcReason};
 
 use super::{Attached, SessionEvent, SessionRequest};
-use crate::machine::NO_HEADER;
+use crate::machine::authorize;
 use crate::server_error::Ending;
 
 pub(crate) struct Grpc {
@@ -19,11 +19,7 @@ pub(crate) struct Grpc {
 }
 
 pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result<Grpc, Ending> {
-    let bad = || Ending::NotConnected(NO_HEADER.to_owned());
-    let client = match wanted.authorization {
-        Some(value) => client.authorized(&value).ok_or_else(bad)?,
-        None => client,
-    };
+    let client = authorize(client, wanted.authorization.as_deref())?;
     // In this call a start overrides the cursor, so topics that the cursor may contain get none.
     let resumes = wanted.cursor.is_some();
     let start = |(topic, since)| Start {

@@ -14,7 +14,7 @@ use super::{Attached, SessionEvent, SessionRequest, malformed};
 use crate::endpoint::Address;
 use crate::http::Http;
 use crate::machine::{Machine, Work};
-use crate::server_error::{Ending, ServerError};
+use crate::server_error::Ending;
 
 /// How long a long poll waits. This is safe behind proxies (protocol section 6).
 const LONG_POLL_WAIT: Duration = Duration::from_secs(25);
@@ -123,16 +123,11 @@ impl Poll {
             false => Duration::ZERO,
         };
         let (mut wanted, cursor) = (self.wanted.clone(), self.cursor.clone());
-        let clock = self.machine.clock.clone();
-        wanted.set_data_age(&*clock);
+        wanted.set_data_age(&*self.machine.clock);
         async move {
             let answer = async {
                 let request = url::get(Route::Poll { wait }, &wanted, cursor.as_deref())?;
-                let response = http.ask(request).await?;
-                match response.status().as_u16() {
-                    200 => PollBody::read(response.body()).map_err(malformed),
-                    _ => Err(ServerError::from_response(&response, clock.wall_ms()).into()),
-                }
+                PollBody::read(&http.fetch(request).await?).map_err(malformed)
             };
             let answer = answer.await;
             (http, answer)

@@ -5,11 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_protocol::query::put_encoded;
 use fanfare_protocol::{ndjson, sse};
-use http::{HeaderValue, Request, header};
+use http::{Request, header};
 use http_body_util::Full;
 
 use super::{SessionRequest, malformed};
-use crate::machine::NO_HEADER;
+use crate::http::authorized;
 use crate::server_error::Ending;
 
 /// The number of seconds for which a member stays after a poll. It leaves time for the next poll to
@@ -90,25 +90,9 @@ pub(super) fn get(
         Route::Tail => ndjson::CONTENT_TYPE,
         Route::Poll { .. } => "application/json",
     };
-    let mut request = Request::get(path(route, wanted, cursor))
-        .header(header::ACCEPT, accept)
-        .body(Full::default())
-        .map_err(malformed)?;
-    if let Some(value) = authorization(wanted.authorization.as_deref())? {
-        request.headers_mut().insert(header::AUTHORIZATION, value);
-    }
-    Ok(request)
-}
-
-/// Converts the credential into a header value that is never logged.
-pub(super) fn authorization(text: Option<&str>) -> Result<Option<HeaderValue>, Ending> {
-    let Some(text) = text else {
-        return Ok(None);
-    };
-    let bad = |_| Ending::NotConnected(NO_HEADER.to_owned());
-    let mut value = HeaderValue::from_str(text).map_err(bad)?;
-    value.set_sensitive(true);
-    Ok(Some(value))
+    let request = Request::get(path(route, wanted, cursor)).header(header::ACCEPT, accept);
+    let request = authorized(request, wanted.authorization.as_deref())?;
+    request.body(Full::default()).map_err(malformed)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fanfare_core::code::Advice;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::Join;
-use fanfare_host::Stream;
+use fanfare_host::{Stream, within};
 use fanfare_protocol::header::SUBPROTOCOL;
 use fanfare_protocol::json::client_frame::{ClientFrame, Hello, Subscribe};
 use fanfare_protocol::json::server_frame::{IN_ORDER, PRESENCE, ServerFrame, Welcome};
@@ -21,11 +21,10 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use super::url::authorization;
 use super::{SessionEvent, SessionRequest, malformed, session_event};
 use crate::credential::refreshed;
 use crate::endpoint::Address;
-use crate::http::{AGENT, CONNECT_TIMEOUT, Http};
+use crate::http::{AGENT, CONNECT_TIMEOUT, Http, authorized};
 use crate::machine::Machine;
 use crate::server_error::{Ending, ServerError, Status};
 
@@ -91,12 +90,9 @@ pub(crate) async fn publishing(
     let heartbeat = Duration::from_secs(15);
     let hello = text(&hello(None, heartbeat));
     socket.send(hello).await.map_err(|error| ending(&error))?;
-    tokio::select! { biased;
-        welcome = welcomed(&mut socket) => Ok((socket, welcome?)),
-        () = machine.clock.sleep(CONNECT_TIMEOUT) => {
-            Err(Ending::Cut(format!("{address}: no answer to `hello` in time")))
-        }
-    }
+    let late = || Ending::Cut(format!("{address}: no answer to `hello` in time"));
+    let welcome = within(&*machine.clock, CONNECT_TIMEOUT, welcomed(&mut socket)).await;
+    Ok((socket, welcome.ok_or_else(late)??))
 }
 
 /// Returns whether the node supports `in_order`.
@@ -125,7 +121,7 @@ async fn handshake(
     token: Option<&str>,
 ) -> Result<WebSocketStream<Stream>, Ending> {
     let key = generate_key();
-    let mut request = Request::get("/v1/ws")
+    let request = authorized(Request::get("/v1/ws"), token)?
         .header(header::CONNECTION, "Upgrade")
         .header(header::UPGRADE, "websocket")
         .header(header::SEC_WEBSOCKET_VERSION, "13")
@@ -133,9 +129,6 @@ async fn handshake(
         .header(header::SEC_WEBSOCKET_PROTOCOL, SUBPROTOCOL)
         .body(Full::default())
         .map_err(malformed)?;
-    if let Some(value) = authorization(token)? {
-        request.headers_mut().insert(header::AUTHORIZATION, value);
-    }
     let mut http = Http::new(machine.clone(), address.clone());
     http.connect().await?;
     let opening = async {
@@ -149,12 +142,9 @@ async fn handshake(
         }
         hyper::upgrade::on(response).await.map_err(malformed)
     };
-    let upgraded = tokio::select! { biased;
-        opened = opening => opened?,
-        () = machine.clock.sleep(CONNECT_TIMEOUT) => {
-            return Err(Ending::Cut(format!("{address}: no answer to the handshake in time")));
-        }
-    };
+    let late = || Ending::Cut(format!("{address}: no answer to the handshake in time"));
+    let upgraded = within(&*machine.clock, CONNECT_TIMEOUT, opening).await;
+    let upgraded = upgraded.ok_or_else(late)??;
     let wire = upgraded.downcast::<TokioIo<Stream>>();
     let wire = wire.map_err(|_| malformed("the connection was replaced"))?;
     let (stream, read) = (wire.io.into_inner(), wire.read_buf.to_vec());

@@ -126,11 +126,6 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
         gate: Arc::clone(&gate),
         purpose,
     };
-    let publisher = publisher::PublisherService {
-        service: publisher,
-        calls: calls(Purpose::Publish),
-        tasks,
-    };
     let subscriber = subscriber::SubscriberService {
         service: subscriber,
         calls: calls(Purpose::Read),
@@ -158,26 +153,45 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
     };
     let unusable = |bad: tonic_reflection::server::Error| ReflectionError(bad.to_string());
     let (reporter, health) = health_reporter();
-    let routes = Routes::new(
-        pb::v1::publisher_server::PublisherServer::new(publisher)
-            .max_decoding_message_size(max_message),
-    )
-    .add_service(pb::subscriber::subscriber_server::SubscriberServer::new(
-        subscriber,
-    ))
-    .add_service(pb::v1::history_server::HistoryServer::new(history))
-    .add_service(pb::v1::presence_server::PresenceServer::new(presence))
-    .add_service(pb::v1::topic_admin_server::TopicAdminServer::new(topics))
-    .add_service(pb::v1::cluster_admin_server::ClusterAdminServer::new(
-        cluster,
-    ))
-    .add_service(health)
-    .add_service(reflection().build_v1().map_err(unusable)?)
-    .add_service(reflection().build_v1alpha().map_err(unusable)?);
+    let routes = publisher_routes(publisher, gate, request_ids, tasks, max_message)
+        .add_service(pb::subscriber::subscriber_server::SubscriberServer::new(
+            subscriber,
+        ))
+        .add_service(pb::v1::history_server::HistoryServer::new(history))
+        .add_service(pb::v1::presence_server::PresenceServer::new(presence))
+        .add_service(pb::v1::topic_admin_server::TopicAdminServer::new(topics))
+        .add_service(pb::v1::cluster_admin_server::ClusterAdminServer::new(
+            cluster,
+        ))
+        .add_service(health)
+        .add_service(reflection().build_v1().map_err(unusable)?)
+        .add_service(reflection().build_v1alpha().map_err(unusable)?);
     let health = Health(reporter);
     // This completes immediately, because the reporter is not shared yet.
     health.set(false).now_or_never();
     Ok((routes, health))
+}
+
+/// Builds the routes of the publisher service alone. [`PublicServices`] describes the arguments.
+pub fn publisher_routes(
+    service: Arc<dyn Publisher>,
+    gate: Gate,
+    request_ids: Arc<dyn Fn() -> String + Send + Sync>,
+    tasks: TaskTracker,
+    max_message: usize,
+) -> Routes {
+    let calls = call::Calls {
+        request_ids,
+        gate,
+        purpose: Purpose::Publish,
+    };
+    let publisher = publisher::PublisherService {
+        service,
+        calls,
+        tasks,
+    };
+    let server = pb::v1::publisher_server::PublisherServer::new(publisher);
+    Routes::new(server.max_decoding_message_size(max_message))
 }
 
 /// Builds the error response for a call to `path` whose service is not available yet.

@@ -109,7 +109,7 @@ async fn a_page_that_arrives_after_the_logout_is_requested_again() {
     let edge = FakeEdge::requests(move |_, request| {
         on_request.cancel();
         match user(request) {
-            "anna" => held_back(page(&[message(43)], false), released.clone()),
+            "anna" => held_back(poll(&[message(43)], false, "C"), released.clone()),
             _ => refusal("unauthenticated", "reauthenticate"),
         }
     })

@@ -31,9 +31,7 @@ async fn a_token_function_that_panics_and_then_hangs_is_called_again() {
 async fn waiting_messages_and_open_streams_fail_at_logout() {
     let token = Arc::new(Mutex::new("anna"));
     let shared = token.clone();
-    let url = format!("http://{}", nowhere().await);
-    let offline = Client::with(real_time(), Endpoints::read(&[url], &[]).unwrap());
-    let client = offline
+    let client = Client::with(real_time(), offline().await)
         .token_from(move || std::future::ready(Ok::<_, String>((*shared.lock()).to_owned())));
     client.refresh_token().await.unwrap();
     let mut writer = client.stream("chat");
@@ -76,7 +74,7 @@ async fn a_key_is_trimmed_and_an_illegal_one_is_refused_without_being_repeated()
 #[tokio::test]
 async fn nodes_are_reached_under_a_path() {
     let edge = acking().await;
-    let client = Client::new(&format!("http://{}/push/", edge.address)).unwrap();
+    let client = Client::new(&format!("{}/push/", edge.server.url)).unwrap();
     let client = client.transports([Transport::Sse]);
     client.publish("news", "hi").await.unwrap();
     assert!(edge.asked()[0].uri.starts_with("/push/v1/publish?"));

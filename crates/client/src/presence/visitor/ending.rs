@@ -74,10 +74,7 @@ impl PresenceTask {
         // recover.
         let is_busy = matches!(ending, Ending::Told(_)) && !renew;
         self.node = self.node.wrapping_add(usize::from(elsewhere || is_busy));
-        let asked = match &ending {
-            Ending::Told(error) => error.retry_after(),
-            Ending::NotConnected(_) | Ending::Cut(_) => Duration::ZERO,
-        };
+        let asked = ending.retry_after();
         let after = match was_here {
             true => capped_delay(after, chance).max(asked.min(after)),
             false => after,

@@ -1,0 +1,124 @@
+//! The listener of all fake nodes, and a fake node that speaks WebSocket.
+
+use std::sync::Arc;
+
+use fanfare_host::{Listener as _, Stream, TcpListener};
+use futures_util::{SinkExt as _, StreamExt as _};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio_tungstenite::accept_hdr_async;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+
+use crate::endpoint::Endpoints;
+
+/// A listener on a free port. It accepts connections until it is dropped.
+pub(crate) struct Server {
+    pub(crate) url: String,
+    _accepting: AbortOnDropHandle<()>,
+}
+
+impl Server {
+    /// Runs `serve` in a task for each connection, with the connection's number, from 0.
+    pub(crate) async fn start<F: Future<Output: Send> + Send + 'static>(
+        serve: impl Fn(usize, Stream) -> F + Send + 'static,
+    ) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let accepting = TaskTracker::new().spawn(async move {
+            let connections = TaskTracker::new();
+            for number in 0.. {
+                let (stream, _) = listener.accept().await.unwrap();
+                connections.spawn(serve(number, stream));
+            }
+        });
+        Self {
+            url,
+            _accepting: AbortOnDropHandle::new(accepting),
+        }
+    }
+
+    pub(crate) fn endpoints(&self) -> Endpoints {
+        Endpoints::read(&[&self.url], &[]).unwrap()
+    }
+}
+
+/// Returns a URL at which nothing listens.
+pub(crate) async fn nowhere() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    format!("http://{}", listener.local_addr().unwrap())
+}
+
+/// Returns the endpoints of a node that is down.
+pub(crate) async fn offline() -> Endpoints {
+    Endpoints::read(&[nowhere().await], &[]).unwrap()
+}
+
+/// The messages with which a `FakeSocket` responds to a frame. `None` cuts the connection.
+pub(crate) type Replies = Option<Vec<Message>>;
+
+pub(crate) fn replies(frames: &[Value]) -> Replies {
+    Some(
+        frames
+            .iter()
+            .map(|frame| Message::text(frame.to_string()))
+            .collect(),
+    )
+}
+
+/// A fake node that responds to WebSocket frames from a script, and records them.
+pub(crate) struct FakeSocket {
+    pub(crate) server: Server,
+    /// The frames of all connections. A handshake is recorded as a frame of type `upgrade`.
+    received: watch::Sender<Vec<Value>>,
+}
+
+impl FakeSocket {
+    /// `script` is given the number of the connection, from 0, and the frame.
+    pub(crate) async fn start(
+        script: impl Fn(usize, &Value) -> Replies + Send + Sync + 'static,
+    ) -> Self {
+        let (script, received) = (Arc::new(script), watch::Sender::new(Vec::new()));
+        let log = received.clone();
+        let server = Server::start(move |number, stream| {
+            let (script, log) = (script.clone(), log.clone());
+            async move {
+                #[expect(
+                    clippy::result_large_err,
+                    reason = "the callback's type is tungstenite's"
+                )]
+                let on_upgrade = |request: &http::Request<()>, response| {
+                    let token = request.headers().get("authorization");
+                    let token = token.map(|value| value.to_str().unwrap());
+                    log.send_modify(|log| log.push(json!({"type": "upgrade", "token": token})));
+                    Ok(response)
+                };
+                let mut socket = accept_hdr_async(stream, on_upgrade).await.ok()?;
+                while let Some(Ok(message)) = socket.next().await {
+                    let Message::Text(text) = message else {
+                        continue;
+                    };
+                    let frame: Value = serde_json::from_str(&text).unwrap();
+                    log.send_modify(|log| log.push(frame.clone()));
+                    for reply in script(number, &frame)? {
+                        socket.send(reply).await.ok()?;
+                    }
+                }
+                Some(())
+            }
+        })
+        .await;
+        Self { server, received }
+    }
+
+    /// Waits for at least `count` frames of these types, and returns all of them.
+    pub(crate) async fn received(&self, types: &[&str], count: usize) -> Vec<Value> {
+        let matching = |log: &[Value]| -> Vec<Value> {
+            let is_wanted = |frame: &&Value| types.iter().any(|name| frame["type"] == *name);
+            log.iter().filter(is_wanted).cloned().collect()
+        };
+        let mut log = self.received.subscribe();
+        let log = log.wait_for(|log| matching(log).len() >= count).await;
+        matching(&log.unwrap())
+    }
+}
