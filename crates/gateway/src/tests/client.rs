@@ -19,7 +19,6 @@ use http_body_util::BodyExt as _;
 use tokio::io::AsyncWriteExt as _;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
-use tower::ServiceExt as _;
 
 use crate::testing::{Answer, Fixture, WaitBudget, call};
 

@@ -2,7 +2,7 @@
 
 use fanfare_core::gap::{Answer, Since};
 use fanfare_core::rule::RuleLayer;
-use fanfare_rpc::public::{Event, History as _};
+use fanfare_rpc::public::Event;
 
 use super::grpc::{page, request, start, subscribe};
 use super::ws::greeted;

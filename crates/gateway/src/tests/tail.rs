@@ -7,7 +7,6 @@ use fanfare_protocol::ndjson::Lines;
 use http::Request;
 use http_body_util::BodyExt as _;
 use serde_json::Value;
-use tower::ServiceExt as _;
 
 use super::*;
 
