@@ -4,12 +4,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk, Open, Operation, SeededRng};
+use bytes::Bytes;
+use fanfare_host::{
+    Disk, Faults, FaultyDisk, MemDisk, Open, Operation, PowerLost, SeededRng, VolatileDisk,
+};
 
 use super::record::{self, RecordKind};
 use super::testing::scripted::{DIR, ScriptedRun, goes_on, open};
-use super::{OpenError, segment};
-use crate::testing::{WRITES, bytes_of, endings, setting};
+use super::{OpenError, Record, segment};
+use crate::testing::{WRITES, bytes_of, commit, endings, setting};
 
 /// The maximum number of outcomes tried for each failure.
 const MAX_OUTCOMES: usize = 8;
@@ -50,6 +53,25 @@ fn every_nth(operation: Operation, kind: io::ErrorKind, seed: u64) -> u64 {
         }
     }
     0
+}
+
+#[test]
+fn a_simulated_power_loss_is_not_reported_as_a_failing_disk() {
+    // After a record that fills its segment, the next commit begins by creating a segment.
+    for fills_the_segment in [false, true] {
+        let disk = VolatileDisk::new(Arc::new(MemDisk::new()));
+        let mut wal = open(disk.clone()).unwrap();
+        let size = if fills_the_segment {
+            wal.largest_payload()
+        } else {
+            1
+        };
+        let vote = Record::vote(Bytes::from(vec![0; size]));
+        commit(&mut wal, 1, vec![vote.clone()]).unwrap();
+        disk.kill();
+        let error = commit(&mut wal, 1, vec![vote]).unwrap_err();
+        assert!(PowerLost::is_cause_of(&error), "{error}");
+    }
 }
 
 /// Returns the last segment that has records, with its bytes and the offset of each record.

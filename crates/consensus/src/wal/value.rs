@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fanfare_host::{Disk, Rng};
+use fanfare_host::{Disk, PowerLost, Rng};
 use parking_lot::Mutex;
 
 use super::index::{Extent, Index};
@@ -343,13 +343,7 @@ impl Wal {
 
     fn flush(&mut self) -> io::Result<()> {
         let (dir, number) = (&self.dir, self.current.number);
-        let named = |doing: &'static str| {
-            move |error: io::Error| {
-                let path = segment::path(dir, number);
-                let text = format!("{doing} {} failed: {error}", path.display());
-                io::Error::new(error.kind(), text)
-            }
-        };
+        let named = |doing| name_segment(doing, dir, number);
         // Injected bug: a buffer is only synced when the next one is written, long after it was
         // acknowledged.
         if bug("B1") {
@@ -378,11 +372,8 @@ impl Wal {
             self.current.file.sync()?;
         }
         let number = self.current.number + 1;
-        let next = self.supply.take(number).map_err(|error| {
-            let path = segment::path(&self.dir, number);
-            let text = format!("creating {} failed: {error}", path.display());
-            io::Error::new(error.kind(), text)
-        })?;
+        let named = name_segment("creating", &self.dir, number);
+        let next = self.supply.take(number).map_err(named)?;
         self.supply.ask(next.number + 1);
         self.index.lock().begin(next.clone());
         self.current = next;
@@ -419,6 +410,19 @@ impl Wal {
         let index = self.index.lock();
         let ids = index.replicas.keys().copied();
         ids.filter(|id| !index.lost.contains(id)).collect()
+    }
+}
+
+/// Returns a function that adds the operation and the segment's path to an error. It leaves a
+/// simulated power loss unchanged, so that callers can tell it from a failing disk.
+fn name_segment(doing: &str, dir: &Path, number: u64) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| {
+        if PowerLost::is_cause_of(&error) {
+            return error;
+        }
+        let path = segment::path(dir, number);
+        let text = format!("{doing} {} failed: {error}", path.display());
+        io::Error::new(error.kind(), text)
     }
 }
 
