@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_consensus::barrier::{Barrier, Barriers};
-use fanfare_consensus::{Codec, GroupDeps};
+use fanfare_consensus::{Codec, GroupConfig, GroupDeps};
 use fanfare_core::checksums::Reports;
 use fanfare_core::dedup::Dedup;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
+use fanfare_core::presence;
 use fanfare_core::shard::{Block, Entry};
 use fanfare_core::view::{Command, View};
 use fanfare_host::{Rng, Tasks};
@@ -98,10 +99,10 @@ impl Default for BrokerOptions {
         Self {
             shard_bytes: 8 << 20,
             history_budget: 1 << 30,
-            presence_bytes: 64 << 20,
+            presence_bytes: presence::DEFAULT_BYTES,
             shard_keys: Dedup::MAX_ROWS,
             linger: Duration::from_secs(60),
-            election: Duration::from_millis(500),
+            election: GroupConfig::DEFAULT_ELECTION_TIMEOUT,
             replace_after: Duration::from_secs(180),
             verify_interval: Duration::from_millis(250),
         }

@@ -28,6 +28,8 @@ pub use stream::Stream;
 pub const GRACE_MS: u64 = 15_000;
 /// Maximum number of topics that one session or poll can join.
 pub const MAX_JOINS: usize = 100;
+/// The default of `presence.bytes`.
+pub const DEFAULT_BYTES: u64 = 64 << 20;
 
 text! { MemberId MemberData }
 

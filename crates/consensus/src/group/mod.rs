@@ -55,6 +55,9 @@ pub struct GroupConfig {
 }
 
 impl GroupConfig {
+    /// The default of `election_min`.
+    pub const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
+
     /// Returns the production timeouts.
     #[must_use]
     pub fn new(group: GroupId, replica: ReplicaId) -> Self {
@@ -62,8 +65,8 @@ impl GroupConfig {
             group,
             replica,
             heartbeat: Duration::from_millis(150),
-            election_min: Duration::from_millis(500),
-            election_max: Duration::from_millis(1000),
+            election_min: Self::DEFAULT_ELECTION_TIMEOUT,
+            election_max: Self::DEFAULT_ELECTION_TIMEOUT * 2,
             quorum_loss_probe: Duration::from_millis(2000),
             append_timeout: Duration::from_secs(5),
             piece_timeout: Duration::from_secs(10),
