@@ -64,21 +64,11 @@ mod random_tests;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use fanfare_core::id::{NodeId, ShardId};
+    use fanfare_core::id::NodeId;
+    use fanfare_core::testing::shard_row;
 
     fn row(replicas: &[u64]) -> ShardRow {
-        let replica = |id: &u64| Replica {
-            id: ReplicaId(*id),
-            node: NodeId(*id),
-        };
-        ShardRow {
-            id: ShardId(0),
-            replicas: replicas.iter().map(replica).collect(),
-            leaving: Vec::new(),
-            repaired: None,
-            preferred: None,
-            begun: true,
-        }
+        shard_row(0, replicas.iter().map(|id| (*id, *id)))
     }
 
     fn status(voters: &[u64], learners: &[u64], behind: &[(u64, u64)]) -> Status {

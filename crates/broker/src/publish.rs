@@ -314,6 +314,7 @@ impl Drop for Ticket {
 #[cfg(test)]
 mod tests {
     use fanfare_core::leader::Ticket as _;
+    use fanfare_core::testing::{draft, publish_request};
 
     use super::*;
 
@@ -335,26 +336,11 @@ mod tests {
     #[test]
     fn a_refusal_does_not_block_drafts_of_a_later_run() {
         let link = Arc::new(PublishLink::new(Arc::default()));
-        let content = fanfare_core::message::Content {
-            payload: bytes::Bytes::from_static(b"x"),
-            meta: Arc::default(),
-        };
         let work = |seq, run| {
             let request = PublishRequest {
-                seq,
-                stream: 7,
                 run,
-                shard: ShardId(0),
-                draft: fanfare_core::message::Draft {
-                    topic: "news".parse().unwrap(),
-                    content: content.clone(),
-                    key: None,
-                    key_age_ms: 0,
-                    ack: Ack::Committed,
-                    expect: None,
-                },
-                timeout_ms: 1_000,
                 in_order: true,
+                ..publish_request(seq, draft("news", "x"))
             };
             link.work(request, Duration::ZERO)
         };

@@ -168,7 +168,7 @@ impl Peer for Service {
         self.shared.directory.lead(shard)?.place(draft)
     }
 
-    fn page(&self, request: PageRequest) -> BoxFuture<'static, Result<Page, ReadError>> {
+    fn page(&self, request: PageRequest) -> Read<Page> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let redirect = shared.directory.redirect(request.shard);
@@ -189,11 +189,7 @@ impl Peer for Service {
         Box::pin(async move { redirect })
     }
 
-    fn topics(
-        &self,
-        shard: ShardId,
-        command: TopicCommand,
-    ) -> BoxFuture<'static, Result<Vec<TopicRow>, ReadError>> {
+    fn topics(&self, shard: ShardId, command: TopicCommand) -> Read<Vec<TopicRow>> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let leader = local_leader(&shared.directory, shard)?;
@@ -202,11 +198,7 @@ impl Peer for Service {
         })
     }
 
-    fn weigh(
-        &self,
-        shard: ShardId,
-        change: RuleChange,
-    ) -> BoxFuture<'static, Result<Toll, ReadError>> {
+    fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let leader = confirmed_leader(&shared.directory, shard).await?;

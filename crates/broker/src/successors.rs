@@ -88,26 +88,13 @@ pub(crate) async fn hand_all_over(shared: &Shared) {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::id::{DiskId, Generation, ShardId};
-    use fanfare_core::view::{Addresses, Node, Replica, StoreState};
+    use fanfare_core::testing::{node, shard_row};
+    use fanfare_core::view::Node;
 
     use super::*;
 
     fn view(states: &[(u64, NodeState)]) -> View {
-        let node = |(id, state): &(u64, NodeState)| {
-            let row = Node {
-                id: NodeId(*id),
-                name: format!("n{id}"),
-                generation: Generation(1),
-                level: 1,
-                disk: DiskId(1),
-                store: StoreState::ReadWrite,
-                state: *state,
-                addresses: Addresses::default(),
-                history_budget: 0,
-            };
-            (row.id, row)
-        };
+        let node = |&(id, state): &(u64, NodeState)| (NodeId(id), Node { state, ..node(id) });
         View {
             nodes: states.iter().map(node).collect(),
             ..View::empty()
@@ -115,17 +102,9 @@ mod tests {
     }
 
     fn row(preferred: u64) -> ShardRow {
-        let replica = |id: u64| Replica {
-            id: ReplicaId(10 + id),
-            node: NodeId(id),
-        };
         ShardRow {
-            id: ShardId(0),
-            replicas: [1, 2, 3].map(replica).to_vec(),
             preferred: Some(NodeId(preferred)),
-            leaving: Vec::new(),
-            begun: true,
-            repaired: None,
+            ..shard_row(0, [(11, 1), (12, 2), (13, 3)])
         }
     }
 

@@ -240,8 +240,8 @@ impl WatchedTopics {
 mod tests {
     use std::sync::atomic::AtomicU32;
 
-    use fanfare_core::message::Content;
     use fanfare_core::position::Position;
+    use fanfare_core::testing::message;
 
     use super::*;
 
@@ -291,18 +291,7 @@ mod tests {
     fn an_overflowed_reader_buffers_nothing_until_it_is_read() {
         let (watched, _) = watched();
         let reader = watched.reader();
-        let message = |offset| {
-            let content = Content {
-                payload: "x".into(),
-                meta: Arc::default(),
-            };
-            let position = Position::new(7, offset);
-            vec![Arc::new(Message {
-                position,
-                wall_ms: 0,
-                content,
-            })]
-        };
+        let message = |offset| vec![message(Position::new(7, offset), "x")];
         watched
             .buffered
             .store(MAX_BUFFERED_BYTES, Ordering::Relaxed);

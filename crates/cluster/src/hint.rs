@@ -113,22 +113,7 @@ mod tests {
     use futures_util::{FutureExt as _, pin_mut};
 
     use super::*;
-
-    /// The codec that nodes use in production.
-    struct Stored;
-
-    impl Codec<View> for Stored {
-        fn encode(&self, view: &View) -> Bytes {
-            fanfare_rpc::convert::stored::encode_view(view)
-        }
-
-        fn decode(&self, bytes: &Bytes) -> Result<View, fanfare_consensus::Malformed> {
-            let read = fanfare_rpc::convert::stored::decode_view(bytes);
-            read.map_err(|bad| fanfare_consensus::Malformed {
-                what: bad.to_string(),
-            })
-        }
-    }
+    use crate::tests::Stored;
 
     fn hint() -> Hint {
         use fanfare_core::id::{ClusterId, DiskId, NodeId, ReplicaId};

@@ -98,45 +98,13 @@ impl Shared {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
-    use fanfare_core::id::{ClusterId, DiskId, NodeId};
-    use fanfare_core::placement;
-    use fanfare_core::view::{Addresses, Bootstrap, NewNode, Replica};
+    use fanfare_core::testing::cluster;
 
     use super::*;
 
-    fn view() -> View {
-        let node = NodeId(1);
-        let mut view = View::empty();
-        let addresses = Addresses {
-            peer: "n1:1".to_owned(),
-            ..Addresses::default()
-        };
-        let made = view.apply(&Command::Bootstrap(Bootstrap {
-            cluster: ClusterId(1),
-            level: 1,
-            payload_limit: 1,
-            nodes: vec![NewNode {
-                id: node,
-                name: "n1".to_owned(),
-                disk: DiskId(1),
-                level: 1,
-                addresses,
-            }],
-            meta: vec![Replica {
-                id: ReplicaId(1),
-                node,
-            }],
-            shards: placement::first(&BTreeSet::from([node]), 1),
-        }));
-        assert!(matches!(made, Outcome::Done { .. }), "{made:?}");
-        view
-    }
-
     #[test]
     fn a_replica_whose_id_was_never_given_or_of_no_shard_is_not_known() {
-        let mut view = view();
+        let mut view = cluster(1, 1);
         view.next_replica = 10;
         let shard = |id| GroupId::Shard(ShardId(id));
         assert!(is_known(&view, shard(0), ReplicaId(9)), "it has left");

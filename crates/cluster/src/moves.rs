@@ -132,81 +132,19 @@ fn is_near(leader: &ReplicaStatus, id: ReplicaId) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::checksums::StateChecksums;
-    use fanfare_core::id::{ClusterId, DiskId, Term};
     use fanfare_core::placement;
-    use fanfare_core::view::{Addresses, Bootstrap, Command, NewNode, Outcome, Replica};
+    use fanfare_core::testing::{done, finish_moves, join, running_cluster as cluster};
+    use fanfare_core::view::{Command, Replica};
 
     use super::*;
+    use crate::tests::leader_report;
 
     const NONE: BTreeSet<NodeId> = BTreeSet::new();
 
-    fn cluster(nodes: u64, shards: u32) -> View {
-        let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
-        let node = |id: &NodeId| NewNode {
-            id: *id,
-            name: format!("n{id}"),
-            disk: DiskId(1),
-            level: fanfare_core::level::KNOWN,
-            addresses: Addresses {
-                peer: "x:1".to_owned(),
-                ..Addresses::default()
-            },
-        };
-        let mut view = View::empty();
-        view.apply(&Command::Bootstrap(Bootstrap {
-            cluster: ClusterId(1),
-            level: fanfare_core::level::KNOWN,
-            payload_limit: 65_536,
-            nodes: ids.iter().map(node).collect(),
-            meta: ids
-                .iter()
-                .map(|id| Replica {
-                    id: ReplicaId(id.0),
-                    node: *id,
-                })
-                .collect(),
-            shards: placement::first(&ids, shards),
-        }));
-        for shard in (0..shards).map(ShardId) {
-            view.apply(&Command::ShardBegun { shard });
-        }
-        view
-    }
-
-    fn join(view: &mut View, name: &str) {
-        let added = view.apply(&Command::AddNode {
-            name: name.to_owned(),
-            disk: DiskId(9),
-            level: fanfare_core::level::KNOWN,
-            addresses: Addresses {
-                peer: "y:1".to_owned(),
-                ..Addresses::default()
-            },
-        });
-        assert!(matches!(added, Outcome::Added { .. }), "{added:?}");
-    }
-
     /// Returns the leader's report for a group that has exactly `members`, all caught up.
     fn report(row: &ShardRow, members: &[Replica]) -> ReplicaStatus {
-        ReplicaStatus {
-            shard: row.id,
-            replica: members[0].id,
-            term: Term(1),
-            leads: true,
-            applied: 9,
-            behind: members[1..].iter().map(|r| (r.id, 0)).collect(),
-            checksums: StateChecksums::default(),
-            voters: None,
-        }
-    }
-
-    /// Returns the command that reports that a row's leaving replicas have left its group.
-    fn left(row: &ShardRow) -> Command {
-        Command::Left {
-            shard: row.id,
-            replicas: row.leaving.iter().map(|r| r.id).collect(),
-        }
+        let behind = members[1..].iter().map(|r| (r.id, 0));
+        leader_report(row.id, members[0].id, 9, behind)
     }
 
     fn settled(view: &View) -> Vec<ReplicaStatus> {
@@ -247,9 +185,7 @@ mod tests {
                 0,
                 "before the first have moved"
             );
-            for row in view.shards.clone() {
-                view.apply(&left(&row));
-            }
+            finish_moves(&mut view);
             reports = settled(&view);
         }
         assert!(rounds >= 6, "12 seats in {rounds} rounds");
@@ -265,8 +201,7 @@ mod tests {
         };
         let shards = rows.iter().filter(moves).map(|row| row.shard).collect();
         let base = view.version;
-        let placed = view.apply(&Command::Place { base, rows });
-        assert!(matches!(placed, Outcome::Done { .. }), "{placed:?}");
+        done(view, &Command::Place { base, rows });
         shards
     }
 
@@ -385,11 +320,8 @@ mod tests {
     fn a_dead_node_that_departs_is_emptied_though_nothing_of_it_catches_up() {
         let mut view = cluster(4, 8);
         let gone = NodeId(2);
-        let departs = view.apply(&Command::Depart {
-            node: gone,
-            successor: Some(NodeId(4)),
-        });
-        assert!(matches!(departs, Outcome::Done { .. }), "{departs:?}");
+        let (node, successor) = (gone, Some(NodeId(4)));
+        done(&mut view, &Command::Depart { node, successor });
         let mut rounds = 0;
         while view.holds_replicas(gone) {
             rounds += 1;
@@ -400,21 +332,8 @@ mod tests {
                 .map(|row| {
                     let leads = row.replicas.iter().find(|r| r.node != gone).unwrap();
                     let lag = |r: &Replica| (r.id, if r.node == gone { 9_999 } else { 0 });
-                    ReplicaStatus {
-                        shard: row.id,
-                        replica: leads.id,
-                        term: Term(1),
-                        leads: true,
-                        applied: 9_999,
-                        behind: row
-                            .replicas
-                            .iter()
-                            .filter(|r| *r != leads)
-                            .map(lag)
-                            .collect(),
-                        checksums: StateChecksums::default(),
-                        voters: None,
-                    }
+                    let others = row.replicas.iter().filter(|r| *r != leads);
+                    leader_report(row.id, leads.id, 9_999, others.map(lag))
                 })
                 .collect();
             let rows = due(&view, placement::plan(&view, &NONE), &reports, &NONE);
@@ -422,9 +341,7 @@ mod tests {
                 base: view.version,
                 rows,
             });
-            for row in view.shards.clone() {
-                view.apply(&left(&row));
-            }
+            finish_moves(&mut view);
         }
         assert!(rounds > 1, "all at once");
     }

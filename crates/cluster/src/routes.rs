@@ -117,56 +117,14 @@ impl RouteTable {
 mod tests {
     use std::collections::BTreeSet;
 
-    use fanfare_core::id::DiskId;
-    use fanfare_core::placement;
-    use fanfare_core::view::{Addresses, Bootstrap, Command, NewNode, Outcome, Replica};
+    use fanfare_core::testing::{CLUSTER, cluster, done, node, started_with};
 
     use super::*;
 
-    fn at(peer: &str) -> Addresses {
-        Addresses {
-            peer: peer.to_owned(),
-            ..Addresses::default()
-        }
-    }
-
-    fn cluster() -> View {
-        let ids = BTreeSet::from([NodeId(1), NodeId(2)]);
-        let node = |id: &NodeId| NewNode {
-            id: *id,
-            name: format!("n{id}"),
-            disk: DiskId(u128::from(id.0)),
-            level: fanfare_core::level::KNOWN,
-            addresses: at(&format!("n{id}:1")),
-        };
-        let mut view = View::empty();
-        let made = view.apply(&Command::Bootstrap(Bootstrap {
-            cluster: ClusterId(7),
-            level: fanfare_core::level::KNOWN,
-            payload_limit: 65_536,
-            nodes: ids.iter().map(node).collect(),
-            meta: ids
-                .iter()
-                .map(|id| Replica {
-                    id: ReplicaId(id.0),
-                    node: *id,
-                })
-                .collect(),
-            shards: placement::first(&ids, 1),
-        }));
-        assert_eq!(made, Outcome::Done { version: 1 });
-        view
-    }
-
     fn started(view: &mut View, generation: u64, peer: &str) {
-        let done = view.apply(&Command::NodeStarted {
-            node: NodeId(2),
-            generation: Generation(generation),
-            disk: DiskId(2),
-            level: fanfare_core::level::KNOWN,
-            addresses: at(peer),
-        });
-        assert!(matches!(done, Outcome::Done { .. }), "{done:?}");
+        let mut node = node(2);
+        node.addresses.peer = peer.to_owned();
+        done(view, &started_with(generation, node));
     }
 
     fn second(routes: &Routes) -> String {
@@ -177,8 +135,8 @@ mod tests {
     fn replicas_of_all_groups_are_found_on_their_nodes() {
         let routes = Routes::new();
         assert_eq!(routes.replica(ReplicaId(2)), None);
-        routes.update(&cluster());
-        assert_eq!(second(&routes), "n2:1");
+        routes.update(&cluster(2, 1));
+        assert_eq!(second(&routes), "n2:7070");
         let shards: BTreeSet<NodeId> = [3, 4]
             .map(|id| routes.replica(ReplicaId(id)).unwrap().node)
             .into();
@@ -189,7 +147,7 @@ mod tests {
     #[test]
     fn old_views_of_a_replayed_log_take_nothing_back() {
         let routes = Routes::new();
-        let old = cluster();
+        let old = cluster(2, 1);
         let mut new = old.clone();
         started(&mut new, 1, "moved:1");
         routes.update(&new);
@@ -201,11 +159,11 @@ mod tests {
     #[test]
     fn what_a_node_says_of_a_later_start_wins_until_the_view_has_it() {
         let routes = Routes::new();
-        let mut view = cluster();
+        let mut view = cluster(2, 1);
         started(&mut view, 1, "n2:1");
         routes.update(&view);
         let says = |node: u64, generation, peer: &str| Target {
-            cluster: ClusterId(7),
+            cluster: CLUSTER,
             node: NodeId(node),
             generation: Generation(generation),
             address: peer.to_owned(),

@@ -43,6 +43,8 @@ pub mod session;
 pub mod shard;
 pub mod slow_disks;
 pub mod subscription;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod topic;
 pub mod trace;
 pub mod view;

@@ -1,23 +1,20 @@
 //! IP networks in CIDR notation.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::str::FromStr;
+
+use ipnet::Ipv6Net;
 
 /// An IP network, written `ADDRESS/BITS`. An address without `/BITS` matches only itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
-    base: u128,
-    bits: u8,
-}
+pub struct Network(Ipv6Net);
 
 impl Network {
     /// Returns true if the network contains the address. IPv4 addresses equal their IPv6-mapped
     /// form.
     pub fn holds(&self, address: IpAddr) -> bool {
-        let shift = 128 - u32::from(self.bits);
-        let prefix = |address: u128| address.checked_shr(shift).unwrap_or(0);
-        prefix(number(address)) == prefix(self.base)
+        self.0.contains(&mapped(address))
     }
 }
 
@@ -30,36 +27,25 @@ impl FromStr for Network {
             None => (text, None),
         };
         let address: IpAddr = address.parse().map_err(|_| BadNetwork)?;
-        let (before, most) = if address.is_ipv4() {
-            (96, 32)
-        } else {
-            (0, 128)
-        };
+        // A mapped IPv4 address begins after a fixed prefix of 96 bits.
+        let fixed = if address.is_ipv4() { 96 } else { 0 };
         let bits = match bits {
-            Some(bits) => bits
-                .parse()
-                .ok()
-                .filter(|bits| *bits <= most)
-                .ok_or(BadNetwork)?,
-            None => most,
+            Some(bits) => bits.parse::<u8>().map_err(|_| BadNetwork)?,
+            None => 128 - fixed,
         };
-        let base = number(address);
-        Ok(Self {
-            base,
-            bits: before + bits,
-        })
+        let network = Ipv6Net::new(mapped(address), bits.saturating_add(fixed));
+        network.map(Self).map_err(|_| BadNetwork)
     }
 }
 
 /// Formats the network as it is parsed. A single address has no `/BITS`.
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let address = std::net::Ipv6Addr::from_bits(self.base).to_canonical();
-        match (address, self.bits) {
+        let address = self.0.addr().to_canonical();
+        match (address, self.0.prefix_len()) {
             (_, 128) => write!(f, "{address}"),
-            (IpAddr::V4(_), 96..) => write!(f, "{address}/{}", self.bits - 96),
-            (IpAddr::V4(v4), bits) => write!(f, "{}/{bits}", v4.to_ipv6_mapped()),
-            (IpAddr::V6(_), bits) => write!(f, "{address}/{bits}"),
+            (IpAddr::V4(_), bits @ 96..) => write!(f, "{address}/{}", bits - 96),
+            _ => write!(f, "{}", self.0),
         }
     }
 }
@@ -69,18 +55,18 @@ impl fmt::Display for Network {
 #[error("a network must be ADDRESS/BITS, such as 10.0.0.0/8")]
 pub struct BadNetwork;
 
-/// Returns an address as a number, with IPv4 in its IPv6-mapped form.
-pub fn number(address: IpAddr) -> u128 {
+/// Returns an address as IPv6, with IPv4 in its mapped form.
+fn mapped(address: IpAddr) -> Ipv6Addr {
     match address {
-        IpAddr::V4(v4) => v4.to_ipv6_mapped().to_bits(),
-        IpAddr::V6(v6) => v6.to_bits(),
+        IpAddr::V4(v4) => v4.to_ipv6_mapped(),
+        IpAddr::V6(v6) => v6,
     }
 }
 
 /// Returns a number that identifies the host behind an address. An IPv6 host is a whole /64.
 pub fn host(address: IpAddr) -> u128 {
     match address.to_canonical() {
-        IpAddr::V4(_) => number(address),
+        IpAddr::V4(v4) => v4.to_ipv6_mapped().to_bits(),
         IpAddr::V6(v6) => v6.to_bits() >> 64 << 64,
     }
 }
@@ -102,7 +88,14 @@ mod tests {
         assert!(!holds("10.0.0.0/8", "11.0.0.1"));
         assert!(holds("192.0.2.7", "192.0.2.7") && !holds("192.0.2.7", "192.0.2.8"));
         assert!(holds("2001:db8::/32", "2001:db8:5::1") && holds("::/0", "192.0.2.1"));
-        for bad in ["10.0.0.0/33", "10.0.0", "10.0.0.0/", "2001:db8::/129", ""] {
+        for bad in [
+            "10.0.0.0/33",
+            "10.0.0.0/200",
+            "10.0.0",
+            "10.0.0.0/",
+            "2001:db8::/129",
+            "",
+        ] {
             assert_eq!(bad.parse::<Network>(), Err(BadNetwork), "{bad}");
         }
     }
@@ -111,6 +104,8 @@ mod tests {
     fn a_network_is_written_as_it_is_read() {
         let all = [
             "10.0.0.0/8",
+            "10.1.2.3/8",
+            "::ffff:10.0.0.0/64",
             "0.0.0.0/0",
             "192.0.2.7",
             "2001:db8::/32",

@@ -137,40 +137,14 @@ pub fn judge(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{ClusterId, DiskId, Term};
-    use crate::placement;
-    use crate::view::{Addresses, Bootstrap, Command, NewNode, Replica};
+    use crate::id::Term;
+    use crate::testing::running_cluster;
+    use crate::view::Command;
 
     const SHARD: Option<ShardId> = Some(ShardId(0));
 
     fn cluster(nodes: u64) -> View {
-        let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
-        let node = |id: &NodeId| NewNode {
-            id: *id,
-            name: format!("n{id}"),
-            disk: DiskId(u128::from(id.0)),
-            level: crate::level::KNOWN,
-            addresses: Addresses {
-                peer: format!("n{id}:1"),
-                ..Addresses::default()
-            },
-        };
-        let meta = |id: &NodeId| Replica {
-            id: ReplicaId(id.0),
-            node: *id,
-        };
-        let mut view = View::empty();
-        view.apply(&Command::Bootstrap(Bootstrap {
-            cluster: ClusterId(1),
-            level: crate::level::KNOWN,
-            payload_limit: 65_536,
-            nodes: ids.iter().map(node).collect(),
-            meta: ids.iter().map(meta).collect(),
-            shards: placement::first(&ids, 1),
-        }));
-        let shard = ShardId(0);
-        view.apply(&Command::ShardBegun { shard });
-        view
+        running_cluster(nodes, 1)
     }
 
     fn copy(view: &View, node: u64, term: u64, index: u64) -> (NodeId, Vec<Copy>) {

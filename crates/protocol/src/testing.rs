@@ -1,18 +1,35 @@
-//! Values that the stories of this crate's tests are told with.
+//! Fixtures for this crate's tests.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
+use fanfare_core::gap::{Gap, TrimmedBy};
 use fanfare_core::message::{Content, Message, Meta, Tags};
-use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
+use fanfare_core::receipt::Refusal;
+pub(crate) use fanfare_core::testing::topic;
 
 /// 2026-03-01T10:15:30.123Z, the time of the protocol's examples.
 pub(crate) const NOON_MS: u64 = 1_772_360_130_123;
 
-pub(crate) fn topic(name: &str) -> TopicName {
-    name.parse().unwrap()
+/// Returns the text that `write` produces.
+pub(crate) fn shown(write: impl FnOnce(&mut Vec<u8>)) -> String {
+    let mut out = Vec::new();
+    write(&mut out);
+    String::from_utf8(out).unwrap()
+}
+
+/// Returns the code of a refusal and the field that it names.
+pub(crate) fn blame(refusal: &Refusal) -> (Code, Option<&str>) {
+    (refusal.code, refusal.field.as_deref())
+}
+
+/// Returns the gap of the protocol's examples.
+pub(crate) fn trimmed() -> Gap {
+    let (from, to) = (Position::new(7, 42), Position::new(7, 100));
+    fanfare_core::testing::trimmed(TrimmedBy::Age, from, to)
 }
 
 pub(crate) fn message(

@@ -57,39 +57,14 @@ impl Local {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::id::{ClusterId, DiskId, Generation};
-    use fanfare_core::view::{Addresses, Node, NodeState, StoreState, View};
-    use tokio::sync::watch;
+    use fanfare_core::id::Generation;
 
     use super::*;
-    use crate::identity::{Identity, Misdirected, put_header};
+    use crate::identity::{Misdirected, put_header};
+    use crate::testing::{local_state, view};
 
     fn local(id: u64) -> Local {
-        let node = |id: u64| Node {
-            id: NodeId(id),
-            name: format!("n{id}"),
-            generation: Generation(1),
-            level: 1,
-            disk: DiskId(1),
-            store: StoreState::ReadWrite,
-            state: NodeState::Active,
-            addresses: Addresses::default(),
-            history_budget: 0,
-        };
-        let view = View {
-            nodes: [1, 2].map(|id| (NodeId(id), node(id))).into(),
-            ..View::empty()
-        };
-        let identity = Identity {
-            cluster: ClusterId(9),
-            node: NodeId(id),
-            generation: Generation(1),
-            disk: DiskId(1),
-        };
-        Local {
-            identity: watch::channel(Some(identity)).1,
-            view: watch::channel(Arc::new(view)).1,
-        }
+        local_state(id, view(&[(1, String::new()), (2, String::new())])).local
     }
 
     #[test]

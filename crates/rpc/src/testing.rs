@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId};
-use fanfare_core::view::{Addresses, Node, NodeState, StoreState, View};
+use fanfare_core::testing::node;
+use fanfare_core::view::View;
 use fanfare_host::{Listener as _, TcpListener};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
@@ -63,19 +64,11 @@ pub(crate) fn identity(node: u64) -> Identity {
 
 /// Returns a view of nodes in generation 3, given their IDs and peer addresses.
 pub(crate) fn view(nodes: &[(u64, String)]) -> View {
-    let node = |(id, peer): &(u64, String)| Node {
-        id: NodeId(*id),
-        name: format!("n{id}"),
-        generation: Generation(3),
-        level: 1,
-        disk: DiskId((*id).into()),
-        store: StoreState::ReadWrite,
-        state: NodeState::Active,
-        addresses: Addresses {
-            peer: peer.clone(),
-            ..Addresses::default()
-        },
-        history_budget: 0,
+    let node = |(id, peer): &(u64, String)| {
+        let mut node = node(*id);
+        node.generation = Generation(3);
+        node.addresses.peer.clone_from(peer);
+        node
     };
     View {
         version: 1,

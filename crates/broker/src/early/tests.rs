@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use fanfare_core::id::{NodeId, ShardId, Term};
-use fanfare_core::link::{PublishRequest, Redirect, Verdict};
-use fanfare_core::message::{Ack, Content, Draft, Meta};
+use fanfare_core::id::{NodeId, Term};
+use fanfare_core::link::{Redirect, Verdict};
+use fanfare_core::testing::{draft, publish_request};
 use tokio::sync::mpsc;
 
 use super::*;
@@ -18,27 +17,7 @@ fn link() -> Arc<PublishLink> {
 }
 
 fn work(link: &Arc<PublishLink>, seq: u64, bytes: usize) -> Work {
-    let content = Content {
-        payload: Bytes::from(vec![0; bytes]),
-        meta: Arc::new(Meta::default()),
-    };
-    let draft = Draft {
-        topic: "news".parse().unwrap(),
-        content,
-        key: None,
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
-    };
-    let request = PublishRequest {
-        seq,
-        stream: 1,
-        run: 1,
-        shard: ShardId(0),
-        draft,
-        timeout_ms: 1_000,
-        in_order: false,
-    };
+    let request = publish_request(seq, draft("news", vec![0; bytes]));
     link.work(request, Duration::ZERO)
 }
 

@@ -4,10 +4,9 @@
 use std::collections::BTreeSet;
 
 use fanfare_consensus::Status;
-use fanfare_core::id::{ClusterId, DiskId, NodeId, ReplicaId, ShardId};
-use fanfare_core::view::{
-    Addresses, Bootstrap, Command, NewNode, Outcome, Placement, Replica, ShardRow, View,
-};
+use fanfare_core::id::{NodeId, ReplicaId, ShardId};
+use fanfare_core::testing::running_cluster;
+use fanfare_core::view::{Command, Outcome, Placement, ShardRow, View};
 use fanfare_host::{Rng as _, SeededRng};
 
 use super::{Step, left, next_step};
@@ -68,39 +67,7 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let ids = (1..=NODES).map(NodeId);
-        let level = fanfare_core::level::KNOWN;
-        let node = |id: NodeId| NewNode {
-            id,
-            name: format!("n{id}"),
-            disk: DiskId(1),
-            level,
-            addresses: Addresses {
-                peer: "x:1".to_owned(),
-                ..Addresses::default()
-            },
-        };
-        let mut view = View::empty();
-        let made = view.apply(&Command::Bootstrap(Bootstrap {
-            cluster: ClusterId(1),
-            level,
-            payload_limit: 65_536,
-            nodes: ids.clone().map(node).collect(),
-            meta: ids
-                .map(|node| Replica {
-                    id: ReplicaId(node.0),
-                    node,
-                })
-                .collect(),
-            shards: vec![Placement {
-                shard: ShardId(0),
-                nodes: (1..=3).map(NodeId).collect(),
-                preferred: None,
-            }],
-        }));
-        assert!(matches!(made, Outcome::Done { .. }), "{made:?}");
-        let shard = ShardId(0);
-        view.apply(&Command::ShardBegun { shard });
+        let view = running_cluster(NODES, 1);
         let voters: Ids = view.shards[0].replicas.iter().map(|r| r.id).collect();
         Self {
             view,

@@ -7,10 +7,10 @@ use fanfare_broker::BrokerOptions;
 use fanfare_core::link::{EdgeMessage, Ended, LeaderMessage, Live, digest_term};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
-use fanfare_core::rule::RuleLayer;
+use fanfare_core::testing::retain;
 use fanfare_rpc::topics::TopicCommand;
 
-use crate::clients::{Edge, Publisher, draft, texts};
+use crate::clients::{Edge, Publisher, delete, draft, texts};
 use crate::world::{SHARD, World, eventually, with_timeout};
 
 #[tokio::test]
@@ -37,10 +37,7 @@ async fn a_live_edge_gets_every_message_of_a_topic_that_retains_one() {
     let world = World::new(1).await;
     let create = TopicCommand::Create {
         name: "score".parse().unwrap(),
-        rules: RuleLayer {
-            retain_count: Some(1),
-            ..RuleLayer::default()
-        },
+        rules: retain(1),
     };
     let made = world.node(1).peer.topics(SHARD, create);
     with_timeout("the topic", made).await.unwrap();
@@ -59,14 +56,7 @@ async fn a_live_edge_gets_every_message_of_a_topic_that_retains_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiting_edge_gets_the_first_messages_of_topics_that_retain_one() {
     let world = World::new(1).await;
-    world.change(|view| {
-        let one = RuleLayer {
-            retain_count: Some(1),
-            ..RuleLayer::default()
-        };
-        view.rules.version += 1;
-        assert!(view.rules.put("score.*".parse().unwrap(), one));
-    });
+    world.put_rule("score.*", retain(1));
     let mut alice = Publisher::of(&world.node(1).peer);
     let mut edge = Edge::of(&world.node(1).peer);
     for game in 0..50 {
@@ -140,13 +130,7 @@ async fn deleting_a_topic_ends_its_attachments_and_those_who_wait_again_get_the_
     let old = alice.place(draft("news", "old")).await.position.unwrap();
     let mut edge = Edge::of(&world.node(1).peer);
     let attached = edge.attach("news", None).await;
-    let delete = TopicCommand::Delete {
-        name: "news".parse().unwrap(),
-        epoch: None,
-    };
-    with_timeout("delete", world.node(1).peer.topics(SHARD, delete))
-        .await
-        .unwrap();
+    delete(&world.node(1).peer, "news").await;
     assert_eq!(edge.ended().await, (attached.id, Ended::StreamEnded));
     assert_eq!(
         edge.attach("news", Some(old)).await.live,

@@ -2,9 +2,10 @@
 
 use fanfare_broker::{BrokerOptions, ShardDump};
 use fanfare_core::gap::{Gap, GapReason, TrimmedBy};
-use fanfare_core::id::{DiskId, Generation, NodeId};
+use fanfare_core::id::NodeId;
 use fanfare_core::position::{Offset, Position};
-use fanfare_core::view::{Addresses, Node, NodeState, StoreState};
+use fanfare_core::testing;
+use fanfare_core::view::Node;
 
 use crate::clients::{Publisher, draft, page};
 use crate::world::{SHARD, World, eventually};
@@ -20,15 +21,8 @@ fn small() -> BrokerOptions {
 
 fn node(id: u64, history_budget: u64) -> Node {
     Node {
-        id: NodeId(id),
-        name: format!("n{id}"),
-        generation: Generation(1),
-        level: fanfare_core::level::KNOWN,
-        disk: DiskId(u128::from(id)),
-        store: StoreState::ReadWrite,
-        state: NodeState::Active,
-        addresses: Addresses::default(),
         history_budget,
+        ..testing::node(id)
     }
 }
 

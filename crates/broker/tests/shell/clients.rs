@@ -2,41 +2,23 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use fanfare_core::gap::{Page, Resumed, Since};
+use fanfare_core::code::Code;
+use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::NodeId;
 use fanfare_core::link::{
     Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, PageRequest, PublishAnswer,
     PublishRequest, ReadError, ResumeRequest, Run, Verdict,
 };
-use fanfare_core::message::{Ack, Content, Draft, Key, Meta};
+use fanfare_core::message::Draft;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_core::testing::publish_request;
+pub(crate) use fanfare_core::testing::{draft, keyed, resume_request as request};
 use fanfare_rpc::peer::Peer;
+use fanfare_rpc::topics::TopicCommand;
 use tokio::sync::mpsc;
 
 use crate::world::{SHARD, with_timeout};
-
-pub(crate) fn draft(topic: &str, payload: &str) -> Draft {
-    Draft {
-        topic: topic.parse().unwrap(),
-        content: Content {
-            payload: Bytes::from(payload.to_owned()),
-            meta: Arc::new(Meta::default()),
-        },
-        key: None,
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
-    }
-}
-
-pub(crate) fn keyed(topic: &str, payload: &str, key: &str) -> Draft {
-    Draft {
-        key: Some(Key::new(Bytes::from(key.to_owned())).unwrap()),
-        ..draft(topic, payload)
-    }
-}
 
 /// A publish link with one stream.
 pub(crate) struct Publisher {
@@ -64,13 +46,9 @@ impl Publisher {
     pub(crate) async fn send(&mut self, draft: Draft) -> u64 {
         self.seq += 1;
         let request = PublishRequest {
-            seq: self.seq,
-            stream: 1,
             run: self.run,
-            shard: SHARD,
-            draft,
             timeout_ms: self.timeout_ms,
-            in_order: false,
+            ..publish_request(self.seq, draft)
         };
         with_timeout("the link takes a draft", self.drafts.send(request))
             .await
@@ -224,13 +202,19 @@ pub(crate) fn texts(run: &Run) -> Vec<String> {
     run.messages.iter().map(text).collect()
 }
 
-pub(crate) fn request(topic: &str, since: Since) -> ResumeRequest {
-    ResumeRequest {
-        topic: topic.parse().unwrap(),
-        since,
-        poll: false,
-        min_position: None,
+/// Returns the code of a read that was refused.
+pub(crate) fn code(error: ReadError) -> Code {
+    match error {
+        ReadError::Refused(refusal) => refusal.code,
+        ReadError::Reroute(to) => panic!("sent to {to:?}"),
     }
+}
+
+/// Deletes a topic, whatever its epoch.
+pub(crate) async fn delete(peer: &Arc<dyn Peer>, topic: &str) {
+    let (name, epoch) = (topic.parse().unwrap(), None);
+    let deleted = peer.topics(SHARD, TopicCommand::Delete { name, epoch });
+    with_timeout("the deletion", deleted).await.unwrap();
 }
 
 pub(crate) async fn resume_from(

@@ -10,7 +10,7 @@ use fanfare_core::position::Position;
 use fanfare_core::shard::{Command, Entry, Shard};
 
 use crate::clients::{Publisher, draft, page, placed, refused};
-use crate::world::{SHARD, World, eventually};
+use crate::world::{World, eventually};
 
 /// Simulates a bug or faulty memory by applying an entry that is not in the log.
 fn differ(state: &mut Shard) {
@@ -27,11 +27,6 @@ fn rot(state: &mut Shard) {
 
 fn status(world: &World, node: NodeId) -> Option<ShardStatus> {
     world.nodes[&node].broker.status().pop()
-}
-
-fn chain(world: &World, node: NodeId) -> Option<(u64, u128)> {
-    let dump = world.nodes[&node].broker.dump(SHARD)?;
-    Some((dump.applied, dump.chain))
 }
 
 /// Starts a cluster whose shard has one message. The leader is first in the returned list.
@@ -59,7 +54,7 @@ async fn assert_rebuilt(world: &World, leader: NodeId, odd: NodeId) {
     .await;
     eventually("the same state everywhere", || {
         world.tell();
-        let all: Vec<_> = world.nodes.keys().map(|node| chain(world, *node)).collect();
+        let all: Vec<_> = world.nodes.keys().map(|node| world.chain(*node)).collect();
         all[0].is_some() && all.iter().all(|other| *other == all[0])
     })
     .await;
@@ -174,7 +169,7 @@ async fn a_message_corrupted_in_memory_is_restored_from_disk() {
         world.metrics(bad).damaged.get() == 1
     })
     .await;
-    eventually("it is back", || chain(&world, bad) == chain(&world, leader)).await;
+    eventually("it is back", || world.chain(bad) == world.chain(leader)).await;
     let before = Position::new(last.epoch.0, 0);
     let read = page(&world.nodes[&bad].peer, "news", before, false)
         .await
@@ -194,10 +189,7 @@ async fn a_state_that_fails_its_snapshot_check_is_restored_from_disk() {
         verify_interval: Duration::from_secs(3_600),
         ..BrokerOptions::default()
     };
-    let mut world = World::unplaced(0, options).await;
-    world.snapshot_after = 4 << 10;
-    world.start(NodeId(1)).await;
-    world.place(1);
+    let world = World::tuned(1, options, |world| world.snapshot_after = 4 << 10).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let first = placed(alice.publish(draft("news", "a")).await);

@@ -7,13 +7,15 @@ use std::time::Duration;
 use fanfare_broker::BrokerOptions;
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Answer, GapReason, Since, TrimmedBy};
-use fanfare_core::link::{EdgeMessage, Ended, Live, ReadError, ResumeRequest, Verdict};
+use fanfare_core::link::{EdgeMessage, Ended, Live, ResumeRequest, Verdict};
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Reached;
 use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_rpc::topics::TopicCommand;
 
-use crate::clients::{Edge, Publisher, draft, keyed, page, placed, request, resume_from, texts};
+use crate::clients::{
+    Edge, Publisher, code, delete, draft, keyed, page, placed, request, resume_from, texts,
+};
 use crate::world::{SHARD, World, eventually, with_timeout};
 
 #[tokio::test]
@@ -77,13 +79,7 @@ async fn deleting_ends_the_stream_and_the_next_epoch_is_higher() {
     let mut edge = Edge::of(&world.node(1).peer);
     let attached = edge.attach("live.a", None).await;
     let old = alice.place(draft("live.a", "x")).await.position.unwrap();
-    let delete = TopicCommand::Delete {
-        name: "live.a".parse().unwrap(),
-        epoch: None,
-    };
-    with_timeout("delete", world.node(1).peer.topics(SHARD, delete))
-        .await
-        .unwrap();
+    delete(&world.node(1).peer, "live.a").await;
     assert_eq!(edge.ended().await, (attached.id, Ended::StreamEnded));
     let new = alice.place(draft("live.a", "y")).await.position.unwrap();
     assert!(new.epoch > old.epoch);
@@ -97,10 +93,6 @@ async fn admin_commands_see_the_stream_of_an_ephemeral_topic() {
     let topics = |command| with_timeout("topics", peer.topics(SHARD, command));
     let get = |name: &str| TopicCommand::Get {
         name: name.parse().unwrap(),
-    };
-    let code = |refused: ReadError| match refused {
-        ReadError::Refused(refusal) => refusal.code,
-        ReadError::Reroute(to) => panic!("sent to {to:?}"),
     };
     let create = TopicCommand::Create {
         name: "live.made".parse().unwrap(),
@@ -168,12 +160,7 @@ async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
             places.insert(answer.seq, placed(answer.verdict).position);
         }
         assert!(places.keys().eq(&sent) && places.values().is_sorted());
-        let delete = TopicCommand::Delete {
-            name: "live.a".parse().unwrap(),
-            epoch: None,
-        };
-        let deleted = world.node(1).peer.topics(SHARD, delete);
-        with_timeout("delete", deleted).await.unwrap();
+        delete(&world.node(1).peer, "live.a").await;
     }
 }
 
@@ -291,13 +278,7 @@ async fn a_stream_that_was_ended_while_it_was_quiet_does_not_go_on() {
     let head = head.unwrap().head;
     let metrics = world.node(1).broker.metrics();
     eventually("nobody holds the stream", || metrics.topics.get() == 0).await;
-    let delete = TopicCommand::Delete {
-        name: "live.a".parse().unwrap(),
-        epoch: None,
-    };
-    with_timeout("delete", peer.topics(SHARD, delete))
-        .await
-        .unwrap();
+    delete(peer, "live.a").await;
     let resumed = resume_from(peer, request("live.a", Since::After(head)), 0).await;
     let resumed = resumed.unwrap();
     assert!(resumed.head.epoch > head.epoch);
@@ -325,13 +306,7 @@ async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     assert_eq!((repeat.position, repeat.duplicate), (placed.position, true));
     Edge::of(peer).attach("news", None).await;
     assert_eq!(place("news"), None, "it is on disk");
-    let delete = TopicCommand::Delete {
-        name: "live.a".parse().unwrap(),
-        epoch: None,
-    };
-    with_timeout("delete", peer.topics(SHARD, delete))
-        .await
-        .unwrap();
+    delete(peer, "live.a").await;
     assert_eq!(place("live.a"), None, "its stream has ended");
     let anew = alice.place(draft("live.a", "x")).await.position.unwrap();
     assert!(anew.epoch > attached.head.epoch);
@@ -364,15 +339,11 @@ async fn forgetful(linger: Duration, retain_age: Duration) -> World {
         ..BrokerOptions::default()
     };
     let world = World::with(1, options).await;
-    world.change(|view| {
-        view.rules.version += 1;
-        let short = RuleLayer {
-            class: Some(Class::Ephemeral),
-            retain_age: Some(retain_age),
-            ..RuleLayer::default()
-        };
-        assert!(view.rules.put("live.*".parse().unwrap(), short));
-    });
+    let short = RuleLayer {
+        retain_age: Some(retain_age),
+        ..fanfare_core::testing::ephemeral()
+    };
+    world.put_rule("live.*", short);
     world
 }
 

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_core::id::{DiskId, Generation, NodeId, ReplicaId, Term};
+use fanfare_core::id::{NodeId, ReplicaId, Term};
 use fanfare_core::link::{Ended, Verdict};
-use fanfare_core::view::{Addresses, Node, NodeState, StoreState};
+use fanfare_core::testing::node;
+use fanfare_core::view::NodeState;
 
 use crate::clients::{Edge, Publisher, draft, keyed};
 use crate::world::{SHARD, World, eventually};
@@ -22,22 +23,10 @@ fn term(world: &World, node: NodeId) -> Term {
 
 /// Adds the three nodes to the view. All are active except those in `leaving`.
 fn know_nodes(world: &World, leaving: &[NodeId]) {
-    let row = |id: NodeId| Node {
-        id,
-        name: format!("n{id}"),
-        generation: Generation(1),
-        level: 1,
-        disk: DiskId(u128::from(id.0)),
-        store: StoreState::ReadWrite,
-        state: if leaving.contains(&id) {
-            NodeState::Draining
-        } else {
-            NodeState::Active
-        },
-        addresses: Addresses::default(),
-        history_budget: 0,
-    };
-    let nodes: BTreeMap<_, _> = (1..=3).map(NodeId).map(|id| (id, row(id))).collect();
+    let mut nodes: BTreeMap<_, _> = (1..=3).map(|id| (NodeId(id), node(id))).collect();
+    for id in leaving {
+        nodes.get_mut(id).unwrap().state = NodeState::Draining;
+    }
     world.change(|view| view.nodes = nodes);
 }
 

@@ -156,11 +156,8 @@ async fn acked_messages_and_keys_survive_a_restart() {
 
 #[tokio::test]
 async fn a_full_disk_refuses_drafts_and_places_none() {
-    let mut world = World::unplaced(0, BrokerOptions::default()).await;
-    world.reserve = u64::MAX / 2;
-    world.start(NodeId(1)).await;
-    world.place(1);
-    world.leader().await;
+    let options = BrokerOptions::default();
+    let world = World::tuned(1, options, |world| world.reserve = u64::MAX / 2).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let full = refused(alice.publish(draft("news", "a")).await);
     assert_eq!(
@@ -173,11 +170,8 @@ async fn a_full_disk_refuses_drafts_and_places_none() {
 
 #[tokio::test]
 async fn a_log_that_has_grown_is_replaced_by_a_snapshot_and_nothing_is_lost() {
-    let mut world = World::unplaced(0, BrokerOptions::default()).await;
-    world.snapshot_after = 64 << 10;
-    world.start(NodeId(1)).await;
-    world.place(1);
-    world.leader().await;
+    let options = BrokerOptions::default();
+    let mut world = World::tuned(1, options, |world| world.snapshot_after = 64 << 10).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let text = "x".repeat(1_000);
     for n in 0..200 {

@@ -4,20 +4,14 @@ use fanfare_broker::BrokerOptions;
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Answer, GapReason, Since};
 use fanfare_core::level::OWN_RULES;
-use fanfare_core::link::{Ended, ReadError, ResumeRequest};
+use fanfare_core::link::{Ended, ResumeRequest};
 use fanfare_core::position::Position;
 use fanfare_core::rule::{Class, RuleLayer, Slow};
+use fanfare_core::testing::{ephemeral, retain};
 use fanfare_rpc::topics::TopicCommand;
 
-use crate::clients::{Edge, Publisher, draft, page, request, resume_from};
+use crate::clients::{Edge, Publisher, code, draft, page, request, resume_from};
 use crate::world::{SHARD, World, with_timeout};
-
-fn code(no: ReadError) -> Code {
-    match no {
-        ReadError::Refused(refusal) => refusal.code,
-        ReadError::Reroute(to) => panic!("sent to {to:?}"),
-    }
-}
 
 #[tokio::test]
 async fn a_resume_waits_for_its_minimum_position_until_the_timeout() {
@@ -92,42 +86,25 @@ async fn topics_are_created_listed_and_deleted() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
     let topics = |command| with_timeout("topics", peer.topics(SHARD, command));
-    let rules = RuleLayer {
-        retain_count: Some(5),
-        ..RuleLayer::default()
+    let create = |name: &str, count| {
+        let (name, rules) = (name.parse().unwrap(), retain(count));
+        topics(TopicCommand::Create { name, rules })
     };
-    let create = TopicCommand::Create {
-        name: "news".parse().unwrap(),
-        rules: rules.clone(),
-    };
-    let made = topics(create.clone()).await.unwrap();
+    let made = create("news", 5).await.unwrap();
     assert_eq!(
         (made[0].class, made[0].rules.retain_count),
         (Class::Durable, 5)
     );
+    let again = create("news", 5).await.unwrap();
+    assert_eq!(again, made, "the same again changes nothing");
     assert_eq!(
-        topics(create).await.unwrap(),
-        made,
-        "the same again changes nothing"
+        code(create("news", 6).await.unwrap_err()),
+        Code::TopicExists
     );
-    let other = RuleLayer {
-        retain_count: Some(6),
-        ..rules
-    };
-    let other = TopicCommand::Create {
-        name: "news".parse().unwrap(),
-        rules: other,
-    };
-    assert_eq!(code(topics(other).await.unwrap_err()), Code::TopicExists);
-    let bad = RuleLayer {
-        retain_count: Some(0),
-        ..RuleLayer::default()
-    };
-    let bad = TopicCommand::Create {
-        name: "bad".parse().unwrap(),
-        rules: bad,
-    };
-    assert_eq!(code(topics(bad).await.unwrap_err()), Code::InvalidArgument);
+    assert_eq!(
+        code(create("bad", 0).await.unwrap_err()),
+        Code::InvalidArgument
+    );
     let list = TopicCommand::List {
         pattern: None,
         after: None,
@@ -193,15 +170,7 @@ async fn a_topics_own_rules_change_once_every_replica_can_follow() {
     let changed = with_timeout("the shard's level", changed).await;
     assert_eq!((changed[0].own.clone(), retained()), (few, 3));
     assert_eq!(edge.ended().await, (attached.id, Ended::StreamEnded));
-    let none = RuleLayer {
-        retain_count: Some(0),
-        ..RuleLayer::default()
-    };
-    let other = RuleLayer {
-        class: Some(Class::Ephemeral),
-        ..RuleLayer::default()
-    };
-    for bad in [none, other] {
+    for bad in [retain(0), ephemeral()] {
         assert_eq!(code(set(&bad).await.unwrap_err()), Code::InvalidArgument);
     }
 }
@@ -213,14 +182,7 @@ async fn new_rules_of_the_view_reach_the_shard() {
     for n in 0..10 {
         alice.place(draft("news", &n.to_string())).await;
     }
-    world.change(|view| {
-        view.rules.version += 1;
-        let few = RuleLayer {
-            retain_count: Some(3),
-            ..RuleLayer::default()
-        };
-        assert!(view.rules.put("news".parse().unwrap(), few));
-    });
+    world.put_rule("news", retain(3));
     crate::world::eventually("the history is trimmed", || {
         let dump = world.node(1).broker.dump(SHARD).unwrap();
         dump.topics[0].records.len() == 3

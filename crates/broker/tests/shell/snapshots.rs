@@ -6,49 +6,27 @@ use fanfare_core::gap::{Answer, GapReason, Since};
 use fanfare_core::id::NodeId;
 use fanfare_core::position::Position;
 use fanfare_host::{Disk as _, RealDisk};
-use fanfare_rpc::topics::TopicCommand;
 
-use crate::clients::{Publisher, draft, keyed, page, request, resume_from};
+use crate::clients::{Publisher, delete, draft, keyed, page, request, resume_from};
 use crate::world::{SHARD, World, eventually};
-
-/// Starts three nodes with small logs.
-async fn world() -> World {
-    let mut world = World::unplaced(0, BrokerOptions::default()).await;
-    world.snapshot_after = 64 << 10;
-    for node in 1..=3 {
-        world.start(NodeId(node)).await;
-    }
-    world.place(3);
-    world.leader().await;
-    world
-}
-
-/// Returns a node's applied index and hash chain for the shard.
-fn state(world: &World, node: NodeId) -> Option<(u64, u128)> {
-    let dump = world.nodes[&node].broker.dump(SHARD)?;
-    Some((dump.applied, dump.chain))
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_that_comes_back_by_a_snapshot_knows_keys_ends_and_positions() {
-    let mut world = world().await;
+    let options = BrokerOptions::default();
+    let mut world = World::tuned(3, options, |world| world.snapshot_after = 64 << 10).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let first = alice.place(keyed("news", "first", "first")).await;
     let ended = alice.place(draft("old", "gone")).await.position.unwrap();
     let away = NodeId(leader.0 % 3 + 1);
     eventually("the follower has it", || {
-        state(&world, away) == state(&world, leader)
+        world.chain(away) == world.chain(leader)
     })
     .await;
-    let had = state(&world, away).unwrap().0;
+    let had = world.chain(away).unwrap().0;
     world.stop(away).await;
 
-    let end = TopicCommand::Delete {
-        name: "old".parse().unwrap(),
-        epoch: None,
-    };
-    world.nodes[&leader].peer.topics(SHARD, end).await.unwrap();
+    delete(&world.nodes[&leader].peer, "old").await;
     let text = "x".repeat(2_000);
     // The log is kept for a while for a follower that has only just left.
     let purged = |world: &World| {
@@ -66,7 +44,7 @@ async fn a_broker_that_comes_back_by_a_snapshot_knows_keys_ends_and_positions() 
 
     world.start(away).await;
     eventually("it has caught up", || {
-        state(&world, away).is_some() && state(&world, away) == state(&world, leader)
+        world.chain(away).is_some() && world.chain(away) == world.chain(leader)
     })
     .await;
     let status = world.nodes[&away].broker.status();

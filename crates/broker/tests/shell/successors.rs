@@ -33,10 +33,7 @@ async fn a_replica_that_cannot_start_for_long_gets_a_successor_that_has_all() {
     })
     .await;
     assert!(RealDisk.list(&files).is_ok(), "its files stay");
-    let chain = |node: NodeId| {
-        let dump = world.nodes[&node].broker.dump(SHARD)?;
-        Some((dump.applied, dump.chain))
-    };
+    let chain = |node| world.chain(node);
     eventually("it has all", || {
         chain(away).is_some() && chain(away) == chain(leader)
     })

@@ -17,9 +17,10 @@ use fanfare_consensus::{
 };
 use fanfare_core::checksums::{RULES, Reports};
 use fanfare_core::id::{ClusterId, NodeId, ReplicaId, ShardId};
-use fanfare_core::rule::{Class, RuleLayer, RuleTable};
+use fanfare_core::rule::{RuleLayer, RuleTable};
 use fanfare_core::shard::{Block, Entry, Shard};
-use fanfare_core::view::{Command, Replica, ShardRow, View};
+use fanfare_core::testing::{ephemeral, shard_row};
+use fanfare_core::view::{Command, ShardRow, View};
 use fanfare_host::{Clock, RealClock, RealDisk, Rng, SeededRng, Tasks};
 use fanfare_rpc::convert::stored;
 use fanfare_rpc::peer::Peer;
@@ -166,17 +167,10 @@ fn node_of(replica: ReplicaId) -> NodeId {
 }
 
 fn row(shard: u32, nodes: u64) -> ShardRow {
-    let replica = |node| Replica {
-        id: ReplicaId(100 * u64::from(shard) + node),
-        node: NodeId(node),
-    };
+    let replica = |node| (100 * u64::from(shard) + node, node);
     ShardRow {
-        id: ShardId(shard),
-        replicas: (1..=nodes).map(replica).collect(),
-        leaving: Vec::new(),
-        repaired: None,
-        preferred: None,
         begun: false,
+        ..shard_row(shard, (1..=nodes).map(replica))
     }
 }
 
@@ -184,26 +178,17 @@ fn row(shard: u32, nodes: u64) -> ShardRow {
 fn view(nodes: u64) -> View {
     let mut rules = RuleTable::default();
     rules.version = 1;
-    let ephemeral = RuleLayer {
-        class: Some(Class::Ephemeral),
-        ..RuleLayer::default()
-    };
-    assert!(rules.put("live.*".parse().unwrap(), ephemeral));
+    assert!(rules.put("live.*".parse().unwrap(), ephemeral()));
     View {
         version: 1,
         cluster: ClusterId(7),
         level: fanfare_core::level::KNOWN,
-        nodes: BTreeMap::new(),
-        departing: BTreeMap::new(),
-        missed: BTreeSet::new(),
-        given_up: BTreeMap::new(),
-        meta: Vec::new(),
         shards: vec![row(0, nodes)],
         rules,
-        credentials: Arc::default(),
         payload_limit: 65_536,
         next_node: 10,
         next_replica: 1_000,
+        ..View::empty()
     }
 }
 
@@ -270,7 +255,16 @@ impl World {
     }
 
     pub(crate) async fn with(nodes: u64, options: BrokerOptions) -> Self {
-        let mut world = Self::unplaced(nodes, options).await;
+        Self::tuned(nodes, options, |_| {}).await
+    }
+
+    /// Like [`Self::with`], but calls `tune` before the nodes start.
+    pub(crate) async fn tuned(nodes: u64, options: BrokerOptions, tune: fn(&mut Self)) -> Self {
+        let mut world = Self::unplaced(0, options).await;
+        tune(&mut world);
+        for node in 1..=nodes {
+            world.start(NodeId(node)).await;
+        }
         world.place(nodes);
         world.leader().await;
         world
@@ -310,6 +304,19 @@ impl World {
 
     pub(crate) fn change(&self, act: impl FnOnce(&mut View)) {
         change(&self.view, act);
+    }
+
+    pub(crate) fn put_rule(&self, pattern: &str, rules: RuleLayer) {
+        self.change(|view| {
+            view.rules.version += 1;
+            assert!(view.rules.put(pattern.parse().unwrap(), rules));
+        });
+    }
+
+    /// Returns a node's applied index and hash chain for the shard.
+    pub(crate) fn chain(&self, node: NodeId) -> Option<(u64, u128)> {
+        let dump = self.nodes[&node].broker.dump(SHARD)?;
+        Some((dump.applied, dump.chain))
     }
 
     /// Replaces a replica with a new one on the same node.

@@ -1,11 +1,10 @@
 //! Tests the rebalancing of shard leaderships.
 
-use fanfare_core::checksums::StateChecksums;
-use fanfare_core::id::{ClusterId, DiskId};
-use fanfare_core::placement;
-use fanfare_core::view::{Addresses, Bootstrap, Command, NewNode};
+use fanfare_core::testing::cluster_at;
+use fanfare_core::view::Command;
 
 use super::*;
+use crate::tests::leader_report;
 
 const CALM: Duration = Duration::from_secs(30);
 
@@ -28,30 +27,7 @@ struct Story {
 
 impl Story {
     fn of(shards: u32) -> Self {
-        let ids: BTreeSet<NodeId> = (1..=3).map(NodeId).collect();
-        let node = |id: &NodeId| NewNode {
-            id: *id,
-            name: format!("n{id}"),
-            disk: DiskId(u128::from(id.0)),
-            level: 1,
-            addresses: Addresses {
-                peer: format!("n{id}:1"),
-                ..Addresses::default()
-            },
-        };
-        let replica = |id: &NodeId| Replica {
-            id: ReplicaId(id.0),
-            node: *id,
-        };
-        let mut view = View::empty();
-        view.apply(&Command::Bootstrap(Bootstrap {
-            cluster: ClusterId(1),
-            level: 1,
-            payload_limit: 65_536,
-            nodes: ids.iter().map(node).collect(),
-            meta: ids.iter().map(replica).collect(),
-            shards: placement::first(&ids, shards),
-        }));
+        let view = cluster_at(1, 3, shards);
         let led = view.shards.iter().map(|row| {
             let leader = row.preferred.and_then(|node| row.on(node)).unwrap();
             (row.id, (leader, Term(1)))
@@ -79,15 +55,11 @@ impl Story {
     fn round(&mut self, now: Duration) -> Option<HandOver> {
         let report = |row: &fanfare_core::view::ShardRow| {
             let (leader, term) = self.led[&row.id];
+            let behind = row.replicas.iter().map(|r| (r.id, self.behind));
             ReplicaStatus {
-                shard: row.id,
-                replica: leader,
                 term,
                 leads: !self.between.contains(&row.id),
-                applied: 9,
-                behind: row.replicas.iter().map(|r| (r.id, self.behind)).collect(),
-                checksums: StateChecksums::default(),
-                voters: None,
+                ..leader_report(row.id, leader, 9, behind)
             }
         };
         let reports: Vec<_> = self.view.shards.iter().map(report).collect();

@@ -1,55 +1,16 @@
 //! Tests changes to the metadata group's own membership.
 
-use fanfare_core::id::DiskId;
-use fanfare_core::view::{Addresses, Bootstrap, NewNode, Replica};
+use fanfare_core::testing::{cluster, join, node, started, started_with};
 
 use super::*;
 
 fn view(nodes: u64) -> View {
-    let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
-    let node = |id: &NodeId| NewNode {
-        id: *id,
-        name: format!("n{id}"),
-        disk: DiskId(u128::from(id.0)),
-        level: fanfare_core::level::KNOWN,
-        addresses: Addresses {
-            peer: format!("n{id}:1"),
-            ..Addresses::default()
-        },
-    };
-    let mut view = View::empty();
-    view.apply(&Command::Bootstrap(Bootstrap {
-        cluster: fanfare_core::id::ClusterId(1),
-        level: fanfare_core::level::KNOWN,
-        payload_limit: 65_536,
-        nodes: ids.iter().map(node).collect(),
-        meta: ids
-            .iter()
-            .map(|id| Replica {
-                id: ReplicaId(id.0),
-                node: *id,
-            })
-            .collect(),
-        shards: placement::first(&ids, 1),
-    }));
-    for node in ids {
-        view.apply(&started(node));
+    let mut view = cluster(nodes, 1);
+    for id in 1..=nodes {
+        view.apply(&started(id, 1));
     }
     assert_eq!(view.version, 1 + nodes);
     view
-}
-
-fn started(node: NodeId) -> Command {
-    Command::NodeStarted {
-        node,
-        generation: Generation(1),
-        disk: DiskId(u128::from(node.0)),
-        level: fanfare_core::level::KNOWN,
-        addresses: Addresses {
-            peer: format!("n{node}:1"),
-            ..Addresses::default()
-        },
-    }
 }
 
 fn next_step(view: &View, status: &Status, me: ReplicaId) -> Option<Step> {
@@ -126,19 +87,12 @@ fn a_lost_voter_is_replaced_once_its_successor_has_caught_up() {
 #[test]
 fn a_node_that_was_never_seen_to_start_does_not_vote() {
     let mut view = view(2);
-    view.apply(&Command::AddNode {
-        name: "new".to_owned(),
-        disk: DiskId(3),
-        level: fanfare_core::level::KNOWN,
-        addresses: Addresses {
-            peer: "new:1".to_owned(),
-            ..Addresses::default()
-        },
-    });
-    let replica = view.meta_on(NodeId(3)).unwrap().0;
+    let replica = join(&mut view, "n3").1.0;
     let caught_up = status(&[1, 2], &[replica], &[(replica, 0)]);
     assert_eq!(next_step(&view, &caught_up, ReplicaId(1)), None);
-    view.apply(&started(NodeId(3)));
+    let mut new = node(3);
+    new.disk = view.nodes[&new.id].disk;
+    view.apply(&started_with(1, new));
     assert_eq!(
         next_step(&view, &caught_up, ReplicaId(1)),
         Some(Step::Vote(ids(&[1, 2, replica])))

@@ -1,12 +1,11 @@
 //! Tests cluster creation.
 
-use super::world::{World, ready, until};
-use super::{THREE, policy};
+use super::world::{World, assert_done, ready, until};
+use super::{THREE, leader_report, policy};
 use crate::{InitError, StartError};
-use fanfare_core::checksums::StateChecksums;
-use fanfare_core::id::{Generation, ShardId, Term};
+use fanfare_core::id::{Generation, ShardId};
 use fanfare_core::view::Outcome;
-use fanfare_rpc::members::{ReplicaStatus, Stage};
+use fanfare_rpc::members::Stage;
 
 #[tokio::test]
 async fn one_act_makes_a_cluster_and_every_node_holds_its_view() {
@@ -40,8 +39,7 @@ async fn a_node_alone_is_a_cluster() {
     let view = ready(&handle).await.unwrap();
     assert_eq!(view.cluster, made.unwrap());
     assert_eq!(view.shards.len(), 16);
-    let done = handle.propose(&policy(9)).await;
-    assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+    assert_done(&handle.propose(&policy(9)).await);
     node.kill(Some(handle)).await;
 
     let handle = world.boot("solo").join().await;
@@ -137,21 +135,12 @@ async fn a_shard_that_is_led_is_recorded_as_begun() {
     let view = nodes[0].1.view().borrow().clone();
     let row = view.shard(ShardId(1)).unwrap();
     let home = row.replicas[0];
-    let led = |leads, applied| ReplicaStatus {
-        shard: row.id,
-        replica: home.id,
-        term: Term(1),
-        leads,
-        applied,
-        behind: Vec::new(),
-        checksums: StateChecksums::default(),
-        voters: None,
-    };
     let at = nodes
         .iter()
         .find(|(_, h)| h.identity().node == home.node)
         .unwrap();
-    at.0.replicas.send_replace(vec![led(true, 2)]);
+    let report = leader_report(row.id, home.id, 2, []);
+    at.0.replicas.send_replace(vec![report]);
     for (_, handle) in &nodes {
         let view = until(handle, |view| view.shards[1].begun).await;
         assert!(!view.shards[0].begun && !view.shards[2].begun);

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use super::net::Cut;
-use super::world::{SOON, World, reached, until};
-use super::{THREE, policy};
+use super::world::{SOON, World, admit, assert_done, reached, refused, stop, until};
+use super::{THREE, leader_report, policy};
 use crate::{AdmitError, ProposeFailed, StartError};
-use fanfare_core::checksums::StateChecksums;
-use fanfare_core::id::{ClusterId, Generation, NodeId, Term};
+use fanfare_core::id::{ClusterId, Generation, NodeId};
 use fanfare_core::view::{Command, NodeState, Outcome, Refusal};
-use fanfare_rpc::members::{CallError, Envelope, Heartbeat, ProposeError, ReplicaStatus};
+use fanfare_rpc::members::{CallError, Envelope, Heartbeat, ProposeError};
 use futures_util::future::join_all;
 
 #[tokio::test]
@@ -77,8 +76,7 @@ async fn a_leader_that_is_cut_off_from_the_other_voters_alone_asks_who_leads_now
     let group = handle.shared().group().unwrap();
     reached(|| !group.has_quorum_contact()).await;
     assert_eq!(handle.leader(), Some(old), "it was not told");
-    let done = handle.propose(&policy(6)).await;
-    assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+    assert_done(&handle.propose(&policy(6)).await);
     until(&others[0].1, |view| view.rules.max_topics == 6).await;
 }
 
@@ -162,16 +160,10 @@ async fn a_silent_node_is_suspected_and_told_so_until_it_is_heard_again() {
 async fn a_lost_voter_is_replaced_by_a_node_that_learned() {
     let world = World::of(&["n1", "n2", "n3", "n4"], 18);
     let mut nodes = world.found(2).await;
-    let (node, handle) = nodes.remove(1);
-    let id = handle.identity().node;
-    node.kill(Some(handle)).await;
+    let id = stop(&mut nodes, "n2").await.node;
     world.wipe("n2");
-    let lost = world.boot("n2").start().await;
-    assert!(
-        matches!(lost, Err(StartError::DataLoss { .. })),
-        "{:?}",
-        lost.err()
-    );
+    let why = refused(world.boot("n2")).await;
+    assert!(matches!(why, StartError::DataLoss { .. }), "{why:?}");
     let meta = |id: u64| {
         let view = nodes[0].1.view().borrow().clone();
         view.meta_on(NodeId(id)).unwrap()
@@ -190,20 +182,13 @@ async fn a_lost_voter_is_replaced_by_a_node_that_learned() {
 async fn a_replacement_under_the_same_name_is_another_node() {
     let world = World::of(&THREE, 19);
     let mut nodes = world.found(2).await;
-    let (node, handle) = nodes.remove(1);
-    let old = handle.identity();
-    node.kill(Some(handle)).await;
+    let old = stop(&mut nodes, "n2").await;
     world.wipe("n2");
-    let lost = world.boot("n2");
-    assert!(matches!(
-        lost.start().await,
-        Err(StartError::DataLoss { .. })
-    ));
-    lost.kill(None).await;
+    let why = refused(world.boot("n2")).await;
+    assert!(matches!(why, StartError::DataLoss { .. }), "{why:?}");
 
     let first = &nodes[0].1;
-    let removed = first.propose(&Command::RemoveNode { node: old.node }).await;
-    assert!(matches!(removed, Ok(Outcome::Done { .. })), "{removed:?}");
+    assert_done(&first.propose(&Command::RemoveNode { node: old.node }).await);
     until(&nodes[1].1, |view| {
         view.nodes[&old.node].state == NodeState::Gone
     })
@@ -232,8 +217,7 @@ async fn a_replacement_under_the_same_name_is_another_node() {
     // The new node is a voter, so it forms a majority with one of the original nodes.
     let (node, gone) = nodes.remove(1);
     node.kill(Some(gone)).await;
-    let done = handle.propose_within(&policy(3), SOON).await;
-    assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+    assert_done(&handle.propose_within(&policy(3), SOON).await);
 }
 
 #[tokio::test]
@@ -287,9 +271,7 @@ async fn a_second_machine_of_a_name_that_is_being_let_in_is_refused() {
 async fn a_call_for_another_or_from_the_past_is_refused() {
     let world = World::of(&THREE, 21);
     let mut nodes = world.found(1).await;
-    let (node, handle) = nodes.remove(2);
-    let third = handle.identity().node;
-    node.kill(Some(handle)).await;
+    let third = stop(&mut nodes, "n3").await.node;
     let _again = world.boot("n3").join().await;
     let (first, handle) = &nodes[0];
     until(handle, |view| {
@@ -362,11 +344,8 @@ async fn a_node_that_is_admitted_gets_shards_once_they_are_led() {
     let nodes = world.found(4).await;
     let first = &nodes[0].1;
     let new = world.boot("n4");
-    let admitting = async {
-        reached(|| new.cluster.stage().is_some()).await;
-        first.admit("n4:7070").await.unwrap()
-    };
-    let (handle, admitted) = tokio::join!(new.join(), admitting);
+    let handle = admit(first, &new).await;
+    let admitted = handle.identity().node;
     let view = handle.view().borrow().clone();
     assert!(
         view.shards.iter().all(|row| row.on(admitted).is_none()),
@@ -378,15 +357,9 @@ async fn a_node_that_is_admitted_gets_shards_once_they_are_led() {
             .shards
             .iter()
             .filter(|row| row.replicas[0].node == handle.identity().node);
-        let leads = mine.map(|row| ReplicaStatus {
-            shard: row.id,
-            replica: row.replicas[0].id,
-            term: Term(1),
-            leads: true,
-            applied: 2,
-            behind: row.replicas[1..].iter().map(|r| (r.id, 0)).collect(),
-            checksums: StateChecksums::default(),
-            voters: None,
+        let leads = mine.map(|row| {
+            let behind = row.replicas[1..].iter().map(|r| (r.id, 0));
+            leader_report(row.id, row.replicas[0].id, 2, behind)
         });
         node.replicas.send_replace(leads.collect());
     }

@@ -6,22 +6,20 @@ use std::time::Duration;
 
 use super::net::Cut;
 use super::stored::Stored;
-use super::world::{Node, World, reached, ready, until};
+use super::world::{Node, World, assert_done, reached, ready, stop, until};
 use super::{THREE, policy};
 use crate::{ClusterHandle, StartError, check_data};
 use fanfare_core::id::{Generation, NodeId};
 use fanfare_core::name::TopicPattern;
 use fanfare_core::rule::RuleLayer;
-use fanfare_core::view::{Command, NodeState, Outcome, StoreState};
+use fanfare_core::view::{Command, NodeState, StoreState};
 use fanfare_host::{Disk as _, Open, RealDisk};
 
 #[tokio::test]
 async fn a_restarted_node_comes_back_with_the_next_generation() {
     let world = World::of(&THREE, 6);
     let mut nodes = world.found(2).await;
-    let (node, handle) = nodes.remove(1);
-    let id = handle.identity().node;
-    node.kill(Some(handle)).await;
+    let id = stop(&mut nodes, "n2").await.node;
     let again = world.boot("n2");
     let handle = again.join().await;
     assert_eq!(
@@ -37,8 +35,7 @@ async fn a_restarted_node_comes_back_with_the_next_generation() {
 async fn a_cluster_that_stopped_as_a_whole_finds_itself_again() {
     let world = World::of(&THREE, 7);
     let nodes = world.found(2).await;
-    let done = nodes[2].1.propose(&policy(77)).await;
-    assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+    assert_done(&nodes[2].1.propose(&policy(77)).await);
     for (node, handle) in nodes {
         node.kill(Some(handle)).await;
     }
@@ -96,8 +93,7 @@ async fn a_node_that_is_alone_says_whom_it_cannot_reach() {
 async fn a_node_that_tells_the_others_a_wrong_address_says_so() {
     let world = World::of(&THREE, 78);
     let mut nodes = world.found(1).await;
-    let (third, handle) = nodes.remove(2);
-    third.kill(Some(handle)).await;
+    stop(&mut nodes, "n3").await;
     // It can reach the others, but nothing listens at its advertised address.
     let again = world.boot_told("n3", "n9:7070");
     let handle = again.start().await.unwrap();
@@ -153,8 +149,7 @@ async fn a_node_that_nobody_has_made_a_cluster_of_says_so() {
 async fn a_node_that_has_lost_its_data_does_not_ask_for_a_new_cluster() {
     let world = World::of(&THREE, 81);
     let mut nodes = world.found(1).await;
-    let (second, handle) = nodes.remove(1);
-    second.kill(Some(handle)).await;
+    stop(&mut nodes, "n2").await;
     world.wipe("n2");
     world.net.cut("n2", Cut::All);
     // Block Raft traffic, so that its data loss cannot be recorded.
@@ -177,9 +172,7 @@ async fn a_node_that_has_lost_its_data_does_not_ask_for_a_new_cluster() {
 async fn a_node_with_a_wiped_disk_says_so_and_does_not_start() {
     let world = World::of(&THREE, 8);
     let mut nodes = world.found(2).await;
-    let (node, handle) = nodes.remove(1);
-    let id = handle.identity().node;
-    node.kill(Some(handle)).await;
+    let id = stop(&mut nodes, "n2").await.node;
     world.wipe("n2");
     for attempt in ["recorded", "known"] {
         let node = world.boot("n2");
@@ -199,9 +192,7 @@ async fn a_node_with_a_wiped_disk_says_so_and_does_not_start() {
 async fn a_node_that_lost_its_log_alone_does_not_start_either() {
     let world = World::of(&THREE, 9);
     let mut nodes = world.found(2).await;
-    let (node, handle) = nodes.remove(2);
-    let id = handle.identity().node;
-    node.kill(Some(handle)).await;
+    let id = stop(&mut nodes, "n3").await.node;
     std::fs::remove_dir_all(world.dir("n3").join("store")).unwrap();
     let node = world.boot("n3");
     let refused = node.start().await;
@@ -220,8 +211,7 @@ async fn a_node_that_lost_its_log_alone_does_not_start_either() {
 async fn a_log_without_its_marker_is_not_touched() {
     let world = World::of(&THREE, 10);
     let mut nodes = world.found(1).await;
-    let (node, handle) = nodes.remove(0);
-    node.kill(Some(handle)).await;
+    stop(&mut nodes, "n1").await;
     let dir = world.dir("n1");
     for path in RealDisk.list(&dir).unwrap() {
         if path.is_file() {
@@ -311,15 +301,13 @@ async fn metadata_that_rots_while_a_node_runs_is_replaced_by_what_the_node_knows
     // corruption.
     world.election = Duration::from_secs(1);
     let mut nodes = world.found(2).await;
-    let (away, handle) = nodes.remove(2);
-    away.kill(Some(handle)).await;
+    stop(&mut nodes, "n3").await;
     let pattern = "rots.while.it.runs";
     let rule = Command::PutRule {
         pattern: pattern.parse().unwrap(),
         rules: RuleLayer::default(),
     };
-    let put = nodes[0].1.propose(&rule).await;
-    assert!(matches!(put, Ok(Outcome::Done { .. })), "{put:?}");
+    assert_done(&nodes[0].1.propose(&rule).await);
     // After a restart, the two nodes have the entry only on disk.
     for (node, handle) in nodes {
         node.kill(Some(handle)).await;
@@ -340,8 +328,7 @@ async fn metadata_that_rots_while_a_node_runs_is_replaced_by_what_the_node_knows
     let away = world.boot("n3").join().await;
     let of_it = |(at, _): (&TopicPattern, _)| at.as_str() == pattern;
     until(&away, |view| view.rules.patterns().any(of_it)).await;
-    let goes_on = successor.propose(&policy(77)).await;
-    assert!(matches!(goes_on, Ok(Outcome::Done { .. })), "{goes_on:?}");
+    assert_done(&successor.propose(&policy(77)).await);
 }
 
 /// Flips a bit of `text` in the log in `dir`.

@@ -9,13 +9,13 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use super::world::{Node, World, reached, ready, until};
+use super::world::{Node, World, assert_done, reached, ready, refused, stop, until};
 use super::{THREE, policy};
 use crate::renewals::Renewed;
 use crate::{ClusterHandle, StartError};
 use fanfare_consensus::{Identity, StoreMismatch};
 use fanfare_core::id::Generation;
-use fanfare_core::view::{Outcome, StoreState, View};
+use fanfare_core::view::{StoreState, View};
 use fanfare_host::RealDisk;
 use fanfare_rpc::members::{Envelope, Heartbeat};
 
@@ -39,33 +39,11 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Stops a node of the cluster.
-async fn stop(nodes: &mut Vec<(Node, ClusterHandle)>, name: &str) {
-    let at = nodes.iter().position(|(node, _)| node.name == name);
-    let (node, handle) = nodes.remove(at.unwrap());
-    node.kill(Some(handle)).await;
-}
-
 /// Starts a node, and stops it once it is registered.
 async fn run(world: &World, name: &str) {
     let node = world.boot(name);
     let handle = node.join().await;
     node.kill(Some(handle)).await;
-}
-
-/// Starts a node that must be refused, and returns the error. If no peer responds during startup,
-/// the refusal comes at registration.
-pub(super) async fn refused(node: Node) -> StartError {
-    let started = node.start().await;
-    let (handle, refused) = match started {
-        Err(why) => (None, Err(why)),
-        Ok(handle) => {
-            let refused = ready(&handle).await;
-            (Some(handle), refused)
-        }
-    };
-    node.kill(handle).await;
-    refused.expect_err("it started")
 }
 
 #[tokio::test]
@@ -156,8 +134,7 @@ async fn a_directory_restored_from_a_backup_never_runs() {
             "{why:?}"
         );
     }
-    let done = nodes[0].1.propose(&policy(5)).await;
-    assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+    assert_done(&nodes[0].1.propose(&policy(5)).await);
 }
 
 #[tokio::test]
@@ -412,19 +389,14 @@ async fn a_replica_of_the_metadata_whose_disk_forgot_gets_a_successor() {
     let (store, kept) = (world.dir(&name).join("store"), world.dir("kept"));
     copy(&store, &kept);
     for most in 1..20 {
-        let done = nodes[0].1.propose(&policy(most)).await;
-        assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+        assert_done(&nodes[0].1.propose(&policy(most)).await);
     }
     let last = nodes[0].1.view().borrow().version;
-    let at = nodes
-        .iter()
-        .position(|(node, _)| node.name == name)
-        .unwrap();
-    until(&nodes[at].1, |view| view.version >= last).await;
-    let (node, handle) = nodes.remove(at);
+    let (_, handle) = nodes.iter().find(|(node, _)| node.name == name).unwrap();
+    until(handle, |view| view.version >= last).await;
     let id = handle.identity().node;
     let before = handle.view().borrow().meta_on(id);
-    node.kill(Some(handle)).await;
+    stop(&mut nodes, &name).await;
     copy(&kept, &store);
     let handle = world.boot(&name).start().await.unwrap();
     let view = until(&handle, |view| {

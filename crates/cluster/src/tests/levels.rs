@@ -1,13 +1,11 @@
 //! Tests upgrades: what a node reports, when the feature level rises, and which binaries may start.
 
-use super::world::{World, reached, ready, until};
-use super::{THREE, policy};
+use super::world::{World, assert_done, reached, ready, stop, until};
+use super::{THREE, leader_report, policy};
 use crate::{StartError, hint};
-use fanfare_core::checksums::StateChecksums;
-use fanfare_core::id::{ReplicaId, ShardId, Term};
+use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::level::KNOWN;
 use fanfare_core::view::{Command, Outcome, Refusal};
-use fanfare_rpc::members::ReplicaStatus;
 
 #[tokio::test]
 #[expect(
@@ -68,8 +66,7 @@ async fn the_level_rises_with_the_last_node_and_an_older_binary_says_so_and_does
         }
     }
     // The other nodes continue without it.
-    let done = nodes[1].1.propose(&policy(5)).await;
-    assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+    assert_done(&nodes[1].1.propose(&policy(5)).await);
 }
 
 fn too_old(said: &Result<(), StartError>) {
@@ -134,24 +131,13 @@ async fn the_first_level_ends_only_when_no_replica_is_on_its_way() {
     let mut world = World::of(&["n1"], 24);
     world.level = 1;
     let mut nodes = world.found(1).await;
-    let (node, handle) = nodes.remove(0);
-    node.kill(Some(handle)).await;
+    stop(&mut nodes, "n1").await;
     world.level = KNOWN;
     let node = world.boot("n1");
     let handle = node.join().await;
-    let begun = handle.propose(&Command::ShardBegun { shard }).await;
-    assert!(matches!(begun, Ok(Outcome::Done { .. })), "{begun:?}");
+    assert_done(&handle.propose(&Command::ShardBegun { shard }).await);
     let home = handle.view().borrow().shards[0].replicas[0].id;
-    let leads = |behind: Vec<(ReplicaId, u64)>| ReplicaStatus {
-        shard,
-        replica: home,
-        term: Term(1),
-        leads: true,
-        applied: 3,
-        behind,
-        checksums: StateChecksums::default(),
-        voters: None,
-    };
+    let leads = |behind: Vec<(ReplicaId, u64)>| leader_report(shard, home, 3, behind);
     // The shard's group still has a replica that no row lists.
     node.replicas
         .send_replace(vec![leads(vec![(ReplicaId(9), 0)])]);

@@ -1,10 +1,10 @@
 //! Tests nodes that join by themselves and nodes that leave permanently.
 
-use super::THREE;
-use super::world::{SOON, World, reached, until};
+use super::world::{SOON, World, assert_done, reached, until};
+use super::{THREE, leader_report};
 use crate::{Admission, ClusterHandle, StartError};
-use fanfare_core::checksums::StateChecksums;
-use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
+use fanfare_core::id::{NodeId, ReplicaId, ShardId};
+use fanfare_core::testing::add_node;
 use fanfare_core::view::{Command, NodeState, Outcome, Refusal, View};
 use fanfare_rpc::members::ReplicaStatus;
 
@@ -56,21 +56,11 @@ async fn a_node_that_was_refused_says_why() {
     let first = &nodes[0].1;
     // An admission for this name is already in progress, with a disk id that the cluster would not
     // choose.
-    let level = Command::AddNode {
-        name: "n4".to_owned(),
-        disk: fanfare_core::id::DiskId(99),
-        level: fanfare_core::level::KNOWN,
-        addresses: fanfare_core::view::Addresses {
-            peer: "n4:7070".to_owned(),
-            ..Default::default()
-        },
-    };
-    let added = first.propose(&level).await;
+    let added = first.propose(&add_node("n4")).await;
     let Ok(Outcome::Added { node, version, .. }) = added else {
         panic!("{added:?}")
     };
-    let lost = first.propose(&Command::RecordDataLoss { node }).await;
-    assert!(matches!(lost, Ok(Outcome::Done { .. })), "{lost:?}");
+    assert_done(&first.propose(&Command::RecordDataLoss { node }).await);
     for (_, handle) in &nodes {
         until(handle, |view| view.version > version).await;
     }
@@ -91,16 +81,7 @@ fn reports(view: &View) -> Vec<ReplicaStatus> {
         let stays = |node| !view.departing.contains_key(&node);
         let leader = row.replicas.iter().find(|r| stays(r.node)).unwrap();
         let others = row.replicas.iter().filter(|r| *r != leader);
-        ReplicaStatus {
-            shard: row.id,
-            replica: leader.id,
-            term: Term(1),
-            leads: true,
-            applied: 5,
-            behind: others.map(|r| (r.id, 0)).collect(),
-            checksums: StateChecksums::default(),
-            voters: None,
-        }
+        leader_report(row.id, leader.id, 5, others.map(|r| (r.id, 0)))
     })
     .collect()
 }
@@ -116,8 +97,7 @@ async fn move_until_gone(nodes: &[(super::world::Node, ClusterHandle)], node: No
         for row in view.shards.iter().filter(|row| !row.leaving.is_empty()) {
             let replicas: Vec<ReplicaId> = row.leaving.iter().map(|r| r.id).collect();
             let shard = row.id;
-            let left = handle.propose(&Command::Left { shard, replicas }).await;
-            assert!(matches!(left, Ok(Outcome::Done { .. })), "{left:?}");
+            assert_done(&handle.propose(&Command::Left { shard, replicas }).await);
         }
         mover.replicas.send_replace(reports(&view));
         until(handle, |now| now.version > view.version).await;
@@ -131,17 +111,17 @@ async fn a_departing_node_gives_all_away_and_is_removed() {
     let first = &nodes[0].1;
     let node = first.identity().node;
     for shard in (0..4).map(ShardId) {
-        let begun = first.propose(&Command::ShardBegun { shard }).await;
-        assert!(matches!(begun, Ok(Outcome::Done { .. })), "{begun:?}");
+        assert_done(&first.propose(&Command::ShardBegun { shard }).await);
     }
     let before = first.view().borrow().clone();
-    let departs = first
-        .propose(&Command::Depart {
-            node,
-            successor: None,
-        })
-        .await;
-    assert!(matches!(departs, Ok(Outcome::Done { .. })), "{departs:?}");
+    assert_done(
+        &first
+            .propose(&Command::Depart {
+                node,
+                successor: None,
+            })
+            .await,
+    );
     let moving = move_until_gone(&nodes, node);
     tokio::time::timeout(SOON, moving).await.unwrap();
 

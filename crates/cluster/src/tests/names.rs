@@ -3,9 +3,8 @@
 use fanfare_host::RealDisk;
 
 use super::THREE;
-use super::directories::refused;
 use super::stored::Stored;
-use super::world::{World, until};
+use super::world::{World, refused, stop, until};
 use crate::{Admission, InitError, StartError, check_data};
 
 /// Asserts that the error names both clusters.
@@ -34,8 +33,7 @@ async fn a_member_that_does_not_tell_its_clusters_name_leads_to_those_that_do() 
     let mut world = World::of(&THREE, 81).admitting(Admission::Open);
     world.cluster = "prod";
     let mut nodes = world.found(1).await;
-    let (node, handle) = nodes.remove(0);
-    node.kill(Some(handle)).await;
+    stop(&mut nodes, "n1").await;
     // Older releases report no cluster name.
     world.cluster = "";
     let _old = world.boot("n1").join().await;

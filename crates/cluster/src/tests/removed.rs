@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::net::Cut;
-use super::world::{Node, SOON, World, until};
+use super::world::{Node, SOON, World, assert_done, stop, until};
 use super::{THREE, policy};
 use crate::{Admission, ClusterHandle, StartError};
 use fanfare_consensus::barrier::{Barrier, Barriers};
@@ -38,8 +38,7 @@ async fn a_node_that_was_removed_while_it_was_cut_off_ends_when_it_hears_the_oth
     let node = cut_off.1.identity().node;
     world.net.cut("n2", Cut::All);
     let remove = Command::RemoveNode { node };
-    let removed = nodes[0].1.propose_within(&remove, SOON).await;
-    assert!(matches!(removed, Ok(Outcome::Done { .. })), "{removed:?}");
+    assert_done(&nodes[0].1.propose_within(&remove, SOON).await);
     for (_, handle) in &nodes {
         until(handle, |view| view.nodes[&node].state == NodeState::Gone).await;
     }
@@ -58,8 +57,7 @@ async fn a_node_stays_while_the_successor_of_a_lost_replica_does_not_vote() {
         replicas: vec![replicas[1].id],
     };
     for command in [Command::ShardBegun { shard }, lost] {
-        let done = handle.propose(&command).await;
-        assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+        assert_done(&handle.propose(&command).await);
     }
     let node = replicas[2].node;
     let said = handle.propose(&Command::RemoveNode { node }).await.unwrap();
@@ -76,8 +74,7 @@ async fn nodes_that_were_given_up_behind_a_partition_are_no_second_cluster() {
     let lost: BTreeSet<NodeId> = nodes.iter().map(|(_, h)| h.identity().node).collect();
     handle.repair_meta(lost).await.unwrap();
     // The other two nodes still form a majority, and are unaware of the repair.
-    let done = nodes[0].1.propose_within(&policy(5), SOON).await;
-    assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+    assert_done(&nodes[0].1.propose_within(&policy(5), SOON).await);
     world.net.cut("n1", Cut::Nothing);
     let ended = nodes.into_iter().map(async |node| {
         let why = Refusal::DataLoss {
@@ -86,8 +83,7 @@ async fn nodes_that_were_given_up_behind_a_partition_are_no_second_cluster() {
         is_sent_away(&world, node, &why).await;
     });
     futures_util::future::join_all(ended).await;
-    let done = handle.propose_within(&policy(6), SOON).await;
-    assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+    assert_done(&handle.propose_within(&policy(6), SOON).await);
 }
 
 #[tokio::test]
@@ -116,8 +112,7 @@ async fn a_node_of_which_an_operator_was_told_that_it_stays_is_not_removed() {
         successor: None,
     };
     for command in [departs.clone(), Command::Stay { node }, departs] {
-        let done = handle.propose(&command).await;
-        assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
+        assert_done(&handle.propose(&command).await);
         if matches!(command, Command::Stay { .. }) {
             go.add_permits(1);
         } else {
@@ -134,12 +129,9 @@ async fn a_node_of_which_an_operator_was_told_that_it_stays_is_not_removed() {
 async fn a_node_that_joins_anew_under_its_old_name_is_nobodys_copy() {
     let world = World::of(&THREE, 59).admitting(Admission::Open);
     let mut nodes = world.found(1).await;
-    let (old, handle) = nodes.remove(2);
-    let node = handle.identity().node;
-    old.kill(Some(handle)).await;
+    let node = stop(&mut nodes, "n3").await.node;
     let remove = Command::RemoveNode { node };
-    let removed = nodes[0].1.propose_within(&remove, SOON).await;
-    assert!(matches!(removed, Ok(Outcome::Done { .. })), "{removed:?}");
+    assert_done(&nodes[0].1.propose_within(&remove, SOON).await);
     world.wipe("n3");
     let anew = world.boot("n3");
     let handle = anew.join().await;

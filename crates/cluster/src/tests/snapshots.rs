@@ -1,6 +1,6 @@
 //! Tests that the metadata log is compacted, and that a late node catches up from a snapshot.
 
-use super::world::{World, reached, until};
+use super::world::{World, admit, reached, until};
 use super::{THREE, policy};
 
 #[tokio::test]
@@ -17,11 +17,7 @@ async fn a_node_that_joins_late_learns_the_view_by_a_snapshot() {
         reached(|| begun(handle.status())).await;
     }
     let new = world.boot("n4");
-    let admitting = async {
-        reached(|| new.cluster.stage().is_some()).await;
-        first.admit("n4:7070").await.unwrap()
-    };
-    let (handle, _) = tokio::join!(new.join(), admitting);
+    let handle = admit(first, &new).await;
     // Check that it did not simply read the whole log.
     reached(|| begun(handle.status())).await;
     let wanted = first.view().borrow().version;

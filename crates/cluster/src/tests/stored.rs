@@ -6,7 +6,7 @@ use fanfare_core::view::{Command, View};
 use fanfare_rpc::convert::stored;
 
 /// Encodes commands and views as real nodes do.
-pub(super) struct Stored;
+pub(crate) struct Stored;
 
 impl Codec<Command> for Stored {
     fn encode(&self, command: &Command) -> Bytes {

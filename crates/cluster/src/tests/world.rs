@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use fanfare_consensus::barrier::Barriers;
 use fanfare_consensus::{
-    GroupConfig, GroupDeps, GroupId, Pace, RaftServer, Reserve, Store, StoreOptions,
+    GroupConfig, GroupDeps, GroupId, Identity, Pace, RaftServer, Reserve, Store, StoreOptions,
 };
 use fanfare_core::id::{NodeId, ReplicaId};
-use fanfare_core::view::{Addresses, View};
+use fanfare_core::view::{Addresses, Outcome, View};
 use fanfare_host::{Clock, RealClock, RealDisk, Rng, SeededRng, Tasks};
 use fanfare_rpc::members::ReplicaStatus;
 use futures_util::future::BoxFuture;
@@ -20,7 +20,8 @@ use tokio_util::sync::CancellationToken;
 use super::net::{Caller, Link, Net};
 use super::stored::Stored;
 use crate::{
-    Admission, Cluster, ClusterHandle, Config, Deps, InitError, Routes, StartError, Times,
+    Admission, Cluster, ClusterHandle, Config, Deps, InitError, ProposeFailed, Routes, StartError,
+    Times,
 };
 
 /// A timeout that only a hung test exceeds.
@@ -296,6 +297,47 @@ impl Node {
         ended.unwrap_or_else(|_| panic!("{} leaves tasks behind", self.name));
         self.store.close().await;
     }
+}
+
+/// Stops the node `name` and removes it from `nodes`. Returns its last identity.
+pub(super) async fn stop(nodes: &mut Vec<(Node, ClusterHandle)>, name: &str) -> Identity {
+    let at = nodes.iter().position(|(node, _)| node.name == name);
+    let (node, handle) = nodes.remove(at.unwrap());
+    let identity = handle.identity();
+    node.kill(Some(handle)).await;
+    identity
+}
+
+/// Starts a node that must be refused, and returns the error. If no peer responds during startup,
+/// the refusal comes at registration.
+pub(super) async fn refused(node: Node) -> StartError {
+    let started = node.start().await;
+    let (handle, refused) = match started {
+        Err(why) => (None, Err(why)),
+        Ok(handle) => {
+            let refused = ready(&handle).await;
+            (Some(handle), refused)
+        }
+    };
+    node.kill(handle).await;
+    refused.expect_err("it started")
+}
+
+/// Starts an empty node, has `member` admit it, and waits until it is registered.
+pub(super) async fn admit(member: &ClusterHandle, new: &Node) -> ClusterHandle {
+    let admitting = async {
+        reached(|| new.cluster.stage().is_some()).await;
+        member.admit(&new.address).await.unwrap()
+    };
+    let (handle, admitted) = tokio::join!(new.join(), admitting);
+    assert_eq!(handle.identity().node, admitted);
+    handle
+}
+
+/// Asserts that a proposal was applied.
+#[track_caller]
+pub(super) fn assert_done(result: &Result<Outcome, ProposeFailed>) {
+    assert!(matches!(result, Ok(Outcome::Done { .. })), "{result:?}");
 }
 
 /// Waits until the node is registered.

@@ -3,29 +3,20 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::gap::{Answer, Policy};
-use crate::id::{ShardId, Term};
+use crate::gap::Answer;
+use crate::id::ShardId;
 use crate::link::{LeaderMessage, digest_term};
-use crate::message::{Content, Meta};
+use crate::testing::{self, resumed};
 
 const EPOCH: u64 = 7;
 const TOPIC: u64 = 99;
 const NOW: Duration = Duration::from_secs(5);
 
 fn message(epoch: u64, offset: u64, bytes: usize) -> Arc<Message> {
-    let content = Content {
-        payload: Bytes::from(vec![0; bytes]),
-        meta: Arc::new(Meta::default()),
-    };
-    Arc::new(Message {
-        position: Position::new(epoch, offset),
-        wall_ms: 0,
-        content,
-    })
+    testing::message(Position::new(epoch, offset), vec![0; bytes])
 }
 
 fn messages(offsets: std::ops::RangeInclusive<u64>) -> Vec<Arc<Message>> {
@@ -33,14 +24,7 @@ fn messages(offsets: std::ops::RangeInclusive<u64>) -> Vec<Arc<Message>> {
 }
 
 fn state(head: u64) -> Resumed {
-    Resumed {
-        answer: Answer::Latest,
-        term: Term(1),
-        head: Position::new(EPOCH, head),
-        start: Position::new(EPOCH, 1),
-        exists: true,
-        policy: Policy::default(),
-    }
+    resumed(Answer::Latest, Position::new(EPOCH, head))
 }
 
 fn page(after: u64, to: u64, head: u64) -> Option<Page> {
@@ -88,7 +72,7 @@ fn offers_at_or_below_the_position_are_dropped() {
     let answer = listeners.attach(alice(), after, &state(5), page(3, 5, 5));
     assert!(matches!(answer.live, Live::Yes(run) if run.end() == Position::new(EPOCH, 5)));
     assert_eq!(offsets(&listeners.offer(&messages(4..=6))), [6]);
-    assert_eq!(offsets(&listeners.offer(&messages(5..=6))), []);
+    assert!(offsets(&listeners.offer(&messages(5..=6))).is_empty());
 }
 
 #[test]
@@ -159,19 +143,26 @@ fn unlinking_removes_only_that_links_listeners() {
     assert_eq!(listeners.iter().collect::<Vec<_>>(), [bob]);
 }
 
+/// Returns an outbox that has queued the response to one attachment.
+fn outbox() -> Outbox {
+    let mut outbox = Outbox::default();
+    let attached = Listeners::default().attach(alice(), None, &state(0), None);
+    outbox.attached(ShardId(0), TOPIC, attached);
+    outbox
+}
+
+/// Returns a run of one message.
+fn run(offset: u64, bytes: usize) -> Run {
+    Run {
+        after: Position::new(EPOCH, offset - 1),
+        messages: vec![message(EPOCH, offset, bytes)],
+    }
+}
+
 #[test]
 fn responses_overtake_runs_that_have_no_credit() {
-    let mut outbox = Outbox::default();
-    let mut listeners = Listeners::default();
-    outbox.attached(
-        ShardId(0),
-        TOPIC,
-        listeners.attach(alice(), None, &state(0), None),
-    );
-    let big = |offset| Run {
-        after: Position::new(EPOCH, offset - 1),
-        messages: vec![message(EPOCH, offset, 3 << 20)],
-    };
+    let mut outbox = outbox();
+    let big = |offset| run(offset, 3 << 20);
     for offset in 1..=2 {
         assert_eq!(outbox.run(AttachId(1), big(offset), NOW), Pushed::Queued);
     }
@@ -203,25 +194,9 @@ fn responses_overtake_runs_that_have_no_credit() {
 
 #[test]
 fn too_much_waiting_ends_the_attachment_as_lagging() {
-    let mut outbox = Outbox::default();
-    let mut listeners = Listeners::default();
-    outbox.attached(
-        ShardId(0),
-        TOPIC,
-        listeners.attach(alice(), None, &state(0), None),
-    );
+    let mut outbox = outbox();
     let pushed: Vec<_> = (1..=8)
-        .map(|offset| {
-            let after = Position::new(EPOCH, offset - 1);
-            outbox.run(
-                AttachId(1),
-                Run {
-                    after,
-                    messages: vec![message(EPOCH, offset, 1 << 20)],
-                },
-                NOW,
-            )
-        })
+        .map(|offset| outbox.run(AttachId(1), run(offset, 1 << 20), NOW))
         .collect();
     assert_eq!(pushed.iter().filter(|p| **p == Pushed::Queued).count(), 4);
     let said: Vec<_> = std::iter::from_fn(|| outbox.next_message()).collect();

@@ -1,49 +1,21 @@
 //! Tests of shard shares when node budgets differ, are not reported yet, or are too small for a
 //! rule.
 
-use std::collections::BTreeSet;
-
 use super::*;
-use crate::id::{ClusterId, DiskId, Generation, ReplicaId};
-use crate::level;
-use crate::placement;
-use crate::view::{Addresses, Bootstrap, Command, NewNode, Outcome, Refusal, Replica};
-
-fn cluster(nodes: u64, shards: u32) -> View {
-    let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
-    let node = |id: &NodeId| NewNode {
-        id: *id,
-        name: format!("n{id}"),
-        disk: DiskId(u128::from(id.0)),
-        level: level::KNOWN,
-        addresses: Addresses {
-            peer: format!("n{id}:7070"),
-            ..Addresses::default()
-        },
-    };
-    let meta = |id: &NodeId| Replica {
-        id: ReplicaId(id.0),
-        node: *id,
-    };
-    let mut view = View::empty();
-    let made = view.apply(&Command::Bootstrap(Bootstrap {
-        cluster: ClusterId(7),
-        level: level::KNOWN,
-        payload_limit: 65_536,
-        nodes: ids.iter().map(node).collect(),
-        meta: ids.iter().map(meta).collect(),
-        shards: placement::first(&ids, shards),
-    }));
-    assert_eq!(made, Outcome::Done { version: 1 });
-    view
-}
+use crate::id::Generation;
+use crate::testing::{cluster, done, started};
+use crate::view::{Command, Outcome, Refusal};
 
 fn tell(view: &mut View, node: u64, history: u64) -> Outcome {
-    view.apply(&Command::SetBudget {
+    view.apply(&set_budget(node, history))
+}
+
+fn set_budget(node: u64, history: u64) -> Command {
+    Command::SetBudget {
         node: NodeId(node),
         generation: Generation(0),
         history,
-    })
+    }
 }
 
 #[test]
@@ -51,10 +23,7 @@ fn a_shards_share_is_the_smallest_over_its_nodes() {
     let mut view = cluster(3, 4);
     assert_eq!(share(&view, ShardId(0), 40), 10, "nobody has told a budget");
     for (node, budget) in [(1, 4_000), (2, 2_000), (3, 8_000)] {
-        assert!(matches!(
-            tell(&mut view, node, budget),
-            Outcome::Done { .. }
-        ));
+        done(&mut view, &set_budget(node, budget));
     }
     // Each node holds all four shards.
     assert_eq!(share(&view, ShardId(0), 40), 500);
@@ -93,13 +62,7 @@ fn a_budget_is_recorded_once_and_not_from_an_older_generation() {
     let mut view = cluster(1, 1);
     assert_eq!(tell(&mut view, 1, 1_000), Outcome::Done { version: 2 });
     assert_eq!(tell(&mut view, 1, 1_000), Outcome::Done { version: 2 });
-    view.apply(&Command::NodeStarted {
-        node: NodeId(1),
-        generation: Generation(2),
-        disk: DiskId(1),
-        level: level::KNOWN,
-        addresses: view.nodes[&NodeId(1)].addresses.clone(),
-    });
+    view.apply(&started(1, 2));
     let refused = tell(&mut view, 1, 5);
     let recorded = Generation(2);
     let node = NodeId(1);
@@ -126,10 +89,7 @@ fn a_rule_above_the_share_is_refused_with_the_limit() {
 fn the_fullest_shard_is_the_one_that_will_drop_messages_first() {
     let mut view = cluster(4, 8);
     for (node, budget) in [(1, 600), (2, 6_000), (3, 6_000), (4, 6_000)] {
-        assert!(matches!(
-            tell(&mut view, node, budget),
-            Outcome::Done { .. }
-        ));
+        done(&mut view, &set_budget(node, budget));
     }
     let small = |shard: &ShardId| view.shard(*shard).unwrap().on(NodeId(1)).is_some();
     let shards: Vec<ShardId> = view.shards.iter().map(|row| row.id).collect();

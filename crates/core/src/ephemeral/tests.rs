@@ -3,14 +3,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
 use crate::gap::{Answer, TrimmedBy};
-use crate::message::{Ack, Content, Meta};
 use crate::rule::Class;
 use crate::shard::Refused;
+use crate::testing;
 
 const EPOCH: u64 = 7;
 
@@ -26,26 +25,12 @@ fn stream(retain_count: u64) -> Ephemeral {
     Ephemeral::new(name, Epoch(EPOCH), rules, Secret([1; 32]))
 }
 
-fn draft(payload: &'static str) -> Draft {
-    Draft {
-        topic: "cursors".parse().unwrap(),
-        content: Content {
-            payload: Bytes::from_static(payload.as_bytes()),
-            meta: Arc::new(Meta::default()),
-        },
-        key: None,
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
-    }
+fn draft(payload: &str) -> Draft {
+    testing::draft("cursors", payload)
 }
 
-fn keyed(payload: &'static str, key: &'static str) -> Draft {
-    let key = Key::new(Bytes::from_static(key.as_bytes())).unwrap();
-    Draft {
-        key: Some(key),
-        ..draft(payload)
-    }
+fn keyed(payload: &str, key: &str) -> Draft {
+    testing::keyed("cursors", payload, key)
 }
 
 fn at(offset: u64) -> Position {
@@ -115,12 +100,7 @@ fn telemetry_with_a_key_each_millisecond_is_taken_for_longer_than_the_window() {
     let name = "telemetry".parse().unwrap();
     let mut stream = Ephemeral::new(name, Epoch(EPOCH), rules, Secret([1; 32]));
     for now in 0..window + 5_000 {
-        let key = Key::new(Bytes::from(now.to_string())).unwrap();
-        let measured = Draft {
-            key: Some(key),
-            ..draft("21.5")
-        };
-        let appended = stream.append(&measured, now, 0);
+        let appended = stream.append(&keyed("21.5", &now.to_string()), now, 0);
         assert!(appended.message.is_some(), "{now}: {:?}", appended.outcome);
     }
 }
@@ -217,12 +197,7 @@ fn an_idle_stream_resumes_where_it_ended() {
         resumed.answer
     };
     assert_eq!(answer(&stream, 2), Answer::Recovered(at(2)));
-    let missed = Gap {
-        reason: GapReason::Trimmed(TrimmedBy::Age),
-        from: at(1),
-        to: at(2),
-        missed: Some(1),
-    };
+    let missed = testing::trimmed(TrimmedBy::Age, at(1), at(2));
     assert_eq!(answer(&stream, 1), Answer::Gap(missed));
     let placed = stream.append(&keyed("c", "c"), 90_000, 0);
     assert_eq!(placed.message.unwrap().position, at(3));

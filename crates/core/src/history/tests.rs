@@ -4,13 +4,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::gap::{Gap, GapReason};
-use crate::message::Meta;
 
 fn content(size: usize, fill: u8) -> Content {
-    Content {
-        payload: Bytes::from(vec![fill; size]),
-        meta: Arc::new(Meta::default()),
-    }
+    crate::testing::content(vec![fill; size])
 }
 
 #[derive(Clone, Debug)]

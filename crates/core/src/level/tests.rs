@@ -1,75 +1,17 @@
 //! Tests of clusters that run two releases: which commands wait, are refused, or keep their
 //! meaning.
 
-use std::collections::BTreeSet;
-
 use super::*;
-use crate::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId};
-use crate::placement;
-use crate::view::{
-    Addresses, Bootstrap, Command, NewNode, Outcome, Placement, Refusal, Replica, View,
-};
+use crate::id::{Generation, NodeId, ShardId};
+use crate::testing::{cluster_at, done, node, refused, started_with};
+use crate::view::{Command, Node, Outcome, Placement, Refusal, View};
 
-fn addresses(id: NodeId) -> Addresses {
-    Addresses {
-        peer: format!("n{id}:7070"),
-        ..Addresses::default()
-    }
-}
-
-/// Returns a cluster at this level whose nodes all support the highest level.
 fn cluster(nodes: u64, level: u32) -> View {
-    let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
-    let node = |id: &NodeId| NewNode {
-        id: *id,
-        name: format!("n{id}"),
-        disk: DiskId(u128::from(id.0)),
-        level: KNOWN,
-        addresses: addresses(*id),
-    };
-    let meta = |id: &NodeId| Replica {
-        id: ReplicaId(id.0),
-        node: *id,
-    };
-    let mut view = View::empty();
-    let bootstrap = Bootstrap {
-        cluster: ClusterId(42),
-        level,
-        payload_limit: 65_536,
-        nodes: ids.iter().map(node).collect(),
-        meta: ids.iter().map(meta).collect(),
-        shards: placement::first(&ids, 4),
-    };
-    done(&mut view, &Command::Bootstrap(bootstrap));
-    view
+    cluster_at(level, nodes, 4)
 }
 
-fn done(view: &mut View, command: &Command) {
-    let outcome = view.apply(command);
-    assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
-}
-
-/// Returns the refusal of a command, and checks that the view is unchanged.
-fn refused(view: &mut View, command: &Command) -> Refusal {
-    let before = view.clone();
-    let outcome = view.apply(command);
-    assert_eq!(*view, before, "a refused command changed the view");
-    match outcome {
-        Outcome::Refused(refusal) => refusal,
-        other @ (Outcome::Done { .. } | Outcome::Added { .. }) => {
-            panic!("{command:?} gave {other:?}")
-        }
-    }
-}
-
-fn started(node: u64, generation: u64, level: u32) -> Command {
-    Command::NodeStarted {
-        node: NodeId(node),
-        generation: Generation(generation),
-        disk: DiskId(u128::from(node)),
-        level,
-        addresses: addresses(NodeId(node)),
-    }
+fn started(id: u64, generation: u64, level: u32) -> Command {
+    started_with(generation, Node { level, ..node(id) })
 }
 
 #[test]

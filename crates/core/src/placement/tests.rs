@@ -4,64 +4,19 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::id::ReplicaId;
-use crate::id::{ClusterId, DiskId};
-use crate::level::KNOWN;
-use crate::view::{Addresses, Bootstrap, Command, NewNode, Outcome};
+use crate::testing::{self, done, finish_moves, running_cluster as cluster};
+use crate::view::Command;
 
 fn ids(nodes: u64) -> BTreeSet<NodeId> {
     (1..=nodes).map(NodeId).collect()
 }
 
-fn cluster(nodes: u64, shards: u32) -> View {
-    let node = |id: NodeId| NewNode {
-        id,
-        name: format!("n{id}"),
-        disk: DiskId(u128::from(id.0)),
-        level: KNOWN,
-        addresses: Addresses {
-            peer: format!("n{id}:7070"),
-            ..Addresses::default()
-        },
-    };
-    let mut view = View::empty();
-    let made = view.apply(&Command::Bootstrap(Bootstrap {
-        cluster: ClusterId(7),
-        level: KNOWN,
-        payload_limit: 65_536,
-        nodes: ids(nodes).into_iter().map(node).collect(),
-        meta: ids(nodes)
-            .into_iter()
-            .map(|node| Replica {
-                id: ReplicaId(node.0),
-                node,
-            })
-            .collect(),
-        shards: first(&ids(nodes), shards),
-    }));
-    assert_eq!(made, Outcome::Done { version: 1 });
-    for shard in 0..shards {
-        view.apply(&Command::ShardBegun {
-            shard: ShardId(shard),
-        });
-    }
-    view
+fn join(view: &mut View, name: &str) -> NodeId {
+    testing::join(view, name).0
 }
 
-fn join(view: &mut View, name: &str) -> NodeId {
-    let joined = view.apply(&Command::AddNode {
-        name: name.to_owned(),
-        disk: DiskId(99),
-        level: KNOWN,
-        addresses: Addresses {
-            peer: "x:1".to_owned(),
-            ..Addresses::default()
-        },
-    });
-    let Outcome::Added { node, .. } = joined else {
-        panic!("not added: {joined:?}")
-    };
-    node
+fn voters(view: &View) -> Vec<u64> {
+    meta_voters(view).iter().map(|r| r.node.0).collect()
 }
 
 /// Applies the plan and returns the number of replicas that moved.
@@ -73,18 +28,9 @@ fn follow(view: &mut View, away: &BTreeSet<NodeId>) -> usize {
         moved += row.nodes.iter().filter(|id| old.on(**id).is_none()).count();
     }
     if !rows.is_empty() {
-        let placed = view.apply(&Command::Place {
-            base: view.version,
-            rows,
-        });
-        assert!(matches!(placed, Outcome::Done { .. }), "{placed:?}");
-        for row in view.shards.clone() {
-            let replicas = row.leaving.iter().map(|r| r.id).collect();
-            view.apply(&Command::Left {
-                shard: row.id,
-                replicas,
-            });
-        }
+        let base = view.version;
+        done(view, &Command::Place { base, rows });
+        finish_moves(view);
     }
     moved
 }
@@ -262,10 +208,7 @@ fn a_departing_nodes_replicas_go_to_its_successor_where_possible() {
         successor,
     };
     let held = seats(&view, &ids(1))[&NodeId(1)];
-    assert!(matches!(
-        view.apply(&depart(Some(successor))),
-        Outcome::Done { .. }
-    ));
+    done(&mut view, &depart(Some(successor)));
     follow(&mut view, &BTreeSet::new());
     assert!(!view.holds_replicas(NodeId(1)), "{:?}", view.shards);
     assert!(seats(&view, &BTreeSet::from([successor]))[&successor] >= held);
@@ -296,12 +239,6 @@ fn a_departing_node_is_a_metadata_voter_only_as_a_last_resort() {
         node: NodeId(1),
         successor: None,
     });
-    let voters = |view: &View| {
-        meta_voters(view)
-            .iter()
-            .map(|r| r.node.0)
-            .collect::<Vec<_>>()
-    };
     assert_eq!(voters(&view), [2, 3, 4]);
     view.apply(&Command::RecordDataLoss { node: NodeId(4) });
     assert_eq!(voters(&view), [2, 3, 1]);
@@ -322,12 +259,6 @@ fn a_shard_that_has_not_begun_stays_where_it_is() {
 #[test]
 fn three_vote_in_the_metadata_group_and_a_lost_one_is_replaced_by_the_next() {
     let mut view = cluster(5, 1);
-    let voters = |view: &View| {
-        meta_voters(view)
-            .iter()
-            .map(|r| r.node.0)
-            .collect::<Vec<_>>()
-    };
     assert_eq!(voters(&view), [1, 2, 3]);
     view.apply(&Command::RecordDataLoss { node: NodeId(2) });
     assert_eq!(voters(&view), [1, 3, 4]);

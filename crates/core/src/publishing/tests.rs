@@ -1,17 +1,11 @@
 //! Tests of publishing with redirects, broken links and deadlines.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-
 use super::*;
 use crate::id::Term;
 use crate::link::Redirect;
-use crate::message::{Ack, Content, Key, Meta};
 use crate::name::TopicName;
 use crate::position::Position;
-use crate::receipt::Reached;
-use crate::rule::Class;
+use crate::testing;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
@@ -35,16 +29,10 @@ pub(super) fn ms(n: u64) -> Duration {
 }
 
 pub(super) fn draft(id: u64, topic: &str, keyed: bool) -> Draft {
-    Draft {
-        topic: topic.parse().unwrap(),
-        content: Content {
-            payload: Bytes::copy_from_slice(&id.to_be_bytes()),
-            meta: Arc::new(Meta::default()),
-        },
-        key: keyed.then(|| Key::new(Bytes::copy_from_slice(&id.to_be_bytes())).unwrap()),
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
+    let id = id.to_be_bytes();
+    match keyed {
+        true => testing::keyed(topic, id, id),
+        false => testing::draft(topic, id),
     }
 }
 
@@ -53,14 +41,7 @@ pub(super) fn id_of(draft: &Draft) -> u64 {
 }
 
 pub(super) fn receipt(topic: &TopicName, offset: u64) -> Receipt {
-    Receipt {
-        topic: topic.clone(),
-        position: Some(Position::new(1, offset)),
-        class: Class::Durable,
-        reached: Reached::Durable,
-        duplicate: false,
-        dedup_remaining_ms: None,
-    }
+    testing::receipt(topic, Position::new(1, offset))
 }
 
 fn placed(request: &PublishRequest, offset: u64) -> PublishAnswer {
@@ -107,20 +88,25 @@ fn answers(publishing: &mut Publishing) -> Vec<(u64, &'static str)> {
     answers.collect()
 }
 
+/// Takes the effects so far, and checks that they are one leader lookup.
+fn assert_seeks(publishing: &mut Publishing, ask: bool) {
+    let effects: Vec<_> = publishing.effects().collect();
+    assert_eq!(effects, [Effect::Seek { shard: SHARD, ask }]);
+}
+
+/// Takes the effects so far, and counts the leader lookups among them.
+fn seeks(publishing: &mut Publishing) -> usize {
+    let is_seek = |effect: &Effect| matches!(effect, Effect::Seek { .. });
+    publishing.effects().filter(is_seek).count()
+}
+
 /// Returns a state with A as the leader, after sending it one draft per element of `keyed`.
 fn sent_to_a(keyed: &[bool]) -> (Publishing, Vec<PublishRequest>) {
     let mut publishing = Publishing::default();
     for (id, keyed) in (1..).zip(keyed) {
         publishing.submit(ms(0), 7, SHARD, draft(id, "news", *keyed), ms(5_000));
     }
-    let seeks: Vec<_> = publishing.effects().collect();
-    assert_eq!(
-        seeks,
-        [Effect::Seek {
-            shard: SHARD,
-            ask: false
-        }]
-    );
+    assert_seeks(&mut publishing, false);
     publishing.leader(ms(0), SHARD, Some(redirect(Some(A), 1)));
     let sent = take_all(&mut publishing, ms(0), A);
     assert_eq!(sent.len(), keyed.len());
@@ -233,28 +219,14 @@ fn a_redirect_loop_backs_off() {
     let wake = publishing.next_wake().unwrap();
     assert!(wake > ms(2) && wake < ms(50), "{wake:?}");
     publishing.tick(wake);
-    let seeks: Vec<_> = publishing.effects().collect();
-    assert_eq!(
-        seeks,
-        [Effect::Seek {
-            shard: SHARD,
-            ask: true
-        }]
-    );
+    assert_seeks(&mut publishing, true);
 }
 
 #[test]
 fn a_silent_leader_is_left_for_one_of_a_newer_term() {
     let (mut publishing, _) = sent_to_a(&[true, false]);
     publishing.tick(ms(1_000));
-    let seeks: Vec<_> = publishing.effects().collect();
-    assert_eq!(
-        seeks,
-        [Effect::Seek {
-            shard: SHARD,
-            ask: true
-        }]
-    );
+    assert_seeks(&mut publishing, true);
     publishing.leader(ms(1_001), SHARD, Some(redirect(Some(A), 1)));
     assert!(
         take_all(&mut publishing, ms(1_001), A).is_empty(),
@@ -277,10 +249,7 @@ fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
         assert_eq!(take_all(&mut publishing, now, A).len(), 1);
         now += ms(300);
         publishing.tick(now);
-        let seeks = publishing
-            .effects()
-            .filter(|e| matches!(e, Effect::Seek { .. }));
-        if seeks.count() > 0 {
+        if seeks(&mut publishing) > 0 {
             break now;
         }
         assert!(now < ms(3_000), "nobody asks");
@@ -293,10 +262,7 @@ fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
     publishing.submit(now, 7, SHARD, draft(3, "news", true), now + ms(300));
     take_all(&mut publishing, now, A);
     publishing.tick(now + ms(299));
-    let seeks = publishing
-        .effects()
-        .filter(|e| matches!(e, Effect::Seek { .. }));
-    assert_eq!(seeks.count(), 0);
+    assert_eq!(seeks(&mut publishing), 0);
 }
 
 #[test]
@@ -308,10 +274,7 @@ fn a_stale_leader_is_ignored_until_it_must_have_stepped_down() {
     publishing.link_lost(ms(2), B);
     let mut now = ms(2);
     loop {
-        let seeks = publishing
-            .effects()
-            .filter(|e| matches!(e, Effect::Seek { .. }));
-        for _ in 0..seeks.count() {
+        for _ in 0..seeks(&mut publishing) {
             publishing.leader(now, SHARD, Some(redirect(Some(A), 1)));
         }
         if !take_all(&mut publishing, now, A).is_empty() {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::gap::TrimmedBy;
+use crate::testing::trimmed;
 
 fn span(after: (u64, u64), first: (u64, u64), count: u32) -> Span {
     Span {
@@ -97,12 +98,7 @@ fn a_tail_answers_only_while_it_is_live_and_holds_all() {
 #[test]
 fn a_gap_is_delivered_only_to_readers_at_its_start() {
     let mut tail = tail();
-    let gap = Gap {
-        reason: GapReason::Trimmed(TrimmedBy::Age),
-        from: at(7, 44),
-        to: at(7, 50),
-        missed: Some(6),
-    };
+    let gap = trimmed(TrimmedBy::Age, at(7, 44), at(7, 50));
     tail.push_gap(gap);
     tail.push_run(span((7, 50), (7, 51), 1), "51", 10).unwrap();
     assert_eq!(found(&tail, at(7, 44)), "gap");
@@ -115,12 +111,7 @@ fn a_gap_is_delivered_only_to_readers_at_its_start() {
 #[test]
 fn a_backward_gap_is_delivered_too() {
     let mut tail = tail();
-    let gap = Gap {
-        reason: GapReason::PositionAhead,
-        from: at(7, 44),
-        to: at(7, 42),
-        missed: None,
-    };
+    let gap = Gap::new(GapReason::PositionAhead, at(7, 44), at(7, 42));
     tail.push_gap(gap);
     assert_eq!(found(&tail, at(7, 44)), "gap");
     assert_eq!(found(&tail, at(7, 42)), "head");

@@ -8,9 +8,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::gap::{Answer, GapReason, TrimmedBy};
 use crate::id::Term;
-use crate::message::{Content, Message, Meta};
 use crate::position::Epoch;
 use crate::relay::{Misfit, Tail};
+use crate::testing;
 
 mod world;
 
@@ -93,12 +93,8 @@ fn resumed(answer: Answer, head: Position, slow: Slow) -> Resumed {
         ..Policy::default()
     };
     Resumed {
-        answer,
-        start: at(7, 1),
-        head,
-        exists: true,
         policy,
-        term: Term(1),
+        ..testing::resumed(answer, head)
     }
 }
 
@@ -115,6 +111,16 @@ fn push(tail: &mut Tail<Numbers>, first: u64, last: u64) -> Option<Block<Numbers
     let (span, run) = numbers(&positions)?;
     tail.push_run(span, run.clone(), 1).unwrap();
     Some(Block::Run(span, run))
+}
+
+/// Returns an empty tail, a reader with this much room, and a subscription that is live at 7-0.
+fn live(room: u32, slow: Slow) -> (Tail<Numbers>, Reader, Subscription<Numbers>) {
+    let (tail, mut reader) = (tail_of(0), Reader::with_room(room));
+    reader.at = at(7, 0);
+    let mut subscription = Subscription::default();
+    subscription.begin(&resumed(Answer::Latest, at(7, 0), slow));
+    assert_eq!(subscription.drain(&tail, &mut reader), Drained::Head);
+    (tail, reader, subscription)
 }
 
 #[test]
@@ -162,11 +168,7 @@ fn a_run_that_the_pump_already_delivered_is_ignored() {
 
 #[test]
 fn a_blocked_subscription_is_behind_and_goes_on_inside_the_run() {
-    let (mut tail, mut reader) = (tail_of(0), Reader::with_room(2));
-    reader.at = at(7, 0);
-    let mut subscription = Subscription::default();
-    subscription.begin(&resumed(Answer::Latest, at(7, 0), Slow::CatchUp));
-    assert_eq!(subscription.drain(&tail, &mut reader), Drained::Head);
+    let (mut tail, mut reader, mut subscription) = live(2, Slow::CatchUp);
     let block = push(&mut tail, 1, 3).unwrap();
     assert!(subscription.offer(&block, &mut reader));
     assert_eq!(subscription.drain(&tail, &mut reader), Drained::Blocked);
@@ -199,11 +201,7 @@ fn a_gap_of_the_answer_is_the_first_item() {
 
 #[test]
 fn a_slow_session_of_a_conflating_topic_skips_to_the_newest() {
-    let (mut tail, mut reader) = (tail_of(0), Reader::with_room(0));
-    reader.at = at(7, 0);
-    let mut subscription = Subscription::default();
-    subscription.begin(&resumed(Answer::Latest, at(7, 0), Slow::Conflate));
-    assert_eq!(subscription.drain(&tail, &mut reader), Drained::Head);
+    let (mut tail, mut reader, mut subscription) = live(0, Slow::Conflate);
     let block = push(&mut tail, 1, 8).unwrap();
     assert!(subscription.offer(&block, &mut reader));
     reader.room = 9;
@@ -219,11 +217,7 @@ fn a_slow_session_of_a_conflating_topic_skips_to_the_newest() {
 
 #[test]
 fn a_slow_session_follows_its_topics_changed_rules() {
-    let (mut tail, mut reader) = (tail_of(0), Reader::with_room(0));
-    reader.at = at(7, 0);
-    let mut subscription = Subscription::default();
-    subscription.begin(&resumed(Answer::Latest, at(7, 0), Slow::CatchUp));
-    assert_eq!(subscription.drain(&tail, &mut reader), Drained::Head);
+    let (mut tail, mut reader, mut subscription) = live(0, Slow::CatchUp);
     let block = push(&mut tail, 1, 8).unwrap();
     assert!(subscription.offer(&block, &mut reader));
     subscription.set_policy(Policy {

@@ -438,11 +438,11 @@ fn is_valid(new: &Bootstrap) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::tests::{addresses, cluster, done, refused, started};
+    use crate::testing::{addresses, cluster, done, refused, started};
 
     #[test]
     fn the_same_start_of_another_machine_is_refused() {
-        let mut view = cluster(3);
+        let mut view = cluster(3, 4);
         let version = done(&mut view, &started(2, 1));
         let mut copied = started(2, 1);
         if let Command::NodeStarted { addresses: at, .. } = &mut copied {

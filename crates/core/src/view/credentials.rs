@@ -72,8 +72,8 @@ impl View {
 mod tests {
     use super::*;
     use crate::grant::Grants;
+    use crate::testing::{cluster, done, refused};
     use crate::view::Command;
-    use crate::view::tests::{cluster, done, refused};
 
     const DAY: u64 = 86_400_000;
 
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_key_has_a_name_of_its_own_until_it_is_deleted() {
-        let mut view = cluster(1);
+        let mut view = cluster(1, 4);
         let billing = put(1, key("billing", 0, None));
         let version = done(&mut view, &billing);
         assert_eq!(done(&mut view, &billing), version, "said again");
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_full_table_drops_expired_keys() {
-        let mut view = cluster(1);
+        let mut view = cluster(1, 4);
         for n in 1..=Credentials::MAX_KEYS as u64 {
             let end = (n == 7).then_some(DAY);
             done(&mut view, &put(n, key(&format!("k{n}"), 0, end)));
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn revocations_live_as_long_as_the_tokens_they_end() {
-        let mut view = cluster(1);
+        let mut view = cluster(1, 4);
         let version = done(&mut view, &revoke("anna", 1_000));
         assert_eq!(done(&mut view, &revoke("anna", 1_000)), version);
         done(&mut view, &revoke("anna", 5_000));

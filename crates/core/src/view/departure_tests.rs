@@ -1,7 +1,7 @@
 //! Tests of nodes that leave permanently, and of replicas that leave their groups.
 
-use super::tests::{begin_all, cluster, done, refused, started};
 use super::*;
+use crate::testing::{cluster, done, finish_moves, join, refused, running_cluster, started};
 
 fn depart(node: u64, successor: Option<u64>) -> Command {
     Command::Depart {
@@ -36,18 +36,9 @@ fn move_all(view: &mut View, from: u64, to: u64) {
     done(view, &Command::Place { base, rows });
 }
 
-fn let_go(view: &mut View) {
-    for row in view.shards.clone() {
-        let replicas = row.leaving.iter().map(|r| r.id).collect();
-        let shard = row.id;
-        done(view, &Command::Left { shard, replicas });
-    }
-}
-
 #[test]
 fn a_moved_replica_is_reachable_until_its_group_has_removed_it() {
-    let mut view = cluster(4);
-    begin_all(&mut view);
+    let mut view = running_cluster(4, 4);
     let row = view
         .shards
         .iter()
@@ -94,8 +85,7 @@ fn a_moved_replica_is_reachable_until_its_group_has_removed_it() {
 
 #[test]
 fn a_node_departs_and_is_removed_when_it_holds_nothing() {
-    let mut view = cluster(4);
-    begin_all(&mut view);
+    let mut view = running_cluster(4, 4);
     let version = done(&mut view, &depart(1, Some(4)));
     assert_eq!(done(&mut view, &depart(1, Some(4))), version, "said again");
     assert_eq!(view.departing.get(&NodeId(1)), Some(&Some(NodeId(4))));
@@ -106,7 +96,7 @@ fn a_node_departs_and_is_removed_when_it_holds_nothing() {
     );
     for to in [4, 2, 3] {
         move_all(&mut view, 1, to);
-        let_go(&mut view);
+        finish_moves(&mut view);
     }
     assert!(!view.holds_replicas(NodeId(1)));
     done(&mut view, &Command::RemoveNode { node: NodeId(1) });
@@ -118,7 +108,7 @@ fn a_node_departs_and_is_removed_when_it_holds_nothing() {
 
 #[test]
 fn a_departure_is_taken_back() {
-    let mut view = cluster(4);
+    let mut view = cluster(4, 4);
     done(&mut view, &depart(2, None));
     let version = done(&mut view, &Command::Stay { node: NodeId(2) });
     assert!(view.departing.is_empty());
@@ -127,7 +117,7 @@ fn a_departure_is_taken_back() {
 
 #[test]
 fn a_departure_is_refused_if_the_others_cannot_hold_all_replicas() {
-    let mut view = cluster(3);
+    let mut view = cluster(3, 4);
     let few = refused(&mut view, &depart(1, None));
     assert_eq!(
         few,
@@ -137,7 +127,7 @@ fn a_departure_is_refused_if_the_others_cannot_hold_all_replicas() {
             nodes: 2
         }
     );
-    let mut view = cluster(4);
+    let mut view = cluster(4, 4);
     done(&mut view, &depart(1, None));
     let second = refused(&mut view, &depart(2, None));
     assert!(
@@ -148,7 +138,7 @@ fn a_departure_is_refused_if_the_others_cannot_hold_all_replicas() {
 
 #[test]
 fn a_successor_is_another_node_that_stays_and_has_its_data() {
-    let mut view = cluster(5);
+    let mut view = cluster(5, 4);
     let bad = |node| Refusal::BadSuccessor { node: NodeId(node) };
     assert_eq!(refused(&mut view, &depart(1, Some(1))), bad(1));
     done(&mut view, &Command::RecordDataLoss { node: NodeId(2) });
@@ -161,21 +151,13 @@ fn a_successor_is_another_node_that_stays_and_has_its_data() {
 
 #[test]
 fn a_lost_node_is_replaced_only_while_the_others_are_a_majority() {
-    let mut view = cluster(4);
+    let mut view = cluster(4, 4);
     done(&mut view, &Command::RecordDataLoss { node: NodeId(1) });
     let mut two = view.clone();
     done(&mut view, &depart(1, Some(4)));
     done(&mut two, &Command::RecordDataLoss { node: NodeId(2) });
     for name in ["n5", "n6", "n7"] {
-        two.apply(&Command::AddNode {
-            name: name.to_owned(),
-            disk: DiskId(9),
-            level: u32::MAX,
-            addresses: Addresses {
-                peer: format!("{name}:7070"),
-                ..Addresses::default()
-            },
-        });
+        join(&mut two, name);
     }
     let closed = refused(&mut two, &depart(1, None));
     assert!(

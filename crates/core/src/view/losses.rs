@@ -119,12 +119,12 @@ impl View {
 mod tests {
     use super::*;
     use crate::id::ShardId;
+    use crate::testing::{begin_all, cluster, done, refused, started};
     use crate::view::Command;
-    use crate::view::tests::{begin_all, cluster, done, refused, started};
 
     #[test]
     fn a_disk_that_was_missed_is_taken_back_and_one_that_was_given_up_is_not() {
-        let mut view = cluster(3);
+        let mut view = cluster(3, 4);
         done(&mut view, &started(2, 1));
         let missed = Command::MissDisk { node: NodeId(2) };
         let version = done(&mut view, &missed);
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn disks_are_missed_only_while_every_group_has_a_majority_without_them() {
-        let mut view = cluster(5);
+        let mut view = cluster(5, 4);
         begin_all(&mut view);
         done(&mut view, &Command::MissDisk { node: NodeId(4) });
         let held = |view: &View, node| view.shards.iter().any(|row| row.on(NodeId(node)).is_some());
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_lost_replica_keeps_its_files_until_its_successor_has_its_place() {
-        let mut view = cluster(3);
+        let mut view = cluster(3, 4);
         begin_all(&mut view);
         let shard = ShardId(1);
         let lost = |view: &View, node| Command::ReplicasLost {
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_replica_of_the_metadata_that_is_lost_has_a_successor() {
-        let mut view = cluster(3);
+        let mut view = cluster(3, 4);
         let lost = |view: &View, node| Command::ReplicasLost {
             node: NodeId(node),
             replicas: view.meta_on(NodeId(node)).into_iter().collect(),
@@ -210,7 +210,7 @@ mod tests {
         let version = done(&mut view, &old);
         assert_eq!(view.meta_on(NodeId(2)), Some(next));
         assert_eq!(done(&mut view, &old), version, "said again");
-        let mut alone = cluster(1);
+        let mut alone = cluster(1, 4);
         let only = lost(&alone, 1);
         let no = refused(&mut alone, &only);
         assert_eq!(no, Refusal::NoMajority { shard: None });

@@ -99,10 +99,9 @@ impl View {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::DiskId;
     use crate::placement;
+    use crate::testing::{add_node, begin_all, cluster, done, refused};
     use crate::view::Command;
-    use crate::view::tests::{addresses, begin_all, cluster, done, refused};
 
     fn repair(view: &View, shard: u32, from: ReplicaId) -> Command {
         Command::RepairShard {
@@ -115,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_repaired_shard_has_one_fresh_replica_and_is_filled_by_moves() {
-        let mut view = cluster(3);
+        let mut view = cluster(3, 4);
         let old = view.shards[0].on(NodeId(1)).unwrap();
         let early = repair(&view, 0, old);
         let no = refused(&mut view, &early);
@@ -148,12 +147,7 @@ mod tests {
         assert_eq!(no, Refusal::BadPlacement { shard: ShardId(0) });
         // With new nodes, the planner adds the missing replicas and reuses no old copy.
         for name in ["n4", "n5"] {
-            view.apply(&Command::AddNode {
-                name: name.to_owned(),
-                disk: DiskId(100),
-                level: crate::level::KNOWN,
-                addresses: addresses(name),
-            });
+            view.apply(&add_node(name));
         }
         let plan = placement::plan(&view, &BTreeSet::new());
         let next = plan.iter().find(|row| row.shard == ShardId(0)).unwrap();
@@ -163,7 +157,7 @@ mod tests {
 
     #[test]
     fn repaired_metadata_reuses_no_id_and_marks_the_lost_nodes() {
-        let mut view = cluster(4);
+        let mut view = cluster(4, 4);
         let (before, lost) = (view.clone(), BTreeSet::from([NodeId(2), NodeId(3)]));
         let first = view.repair_meta(NodeId(1), &lost).unwrap();
         assert!(first.0 > before.next_replica + 1_000_000);

@@ -1,113 +1,28 @@
 //! Tests of the cluster metadata: which nodes are admitted or refused, and which changes are
 //! permanent.
 
-use std::collections::BTreeSet;
-
 use super::*;
-use crate::level::KNOWN;
-use crate::placement;
-use crate::rule::{CreatePolicy, RuleLayer};
-
-const CLUSTER: ClusterId = ClusterId(42);
-
-pub(super) fn addresses(name: &str) -> Addresses {
-    Addresses {
-        peer: format!("{name}:7070"),
-        ..Addresses::default()
-    }
-}
-
-fn new_node(id: u64) -> NewNode {
-    NewNode {
-        id: NodeId(id),
-        name: format!("n{id}"),
-        disk: DiskId(u128::from(id)),
-        level: KNOWN,
-        addresses: addresses(&format!("n{id}")),
-    }
-}
-
-fn bootstrap(nodes: u64) -> Bootstrap {
-    let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
-    let meta = |node: &NodeId| Replica {
-        id: ReplicaId(node.0),
-        node: *node,
-    };
-    Bootstrap {
-        cluster: CLUSTER,
-        level: KNOWN,
-        payload_limit: 65_536,
-        nodes: (1..=nodes).map(new_node).collect(),
-        meta: ids.iter().map(meta).collect(),
-        shards: placement::first(&ids, 4),
-    }
-}
-
-pub(super) fn cluster(nodes: u64) -> View {
-    let mut view = View::empty();
-    done(&mut view, &Command::Bootstrap(bootstrap(nodes)));
-    view
-}
-
-pub(super) fn done(view: &mut View, command: &Command) -> u64 {
-    match view.apply(command) {
-        Outcome::Done { version } => version,
-        other @ (Outcome::Added { .. } | Outcome::Refused(_)) => {
-            panic!("{command:?} gave {other:?}")
-        }
-    }
-}
-
-/// Returns the refusal of a command, and checks that the view is unchanged.
-pub(super) fn refused(view: &mut View, command: &Command) -> Refusal {
-    let before = view.clone();
-    match view.apply(command) {
-        Outcome::Refused(refusal) => {
-            assert_eq!(*view, before, "a refused command changed the view");
-            refusal
-        }
-        other @ (Outcome::Done { .. } | Outcome::Added { .. }) => {
-            panic!("{command:?} gave {other:?}")
-        }
-    }
-}
-
-pub(super) fn started(node: u64, generation: u64) -> Command {
-    Command::NodeStarted {
-        node: NodeId(node),
-        generation: Generation(generation),
-        disk: DiskId(u128::from(node)),
-        level: KNOWN,
-        addresses: addresses(&format!("n{node}")),
-    }
-}
-
-pub(super) fn begin_all(view: &mut View) {
-    for shard in 0..4 {
-        done(
-            view,
-            &Command::ShardBegun {
-                shard: ShardId(shard),
-            },
-        );
-    }
-}
+use crate::rule::CreatePolicy;
+use crate::testing::{
+    CLUSTER, add_node, begin_all, bootstrap, cluster, done, join, refused, retain, running_cluster,
+    started,
+};
 
 #[test]
 fn nothing_comes_before_the_bootstrap_and_there_is_no_second_one() {
     let mut view = View::empty();
     assert_eq!(refused(&mut view, &started(1, 1)), Refusal::NotBootstrapped);
-    done(&mut view, &Command::Bootstrap(bootstrap(3)));
+    done(&mut view, &Command::Bootstrap(bootstrap(3, 4)));
     assert_eq!(view.cluster, CLUSTER);
     assert_eq!(view.shards.len(), 4);
-    let again = refused(&mut view, &Command::Bootstrap(bootstrap(3)));
+    let again = refused(&mut view, &Command::Bootstrap(bootstrap(3, 4)));
     assert_eq!(again, Refusal::Bootstrapped { cluster: CLUSTER });
 }
 
 #[test]
 fn a_bootstrap_that_contradicts_itself_is_refused() {
     let bad = |change: fn(&mut Bootstrap)| {
-        let mut bootstrap = bootstrap(3);
+        let mut bootstrap = bootstrap(3, 4);
         change(&mut bootstrap);
         refused(&mut View::empty(), &Command::Bootstrap(bootstrap))
     };
@@ -128,7 +43,7 @@ fn a_bootstrap_that_contradicts_itself_is_refused() {
 
 #[test]
 fn replica_ids_of_shards_come_after_those_of_the_metadata_group_and_are_distinct() {
-    let view = cluster(3);
+    let view = cluster(3, 4);
     let ids: Vec<u64> = view
         .meta
         .iter()
@@ -145,7 +60,7 @@ fn replica_ids_of_shards_come_after_those_of_the_metadata_group_and_are_distinct
 
 #[test]
 fn a_start_is_recorded_once_and_an_older_one_is_refused() {
-    let mut view = cluster(3);
+    let mut view = cluster(3, 4);
     assert_eq!(done(&mut view, &started(2, 1)), 2);
     assert_eq!(
         done(&mut view, &started(2, 1)),
@@ -169,7 +84,7 @@ fn a_start_is_recorded_once_and_an_older_one_is_refused() {
 
 #[test]
 fn a_start_on_another_disk_is_refused() {
-    let mut view = cluster(3);
+    let mut view = cluster(3, 4);
     let mut swapped = started(2, 1);
     if let Command::NodeStarted { disk, .. } = &mut swapped {
         *disk = DiskId(3);
@@ -186,7 +101,7 @@ fn a_start_on_another_disk_is_refused() {
 
 #[test]
 fn a_node_that_lost_its_data_never_starts_again() {
-    let mut view = cluster(3);
+    let mut view = cluster(3, 4);
     done(&mut view, &started(2, 1));
     let version = done(&mut view, &Command::RecordDataLoss { node: NodeId(2) });
     assert_eq!(
@@ -201,7 +116,7 @@ fn a_node_that_lost_its_data_never_starts_again() {
 
 #[test]
 fn a_lost_replica_gets_a_successor_under_an_id_that_was_never_given() {
-    let mut view = cluster(3);
+    let mut view = cluster(3, 4);
     let row = view.shards[1].clone();
     let old = row.on(NodeId(2)).unwrap();
     let lost = |node| Command::ReplicasLost {
@@ -227,7 +142,7 @@ fn a_lost_replica_gets_a_successor_under_an_id_that_was_never_given() {
 
 #[test]
 fn a_drain_ends_with_the_next_start_and_a_late_one_is_refused() {
-    let mut view = cluster(3);
+    let mut view = cluster(3, 4);
     done(&mut view, &started(1, 1));
     let drain = Command::Draining {
         node: NodeId(1),
@@ -245,29 +160,13 @@ fn a_drain_ends_with_the_next_start_and_a_late_one_is_refused() {
 
 #[test]
 fn ids_are_never_given_again() {
-    let mut view = cluster(4);
-    begin_all(&mut view);
-    let add = |view: &mut View, name: &str| {
-        let added = view.apply(&Command::AddNode {
-            name: name.to_owned(),
-            disk: DiskId(77),
-            level: KNOWN,
-            addresses: addresses(name),
-        });
-        let Outcome::Added { node, replica, .. } = added else {
-            panic!("{added:?}")
-        };
-        (node, replica)
-    };
-    let first = add(&mut view, "n5");
-    assert_eq!(
-        add(&mut view, "n5"),
-        first,
-        "the same name and disk is the same node"
-    );
+    let mut view = running_cluster(4, 4);
+    let first = join(&mut view, "n5");
+    let again = join(&mut view, "n5");
+    assert_eq!(again, first, "the same name and disk is the same node");
     done(&mut view, &Command::RemoveNode { node: first.0 });
     assert_eq!(view.meta_on(first.0), None);
-    let second = add(&mut view, "n5");
+    let second = join(&mut view, "n5");
     assert!(
         second.0 > first.0 && second.1 > first.1,
         "{first:?}, {second:?}"
@@ -278,23 +177,16 @@ fn ids_are_never_given_again() {
 
 #[test]
 fn a_name_is_taken_while_its_node_lives() {
-    let mut view = cluster(3);
-    let taken = Command::AddNode {
-        name: "n2".to_owned(),
-        disk: DiskId(77),
-        level: KNOWN,
-        addresses: addresses("n2"),
-    };
+    let mut view = cluster(3, 4);
     assert_eq!(
-        refused(&mut view, &taken),
+        refused(&mut view, &add_node("n2")),
         Refusal::NameTaken { node: NodeId(2) }
     );
 }
 
 #[test]
 fn a_replica_is_taken_back_while_it_leaves_and_has_a_fresh_id_once_it_has_left() {
-    let mut view = cluster(4);
-    begin_all(&mut view);
+    let mut view = running_cluster(4, 4);
     let shard = ShardId(0);
     let home: Vec<NodeId> = view.shards[0].replicas.iter().map(|r| r.node).collect();
     let other = (1..=4).map(NodeId).find(|id| !home.contains(id)).unwrap();
@@ -319,28 +211,17 @@ fn a_replica_is_taken_back_while_it_leaves_and_has_a_fresh_id_once_it_has_left()
     done(&mut view, &back);
     assert_eq!(view.shards[0].replicas, before, "its group still has it");
     assert_eq!(view.shards[0].leaving, [copy], "the other one goes instead");
-    let late = Command::Left {
+    let left = |replica: Replica| Command::Left {
         shard,
-        replicas: vec![before[2].id],
+        replicas: vec![replica.id],
     };
     let version = view.version;
-    assert_eq!(done(&mut view, &late), version, "who is planned stays");
-    done(
-        &mut view,
-        &Command::Left {
-            shard,
-            replicas: vec![copy.id],
-        },
-    );
+    let late = done(&mut view, &left(before[2]));
+    assert_eq!(late, version, "a planned replica stays");
+    done(&mut view, &left(copy));
     let away = to(&view, vec![home[0], home[1], other]);
     done(&mut view, &away);
-    done(
-        &mut view,
-        &Command::Left {
-            shard,
-            replicas: vec![before[2].id],
-        },
-    );
+    done(&mut view, &left(before[2]));
     let back = to(&view, home.clone());
     done(&mut view, &back);
     assert!(view.shards[0].on(home[2]).unwrap() > before[2].id);
@@ -348,7 +229,7 @@ fn a_replica_is_taken_back_while_it_leaves_and_has_a_fresh_id_once_it_has_left()
 
 #[test]
 fn a_plan_from_an_older_view_or_against_the_rules_is_refused() {
-    let mut view = cluster(4);
+    let mut view = cluster(4, 4);
     let rows = |nodes: &[u64]| {
         vec![Placement {
             shard: ShardId(0),
@@ -387,7 +268,7 @@ fn a_plan_from_an_older_view_or_against_the_rules_is_refused() {
 
 #[test]
 fn a_node_is_not_removed_if_a_group_would_lose_its_majority() {
-    let mut view = cluster(3);
+    let mut view = cluster(3, 4);
     done(&mut view, &Command::RecordDataLoss { node: NodeId(3) });
     let no = refused(&mut view, &Command::RemoveNode { node: NodeId(1) });
     assert_eq!(no, Refusal::NoMajority { shard: None });
@@ -398,26 +279,14 @@ fn a_node_is_not_removed_if_a_group_would_lose_its_majority() {
 
 #[test]
 fn rules_carry_the_version_of_the_view_that_holds_them() {
-    let mut view = cluster(1);
+    let mut view = cluster(1, 4);
     let pattern: crate::name::TopicPattern = "chat.*".parse().unwrap();
-    let rules = RuleLayer {
-        retain_count: Some(5),
-        ..RuleLayer::default()
-    };
-    let put = Command::PutRule {
+    let put = |count| Command::PutRule {
         pattern: pattern.clone(),
-        rules,
+        rules: retain(count),
     };
-    assert_eq!(done(&mut view, &put), view.rules.version);
-    let zero = RuleLayer {
-        retain_count: Some(0),
-        ..RuleLayer::default()
-    };
-    let bad = Command::PutRule {
-        pattern: pattern.clone(),
-        rules: zero,
-    };
-    assert!(matches!(refused(&mut view, &bad), Refusal::BadRule(_)));
+    assert_eq!(done(&mut view, &put(5)), view.rules.version);
+    assert!(matches!(refused(&mut view, &put(0)), Refusal::BadRule(_)));
     let create = CreatePolicy::Explicit;
     done(
         &mut view,
@@ -428,15 +297,8 @@ fn rules_carry_the_version_of_the_view_that_holds_them() {
     );
     assert_eq!((view.rules.create, view.rules.max_topics), (create, 10));
     assert_eq!(view.rules.version, 3);
-    done(
-        &mut view,
-        &Command::DeleteRule {
-            pattern: pattern.clone(),
-        },
-    );
+    let delete = Command::DeleteRule { pattern };
+    done(&mut view, &delete);
     assert_eq!(view.rules.version, view.version);
-    assert_eq!(
-        refused(&mut view, &Command::DeleteRule { pattern }),
-        Refusal::NoSuchRule
-    );
+    assert_eq!(refused(&mut view, &delete), Refusal::NoSuchRule);
 }

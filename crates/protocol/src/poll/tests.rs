@@ -2,35 +2,22 @@
 
 use std::sync::Arc;
 
-use fanfare_core::gap::{Answer, Gap, GapReason, Policy, Resumed, TrimmedBy};
-use fanfare_core::id::Term;
+use fanfare_core::gap::Answer;
 use fanfare_core::position::Position;
+use fanfare_core::testing::resumed;
 use proptest::prelude::*;
 
 use super::*;
 use crate::limit::Limits;
 use crate::query::ReadRoute;
-use crate::testing::{cursor, message, topic};
-
-fn resumed(answer: Answer, head: Position) -> Resumed {
-    Resumed {
-        answer,
-        start: Position::new(7, 1),
-        head,
-        exists: true,
-        policy: Policy::default(),
-        term: Term(1),
-    }
-}
+use crate::testing::{cursor, message, shown, topic, trimmed};
 
 fn news(answer: Answer, head: Position) -> Subscribed {
     Subscribed::new(None, topic("news"), &resumed(answer, head), None)
 }
 
 fn body(topics: &[Subscribed], items: &[Item], cursor: &str) -> String {
-    let mut out = Vec::new();
-    put_body(&mut out, topics, items, false, cursor);
-    String::from_utf8(out).unwrap()
+    shown(|out| put_body(out, topics, items, false, cursor))
 }
 
 fn query(text: &str) -> ReadQuery {
@@ -56,12 +43,7 @@ fn the_bodies_of_the_transcript_are_ours_byte_for_byte() {
     );
     assert_eq!(read.cursor, c42);
 
-    let gap = Gap {
-        reason: GapReason::Trimmed(TrimmedBy::Age),
-        from: at,
-        to: Position::new(7, 100),
-        missed: Some(58),
-    };
+    let gap = trimmed();
     let json = body(
         &[news(Answer::Gap(gap), gap.to)],
         &[Item::Gap(topic("news"), gap)],

@@ -4,6 +4,7 @@ use fanfare_core::code::Outcome;
 use proptest::prelude::*;
 
 use super::*;
+use crate::testing::blame;
 
 const C42: &str = "AQHOpqnAjq0BJAcqENr2Tw";
 
@@ -79,19 +80,13 @@ fn topics_are_percent_encoded() {
         "topic=a*",
     ] {
         let refusal = names(bad).unwrap_err();
-        assert_eq!(
-            (refusal.code, refusal.field.as_deref()),
-            (Code::InvalidTopic, Some("topic")),
-            "{bad}"
-        );
+        let blamed = (Code::InvalidTopic, Some("topic"));
+        assert_eq!(blame(&refusal), blamed, "{bad}");
     }
     for bad in ["topic=a%", "topic=a%2", "topic=a%zz", "topic=%ff"] {
         let refusal = names(bad).unwrap_err();
-        assert_eq!(
-            (refusal.code, refusal.field.as_deref()),
-            (Code::InvalidArgument, Some("topic")),
-            "{bad}"
-        );
+        let blamed = (Code::InvalidArgument, Some("topic"));
+        assert_eq!(blame(&refusal), blamed, "{bad}");
     }
 }
 
@@ -103,10 +98,7 @@ fn the_hundred_and_first_topic_is_beyond_the_limit() {
     };
     assert_eq!(topics(100).unwrap().topics.len(), 100);
     let refusal = topics(101).unwrap_err();
-    assert_eq!(
-        (refusal.code, refusal.field.as_deref()),
-        (Code::LimitExceeded, Some("topic"))
-    );
+    assert_eq!(blame(&refusal), (Code::LimitExceeded, Some("topic")));
 }
 
 #[test]
@@ -200,10 +192,7 @@ fn a_polyfill_goes_on_at_the_id_that_it_puts_into_the_url() {
     .unwrap();
     assert_eq!(query.cursor.unwrap().to_string(), C42);
     let bad = read(ReadRoute::Sse, "topic=news&lastEventId=42").unwrap_err();
-    assert_eq!(
-        (bad.code, bad.field.as_deref()),
-        (Code::BadCursor, Some("lastEventId"))
-    );
+    assert_eq!(blame(&bad), (Code::BadCursor, Some("lastEventId")));
     let poll = read(ReadRoute::Poll, "topic=news&lastEventId=42").unwrap_err();
     assert!(poll.detail.contains("`cursor`"), "{}", poll.detail);
 }
@@ -246,10 +235,7 @@ fn each_topic_may_begin_at_a_place_of_its_own() {
 #[test]
 fn a_bad_cursor_has_a_code_of_its_own() {
     let refusal = read(ReadRoute::Poll, "topic=news&cursor=AQHOpqnA").unwrap_err();
-    assert_eq!(
-        (refusal.code, refusal.field.as_deref()),
-        (Code::BadCursor, Some("cursor"))
-    );
+    assert_eq!(blame(&refusal), (Code::BadCursor, Some("cursor")));
     let long = format!("topic=news&cursor={}", "A".repeat(4_097));
     assert_eq!(
         read(ReadRoute::Poll, &long).unwrap_err().code,

@@ -22,9 +22,8 @@ fn one(carrier: Carrier) -> Format {
 
 fn many(carrier: Carrier) -> Format {
     Format {
-        carrier,
         one_topic: false,
-        chunked: false,
+        ..one(carrier)
     }
 }
 

@@ -2,7 +2,6 @@
 //! common.
 
 use fanfare_core::code::Advice;
-use fanfare_core::gap::{GapReason, TrimmedBy};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::Class;
@@ -10,15 +9,9 @@ use fanfare_core::rule::Class;
 use super::*;
 use crate::json::server_frame::Disconnect;
 use crate::spelling::AnswerKind;
-use crate::testing::topic;
+use crate::testing::{shown, topic, trimmed};
 
 const B: &str = "AQLAJ6Rr_qIryQcDzqapwI6tASQHKrvFycM";
-
-fn shown(write: impl FnOnce(&mut Vec<u8>)) -> String {
-    let mut out = Vec::new();
-    write(&mut out);
-    String::from_utf8(out).unwrap()
-}
 
 fn subscribed(name: &str, head: Position, cursor: &str) -> ServerFrame {
     ServerFrame::Subscribed(Subscribed {
@@ -30,15 +23,6 @@ fn subscribed(name: &str, head: Position, cursor: &str) -> ServerFrame {
         head,
         cursor: Some(cursor.to_owned()),
     })
-}
-
-fn trimmed() -> Gap {
-    Gap {
-        reason: GapReason::Trimmed(TrimmedBy::Age),
-        from: Position::new(7, 42),
-        to: Position::new(7, 100),
-        missed: Some(58),
-    }
 }
 
 fn draining() -> Disconnect {

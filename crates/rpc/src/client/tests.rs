@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::code::Code;
-use fanfare_core::gap::{Page, Policy, Resumed, Since};
+use fanfare_core::gap::{Page, Resumed, Since};
 use fanfare_core::id::{Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::link::{
     Attach, AttachId, EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest,
     ReadError, Redirect, ResumeRequest, Run, Verdict,
 };
-use fanfare_core::message::{Ack, Content, Draft, Message};
+use fanfare_core::message::{Draft, Message};
 use fanfare_core::position::Position;
-use fanfare_core::receipt::{Reached, Receipt, Refusal};
+use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::Copy;
-use fanfare_core::rule::Class;
 use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_core::testing::{self, draft, publish_request};
 use fanfare_core::view::{Addresses, Command, NodeState, Outcome, StoreState, View};
-use fanfare_host::TcpConnector;
+use fanfare_host::{Connector, TcpConnector};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -32,7 +32,7 @@ use crate::members::{
     Adopt, AdoptError, CallError, Dial as _, Envelope, Heartbeat, JoinError, Known, Members,
     NodeInfo, ProposeError, Stage,
 };
-use crate::peer::{Peer, Peers as _};
+use crate::peer::{Peer, Peers as _, Read};
 use crate::raft::{RaftCall, RaftError, RaftHandler, RaftRoute};
 use crate::server::{PeerServices, peer_routes};
 use crate::testing::{LocalState, Served, identity, local_state, nowhere, serve, view};
@@ -54,37 +54,15 @@ struct Script {
 }
 
 fn receipt(draft: &Draft, offset: u64) -> Receipt {
-    Receipt {
-        topic: draft.topic.clone(),
-        position: Some(Position::new(7, offset)),
-        class: Class::Durable,
-        reached: Reached::Durable,
-        duplicate: false,
-        dedup_remaining_ms: None,
-    }
+    testing::receipt(&draft.topic, Position::new(7, offset))
 }
 
 fn message(offset: u64) -> Arc<Message> {
-    let content = Content {
-        payload: Bytes::from(vec![b'x'; 100]),
-        meta: Arc::default(),
-    };
-    Arc::new(Message {
-        position: Position::new(7, offset),
-        wall_ms: 1,
-        content,
-    })
+    testing::message(Position::new(7, offset), [b'x'; 100])
 }
 
 fn resumed(head: u64) -> Resumed {
-    Resumed {
-        answer: fanfare_core::gap::Answer::Latest,
-        start: Position::new(7, 1),
-        head: Position::new(7, head),
-        exists: true,
-        policy: Policy::default(),
-        term: Term(4),
-    }
+    testing::resumed(fanfare_core::gap::Answer::Latest, Position::new(7, head))
 }
 
 impl Peer for Script {
@@ -163,7 +141,7 @@ impl Peer for Script {
         .boxed()
     }
 
-    fn page(&self, request: PageRequest) -> BoxFuture<'static, Result<Page, ReadError>> {
+    fn page(&self, request: PageRequest) -> Read<Page> {
         let messages = (request.after.offset.0 + 1..=5).map(message).collect();
         let page = Page {
             gap: None,
@@ -182,11 +160,7 @@ impl Peer for Script {
         std::future::ready(redirect).boxed()
     }
 
-    fn topics(
-        &self,
-        shard: ShardId,
-        _command: TopicCommand,
-    ) -> BoxFuture<'static, Result<Vec<TopicRow>, ReadError>> {
+    fn topics(&self, shard: ShardId, _command: TopicCommand) -> Read<Vec<TopicRow>> {
         async move {
             match shard {
                 ShardId(99) => std::future::pending().await,
@@ -199,11 +173,7 @@ impl Peer for Script {
         .boxed()
     }
 
-    fn weigh(
-        &self,
-        _shard: ShardId,
-        _change: RuleChange,
-    ) -> BoxFuture<'static, Result<Toll, ReadError>> {
+    fn weigh(&self, _shard: ShardId, _change: RuleChange) -> Read<Toll> {
         let toll = Toll {
             topics: 3,
             others: 1,
@@ -375,6 +345,16 @@ impl Pair {
     fn at(&self, node: u64) -> At {
         self.clients.at(NodeId(node)).unwrap()
     }
+
+    fn peer(&self, node: u64) -> Arc<dyn Peer> {
+        self.clients.peer(NodeId(node)).unwrap()
+    }
+
+    /// Opens a publish link to node 2.
+    fn publish(&self) -> (mpsc::Sender<PublishRequest>, mpsc::Receiver<PublishAnswer>) {
+        let (drafts, rx) = mpsc::channel(16);
+        (drafts, self.peer(2).publish(rx))
+    }
 }
 
 fn services(script: &Arc<Script>, callee: &LocalState) -> PeerServices {
@@ -385,6 +365,24 @@ fn services(script: &Arc<Script>, callee: &LocalState) -> PeerServices {
         members: script.clone(),
         tasks: TaskTracker::new(),
         close: script.close.clone(),
+    }
+}
+
+fn clients(
+    caller: &LocalState,
+    connector: Arc<dyn Connector>,
+    settings: ClientSettings,
+) -> PeerClients {
+    let (own, local) = (Arc::new(Script::default()), caller.local.clone());
+    PeerClients::new(own, local, connector, TaskTracker::new(), settings)
+}
+
+fn envelope(to: u64) -> Envelope {
+    Envelope {
+        cluster: identity(1).cluster,
+        to: NodeId(to),
+        from: NodeId(1),
+        generation: Generation(3),
     }
 }
 
@@ -405,13 +403,7 @@ async fn pair() -> Pair {
         long_timeout: Duration::from_millis(600),
         ..Default::default()
     };
-    let clients = PeerClients::new(
-        Arc::new(Script::default()),
-        caller.local.clone(),
-        Arc::new(TcpConnector),
-        TaskTracker::new(),
-        settings,
-    );
+    let clients = clients(&caller, Arc::new(TcpConnector), settings);
     Pair {
         clients,
         caller,
@@ -422,24 +414,8 @@ async fn pair() -> Pair {
 }
 
 fn request(seq: u64, shard: u32) -> PublishRequest {
-    let content = Content {
-        payload: Bytes::from(seq.to_string()),
-        meta: Arc::default(),
-    };
     PublishRequest {
-        seq,
-        stream: 1,
-        run: 0,
         shard: ShardId(shard),
-        draft: Draft {
-            topic: "news".parse().unwrap(),
-            content,
-            key: None,
-            key_age_ms: 0,
-            ack: Ack::Committed,
-            expect: None,
-        },
-        timeout_ms: 1_000,
-        in_order: false,
+        ..publish_request(seq, draft("news", seq.to_string()))
     }
 }

@@ -10,29 +10,12 @@ use fanfare_core::message::{
     Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
 };
 use fanfare_core::name::TopicPattern;
-use fanfare_core::position::{Epoch, Offset, Position};
+use fanfare_core::position::Position;
 use fanfare_core::rule::{Class, CreatePolicy, Html, PatternRules, RuleLayer, RuleTable, Slow};
 
 use super::wire::{Nanos, Wire, wire};
 use super::{Malformed, pattern, topic};
 use crate::pb::stored as pb;
-
-impl From<Position> for pb::Position {
-    fn from(
-        Position {
-            epoch: Epoch(epoch),
-            offset: Offset(offset),
-        }: Position,
-    ) -> Self {
-        Self { epoch, offset }
-    }
-}
-
-impl From<pb::Position> for Position {
-    fn from(pb::Position { epoch, offset }: pb::Position) -> Self {
-        Self::new(epoch, offset)
-    }
-}
 
 impl From<&Meta> for pb::Meta {
     fn from(meta: &Meta) -> Self {

@@ -26,6 +26,7 @@ use fanfare_core::view::{
 use fanfare_host::golden::{self, Values};
 use prost::Message as _;
 
+use super::testing::round_trip;
 use super::{link, membership};
 use crate::members::{
     Adopt, AdoptError, Envelope, HandOver, Heartbeat, JoinError, Known, NodeInfo, ProposeError,
@@ -156,84 +157,33 @@ const WITHIN: Duration = Duration::from_millis(5_000);
 #[test]
 fn membership_messages_keep_their_encoding() {
     let call = membership::propose_to_pb(envelope(), &proposed(), WITHIN);
-    let member = AdoptError::Member {
+    let member = Err(AdoptError::Member {
         cluster: ClusterId(1),
         node: NodeId(2),
-    };
-    let elsewhere = ProposeError::NotLeader {
+    });
+    let done = Ok(Outcome::Done { version: 9 });
+    let elsewhere = Err(ProposeError::NotLeader {
         leader: Some(NodeId(1)),
-    };
+    });
+    let joined = round_trip::<pb::JoinAnswer, Result<NodeId, JoinError>>;
+    let answer = round_trip::<pb::ProposeAnswer, Result<Outcome, ProposeError>>;
     let now = all(vec![
-        ("adopt", pb::AdoptRequest::from(&adopt()).encode_to_vec()),
-        (
-            "adopt_refused",
-            pb::AdoptAnswer::from(Err(member.clone())).encode_to_vec(),
-        ),
-        ("beat", pb::Beat::from(heartbeat()).encode_to_vec()),
-        ("card_empty", pb::Card::from(info(false)).encode_to_vec()),
-        ("card_member", pb::Card::from(info(true)).encode_to_vec()),
-        ("envelope", pb::Envelope::from(envelope()).encode_to_vec()),
-        (
-            "join_closed",
-            pb::JoinAnswer::from(Err(JoinError::Closed)).encode_to_vec(),
-        ),
-        (
-            "join_taken",
-            pb::JoinAnswer::from(Ok(NodeId(4))).encode_to_vec(),
-        ),
+        ("adopt", round_trip::<pb::AdoptRequest, _>(adopt())),
+        ("adopt_refused", round_trip::<pb::AdoptAnswer, _>(member)),
+        ("beat", round_trip::<pb::Beat, _>(heartbeat())),
+        ("card_empty", round_trip::<pb::Card, _>(info(false))),
+        ("card_member", round_trip::<pb::Card, _>(info(true))),
+        ("envelope", round_trip::<pb::Envelope, _>(envelope())),
+        ("join_closed", joined(Err(JoinError::Closed))),
+        ("join_taken", joined(Ok(NodeId(4)))),
         ("propose", call.encode_to_vec()),
-        (
-            "propose_done",
-            pb::ProposeAnswer::from(Ok(Outcome::Done { version: 9 })).encode_to_vec(),
-        ),
-        (
-            "propose_elsewhere",
-            pb::ProposeAnswer::from(Err(elsewhere.clone())).encode_to_vec(),
-        ),
+        ("propose_done", answer(done)),
+        ("propose_elsewhere", answer(elsewhere)),
     ]);
     let old = values("members.txt", &now);
     assert_eq!(old, now);
-    assert_eq!(
-        Adopt::try_from(heard::<pb::AdoptRequest>(&old, "adopt")),
-        Ok(adopt())
-    );
-    assert_eq!(
-        heard::<pb::AdoptAnswer>(&old, "adopt_refused").try_into(),
-        Ok(Err(member))
-    );
-    assert_eq!(
-        Heartbeat::try_from(heard::<pb::Beat>(&old, "beat")),
-        Ok(heartbeat())
-    );
-    for (name, of_member) in [("card_empty", false), ("card_member", true)] {
-        assert_eq!(
-            NodeInfo::try_from(heard::<pb::Card>(&old, name)),
-            Ok(info(of_member))
-        );
-    }
-    assert_eq!(
-        Envelope::try_from(heard::<pb::Envelope>(&old, "envelope")),
-        Ok(envelope())
-    );
-    assert_eq!(
-        heard::<pb::JoinAnswer>(&old, "join_closed").try_into(),
-        Ok(Err(JoinError::Closed))
-    );
-    assert_eq!(
-        heard::<pb::JoinAnswer>(&old, "join_taken").try_into(),
-        Ok(Ok(NodeId(4)))
-    );
     let asked = membership::propose(heard(&old, "propose"));
     assert_eq!(asked, Ok((envelope(), proposed(), WITHIN)));
-    let done = Outcome::Done { version: 9 };
-    assert_eq!(
-        heard::<pb::ProposeAnswer>(&old, "propose_done").try_into(),
-        Ok(Ok(done))
-    );
-    assert_eq!(
-        heard::<pb::ProposeAnswer>(&old, "propose_elsewhere").try_into(),
-        Ok(Err(elsewhere))
-    );
 }
 
 fn content() -> Content {
@@ -347,13 +297,13 @@ fn leader_message() -> Vec<(&'static str, LeaderMessage)> {
 fn link_messages_keep_their_encoding() {
     let mut now = vec![("draft", link::request_to_pb(&request()).encode_to_vec())];
     for (name, said) in verdicts() {
-        now.push((name, pb::Verdict::from(said).encode_to_vec()));
+        now.push((name, round_trip::<pb::Verdict, _>(said)));
     }
     for (name, said) in edge_message() {
-        now.push((name, pb::EdgeWord::from(said).encode_to_vec()));
+        now.push((name, round_trip::<pb::EdgeWord, _>(said)));
     }
     for (name, said) in leader_message() {
-        now.push((name, pb::LeaderWord::from(said).encode_to_vec()));
+        now.push((name, round_trip::<pb::LeaderWord, _>(said)));
     }
     let now = all(now);
     let old = values("links.txt", &now);
@@ -363,13 +313,4 @@ fn link_messages_keep_their_encoding() {
         &mut super::content::MetaCache::default(),
     );
     assert_eq!(draft, Ok(request()));
-    for (name, said) in verdicts() {
-        assert_eq!(heard::<pb::Verdict>(&old, name).try_into(), Ok(said));
-    }
-    for (name, said) in edge_message() {
-        assert_eq!(heard::<pb::EdgeWord>(&old, name).try_into(), Ok(said));
-    }
-    for (name, said) in leader_message() {
-        assert_eq!(heard::<pb::LeaderWord>(&old, name).try_into(), Ok(said));
-    }
 }

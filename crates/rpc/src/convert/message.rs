@@ -16,23 +16,6 @@ use super::wire::Wire;
 use super::{Malformed, required, topic};
 use crate::pb::v1 as pb;
 
-impl From<Position> for pb::Position {
-    fn from(
-        Position {
-            epoch: Epoch(epoch),
-            offset: Offset(offset),
-        }: Position,
-    ) -> Self {
-        Self { epoch, offset }
-    }
-}
-
-impl From<pb::Position> for Position {
-    fn from(pb::Position { epoch, offset }: pb::Position) -> Self {
-        Self::new(epoch, offset)
-    }
-}
-
 /// Decodes a position that must belong to a stream, so epoch 0 is rejected.
 pub(crate) fn stream_position(
     raw: pb::Position,

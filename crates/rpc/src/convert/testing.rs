@@ -20,6 +20,24 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
+use super::Malformed;
+
+/// Encodes a protobuf message and decodes it again.
+pub(crate) fn over_the_wire<T: prost::Message + Default>(message: &T) -> T {
+    T::decode(message.encode_to_vec().as_slice()).unwrap()
+}
+
+/// Checks that a value is unchanged after being sent as a `Raw` message, and returns its encoding.
+pub(crate) fn round_trip<Raw, T>(sent: T) -> Vec<u8>
+where
+    Raw: prost::Message + Default + From<T>,
+    T: TryFrom<Raw, Error = Malformed> + Clone + Debug + PartialEq,
+{
+    let raw = Raw::from(sent.clone());
+    assert_eq!(T::try_from(over_the_wire(&raw)), Ok(sent));
+    raw.encode_to_vec()
+}
+
 /// Builds a strategy for a struct or a variant from one strategy per field.
 macro_rules! made {
     (@ [$($of:tt)+], [$($all:ident)*], $any:expr, $values:pat_param,) => {

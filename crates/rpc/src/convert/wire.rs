@@ -264,8 +264,21 @@ impl Wire<String> for Option<IpAddr> {
     }
 }
 
+/// Implements the conversions for the position messages of the stored and the public format.
 macro_rules! positions {
     ($($raw:ty),*) => { $(
+        impl From<Position> for $raw {
+            fn from(Position { epoch: Epoch(epoch), offset: Offset(offset) }: Position) -> Self {
+                Self { epoch, offset }
+            }
+        }
+
+        impl From<$raw> for Position {
+            fn from(raw: $raw) -> Self {
+                Self::new(raw.epoch, raw.offset)
+            }
+        }
+
         impl Wire<$raw> for Position {
             fn to_wire(&self) -> $raw {
                 (*self).into()

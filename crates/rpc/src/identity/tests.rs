@@ -1,39 +1,21 @@
 //! Tests that a node accepts the calls meant for it, and refuses others with its own identity.
 
-use fanfare_core::view::{Addresses, Node, StoreState};
-
 use super::*;
-
-const NODES: [u64; 2] = [1, 2];
+use crate::testing::{self, local_state};
 
 fn identity(node: u64, generation: u64) -> Identity {
     Identity {
-        cluster: ClusterId(9),
-        node: NodeId(node),
         generation: Generation(generation),
-        disk: DiskId(u128::from(node) * 11),
+        ..testing::identity(node)
     }
 }
 
 /// Returns a view in which both nodes are at generation 3.
 fn view() -> View {
-    let node = |id: u64| Node {
-        id: NodeId(id),
-        name: format!("n{id}"),
-        generation: Generation(3),
-        level: 1,
-        disk: DiskId(u128::from(id) * 11),
-        store: StoreState::ReadWrite,
-        state: NodeState::Active,
-        addresses: Addresses::default(),
-        history_budget: 0,
-    };
     View {
         version: 5,
-        cluster: ClusterId(9),
-        nodes: NODES.map(|id| (NodeId(id), node(id))).into(),
         next_node: 8,
-        ..View::empty()
+        ..testing::view(&[(1, String::new()), (2, String::new())])
     }
 }
 
@@ -118,12 +100,7 @@ fn raft_calls_pass_between_nodes_that_have_both_started_again() {
 
 #[test]
 fn a_refusal_names_who_refused() {
-    let (_tx, own) = watch::channel(Some(identity(2, 3)));
-    let (_tx, views) = watch::channel(Arc::new(view()));
-    let local = Local {
-        identity: own,
-        view: views,
-    };
+    let local = local_state(2, view()).local;
     let status = local
         .check(&call(identity(1, 3), 1, 3), Check::Exact)
         .unwrap_err();

@@ -5,20 +5,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::code::{Advice, Code};
-use fanfare_core::gap::{Answer, Gap, GapReason, Page, TrimmedBy};
+use fanfare_core::gap::{Answer, Gap, Page, TrimmedBy};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::link::Run;
-use fanfare_core::message::{Content, Draft, Message};
+use fanfare_core::message::{Draft, Message};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::readiness::Reason;
-use fanfare_core::receipt::{Reached, Receipt, Refusal};
+use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copy, Findings, Verdict};
 use fanfare_core::rule::{Class, PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{At, RuleChange, Toll};
-use fanfare_core::view::{Replica, ShardRow};
-use futures_util::future::{BoxFuture, FutureExt as _};
+use fanfare_core::testing::{self, shard_row, topic, trimmed};
+use fanfare_host::TcpConnector;
+use futures_util::future::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -27,9 +28,11 @@ use tonic::transport::Channel;
 use tonic_types::{RpcStatusExt as _, StatusExt as _};
 
 use super::{Health, PublicServices, public_routes};
+use crate::client::{ClientSettings, PublicClient};
 use crate::convert::refusal::parse_refusal;
 use crate::items::{encode_gap, encode_run};
 use crate::pb::v1 as pb;
+use crate::public::Reply;
 use crate::public::{
     Caller, Changed, ClusterAdmin, ClusterChange, ClusterStatus, Disconnect, Event, History,
     HistoryPage, HistoryRequest, Items, ListTopics, MAX_STREAM_DRAFTS, Metadata, Publisher, Repair,
@@ -61,8 +64,9 @@ struct Script {
     tasks: TaskTracker,
 }
 
-fn topic(name: &str) -> TopicName {
-    name.parse().unwrap()
+/// Returns a position in epoch 7, which all scripted topics are in.
+fn at(offset: u64) -> Option<pb::Position> {
+    Some(Position::new(7, offset).into())
 }
 
 fn place(draft: &Draft) -> Result<Receipt, Refusal> {
@@ -71,12 +75,8 @@ fn place(draft: &Draft) -> Result<Receipt, Refusal> {
         return Err(refusal.topic(draft.topic.clone()).retry_after(1_500));
     }
     Ok(Receipt {
-        topic: draft.topic.clone(),
-        position: Some(Position::new(7, 44)),
-        class: Class::Durable,
-        reached: Reached::Durable,
-        duplicate: false,
         dedup_remaining_ms: draft.key.as_ref().map(|_| 120_000),
+        ..testing::receipt(&draft.topic, Position::new(7, 44))
     })
 }
 
@@ -85,12 +85,7 @@ impl Publisher for Arc<Script> {
         LIMIT
     }
 
-    fn publish(
-        &self,
-        caller: Caller,
-        draft: Draft,
-        within: Duration,
-    ) -> BoxFuture<'static, Result<Receipt, Refusal>> {
+    fn publish(&self, caller: Caller, draft: Draft, within: Duration) -> Reply<Receipt> {
         self.callers.lock().push(caller);
         self.withins.lock().push(within);
         std::future::ready(place(&draft)).boxed()
@@ -100,7 +95,7 @@ impl Publisher for Arc<Script> {
         &self,
         caller: Caller,
         mut drafts: mpsc::Receiver<StreamDraft>,
-    ) -> BoxFuture<'static, Result<StreamAnswers, Refusal>> {
+    ) -> Reply<StreamAnswers> {
         if caller.authorization.as_deref() == Some("Bearer bad") {
             let refusal = Refusal::for_publish(Code::Unauthenticated, "the token is not good");
             return std::future::ready(Err(refusal)).boxed();
@@ -155,32 +150,15 @@ impl Publisher for Arc<Script> {
 }
 
 fn message(offset: u64) -> Arc<Message> {
-    let content = Content {
-        payload: Bytes::from(format!("m{offset}")),
-        meta: Arc::default(),
-    };
-    Arc::new(Message {
-        position: Position::new(7, offset),
-        wall_ms: 1_500,
-        content,
-    })
+    testing::message(Position::new(7, offset), format!("m{offset}"))
 }
 
 fn gap() -> Gap {
-    Gap {
-        reason: GapReason::Trimmed(TrimmedBy::Age),
-        from: Position::new(7, 2),
-        to: Position::new(7, 9),
-        missed: Some(7),
-    }
+    trimmed(TrimmedBy::Age, Position::new(7, 2), Position::new(7, 9))
 }
 
 impl Subscriber for Arc<Script> {
-    fn subscribe(
-        &self,
-        caller: Caller,
-        request: SubscribeRequest,
-    ) -> BoxFuture<'static, Result<mpsc::Receiver<Event>, Refusal>> {
+    fn subscribe(&self, caller: Caller, request: SubscribeRequest) -> Reply<mpsc::Receiver<Event>> {
         self.callers.lock().push(caller);
         let news = topic("news");
         if request.topics[0].topic != news {
@@ -231,21 +209,13 @@ impl Subscriber for Arc<Script> {
 }
 
 impl crate::public::Presence for Arc<Script> {
-    fn list(
-        &self,
-        _caller: Caller,
-        _query: MemberQuery,
-    ) -> BoxFuture<'static, Result<MemberList, Refusal>> {
+    fn list(&self, _caller: Caller, _query: MemberQuery) -> Reply<MemberList> {
         Box::pin(async { Ok(MemberList::default()) })
     }
 }
 
 impl History for Arc<Script> {
-    fn page(
-        &self,
-        _caller: Caller,
-        request: HistoryRequest,
-    ) -> BoxFuture<'static, Result<HistoryPage, Refusal>> {
+    fn page(&self, _caller: Caller, request: HistoryRequest) -> Reply<HistoryPage> {
         assert_eq!(request.limit, 100);
         let page = Page {
             gap: Some(gap()),
@@ -276,22 +246,13 @@ fn info(name: &TopicName) -> TopicRow {
 }
 
 impl TopicAdmin for Arc<Script> {
-    fn create(
-        &self,
-        _caller: Caller,
-        name: TopicName,
-        rules: RuleLayer,
-    ) -> BoxFuture<'static, Result<TopicRow, Refusal>> {
+    fn create(&self, _caller: Caller, name: TopicName, rules: RuleLayer) -> Reply<TopicRow> {
         let mut made = info(&name);
         made.info.rules = rules.over(&Rules::default());
         std::future::ready(Ok(made)).boxed()
     }
 
-    fn get(
-        &self,
-        _caller: Caller,
-        name: TopicName,
-    ) -> BoxFuture<'static, Result<TopicRow, Refusal>> {
+    fn get(&self, _caller: Caller, name: TopicName) -> Reply<TopicRow> {
         std::future::ready(match name.as_str() {
             "nothing" => Err(Refusal::new(Code::TopicNotFound, "").topic(name)),
             _ => Ok(info(&name)),
@@ -299,11 +260,7 @@ impl TopicAdmin for Arc<Script> {
         .boxed()
     }
 
-    fn list(
-        &self,
-        _caller: Caller,
-        request: ListTopics,
-    ) -> BoxFuture<'static, Result<Vec<TopicRow>, Refusal>> {
+    fn list(&self, _caller: Caller, request: ListTopics) -> Reply<Vec<TopicRow>> {
         let all = ["a", "b", "c"].map(topic);
         let rest = all
             .iter()
@@ -312,12 +269,7 @@ impl TopicAdmin for Arc<Script> {
         std::future::ready(Ok(page)).boxed()
     }
 
-    fn delete(
-        &self,
-        _caller: Caller,
-        _name: TopicName,
-        epoch: Option<Epoch>,
-    ) -> BoxFuture<'static, Result<(), Refusal>> {
+    fn delete(&self, _caller: Caller, _name: TopicName, epoch: Option<Epoch>) -> Reply<()> {
         assert_eq!(epoch, Some(Epoch(7)));
         std::future::ready(Ok(())).boxed()
     }
@@ -328,7 +280,7 @@ impl TopicAdmin for Arc<Script> {
         name: TopicName,
         rules: RuleLayer,
         whole: bool,
-    ) -> BoxFuture<'static, Result<TopicRow, Refusal>> {
+    ) -> Reply<TopicRow> {
         assert!(!whole);
         let mut changed = info(&name);
         changed.own = rules;
@@ -336,11 +288,7 @@ impl TopicAdmin for Arc<Script> {
     }
 
     /// Reports which kind of change it received through the number of topics.
-    fn weigh_rules(
-        &self,
-        _caller: Caller,
-        change: RuleChange,
-    ) -> BoxFuture<'static, Result<Toll, Refusal>> {
+    fn weigh_rules(&self, _caller: Caller, change: RuleChange) -> Reply<Toll> {
         let topics = match change {
             RuleChange::Pattern(_, Some(_)) => 1,
             RuleChange::Pattern(_, None) => 2,
@@ -355,47 +303,24 @@ impl TopicAdmin for Arc<Script> {
         std::future::ready(Ok(toll)).boxed()
     }
 
-    fn put_rule(
-        &self,
-        _caller: Caller,
-        pattern: TopicPattern,
-        rules: PatternRules,
-    ) -> BoxFuture<'static, Result<(), Refusal>> {
+    fn put_rule(&self, _caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
         self.rules.lock().push((pattern, rules));
         std::future::ready(Ok(())).boxed()
     }
 
-    fn delete_rule(
-        &self,
-        _caller: Caller,
-        pattern: TopicPattern,
-    ) -> BoxFuture<'static, Result<(), Refusal>> {
+    fn delete_rule(&self, _caller: Caller, pattern: TopicPattern) -> Reply<()> {
         self.rules.lock().retain(|row| row.0 != pattern);
         std::future::ready(Ok(())).boxed()
     }
 
-    fn list_rules(
-        &self,
-        _caller: Caller,
-    ) -> BoxFuture<'static, Result<Vec<(TopicPattern, PatternRules)>, Refusal>> {
+    fn list_rules(&self, _caller: Caller) -> Reply<Vec<(TopicPattern, PatternRules)>> {
         std::future::ready(Ok(self.rules.lock().clone())).boxed()
     }
 }
 
 fn status() -> ClusterStatus {
     let mut view = view(&[(1, "n1:7070".to_owned())]);
-    let replica = |id| Replica {
-        id: ReplicaId(id),
-        node: NodeId(1),
-    };
-    let row = |id| ShardRow {
-        id: ShardId(id),
-        replicas: vec![replica(10 + u64::from(id)), replica(20)],
-        leaving: Vec::new(),
-        repaired: None,
-        preferred: None,
-        begun: true,
-    };
+    let row = |id| shard_row(id, [(10 + u64::from(id), 1), (20, 1)]);
     view.shards = vec![row(0), row(1)];
     let led = ShardStatus {
         leader: Some(NodeId(1)),
@@ -427,7 +352,18 @@ struct Public {
     script: Arc<Script>,
     channel: Channel,
     health: Health,
-    _served: Served,
+    served: Served,
+}
+
+impl Public {
+    fn client(&self) -> PublicClient {
+        client(&self.served.address.to_string())
+    }
+}
+
+fn client(address: &str) -> PublicClient {
+    let (connector, settings) = (Arc::new(TcpConnector), ClientSettings::default());
+    PublicClient::connect(address, connector, TaskTracker::new(), settings).unwrap()
 }
 
 async fn public() -> Public {
@@ -455,7 +391,7 @@ async fn public() -> Public {
         script,
         channel: channel.unwrap(),
         health,
-        _served: served,
+        served,
     }
 }
 

@@ -1,12 +1,14 @@
-//! Compares a shard's log with what a release stored: its entries, their effects, and the final
-//! snapshot.
+//! Compares the log of a shard or of the metadata group with what a release stored: its entries,
+//! their effects, and the final state.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use fanfare_core::id::Term;
-use fanfare_core::message::{Ack, Content, Draft, Key, Meta};
+use fanfare_core::id::{ClusterId, DiskId, NodeId, ReplicaId, Term};
+use fanfare_core::placement;
 use fanfare_core::shard::{At, Batch, Block, Command, Entry, Secret, Shard};
+use fanfare_core::testing::{done, keyed};
+use fanfare_core::view::{self, Addresses, Bootstrap, NewNode, Replica, View};
 use fanfare_host::golden::Values;
 use fanfare_rpc::convert::stored;
 
@@ -27,17 +29,7 @@ pub(crate) fn begin(level: u32) -> Command {
 
 /// Returns a command that publishes one message to each topic, using the payload as its key.
 pub(crate) fn place(drafts: &[(&str, &'static str)]) -> Command {
-    let draft = |(topic, payload): &(&str, &'static str)| Draft {
-        topic: topic.parse().unwrap(),
-        content: Content {
-            payload: Bytes::from_static(payload.as_bytes()),
-            meta: Arc::new(Meta::default()),
-        },
-        key: Key::new(Bytes::from_static(payload.as_bytes())).ok(),
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
-    };
+    let draft = |(topic, payload): &(&str, &str)| keyed(topic, payload, payload);
     Command::Place(Batch {
         wall_ms: 1_767_300_000_000,
         drafts: drafts.iter().map(draft).collect(),
@@ -57,7 +49,11 @@ pub(crate) fn hold(version: &str, log: Log) -> Shard {
         assert_eq!(stored::decode_entry(&bytes).unwrap(), entry, "{name}");
         let term = Term(2);
         shard.apply(At { term, index }, &entry);
-        let name = format!("{index:02}_{name}");
+        // The files of version 1 do not number their entries.
+        let name = match version {
+            "v1" => name.to_owned(),
+            _ => format!("{index:02}_{name}"),
+        };
         entries.insert(name.clone(), bytes.to_vec());
         chains.insert(name, shard.chain().to_be_bytes().to_vec());
     }
@@ -77,4 +73,47 @@ pub(crate) fn hold(version: &str, log: Log) -> Shard {
     let restored = Shard::restore(SHARDS, read).unwrap();
     assert_eq!(restored.chain(), shard.chain());
     shard
+}
+
+/// Returns the bootstrap of nodes 1 to `nodes`, with the values that the golden files hold.
+pub(crate) fn bootstrap(level: u32, nodes: u64, shards: u32) -> Bootstrap {
+    let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
+    let node = |id: &NodeId| NewNode {
+        id: *id,
+        name: format!("n{id}"),
+        disk: DiskId(u128::from(id.0) << 100),
+        level,
+        addresses: Addresses {
+            peer: format!("10.0.0.{id}:7070"),
+            ..Addresses::default()
+        },
+    };
+    let meta = |id: &NodeId| Replica {
+        id: ReplicaId(id.0),
+        node: *id,
+    };
+    Bootstrap {
+        cluster: ClusterId(9 << 64),
+        level,
+        payload_limit: 65_536,
+        nodes: ids.iter().map(node).collect(),
+        meta: ids.iter().map(meta).collect(),
+        shards: placement::first(&ids, shards),
+    }
+}
+
+/// Compares metadata commands, and the view after each, with what `version` stored. Each command
+/// must change the view.
+pub(crate) fn hold_view(version: &str, commands: Vec<(&str, view::Command)>) {
+    let (mut view, mut now) = (View::empty(), Values::new());
+    for (n, (name, command)) in (0_u64..).zip(commands) {
+        assert_eq!(done(&mut view, &command), n + 1, "{name}");
+        let bytes = stored::encode_view_command(&command);
+        assert_eq!(stored::decode_view_command(&bytes).unwrap(), command);
+        now.insert(format!("{n:02}_{name}_command"), bytes.to_vec());
+        let bytes = stored::encode_view(&view);
+        assert_eq!(stored::decode_view(&bytes).unwrap(), view);
+        now.insert(format!("{n:02}_{name}_view"), bytes.to_vec());
+    }
+    assert_eq!(values(version, "view.txt", &now), now);
 }

@@ -1,29 +1,22 @@
 //! Version 1, as the release tagged `formats-1` wrote it: shard entries and snapshots, and metadata
 //! commands and views.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
-use fanfare_core::message::{Ack, Content, Draft, Key, Meta, Tags};
-use fanfare_core::name::TopicName;
-use fanfare_core::placement;
+use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ShardId};
+use fanfare_core::message::{Ack, Content, Draft, Meta, Tags};
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::rule::{Class, CreatePolicy, Html, RuleLayer, RuleTable, Slow};
-use fanfare_core::shard::{At, Batch, Block, Command, Entry, Secret, Shard};
-use fanfare_core::view::{self, Addresses, Bootstrap, NewNode, Placement, Replica, View};
+use fanfare_core::shard::{Batch, Command};
+use fanfare_core::testing::{draft, ephemeral, keyed, topic};
+use fanfare_core::view::{self, Addresses, Placement, View};
 use fanfare_host::golden::Values;
 use fanfare_rpc::convert::stored;
 
+use crate::log::{Log, begin, bootstrap, hold};
 use crate::values;
-
-const SHARDS: u32 = 16;
-
-fn topic(name: &str) -> TopicName {
-    name.parse().unwrap()
-}
 
 fn layer() -> RuleLayer {
     RuleLayer {
@@ -44,26 +37,8 @@ fn table() -> RuleTable {
     table.create = CreatePolicy::OnUse;
     table.max_topics = 5_000;
     assert!(table.put("scores.*".parse().unwrap(), layer()));
-    let live = RuleLayer {
-        class: Some(Class::Ephemeral),
-        ..RuleLayer::default()
-    };
-    assert!(table.put("live.>".parse().unwrap(), live));
+    assert!(table.put("live.>".parse().unwrap(), ephemeral()));
     table
-}
-
-fn draft(name: &str, payload: &'static str, key: Option<&'static str>) -> Draft {
-    Draft {
-        topic: topic(name),
-        content: Content {
-            payload: Bytes::from_static(payload.as_bytes()),
-            meta: Arc::new(Meta::default()),
-        },
-        key: key.map(|key| Key::new(Bytes::from_static(key.as_bytes())).unwrap()),
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
-    }
 }
 
 /// Returns a draft with every optional field set.
@@ -82,12 +57,12 @@ fn rich() -> Draft {
         key_age_ms: 12,
         ack: Ack::None,
         expect: Some(Position::NONE),
-        ..draft("scores.7", "", Some("goal-2"))
+        ..keyed("scores.7", "", "goal-2")
     }
 }
 
 /// Returns a log with every command, ordered so that each has an effect.
-fn log() -> Vec<(&'static str, Entry)> {
+fn log() -> Log {
     let place = |drafts| {
         Command::Place(Batch {
             wall_ms: 1_767_300_000_000,
@@ -95,25 +70,18 @@ fn log() -> Vec<(&'static str, Entry)> {
         })
     };
     let commands = [
-        (
-            "begin",
-            Command::Begin {
-                epoch_counter: 1_000_000,
-                secret: Secret([7; 32]),
-                level: 1,
-            },
-        ),
+        ("begin", begin(1)),
         ("set_rules", Command::SetRules(table())),
         ("place_rich", place(vec![rich()])),
         (
             "place",
             place(vec![
-                draft("news", "first", None),
-                draft("scores.7", "a", Some("k")),
-                draft("scores.7", "a", Some("k")),
-                draft("scores.7", "b", None),
-                draft("scores.7", "c", None),
-                draft("live.x", "no", None),
+                draft("news", "first"),
+                keyed("scores.7", "a", "k"),
+                keyed("scores.7", "a", "k"),
+                draft("scores.7", "b"),
+                draft("scores.7", "c"),
+                draft("live.x", "no"),
             ]),
         ),
         (
@@ -137,18 +105,9 @@ fn log() -> Vec<(&'static str, Entry)> {
         ("tick", Command::Tick),
         ("set_level", Command::SetLevel(1)),
         ("repair", Command::Repair),
-        ("place_after", place(vec![draft("news", "last", Some("z"))])),
+        ("place_after", place(vec![keyed("news", "last", "z")])),
     ];
-    let entry = |(n, (name, command)): (u64, (&'static str, Command))| {
-        let running_ms = 1_000 * n;
-        (
-            name,
-            Entry {
-                running_ms,
-                command,
-            },
-        )
-    };
+    let entry = |(n, (name, command)): (u64, _)| (name, 1_000 * n, command);
     (0..).zip(commands).map(entry).collect()
 }
 
@@ -159,64 +118,13 @@ fn delete(name: &str, epoch: Option<Epoch>) -> Command {
     }
 }
 
-/// Returns the state after the log, and the hash chain after each entry.
-fn replay(entries: impl IntoIterator<Item = Entry>) -> (Shard, Vec<u128>) {
-    let mut shard = Shard::new(SHARDS);
-    let mut chains = Vec::new();
-    for (index, entry) in (1..).zip(entries) {
-        let term = Term(2);
-        shard.apply(At { term, index }, &entry);
-        chains.push(shard.chain());
-    }
-    (shard, chains)
-}
-
 fn named(name: &str, bytes: &[u8]) -> (String, Vec<u8>) {
     (name.to_owned(), bytes.to_vec())
 }
 
 #[test]
-fn entries_of_a_shards_log() {
-    let now: Values = log()
-        .iter()
-        .map(|(name, entry)| named(name, &stored::encode_entry(entry)))
-        .collect();
-    let old = values("v1", "shard_entries.txt", &now);
-    assert_eq!(old.len(), log().len());
-    for (name, entry) in log() {
-        let bytes = Bytes::from(old[name].clone());
-        assert_eq!(stored::decode_entry(&bytes).unwrap(), entry, "{name}");
-        assert_eq!(stored::encode_entry(&entry), bytes, "{name}");
-    }
-}
-
-#[test]
-fn the_same_log_gives_the_same_chains() {
-    let (_, chains) = replay(log().into_iter().map(|(_, entry)| entry));
-    let now: Values = log()
-        .iter()
-        .zip(&chains)
-        .map(|((name, _), chain)| named(name, &chain.to_be_bytes()))
-        .collect();
-    assert_eq!(values("v1", "shard_chains.txt", &now), now);
-}
-
-#[test]
-fn a_snapshot_of_a_shard() {
-    let (shard, _) = replay(log().into_iter().map(|(_, entry)| entry));
-    let blocks: Vec<Block> = shard.freeze().collect();
-    let now: Values = (0..)
-        .zip(&blocks)
-        .map(|(n, block): (u32, _)| named(&format!("block_{n:02}"), &stored::encode_block(block)))
-        .collect();
-    let old = values("v1", "shard_snapshot.txt", &now);
-    let read: Vec<Block> = old
-        .into_values()
-        .map(|bytes| stored::decode_block(&Bytes::from(bytes)).unwrap())
-        .collect();
-    assert_eq!(read, blocks, "the state of the same log");
-    let restored = Shard::restore(SHARDS, read).unwrap();
-    assert_eq!(restored.chain(), shard.chain());
+fn a_shards_log_gives_the_same_entries_chains_and_snapshot() {
+    hold("v1", log());
 }
 
 fn addresses(n: u64) -> Addresses {
@@ -231,26 +139,11 @@ fn addresses(n: u64) -> Addresses {
 /// Returns metadata commands, ordered so that each has an effect.
 fn commands() -> Vec<(&'static str, view::Command)> {
     use view::Command as C;
-    let ids: BTreeSet<NodeId> = (1..=3).map(NodeId).collect();
-    let node = |id: &NodeId| NewNode {
-        id: *id,
-        name: format!("n{id}"),
-        disk: DiskId(u128::from(id.0) << 100),
-        level: 1,
-        addresses: addresses(id.0),
-    };
-    let meta = |id: &NodeId| Replica {
-        id: ReplicaId(id.0),
-        node: *id,
-    };
-    let bootstrap = Bootstrap {
-        cluster: ClusterId(0xC0FFEE << 64),
-        level: 1,
-        payload_limit: 65_536,
-        nodes: ids.iter().map(node).collect(),
-        meta: ids.iter().map(meta).collect(),
-        shards: placement::first(&ids, 4),
-    };
+    let mut bootstrap = bootstrap(1, 3, 4);
+    bootstrap.cluster = ClusterId(0xC0FFEE << 64);
+    for node in &mut bootstrap.nodes {
+        node.addresses = addresses(node.id.0);
+    }
     let generation = Generation(5);
     vec![
         ("bootstrap", C::Bootstrap(bootstrap)),

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use fanfare_core::rule::{PatternRules, RuleLayer, RuleTable};
+use fanfare_core::rule::{PatternRules, RuleTable};
 use fanfare_core::shard::Command;
+use fanfare_core::testing::retain;
 use fanfare_core::view;
 use fanfare_host::golden::Values;
 use fanfare_rpc::convert::stored;
@@ -14,11 +15,7 @@ use crate::values;
 const HOUR: u64 = 3_600_000;
 
 fn rules() -> PatternRules {
-    let rules = RuleLayer {
-        retain_count: Some(3),
-        ..RuleLayer::default()
-    };
-    PatternRules::new(rules, Some(Duration::from_secs(7_200)))
+    PatternRules::new(retain(3), Some(Duration::from_secs(7_200)))
 }
 
 #[test]

@@ -2,15 +2,9 @@
 
 use fanfare_core::rule::RuleLayer;
 use fanfare_core::shard::Command;
+use fanfare_core::testing::retain as count;
 
 use crate::log::{begin, hold, place};
-
-fn count(count: u64) -> RuleLayer {
-    RuleLayer {
-        retain_count: Some(count),
-        ..RuleLayer::default()
-    }
-}
 
 #[test]
 fn the_rules_of_a_topics_own_change() {

@@ -3,43 +3,18 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use fanfare_core::credential::{ApiKey, KeyDigest, Revoked};
 use fanfare_core::grant::Grants;
-use fanfare_core::id::{ClusterId, DiskId, NodeId, ReplicaId};
-use fanfare_core::placement;
-use fanfare_core::rule::RuleLayer;
 use fanfare_core::shard;
-use fanfare_core::view::{Addresses, Bootstrap, Command, NewNode, Outcome, Replica, View};
-use fanfare_host::golden::Values;
-use fanfare_rpc::convert::stored;
+use fanfare_core::testing::retain;
+use fanfare_core::view::Command;
 
-use crate::log::{begin, hold, place};
-use crate::values;
+use crate::log::{self, begin, hold, hold_view, place};
 
 const MADE: u64 = 1_767_300_000_000;
 
 pub(crate) fn bootstrap() -> Command {
-    let node = NodeId(1);
-    let only = NewNode {
-        id: node,
-        name: "n1".to_owned(),
-        disk: DiskId(1 << 100),
-        level: 7,
-        addresses: Addresses {
-            peer: "10.0.0.1:7070".to_owned(),
-            ..Addresses::default()
-        },
-    };
-    let id = ReplicaId(1);
-    Command::Bootstrap(Bootstrap {
-        cluster: ClusterId(9 << 64),
-        level: 7,
-        payload_limit: 65_536,
-        nodes: vec![only],
-        meta: vec![Replica { id, node }],
-        shards: placement::first(&[node].into(), 1),
-    })
+    Command::Bootstrap(log::bootstrap(7, 1, 1))
 }
 
 pub(crate) fn key(first: u8, name: &str, grants: Grants, expires_ms: Option<u64>) -> Command {
@@ -88,28 +63,7 @@ fn commands() -> Vec<(&'static str, Command)> {
 
 #[test]
 fn keys_are_created_and_keys_and_tokens_are_revoked() {
-    let mut view = View::empty();
-    let mut now = Values::new();
-    let mut read = Vec::new();
-    for (n, (name, command)) in (0_u32..).zip(commands()) {
-        let done = view.apply(&command);
-        let version = u64::from(n) + 1;
-        assert_eq!(done, Outcome::Done { version }, "{name}");
-        let of = |what: &str| format!("{n:02}_{name}_{what}");
-        let stored = stored::encode_view_command(&command);
-        now.insert(of("command"), stored.to_vec());
-        now.insert(of("view"), stored::encode_view(&view).to_vec());
-        read.push((command, view.clone()));
-    }
-    let old = values("v7", "view.txt", &now);
-    assert_eq!(old, now);
-    let mut old = old.into_values().map(Bytes::from);
-    for (command, view) in read {
-        let stored = old.next().unwrap();
-        assert_eq!(stored::decode_view_command(&stored).unwrap(), command);
-        let stored = old.next().unwrap();
-        assert_eq!(stored::decode_view(&stored).unwrap(), view);
-    }
+    hold_view("v7", commands());
 }
 
 /// Returns the same command as `place`, published with a token for `subject`.
@@ -127,10 +81,7 @@ fn by(subject: &str, drafts: &[(&str, &'static str)]) -> shard::Command {
 fn messages_record_their_author_and_log_index() {
     let create = shard::Command::Create {
         topic: "orders".parse().unwrap(),
-        own: RuleLayer {
-            retain_count: Some(2),
-            ..RuleLayer::default()
-        },
+        own: retain(2),
     };
     let delete = shard::Command::Delete {
         topic: "chat".parse().unwrap(),

@@ -1,14 +1,12 @@
 //! Tests of drafts at a leader, without a log or publishers.
 
-use bytes::Bytes;
-
 use super::*;
 use crate::code::Code;
-use crate::message::Key;
 use crate::position::Position;
 use crate::receipt::Refusal;
 use crate::rule::RuleLayer;
-use crate::shard::tests::{World, draft, ephemeral};
+use crate::shard::tests::{World, ephemeral};
+use crate::testing::keyed;
 
 const MS: Duration = Duration::from_millis(1);
 const TERM: Term = Term(3);
@@ -51,9 +49,7 @@ impl Ticket for Nth {
 }
 
 fn work(nth: u64, bytes: usize, timeout_ms: u32) -> Work<Nth> {
-    let mut draft = draft("news", "");
-    draft.content.payload = Bytes::from(vec![0; bytes]);
-    draft.key = Some(Key::new(Bytes::from(nth.to_string())).unwrap());
+    let mut draft = keyed("news", vec![0; bytes], nth.to_string());
     draft.key_age_ms = 5;
     Work {
         draft,

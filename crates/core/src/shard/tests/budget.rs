@@ -153,17 +153,12 @@ fn a_shard_within_its_share_is_left_alone() {
 #[test]
 fn a_reader_behind_the_trim_is_told_how_much_it_missed() {
     let mut world = World::new();
-    (0..10).for_each(|_| {
-        world.publish("news");
-    });
+    world.publish_many("news", 10);
     let one = content("hi").cost();
     while let Some(trim) = trim(&world.shard, 3 * one) {
         world.apply(trim);
     }
-    let Some(Answer::Gap(gap)) = Some(world.resume_from("news", Since::After(pos(101, 2))).answer)
-    else {
-        panic!("no gap");
-    };
+    let gap = world.gap("news", pos(101, 2));
     assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Budget));
     assert_eq!((gap.to, gap.missed), (pos(101, 7), Some(5)));
 }

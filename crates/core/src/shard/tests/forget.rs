@@ -48,9 +48,7 @@ fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
     let mut world = World::new();
     world.rules(">", after(HOUR));
     let waiting = world.resume_from("news", Since::Latest).head;
-    (0..5).for_each(|_| {
-        world.publish("news");
-    });
+    world.publish_many("news", 5);
     idle(&mut world, DAY);
     assert_eq!(world.shard.topic_count(), 0);
     let told = |world: &World| {
@@ -82,14 +80,7 @@ fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
 #[test]
 fn what_is_kept() {
     let mut world = World::new();
-    let day = RuleLayer {
-        retain_age: Some(Duration::from_secs(86_400)),
-        ..RuleLayer::default()
-    };
-    let known = RuleLayer {
-        dedup_age: Some(Duration::from_secs(86_400)),
-        ..RuleLayer::default()
-    };
+    let (day, known) = (retain_age(86_400), dedup_age(86_400));
     let hour = Some(Duration::from_secs(3_600));
     let mut rules = table(1);
     assert!(rules.put(">".parse().unwrap(), after(HOUR)));
@@ -133,15 +124,10 @@ fn no_topic_is_forgotten_if_creation_is_explicit() {
 fn a_key_takes_no_second_slot_because_its_topic_was_forgotten() {
     let mut world = World::new();
     world.rules(">", after(1_000));
-    let first = world.place(keyed("news", "a", "k"));
-    assert!(matches!(first, DraftOutcome::Placed { .. }));
+    world.store(keyed("news", "a", "k"));
     idle(&mut world, 2 * HOUR);
     assert_eq!(world.shard.topic_count(), 0);
-    let long = RuleLayer {
-        dedup_age: Some(Duration::from_secs(86_400)),
-        ..RuleLayer::default()
-    };
-    world.rules("news", long);
+    world.rules("news", dedup_age(86_400));
     // The key was remembered for two minutes, and was first sent before the last message.
     let again = Draft {
         key_age_ms: 2 * HOUR,
@@ -152,9 +138,7 @@ fn a_key_takes_no_second_slot_because_its_topic_was_forgotten() {
         key_age_ms: HOUR,
         ..keyed("news", "b", "k2")
     };
-    assert!(
-        matches!(world.place(other), DraftOutcome::Placed { position, .. } if position == pos(101, 2))
-    );
+    assert_eq!(world.store(other), pos(101, 2));
 }
 
 #[test]
@@ -189,26 +173,12 @@ fn an_expectation_holds_for_a_forgotten_topic() {
         panic!("somebody was here before");
     };
     assert_eq!(refusal.head, Some(head));
-    assert!(matches!(
-        world.place(expecting(head)),
-        DraftOutcome::Placed { .. }
-    ));
+    world.store(expecting(head));
 }
 
 #[test]
 fn topics_that_predate_the_feature_level_are_forgotten_too() {
-    let begin = Command::Begin {
-        epoch_counter: FIRST,
-        secret: Secret([7; 32]),
-        level: 4,
-    };
-    let mut world = World {
-        shard: Shard::new(SHARDS),
-        log: Vec::new(),
-        now: 0,
-        effects: Effects::default(),
-    };
-    world.apply(begin);
+    let mut world = World::at_level(4);
     world.publish("news");
     idle(&mut world, 30 * DAY);
     assert_eq!(world.shard.topic_count(), 1);

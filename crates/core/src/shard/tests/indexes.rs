@@ -80,30 +80,17 @@ fn an_accepted_loss_records_its_log_index() {
 
 #[test]
 fn below_the_level_nothing_of_it_is_kept() {
-    let mut shard = Shard::new(SHARDS);
     let signed = |payload: &str| {
         let mut draft = draft("news", payload);
         draft.content.sign(Some("anna".into()));
         place(vec![draft])
     };
-    let older = Command::Begin {
-        epoch_counter: FIRST,
-        secret: Secret([7; 32]),
-        level: 6,
-    };
-    let log = [older, signed("a"), Command::SetLevel(7), signed("b")];
-    for (n, command) in log.into_iter().enumerate() {
-        let running_ms = 0;
-        shard.apply(
-            at(n),
-            &Entry {
-                running_ms,
-                command,
-            },
-        );
+    let mut world = World::at_level(6);
+    for command in [signed("a"), Command::SetLevel(7), signed("b")] {
+        world.apply(command);
     }
-    assert_eq!(placed(&shard, "news"), (0, vec![0, 4]));
-    let rows = indexes(&shard).rows;
+    assert_eq!(placed(&world.shard, "news"), (0, vec![0, 4]));
+    let rows = indexes(&world.shard).rows;
     let by = rows[0]
         .records
         .iter()

@@ -140,12 +140,7 @@ fn after_an_accepted_loss_streams_go_on_under_new_epochs() {
     assert!(world.effects.repaired && world.effects.block_ended);
     let raised = 101 + (1 << 32);
     let epoch = raised + 1;
-    let loss = |from: Position, to: Position| Gap {
-        reason: GapReason::DataLoss,
-        from,
-        to,
-        missed: None,
-    };
+    let loss = |from, to| Gap::new(GapReason::DataLoss, from, to);
     // Messages that were already read are not delivered again, but the other surviving ones are.
     assert_eq!(world.gap("news", read), loss(read, pos(epoch, 1)));
     let page = world.shard.page(&name("news"), read, 10, 1_000).unwrap();

@@ -14,15 +14,14 @@ mod snapshots;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::*;
 use crate::code::Code;
 use crate::gap::{Answer, Gap, GapReason, Resumed, Since, TrimmedBy};
 use crate::id::Term;
-use crate::message::{Ack, Content, Draft, Key, Meta};
+use crate::message::Draft;
 use crate::position::{Epoch, Offset, Position};
 use crate::rule::{Class, CreatePolicy, PatternRules, RuleLayer, RuleTable};
+pub(crate) use crate::testing::{content, draft, ephemeral, keyed, retain, topic as name};
 
 /// The epoch counter at `Begin`. The first topic has epoch 101.
 pub(crate) const FIRST: u64 = 100;
@@ -39,13 +38,17 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new() -> Self {
+        Self::at_level(crate::level::KNOWN)
+    }
+
+    pub(crate) fn at_level(level: u32) -> Self {
         let mut world = Self {
             shard: Shard::new(SHARDS),
             log: Vec::new(),
             now: 0,
             effects: Effects::default(),
         };
-        world.apply(begin());
+        world.apply(begin(level));
         world
     }
 
@@ -74,11 +77,22 @@ impl World {
 
     /// Publishes a plain message, which must succeed.
     pub(crate) fn publish(&mut self, topic: &str) -> Position {
-        let outcome = self.place(draft(topic, "hi"));
+        self.store(draft(topic, "hi"))
+    }
+
+    /// Places a draft that must be stored as a new message.
+    pub(crate) fn store(&mut self, draft: Draft) -> Position {
+        let outcome = self.place(draft);
         let DraftOutcome::Placed { position, .. } = outcome else {
-            panic!("{topic}: {outcome:?}");
+            panic!("not stored: {outcome:?}");
         };
         position
+    }
+
+    pub(crate) fn publish_many(&mut self, topic: &str, count: usize) {
+        for _ in 0..count {
+            self.publish(topic);
+        }
     }
 
     pub(crate) fn create(&mut self, topic: &str, own: RuleLayer) -> Result<TopicInfo, Refused> {
@@ -131,11 +145,11 @@ impl World {
     }
 }
 
-pub(crate) fn begin() -> Command {
+pub(crate) fn begin(level: u32) -> Command {
     Command::Begin {
         epoch_counter: FIRST,
         secret: Secret([7; 32]),
-        level: crate::level::KNOWN,
+        level,
     }
 }
 
@@ -146,38 +160,8 @@ pub(crate) fn at(entries: usize) -> At {
     }
 }
 
-pub(crate) fn name(topic: &str) -> TopicName {
-    topic.parse().unwrap()
-}
-
 pub(crate) fn pos(epoch: u64, offset: u64) -> Position {
     Position::new(epoch, offset)
-}
-
-pub(crate) fn content(payload: &str) -> Content {
-    Content {
-        payload: Bytes::copy_from_slice(payload.as_bytes()),
-        meta: Arc::new(Meta::default()),
-    }
-}
-
-pub(crate) fn draft(topic: &str, payload: &str) -> Draft {
-    Draft {
-        topic: name(topic),
-        content: content(payload),
-        key: None,
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
-    }
-}
-
-pub(crate) fn keyed(topic: &str, payload: &str, key: &str) -> Draft {
-    let key = Key::new(Bytes::copy_from_slice(key.as_bytes())).unwrap();
-    Draft {
-        key: Some(key),
-        ..draft(topic, payload)
-    }
 }
 
 pub(crate) fn place(drafts: Vec<Draft>) -> Command {
@@ -191,16 +175,18 @@ pub(crate) fn refused(code: Code) -> DraftOutcome {
     DraftOutcome::Refused(code.into())
 }
 
-pub(crate) fn retain(count: u64) -> RuleLayer {
+/// Returns rules that remember keys for `secs` seconds.
+pub(crate) fn dedup_age(secs: u64) -> RuleLayer {
     RuleLayer {
-        retain_count: Some(count),
+        dedup_age: Some(Duration::from_secs(secs)),
         ..RuleLayer::default()
     }
 }
 
-pub(crate) fn ephemeral() -> RuleLayer {
+/// Returns rules that retain messages for `secs` seconds.
+pub(crate) fn retain_age(secs: u64) -> RuleLayer {
     RuleLayer {
-        class: Some(Class::Ephemeral),
+        retain_age: Some(Duration::from_secs(secs)),
         ..RuleLayer::default()
     }
 }

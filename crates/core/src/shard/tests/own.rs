@@ -10,13 +10,6 @@ fn own(world: &mut World, topic: &str, own: RuleLayer, whole: bool) -> Result<To
     result.map(|info| *info)
 }
 
-fn age(hours: u64) -> RuleLayer {
-    RuleLayer {
-        retain_age: Some(Duration::from_secs(hours * 3_600)),
-        ..RuleLayer::default()
-    }
-}
-
 /// Returns the impact of a change on all topics.
 fn toll(world: &World, change: &RuleChange) -> Toll {
     let table = world.shard.table_after(change);
@@ -39,11 +32,10 @@ fn a_topics_own_rules_change_one_by_one_or_all_at_once() {
     world.create("own.x", retain(5)).unwrap();
     let info = own(&mut world, "own.x", retain(50), false).unwrap();
     assert_eq!((info.rules.retain_count, info.own), (50, retain(50)));
-    let info = own(&mut world, "own.x", age(24), false).unwrap();
-    assert_eq!(info.own, retain(50).with(&age(24)), "the others stay");
-    (0..50).for_each(|_| {
-        world.publish("own.x");
-    });
+    let info = own(&mut world, "own.x", retain_age(86_400), false).unwrap();
+    let both = retain(50).with(&retain_age(86_400));
+    assert_eq!(info.own, both, "the others stay");
+    world.publish_many("own.x", 50);
     let info = own(&mut world, "own.x", retain(20), false).unwrap();
     assert_eq!(info.retained(), 20, "they bind what is there at once");
     assert!(world.effects.rules_changed);
@@ -57,13 +49,9 @@ fn a_topics_own_rules_change_one_by_one_or_all_at_once() {
 #[test]
 fn the_class_of_a_topic_stays() {
     let mut world = World::new();
-    let ephemeral = RuleLayer {
-        class: Some(Class::Ephemeral),
-        ..RuleLayer::default()
-    };
-    world.create("live", ephemeral.clone()).unwrap();
+    world.create("live", ephemeral()).unwrap();
     let info = own(&mut world, "live", retain(9), true).unwrap();
-    assert_eq!(info.own, retain(9).with(&ephemeral));
+    assert_eq!(info.own, retain(9).with(&ephemeral()));
     assert_eq!(world.shard.class_of(&name("live")), Class::Ephemeral);
 }
 
@@ -72,15 +60,13 @@ fn what_a_change_would_drop_is_what_it_drops() {
     let mut world = World::new();
     world.rules("audit.>", retain(100));
     for topic in ["audit.a", "audit.b", "audit.c", "news"] {
-        (0..30).for_each(|_| {
-            world.publish(topic);
-        });
+        world.publish_many(topic, 30);
         world.later(HOUR / 6);
     }
     world.create("audit.own", retain(3)).unwrap();
     let changes = [
         pattern("audit.>", Some(retain(10))),
-        pattern("audit.>", Some(age(1).with(&retain(25)))),
+        pattern("audit.>", Some(retain_age(3_600).with(&retain(25)))),
         pattern("audit.a", Some(retain(1))),
         pattern("audit.>", Some(retain(1_000))),
         pattern("*.*", Some(retain(1))),

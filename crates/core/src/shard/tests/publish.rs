@@ -48,10 +48,7 @@ fn a_key_takes_one_slot_and_says_how_long_it_is_known() {
     assert!(world.effects.is_empty());
     let mismatch = world.place(keyed("news", "b", "k"));
     assert_eq!(mismatch, refused(Code::IdempotencyMismatch));
-    assert!(matches!(
-        world.place(keyed("chat", "b", "k")),
-        DraftOutcome::Placed { .. }
-    ));
+    world.store(keyed("chat", "b", "k"));
 }
 
 #[test]
@@ -84,8 +81,7 @@ fn a_key_older_than_the_window_is_not_silently_stored_twice() {
     assert_eq!(world.place(elsewhere), refused(Code::IdempotencyExpired));
     assert_eq!(world.shard.get(&name("other")), None);
     // Without the key's age the duplicate is undetectable, so delivery is at least once (C12).
-    let again = world.place(keyed("news", "a", "k"));
-    assert!(matches!(again, DraftOutcome::Placed { position, .. } if position == pos(101, 2)));
+    assert_eq!(world.store(keyed("news", "a", "k")), pos(101, 2));
 }
 
 #[test]
@@ -109,11 +105,7 @@ fn a_key_whose_row_is_known_is_a_duplicate_whatever_its_age() {
 #[test]
 fn the_leader_knows_when_a_key_is_too_old_to_propose() {
     let mut world = World::new();
-    let shorter = RuleLayer {
-        dedup_age: Some(Duration::from_secs(1)),
-        ..RuleLayer::default()
-    };
-    world.create("quick", shorter).unwrap();
+    world.create("quick", dedup_age(1)).unwrap();
     assert!(!world.shard.key_has_expired(&name("quick"), 999));
     assert!(world.shard.key_has_expired(&name("quick"), 1_000));
     assert!(!world.shard.key_has_expired(&name("absent"), 2 * MINUTE - 1));
@@ -123,13 +115,9 @@ fn the_leader_knows_when_a_key_is_too_old_to_propose() {
 #[test]
 fn a_window_made_longer_does_not_forget_that_it_was_shorter() {
     let mut world = World::new();
-    let window = |secs| RuleLayer {
-        dedup_age: Some(Duration::from_secs(secs)),
-        ..RuleLayer::default()
-    };
-    world.rules("news", window(1));
+    world.rules("news", dedup_age(1));
     world.place(keyed("news", "a", "k"));
-    world.later(5_000).rules("news", window(3_600));
+    world.later(5_000).rules("news", dedup_age(3_600));
     let late = Draft {
         key_age_ms: 5_000,
         ..keyed("news", "a", "k")
@@ -156,30 +144,21 @@ fn an_expectation_is_the_head_or_nothing_is_placed() {
         0,
         "a refused draft makes no topic"
     );
-    assert!(matches!(
-        world.place(expecting(Position::NONE)),
-        DraftOutcome::Placed { .. }
-    ));
+    world.store(expecting(Position::NONE));
     assert_eq!(world.place(expecting(Position::NONE)), failed(pos(101, 1)));
-    assert!(matches!(
-        world.place(expecting(pos(101, 1))),
-        DraftOutcome::Placed { .. }
-    ));
+    world.store(expecting(pos(101, 1)));
     assert_eq!(world.place(expecting(pos(101, 1))), failed(pos(101, 2)));
 }
 
 #[test]
 fn none_is_expected_of_a_topic_without_messages_too() {
-    let mut world = World::new();
-    world.create("news", RuleLayer::default()).unwrap();
     for expect in [Position::NONE, pos(101, 0)] {
-        let mut other = World::new();
-        other.create("news", RuleLayer::default()).unwrap();
-        let outcome = other.place(Draft {
+        let mut world = World::new();
+        world.create("news", RuleLayer::default()).unwrap();
+        world.store(Draft {
             expect: Some(expect),
             ..draft("news", "a")
         });
-        assert!(matches!(outcome, DraftOutcome::Placed { .. }), "{expect}");
     }
 }
 
@@ -231,10 +210,7 @@ fn the_bound_on_topics_is_this_shards_share() {
     let created = world.create("more", RuleLayer::default());
     assert_eq!(created, Err(Code::LimitExceeded.into()));
     world.delete("t0").unwrap();
-    assert!(matches!(
-        world.place(draft("more", "a")),
-        DraftOutcome::Placed { .. }
-    ));
+    world.publish("more");
 }
 
 #[test]

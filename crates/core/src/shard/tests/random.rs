@@ -17,7 +17,7 @@ fn any_draft() -> impl Strategy<Value = Draft> {
         let topic = format!("t{topic}");
         let payload = "p".repeat(usize::from(payload) * 40);
         let draft = match key {
-            Some(key) => keyed(&topic, &payload, &key.to_string()),
+            Some(key) => keyed(&topic, &payload, key.to_string()),
             None => draft(&topic, &payload),
         };
         Draft {
@@ -82,7 +82,7 @@ pub(super) fn any_log() -> impl Strategy<Value = Vec<Entry>> {
         let mut running_ms = 0;
         let mut log = vec![Entry {
             running_ms,
-            command: begin(),
+            command: begin(crate::level::KNOWN),
         }];
         for (command, later) in steps {
             running_ms += later;

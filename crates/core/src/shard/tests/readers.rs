@@ -6,9 +6,7 @@ use crate::id::Term;
 #[test]
 fn since_says_where_a_subscriber_begins() {
     let mut world = World::new();
-    (0..4).for_each(|_| {
-        world.publish("news");
-    });
+    world.publish_many("news", 4);
     let begin = |since| world.resume_from("news", since).begin();
     assert_eq!(begin(Since::Latest), pos(101, 4));
     assert_eq!(begin(Since::Earliest), pos(101, 0));
@@ -48,9 +46,7 @@ fn a_reader_who_waited_too_long_is_told_what_retention_took() {
     let mut world = World::new();
     let waiting = world.resume_from("news", Since::Latest).head;
     world.create("news", retain(2)).unwrap();
-    (0..5).for_each(|_| {
-        world.publish("news");
-    });
+    world.publish_many("news", 5);
     let gap = world.gap("news", waiting);
     assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Count));
     assert_eq!((gap.to, gap.missed), (pos(101, 3), Some(3)));
@@ -237,9 +233,7 @@ fn a_position_ahead_is_told_at_once() {
 #[test]
 fn pages_are_bounded_by_messages_and_by_bytes() {
     let mut world = World::new();
-    (0..5).for_each(|_| {
-        world.publish("news");
-    });
+    world.publish_many("news", 5);
     let offsets = |limit, bytes| {
         let page = world
             .shard

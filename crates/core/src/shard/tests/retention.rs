@@ -1,23 +1,13 @@
 //! Tests of retention: what is kept, for how long, and which limit removes it.
 
 use super::*;
-
-fn trimmed(by: TrimmedBy, from: Position, to: Position) -> Gap {
-    Gap {
-        reason: GapReason::Trimmed(by),
-        from,
-        to,
-        missed: Some(to.offset.0 - from.offset.0),
-    }
-}
+use crate::testing::trimmed;
 
 #[test]
 fn beyond_the_count_the_oldest_go() {
     let mut world = World::new();
     world.create("news", retain(3)).unwrap();
-    (0..5).for_each(|_| {
-        world.publish("news");
-    });
+    world.publish_many("news", 5);
     let gap = trimmed(TrimmedBy::Count, pos(101, 1), pos(101, 2));
     assert_eq!(world.gap("news", pos(101, 1)), gap);
     let resumed = world.resume_from("news", Since::After(pos(101, 2)));
@@ -33,9 +23,7 @@ fn beyond_the_bytes_the_oldest_go() {
         ..RuleLayer::default()
     };
     world.create("news", own).unwrap();
-    (0..3).for_each(|_| {
-        world.publish("news");
-    });
+    world.publish_many("news", 3);
     let gap = trimmed(TrimmedBy::Bytes, pos(101, 0), pos(101, 1));
     assert_eq!(world.gap("news", pos(101, 0)), gap);
     assert_eq!(world.shard.bytes(), 2 * content("hi").cost());
@@ -103,11 +91,7 @@ fn new_rules_bind_topics_that_nobody_publishes_to() {
 fn a_shorter_age_is_noticed_by_the_clock() {
     let mut world = World::new();
     world.publish("news");
-    let own = RuleLayer {
-        retain_age: Some(Duration::from_secs(60)),
-        ..RuleLayer::default()
-    };
-    world.later(MINUTE / 2).rules("news", own);
+    world.later(MINUTE / 2).rules("news", retain_age(60));
     assert!(!world.shard.needs_tick(MINUTE - 1));
     assert!(world.shard.needs_tick(MINUTE));
 }
@@ -136,9 +120,7 @@ fn messages_that_expire_together_are_dropped_in_consecutive_ticks() {
         world.publish(&format!("user.{n}"));
     }
     world.create("news", retain(6_000)).unwrap();
-    for _ in 0..6_000 {
-        world.publish("news");
-    }
+    world.publish_many("news", 6_000);
     world.later(HOUR);
     let now = Duration::from_millis(world.now);
     let mut ticks = Ticks::default();
@@ -177,9 +159,7 @@ fn continuous_expiry_costs_one_entry_a_second() {
 #[test]
 fn the_budget_trims_the_largest_topic_and_is_named() {
     let mut world = World::new();
-    (0..10).for_each(|_| {
-        world.publish("large");
-    });
+    world.publish_many("large", 10);
     world.publish("small");
     let one = content("hi").cost();
     let trim = |world: &World, most| world.shard.trim_for(most, most);

@@ -15,7 +15,7 @@ fn full() -> World {
     for n in 0..5 {
         world
             .later(1_000)
-            .place(keyed("news", "a", &format!("k{n}")));
+            .place(keyed("news", "a", format!("k{n}")));
     }
     world.publish("gone");
     world.delete("gone").unwrap();
@@ -72,9 +72,9 @@ fn large_topics_and_many_rows_are_cut_into_blocks() {
     world.create("large", own).unwrap();
     let payload = "x".repeat(60_000);
     for n in 0..60 {
-        world.place(keyed("large", &payload, &format!("{n}")));
+        world.place(keyed("large", &payload, n.to_string()));
     }
-    let many = (0..10_000).map(|n| keyed("many", "a", &format!("{n}")));
+    let many = (0..10_000).map(|n| keyed("many", "a", n.to_string()));
     world.apply(place(many.collect()));
     let blocks = world.blocks();
     let cost = |records: &[crate::history::Record]| -> u64 {

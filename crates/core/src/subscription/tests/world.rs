@@ -15,19 +15,13 @@ struct Log {
 
 impl Log {
     fn head(&self) -> Position {
-        Position {
-            epoch: self.epoch,
-            offset: Offset(self.head),
-        }
+        at(self.epoch.0, self.head)
     }
 
     fn resumed(&self, answer: Answer, policy: Policy) -> Resumed {
         Resumed {
             answer,
-            start: Position {
-                epoch: self.epoch,
-                offset: Offset(self.start),
-            },
+            start: at(self.epoch.0, self.start),
             head: self.head(),
             exists: self.exists,
             policy,
@@ -37,10 +31,7 @@ impl Log {
 
     /// Returns a page as a replica would, and its messages.
     fn page(&self, after: Position, limit: u64) -> (Page, Option<(Span, Numbers)>) {
-        let base = Position {
-            epoch: self.epoch,
-            offset: Offset(self.start - 1),
-        };
+        let base = at(self.epoch.0, self.start - 1);
         let unborn = after.offset == Offset(0)
             && (self.vouched..self.epoch).contains(&after.epoch)
             && self.start == 1;
@@ -53,38 +44,18 @@ impl Log {
         } else {
             Some((GapReason::EpochChanged, base))
         };
-        let gap = gap.map(|(reason, to)| Gap {
-            reason,
-            from: after,
-            to,
-            missed: None,
-        });
+        let gap = gap.map(|(reason, to)| Gap::new(reason, after, to));
         let begin = gap.map_or(if unborn { base } else { after }, |gap| gap.to);
         let last = self.head.min(begin.offset.0 + limit);
         let positions: Vec<_> = (begin.offset.0 + 1..=last)
-            .map(|n| Position {
-                epoch: self.epoch,
-                offset: Offset(n),
-            })
+            .map(|offset| at(self.epoch.0, offset))
             .collect();
         let mut run = numbers(&positions);
         if let (Some((span, _)), None) = (&mut run, gap) {
             span.after = after;
         }
-        let messages = positions
-            .iter()
-            .map(|position| {
-                let content = Content {
-                    payload: bytes::Bytes::new(),
-                    meta: Arc::new(Meta::default()),
-                };
-                Arc::new(Message {
-                    position: *position,
-                    wall_ms: 0,
-                    content,
-                })
-            })
-            .collect();
+        let message = |position: &Position| testing::message(*position, "");
+        let messages = positions.iter().map(message).collect();
         (
             Page {
                 gap,

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::json::server_frame::ServerFrame;
+use crate::testing::blame;
 
 fn read(json: &str) -> Result<ClientFrame, Box<BadFrame>> {
     ClientFrame::read(json.as_bytes(), &Limits::default())
@@ -64,57 +65,34 @@ fn each_type_of_frame_refuses_what_is_not_its_own() {
         (r#"{"type":"hello","id":9007199254740992}"#, "id", None),
         (r#"{"type":"hello","id":1.5}"#, "id", None),
         (r#"{"type":"hello","id":"1"}"#, "id", None),
-        (
-            r#"{"type":"hello","id":1,"heartbeat_ms":4999}"#,
-            "heartbeat_ms",
-            Some(1),
-        ),
-        (
-            r#"{"type":"hello","id":1,"heartbeat_ms":55001}"#,
-            "heartbeat_ms",
-            Some(1),
-        ),
         (r#"{"type":"hello","cursors":1}"#, "cursors", None),
         (r#"{"type":"hello","client":{}}"#, "client", None),
         (r#"{"type":"subscribe","topic":"news"}"#, "id", None),
         (r#"{"type":"subscribe","id":1}"#, "topic", Some(1)),
-        (
-            r#"{"type":"subscribe","id":1,"topic":"t","from":"last:0"}"#,
-            "from",
-            Some(1),
-        ),
-        (
-            r#"{"type":"subscribe","id":1,"topic":"t","from":"last:1001"}"#,
-            "from",
-            Some(1),
-        ),
-        (
-            r#"{"type":"subscribe","id":1,"topic":"t","from":"0-0"}"#,
-            "from",
-            Some(1),
-        ),
-        (
-            r#"{"type":"subscribe","id":1,"topic":"t","from":7}"#,
-            "from",
-            Some(1),
-        ),
-        (
-            r#"{"type":"subscribe","id":1,"topic":"t","min_position":"7"}"#,
-            "min_position",
-            Some(1),
-        ),
-        (
-            r#"{"type":"unsubscribe","id":1,"topic":"t","x":1}"#,
-            "x",
-            Some(1),
-        ),
         (r#"{"type":"refresh","id":1}"#, "token", Some(1)),
         (r#"{"type":"ping","id":1,"id":2}"#, "id", Some(1)),
         (r#"{"type":"dance","id":1}"#, "type", Some(1)),
         (r#"{"id":1}"#, "type", Some(1)),
     ];
-    for (json, field, id) in stories {
-        let bad = read(json).unwrap_err();
+    // Each of these adds one bad member to a valid frame.
+    let (hello, subscribe) = (r#""type":"hello""#, r#""type":"subscribe","topic":"t""#);
+    let members = [
+        (hello, "heartbeat_ms", "4999"),
+        (hello, "heartbeat_ms", "55001"),
+        (subscribe, "from", r#""last:0""#),
+        (subscribe, "from", r#""last:1001""#),
+        (subscribe, "from", r#""0-0""#),
+        (subscribe, "from", "7"),
+        (subscribe, "min_position", r#""7""#),
+        (r#""type":"unsubscribe","topic":"t""#, "x", "1"),
+    ];
+    let members = members.map(|(valid, field, value)| {
+        let json = format!(r#"{{{valid},"id":1,"{field}":{value}}}"#);
+        (json, field, Some(1))
+    });
+    let stories = stories.map(|(json, field, id)| (json.to_owned(), field, id));
+    for (json, field, id) in stories.into_iter().chain(members) {
+        let bad = read(&json).unwrap_err();
         assert_eq!(bad.refusal.code, Code::InvalidArgument, "{json}");
         assert_eq!(bad.refusal.field.as_deref(), Some(field), "{json}");
         assert_eq!(bad.refusal.outcome, Outcome::None, "{json}");
@@ -126,15 +104,9 @@ fn each_type_of_frame_refuses_what_is_not_its_own() {
 fn bad_topics_and_cursors_have_codes_of_their_own() {
     let refusal = |json| read(json).unwrap_err().refusal;
     let topic = refusal(r#"{"type":"subscribe","id":1,"topic":"a b"}"#);
-    assert_eq!(
-        (topic.code, topic.field.as_deref()),
-        (Code::InvalidTopic, Some("topic"))
-    );
+    assert_eq!(blame(&topic), (Code::InvalidTopic, Some("topic")));
     let cursor = refusal(r#"{"type":"subscribe","id":1,"topic":"a","cursor":"AQHOpqnA"}"#);
-    assert_eq!(
-        (cursor.code, cursor.field.as_deref()),
-        (Code::BadCursor, Some("cursor"))
-    );
+    assert_eq!(blame(&cursor), (Code::BadCursor, Some("cursor")));
     let hello = read(r#"{"type":"hello","cursor":""}"#).unwrap();
     assert!(matches!(hello, ClientFrame::Hello(hello) if hello.cursor.is_none()));
     // Whether a system topic may be read is decided by the grants, not by the parser.

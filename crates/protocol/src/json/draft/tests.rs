@@ -7,6 +7,7 @@ use fanfare_core::message::Key;
 use fanfare_core::position::Position;
 
 use super::*;
+use crate::testing::blame;
 
 fn line(json: &str) -> Result<Draft, Refusal> {
     of_line(json.as_bytes(), &Limits::default())
@@ -99,16 +100,10 @@ fn a_content_type_says_how_data_is_stored() {
         "\u{fffd}".as_bytes()
     );
     let refusal = of(r#"{"topic":"t","data":{"a":1},"content_type":"text/plain"}"#).unwrap_err();
-    assert_eq!(
-        (refusal.code, refusal.field.as_deref()),
-        (Code::InvalidPayload, Some("data"))
-    );
+    assert_eq!(blame(&refusal), (Code::InvalidPayload, Some("data")));
     let refusal =
         of(r#"{"topic":"t","data_base64":"e319","content_type":"application/json"}"#).unwrap_err();
-    assert_eq!(
-        (refusal.code, refusal.field.as_deref()),
-        (Code::InvalidPayload, Some("data_base64"))
-    );
+    assert_eq!(blame(&refusal), (Code::InvalidPayload, Some("data_base64")));
 }
 
 #[test]
@@ -182,10 +177,7 @@ fn payloads_and_lines_beyond_the_limit_are_too_large() {
     assert!(read(r#"{"topic":"t","data":"1234"}"#).is_ok());
     assert!(read(r#"{"topic":"t","data": [1, 2]}"#).is_err());
     let large = read(r#"{"topic":"t","data":"12345"}"#).unwrap_err();
-    assert_eq!(
-        (large.code, large.field.as_deref()),
-        (Code::PayloadTooLarge, Some("data"))
-    );
+    assert_eq!(blame(&large), (Code::PayloadTooLarge, Some("data")));
     let line = read(&format!(r#"{{"topic":"t","data":"{}"}}"#, "x".repeat(60))).unwrap_err();
     assert_eq!((line.code, line.field), (Code::PayloadTooLarge, None));
     let body = vec![b'x'; (64 << 10) + 1];

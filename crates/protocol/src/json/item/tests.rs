@@ -1,12 +1,10 @@
 //! Round trips of items through JSON.
 
 use super::*;
-use crate::testing::{message, text_message, topic};
+use crate::testing::{message, shown as written, text_message, topic, trimmed};
 
 fn shown(message: &Message) -> String {
-    let mut out = Vec::new();
-    put_message(&mut out, &topic("news"), message, None);
-    String::from_utf8(out).unwrap()
+    written(|out| put_message(out, &topic("news"), message, None))
 }
 
 fn read(json: &str) -> Received {
@@ -74,17 +72,8 @@ fn payloads_are_shown_by_their_type() {
 
 #[test]
 fn the_gaps_of_the_protocol_are_ours_byte_for_byte() {
-    let shown = |gap| {
-        let mut out = Vec::new();
-        ReceivedGap::new(topic("news"), &gap).put(&mut out, None);
-        String::from_utf8(out).unwrap()
-    };
-    let trimmed = Gap {
-        reason: GapReason::Trimmed(TrimmedBy::Age),
-        from: Position::new(7, 42),
-        to: Position::new(7, 100),
-        missed: Some(58),
-    };
+    let shown = |gap| written(|out| ReceivedGap::new(topic("news"), &gap).put(out, None));
+    let trimmed = trimmed();
     assert_eq!(
         shown(trimmed),
         r#"{"type":"gap","topic":"news","reason":"trimmed","by":"age","from":"7-42","to":"7-100","missed":58}"#
@@ -108,9 +97,7 @@ fn the_gaps_of_the_protocol_are_ours_byte_for_byte() {
             (received.from, received.to, received.missed),
             (gap.from, gap.to, gap.missed)
         );
-        let mut again = Vec::new();
-        Received::Gap(received).put(&mut again);
-        assert_eq!(String::from_utf8(again).unwrap(), shown(gap));
+        assert_eq!(written(|out| Received::Gap(received).put(out)), shown(gap));
     }
 }
 

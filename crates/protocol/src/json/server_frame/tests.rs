@@ -1,34 +1,20 @@
 //! Tests of server frames: the protocol's transcript byte for byte, and frames from a newer server.
 
-use fanfare_core::gap::{Gap, GapReason, Policy, TrimmedBy};
-use fanfare_core::id::Term;
-use fanfare_core::receipt::{Reached, Receipt};
+use fanfare_core::receipt::Receipt;
+use fanfare_core::testing::{receipt, resumed};
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::topic;
+use crate::testing::{self, topic, trimmed};
 
 const C41: &str = "AQHOpqnAjq0BJAcpA4oFuw";
 
 fn shown(frame: &ServerFrame) -> String {
-    let mut out = Vec::new();
-    frame.put(&mut out);
-    String::from_utf8(out).unwrap()
+    testing::shown(|out| frame.put(out))
 }
 
 fn read(json: &str) -> ServerFrame {
     ServerFrame::read(json.as_bytes()).unwrap()
-}
-
-fn resumed(answer: Answer, head: Position) -> Resumed {
-    Resumed {
-        answer,
-        start: Position::new(7, 1),
-        head,
-        exists: true,
-        policy: Policy::default(),
-        term: Term(1),
-    }
 }
 
 #[test]
@@ -74,13 +60,7 @@ fn subscribed_tells_answer_from_head_and_cursor() {
         r#"{"type":"subscribed","topic":"chat.7","class":"durable","answer":"latest","head":"7-3"}"#
     );
 
-    let trimmed = Gap {
-        reason: GapReason::Trimmed(TrimmedBy::Age),
-        from: Position::new(7, 42),
-        to: Position::new(7, 100),
-        missed: Some(58),
-    };
-    let gap = resumed(Answer::Gap(trimmed), Position::new(7, 100));
+    let gap = resumed(Answer::Gap(trimmed()), Position::new(7, 100));
     let subscribed = Subscribed::new(None, topic("news"), &gap, None);
     assert!(
         shown(&ServerFrame::Subscribed(subscribed))
@@ -103,12 +83,8 @@ fn the_end_of_the_transcript_is_ours_byte_for_byte() {
 #[test]
 fn an_ack_is_the_receipt_with_its_id() {
     let receipt = Receipt {
-        topic: topic("news"),
-        position: Some(Position::new(7, 43)),
-        class: Class::Durable,
-        reached: Reached::Durable,
-        duplicate: false,
         dedup_remaining_ms: Some(120_000),
+        ..receipt(&topic("news"), Position::new(7, 43))
     };
     let ack = receipt.into();
     let sent = ServerFrame::Ack { id: 4, ack };

@@ -67,16 +67,11 @@ fn connected(address: String) -> (PeerClients, At) {
 /// Like [`connected`], with a custom response timeout.
 fn connected_with_timeout(address: String, short_timeout: Duration) -> (PeerClients, At) {
     let caller = local_state(1, view(&[(2, address)]));
-    let clients = PeerClients::new(
-        Arc::new(Script::default()),
-        caller.local,
-        Arc::new(TcpConnector),
-        TaskTracker::new(),
-        ClientSettings {
-            short_timeout,
-            ..ClientSettings::default()
-        },
-    );
+    let settings = ClientSettings {
+        short_timeout,
+        ..ClientSettings::default()
+    };
+    let clients = clients(&caller, Arc::new(TcpConnector), settings);
     let at = clients.at(NodeId(2)).unwrap();
     (clients, at)
 }
@@ -120,6 +115,22 @@ fn echo(pb::raft_calls::Numbered { number, call }: pb::raft_calls::Numbered) -> 
             }),
         }],
     }
+}
+
+/// Sends a heartbeat to replica 2, echoes it, and checks that the response arrives.
+async fn assert_next_is_answered(clients: &PeerClients, at: &At, sent: &mut Sent) {
+    let answering = async {
+        let (mut calls, reply) = sent.recv().await.unwrap();
+        reply.send(Ok(echo(calls.calls.remove(0)))).await.unwrap();
+    };
+    let (answer, ()) = tokio::join!(heartbeat(clients, at, 2), answering);
+    assert_eq!(answer, Ok(Bytes::from_static(b"\x02")));
+}
+
+#[track_caller]
+fn assert_unreachable(result: &Result<Bytes, RaftError>) {
+    let unreachable = matches!(result, Err(RaftError::Unreachable(_)));
+    assert!(unreachable, "{result:?}");
 }
 
 #[tokio::test]
@@ -180,11 +191,7 @@ async fn beyond_the_bound_a_heartbeat_is_refused_at_once() {
     let mut heartbeats: FuturesUnordered<_> = (0..2_049)
         .map(|replica| heartbeat(&clients, &at, replica))
         .collect();
-    let refused = heartbeats.next().await.unwrap();
-    assert!(
-        matches!(refused, Err(RaftError::Unreachable(_))),
-        "{refused:?}"
-    );
+    assert_unreachable(&heartbeats.next().await.unwrap());
     assert_eq!(heartbeats.next().now_or_never(), None, "the others wait");
     // Abandoned heartbeats stay in the queue, so they free no room.
     drop(heartbeats);
@@ -203,11 +210,7 @@ async fn a_node_that_never_answers_is_sent_no_more_than_the_bound() {
             count = message => reached += count,
         }
     }
-    let refused = heartbeat(&clients, &at, 1).await;
-    assert!(
-        matches!(refused, Err(RaftError::Unreachable(_))),
-        "{refused:?}"
-    );
+    assert_unreachable(&heartbeat(&clients, &at, 1).await);
 }
 
 #[tokio::test]
@@ -221,16 +224,8 @@ async fn a_closed_stream_fails_and_the_next_heartbeat_opens_another() {
             .unwrap();
     };
     let (answer, ()) = tokio::join!(heartbeat(&clients, &at, 1), ending);
-    assert!(
-        matches!(answer, Err(RaftError::Unreachable(_))),
-        "{answer:?}"
-    );
-    let answering = async {
-        let (mut calls, reply) = sent.recv().await.unwrap();
-        reply.send(Ok(echo(calls.calls.remove(0)))).await.unwrap();
-    };
-    let (answer, ()) = tokio::join!(heartbeat(&clients, &at, 2), answering);
-    assert_eq!(answer, Ok(Bytes::from_static(b"\x02")));
+    assert_unreachable(&answer);
+    assert_next_is_answered(&clients, &at, &mut sent).await;
 }
 
 #[tokio::test]
@@ -242,12 +237,7 @@ async fn a_stream_that_fell_silent_is_left_for_another() {
     let hearing = async { sent.recv().await.unwrap() };
     let (answer, _open) = tokio::join!(first, hearing);
     assert_eq!(answer, Err(RaftError::Timeout));
-    let answering = async {
-        let (mut calls, reply) = sent.recv().await.unwrap();
-        reply.send(Ok(echo(calls.calls.remove(0)))).await.unwrap();
-    };
-    let (answer, ()) = tokio::join!(heartbeat(&clients, &at, 2), answering);
-    assert_eq!(answer, Ok(Bytes::from_static(b"\x02")));
+    assert_next_is_answered(&clients, &at, &mut sent).await;
 }
 
 #[tokio::test]
@@ -344,8 +334,5 @@ async fn closing_the_listener_ends_the_stream_and_its_pending_heartbeats() {
     let hangs = heartbeat(&pair.clients, &at, 98);
     let closing = async { pair.script.close.cancel() };
     let (answer, ()) = tokio::join!(hangs, closing);
-    assert!(
-        matches!(answer, Err(RaftError::Unreachable(_))),
-        "{answer:?}"
-    );
+    assert_unreachable(&answer);
 }

@@ -1,5 +1,6 @@
 //! Tests for links and reads between nodes.
 
+use fanfare_core::testing::resume_request;
 use fanfare_host::{Listener as _, TcpListener};
 
 use super::*;
@@ -7,9 +8,7 @@ use super::*;
 #[tokio::test]
 async fn a_publish_link_keeps_its_order_and_answers_after_the_half_close() {
     let pair = pair().await;
-    let peer = pair.clients.peer(NodeId(2)).unwrap();
-    let (drafts, rx) = mpsc::channel(16);
-    let mut answers = peer.publish(rx);
+    let (drafts, mut answers) = pair.publish();
     let sending = async {
         for seq in 0..2_000 {
             drafts.send(request(seq, 0)).await.unwrap();
@@ -36,8 +35,7 @@ async fn a_publish_link_keeps_its_order_and_answers_after_the_half_close() {
 #[tokio::test]
 async fn redirects_and_refusals_come_back_as_they_were_said() {
     let pair = pair().await;
-    let (drafts, rx) = mpsc::channel(16);
-    let mut answers = pair.clients.peer(NodeId(2)).unwrap().publish(rx);
+    let (drafts, mut answers) = pair.publish();
     drafts.send(request(1, 1)).await.unwrap();
     let redirect = Redirect {
         leader: Some(NodeId(3)),
@@ -62,7 +60,7 @@ async fn drafts_that_never_left_are_known_not_to_be_placed() {
     for seq in 0..3 {
         drafts.send(request(seq, 0)).await.unwrap();
     }
-    let mut answers = pair.clients.peer(NodeId(3)).unwrap().publish(rx);
+    let mut answers = pair.peer(3).publish(rx);
     for seq in 0..3 {
         let verdict = Verdict::Reroute(Redirect::default());
         assert_eq!(answers.recv().await, Some(PublishAnswer { seq, verdict }));
@@ -73,8 +71,7 @@ async fn drafts_that_never_left_are_known_not_to_be_placed() {
 #[tokio::test]
 async fn a_draft_that_left_and_was_not_answered_is_unknown_when_the_link_ends() {
     let pair = pair().await;
-    let (drafts, rx) = mpsc::channel(16);
-    let mut answers = pair.clients.peer(NodeId(2)).unwrap().publish(rx);
+    let (drafts, mut answers) = pair.publish();
     drafts.send(request(1, 99)).await.unwrap();
     drafts.send(request(2, 0)).await.unwrap();
     assert_eq!(answers.recv().await.unwrap().seq, 2);
@@ -86,7 +83,7 @@ async fn a_draft_that_left_and_was_not_answered_is_unknown_when_the_link_ends() 
 async fn a_delivery_link_carries_runs_and_names_the_edge() {
     let pair = pair().await;
     let (messages, rx) = mpsc::channel(16);
-    let mut words = pair.clients.peer(NodeId(2)).unwrap().deliver(NodeId(1), rx);
+    let mut words = pair.peer(2).deliver(NodeId(1), rx);
     let attach = |id| Attach {
         id: AttachId(id),
         shard: ShardId(0),
@@ -113,13 +110,8 @@ async fn a_delivery_link_carries_runs_and_names_the_edge() {
 #[tokio::test]
 async fn reads_are_answered_one_result_a_request() {
     let pair = pair().await;
-    let peer = pair.clients.peer(NodeId(2)).unwrap();
-    let request = ResumeRequest {
-        topic: "news".parse().unwrap(),
-        since: Since::Latest,
-        poll: false,
-        min_position: None,
-    };
+    let peer = pair.peer(2);
+    let request = resume_request("news", Since::Latest);
     let answers = peer
         .resume_from(ShardId(0), vec![request.clone(), request.clone()], 0)
         .await;
@@ -150,13 +142,8 @@ async fn reads_are_answered_one_result_a_request() {
 #[tokio::test]
 async fn a_node_that_hangs_is_given_up_at_the_deadline() {
     let pair = pair().await;
-    let peer = pair.clients.peer(NodeId(2)).unwrap();
-    let request = ResumeRequest {
-        topic: "news".parse().unwrap(),
-        since: Since::Latest,
-        poll: false,
-        min_position: None,
-    };
+    let peer = pair.peer(2);
+    let request = resume_request("news", Since::Latest);
     let answers = peer.resume_from(ShardId(99), vec![request], 50).await;
     assert_eq!(answers, [Err(ReadError::Reroute(Redirect::default()))]);
     let delete = TopicCommand::Delete {
@@ -172,15 +159,8 @@ async fn a_node_that_hangs_is_given_up_at_the_deadline() {
 #[tokio::test]
 async fn the_local_peer_is_called_without_a_connection_and_gone_nodes_are_none() {
     let pair = pair().await;
-    assert_eq!(
-        pair.clients
-            .peer(NodeId(1))
-            .unwrap()
-            .leader(ShardId(6))
-            .await
-            .leader,
-        Some(NodeId(6))
-    );
+    let redirect = pair.peer(1).leader(ShardId(6)).await;
+    assert_eq!(redirect.leader, Some(NodeId(6)));
     assert!(pair.clients.peer(NodeId(8)).is_none());
     let mut later = view(&[(1, nowhere().await), (2, pair.served.address.to_string())]);
     later.nodes.get_mut(&NodeId(2)).unwrap().state = NodeState::Gone;
@@ -196,7 +176,7 @@ async fn a_link_that_a_node_never_opens_ends_and_no_draft_was_taken() {
     let address = listener.local_addr().unwrap().to_string();
     let there = view(&[(1, nowhere().await), (2, address)]);
     pair.caller.view.send(Arc::new(there)).unwrap();
-    let peer = pair.clients.peer(NodeId(2)).unwrap();
+    let peer = pair.peer(2);
     let (drafts, rx) = mpsc::channel(16);
     drafts.send(request(1, 0)).await.unwrap();
     let mut answers = peer.publish(rx);
@@ -213,8 +193,7 @@ async fn a_link_that_a_node_never_opens_ends_and_no_draft_was_taken() {
 #[tokio::test]
 async fn a_publish_link_ends_when_nobody_waits_for_its_verdicts() {
     let pair = pair().await;
-    let (drafts, rx) = mpsc::channel(16);
-    let mut answers = pair.clients.peer(NodeId(2)).unwrap().publish(rx);
+    let (drafts, mut answers) = pair.publish();
     drafts.send(request(1, 0)).await.unwrap();
     assert_eq!(answers.recv().await.unwrap().seq, 1);
     // Shard 99 never responds.

@@ -2,15 +2,6 @@
 
 use super::*;
 
-fn envelope(to: u64) -> Envelope {
-    Envelope {
-        cluster: identity(1).cluster,
-        to: NodeId(to),
-        from: NodeId(1),
-        generation: Generation(3),
-    }
-}
-
 #[tokio::test]
 async fn members_answer_over_the_wire_as_they_do_here() {
     let pair = pair().await;
@@ -29,7 +20,6 @@ async fn members_answer_over_the_wire_as_they_do_here() {
     };
     assert_eq!(members.adopt(adopt(5)).await, Err(taken));
     let named = |name: &str| NodeInfo {
-        cluster_name: String::new(),
         name: name.to_owned(),
         ..info()
     };
@@ -46,11 +36,7 @@ async fn members_answer_over_the_wire_as_they_do_here() {
         generation: Generation(3),
         view: 8,
         leader: Some(NodeId(1)),
-        replicas: Vec::new(),
         full: true,
-        hand_over: None,
-        sync: None,
-        reach: None,
         rules: 14,
         ..Heartbeat::default()
     };

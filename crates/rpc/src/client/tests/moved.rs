@@ -2,7 +2,7 @@
 
 use std::io;
 
-use fanfare_host::{Connector, Stream};
+use fanfare_host::Stream;
 
 use super::raft::route;
 use super::*;
@@ -41,17 +41,9 @@ async fn every_lane_dials_again_after_another_node_has_responded() {
     let right = serve(peer_routes(services(&script, &second))).await;
     let wrong = serve(peer_routes(services(&script, &third))).await;
     let dns = Arc::new(Dns(Mutex::new(wrong.address.to_string())));
-    let clients = PeerClients::new(
-        script.clone(),
-        caller.local.clone(),
-        dns.clone(),
-        TaskTracker::new(),
-        ClientSettings::default(),
-    );
-    let (at, peer) = (
-        clients.at(NodeId(2)).unwrap(),
-        clients.peer(NodeId(2)).unwrap(),
-    );
+    let clients = clients(&caller, dns.clone(), ClientSettings::default());
+    let at = clients.at(NodeId(2)).unwrap();
+    let peer = clients.peer(NodeId(2)).unwrap();
     let within = Duration::from_secs(10);
     let reached = |result: Result<Bytes, RaftError>| {
         !matches!(
@@ -84,21 +76,9 @@ async fn every_lane_dials_again_after_another_node_has_responded() {
 async fn membership_requests_dial_again_after_another_node_has_responded() {
     let pair = pair().await;
     let dns = Arc::new(Dns(Mutex::new(pair.served.address.to_string())));
-    let clients = PeerClients::new(
-        pair.script.clone(),
-        pair.caller.local.clone(),
-        dns.clone(),
-        TaskTracker::new(),
-        ClientSettings::default(),
-    );
-    let envelope = Envelope {
-        cluster: identity(1).cluster,
-        to: NodeId(3),
-        from: NodeId(1),
-        generation: Generation(3),
-    };
+    let clients = clients(&pair.caller, dns.clone(), ClientSettings::default());
     let (third, fourth) = (clients.members("n3:7070"), clients.members("n4:7070"));
-    let heartbeat = async || third.heartbeat(envelope, Heartbeat::default()).await;
+    let heartbeat = async || third.heartbeat(envelope(3), Heartbeat::default()).await;
     assert!(matches!(heartbeat().await, Err(CallError::NotForMe { .. })));
     assert_eq!(fourth.identify(String::new()).await, Ok(info()));
 

@@ -4,6 +4,23 @@ use fanfare_host::{Listener as _, TcpListener};
 
 use super::*;
 
+/// Makes a Raft call with the body `v` to a replica on a node.
+async fn call(pair: &Pair, node: u64, replica: u64) -> Result<Bytes, RaftError> {
+    call_with(pair, node, replica, false, Duration::from_secs(5)).await
+}
+
+async fn call_with(
+    pair: &Pair,
+    node: u64,
+    replica: u64,
+    bulk: bool,
+    within: Duration,
+) -> Result<Bytes, RaftError> {
+    let (route, body) = (route(replica), Bytes::from_static(b"v"));
+    let call = RaftCall { route, body, bulk };
+    pair.clients.raft(&pair.at(node), call, within).await
+}
+
 #[tokio::test]
 async fn a_call_for_another_start_of_the_node_is_refused_before_anything_is_sent() {
     let pair = pair().await;
@@ -14,23 +31,14 @@ async fn a_call_for_another_start_of_the_node_is_refused_before_anything_is_sent
     pair.callee.identity.send(Some(again)).unwrap();
     let (drafts, rx) = mpsc::channel(16);
     drafts.send(request(1, 0)).await.unwrap();
-    let mut answers = pair.clients.peer(NodeId(2)).unwrap().publish(rx);
+    let mut answers = pair.peer(2).publish(rx);
     let verdict = Verdict::Reroute(Redirect::default());
     assert_eq!(
         answers.recv().await,
         Some(PublishAnswer { seq: 1, verdict })
     );
     // Raft calls are allowed, because they are how a node learns that its peers have restarted.
-    let call = RaftCall {
-        route: route(7),
-        body: Bytes::from_static(b"v"),
-        bulk: false,
-    };
-    let answer = pair
-        .clients
-        .raft(&pair.at(2), call, Duration::from_secs(5))
-        .await;
-    assert_eq!(answer, Ok(Bytes::from_static(b"\x01v")));
+    assert_eq!(call(&pair, 2, 7).await.unwrap(), "\x01v");
 }
 
 #[tokio::test]
@@ -43,7 +51,7 @@ async fn a_generation_newer_than_the_view_is_called_once_the_node_reports_it() {
         ..identity(2)
     };
     pair.callee.identity.send(Some(again)).unwrap();
-    let peer = || pair.clients.peer(NodeId(2)).unwrap();
+    let peer = || pair.peer(2);
     assert_eq!(peer().leader(ShardId(3)).await, Redirect::default());
     assert_eq!(pair.at(2).generation, later(1));
     assert_eq!(peer().leader(ShardId(3)).await.leader, Some(NodeId(3)));
@@ -76,15 +84,7 @@ async fn another_node_at_the_address_is_refused_and_named() {
         .view
         .send(Arc::new(view(&[(1, nowhere().await), (3, address)])))
         .unwrap();
-    let call = RaftCall {
-        route: route(7),
-        body: Bytes::new(),
-        bulk: false,
-    };
-    let answer = pair
-        .clients
-        .raft(&pair.at(3), call, Duration::from_secs(5))
-        .await;
+    let answer = call(&pair, 3, 7).await;
     let Err(RaftError::Misdirected(refused)) = answer else {
         panic!("taken by the wrong node: {answer:?}");
     };
@@ -106,32 +106,14 @@ pub(super) fn route(to: u64) -> RaftRoute {
 #[tokio::test]
 async fn raft_calls_are_answered_refused_or_given_up() {
     let pair = pair().await;
-    let call = |to, bulk| RaftCall {
-        route: route(to),
-        body: Bytes::from_static(b"body"),
-        bulk,
-    };
     for bulk in [false, true] {
-        let answer = pair
-            .clients
-            .raft(&pair.at(2), call(7, bulk), Duration::from_secs(5))
-            .await;
-        assert_eq!(answer, Ok(Bytes::from_static(b"\x01body")));
+        let answer = call_with(&pair, 2, 7, bulk, Duration::from_secs(5)).await;
+        assert_eq!(answer.unwrap(), "\x01v");
     }
-    let elsewhere = pair
-        .clients
-        .raft(&pair.at(2), call(99, false), Duration::from_secs(5))
-        .await;
-    assert_eq!(elsewhere, Err(RaftError::NotHere));
-    let hangs = pair
-        .clients
-        .raft(&pair.at(2), call(98, false), Duration::from_millis(100))
-        .await;
+    assert_eq!(call(&pair, 2, 99).await, Err(RaftError::NotHere));
+    let hangs = call_with(&pair, 2, 98, false, Duration::from_millis(100)).await;
     assert_eq!(hangs, Err(RaftError::Timeout));
-    let nobody = pair
-        .clients
-        .raft(&pair.at(3), call(7, false), Duration::from_secs(5))
-        .await;
+    let nobody = call(&pair, 3, 7).await;
     assert!(
         matches!(nobody, Err(RaftError::Unreachable(_))),
         "{nobody:?}"

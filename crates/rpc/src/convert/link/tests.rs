@@ -8,13 +8,9 @@ use proptest::option;
 use proptest::prelude::*;
 
 use super::*;
-use crate::convert::testing as any_of;
+use crate::convert::testing::{self as any_of, over_the_wire, round_trip};
 use crate::topics::{TopicCommand, TopicInfo, TopicRow};
 use std::time::Duration;
-
-fn over_the_wire<T: prost::Message + Default>(message: &T) -> T {
-    T::decode(message.encode_to_vec().as_slice()).unwrap()
-}
 
 fn attached() -> impl Strategy<Value = Attached> {
     let live = option::of(any_of::run()).prop_map(|run| run.map_or(Live::No, Live::Yes));
@@ -156,21 +152,17 @@ proptest! {
         any_of::refusal().prop_map(Verdict::Refused),
         any_of::redirect().prop_map(Verdict::Reroute),
     ]) {
-        let sent = PublishAnswer { seq, verdict };
-        let raw: pb::Verdict = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::Verdict, _>(PublishAnswer { seq, verdict });
     }
 
     #[test]
     fn edge_messages_round_trip(sent in edge_message()) {
-        let raw: pb::EdgeWord = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::EdgeWord, _>(sent);
     }
 
     #[test]
     fn leader_messages_round_trip(sent in leader_message()) {
-        let raw: pb::LeaderWord = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::LeaderWord, _>(sent);
     }
 
     #[test]
@@ -178,52 +170,35 @@ proptest! {
         topic in any_of::topic(), since in any_of::since(), poll in any::<bool>(),
         min_position in option::of(any_of::position()),
     ) {
-        let sent = ResumeRequest { topic, since, poll, min_position };
-        let raw: pb::StandRequest = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::StandRequest, _>(ResumeRequest { topic, since, poll, min_position });
     }
 
     #[test]
     fn answers(sent in proptest::result::maybe_ok(any_of::resumed(), read_error())) {
-        let raw: pb::StandResult = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::StandResult, _>(sent);
     }
 
     #[test]
     fn pages(sent in proptest::result::maybe_ok(any_of::page(), read_error())) {
-        let raw: pb::PageAnswer = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::PageAnswer, _>(sent);
     }
 
     #[test]
     fn commands_to_topics(shard in any::<u32>(), sent in topic_command()) {
-        let raw = over_the_wire(&pb::TopicsRequest::from((ShardId(shard), sent.clone())));
-        prop_assert_eq!(raw.try_into(), Ok((ShardId(shard), sent)));
+        round_trip::<pb::TopicsRequest, _>((ShardId(shard), sent));
     }
 
     #[test]
     fn topics(sent in proptest::result::maybe_ok(vec(topic_info(), 0..3), read_error())) {
-        let raw: pb::TopicsAnswer = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::TopicsAnswer, _>(sent);
     }
 }
 
 #[test]
 fn messages_with_equal_descriptions_share_them() {
-    let meta = std::sync::Arc::new(fanfare_core::message::Meta::default());
-    let message = |offset| fanfare_core::message::Message {
-        position: Position::new(7, offset),
-        wall_ms: 1,
-        content: fanfare_core::message::Content {
-            payload: bytes::Bytes::from_static(b"x"),
-            meta: meta.clone(),
-        },
-    };
-    let raw = vec![
-        content::message_to_pb(&message(1)),
-        content::message_to_pb(&message(2)),
-    ];
-    let read = content::messages(raw).unwrap();
+    let message = |offset| fanfare_core::testing::message(Position::new(7, offset), "x");
+    let raw = [1, 2].map(|offset| content::message_to_pb(&message(offset)));
+    let read = content::messages(raw.to_vec()).unwrap();
     let shared = std::sync::Arc::ptr_eq(&read[0].content.meta, &read[1].content.meta);
     assert!(shared);
 }

@@ -8,12 +8,8 @@ use fanfare_core::view::{Refusal, View};
 use proptest::prelude::*;
 
 use super::*;
-use crate::convert::testing as any_of;
+use crate::convert::testing::{self as any_of, over_the_wire, round_trip};
 use crate::members::{HandOver, Heartbeat, ReplicaStatus};
-
-fn over_the_wire<T: prost::Message + Default>(message: &T) -> T {
-    T::decode(message.encode_to_vec().as_slice()).unwrap()
-}
 
 fn refusals() -> Vec<Refusal> {
     let (node, shard) = (NodeId(3), ShardId(0));
@@ -86,8 +82,7 @@ fn outcomes_of_proposals() {
         Err(ProposeError::Unknown),
     ]);
     for sent in results {
-        let raw: pb::ProposeAnswer = over_the_wire(&sent.clone().into());
-        assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::ProposeAnswer, _>(sent);
     }
 }
 
@@ -122,8 +117,7 @@ fn outcomes_of_adoptions_and_calls() {
         Err(AdoptError::Disk("full".to_owned())),
     ]);
     for sent in results {
-        let raw: pb::AdoptAnswer = over_the_wire(&sent.clone().into());
-        assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::AdoptAnswer, _>(sent);
     }
 }
 
@@ -153,8 +147,7 @@ fn cards_of_empty_nodes_and_of_members() {
             stage,
             you,
         };
-        let raw: pb::Card = over_the_wire(&sent.clone().into());
-        assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::Card, _>(sent);
     }
 }
 
@@ -200,8 +193,7 @@ fn heartbeats_say_all_of_each_replica_and_have_a_bound() {
         access: 7,
         view_hash: Some(crate::members::ViewHash { version: 8, crc: 9 }),
     };
-    let raw: pb::Beat = over_the_wire(&heartbeat(2).into());
-    assert_eq!(raw.try_into(), Ok(heartbeat(2)));
+    round_trip::<pb::Beat, _>(heartbeat(2));
     let raw: pb::Beat = heartbeat(Heartbeat::MAX_REPLICAS + 1).into();
     assert_eq!(Heartbeat::try_from(raw).unwrap_err().field, "replicas");
 }
@@ -231,15 +223,13 @@ proptest! {
             disk: DiskId(ids[1]),
             view,
         };
-        let raw = over_the_wire(&pb::AdoptRequest::from(&sent));
-        prop_assert_eq!(Adopt::try_from(raw), Ok(sent));
+        round_trip::<pb::AdoptRequest, _>(sent);
     }
 }
 
 #[test]
 fn a_view_from_before_the_bootstrap_is_one() {
-    let raw: crate::pb::stored::View = over_the_wire(&(&View::empty()).into());
-    assert_eq!(View::try_from(raw), Ok(View::empty()));
+    round_trip::<crate::pb::stored::View, _>(View::empty());
 }
 
 #[test]

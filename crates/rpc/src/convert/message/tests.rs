@@ -10,14 +10,10 @@ use proptest::prelude::*;
 use prost::Message as _;
 
 use super::*;
-use crate::convert::testing as any_of;
+use crate::convert::testing::{self as any_of, over_the_wire, round_trip};
 use crate::items::{encode_gap, encode_run};
 use crate::public::{HistoryRequest, Start, SubscribeRequest};
 use crate::received::{GrpcGap, GrpcReason};
-
-fn over_the_wire<T: prost::Message + Default>(message: &T) -> T {
-    T::decode(message.encode_to_vec().as_slice()).unwrap()
-}
 
 proptest! {
     #[test]
@@ -28,8 +24,7 @@ proptest! {
 
     #[test]
     fn receipts(sent in any_of::receipt()) {
-        let raw: pb::Receipt = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(raw.try_into(), Ok(sent));
+        round_trip::<pb::Receipt, _>(sent);
     }
 
     #[test]
@@ -51,8 +46,7 @@ proptest! {
 
     #[test]
     fn rules(sent in any_of::layer()) {
-        let raw: pb::Rules = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(RuleLayer::try_from(raw), Ok(sent));
+        round_trip::<pb::Rules, RuleLayer>(sent);
     }
 
     #[test]
@@ -74,8 +68,7 @@ proptest! {
             joins: Vec::new(),
             client: Some("shop".to_owned()),
         };
-        let raw: pb::SubscribeRequest = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(SubscribeRequest::try_from(raw), Ok(sent));
+        round_trip::<pb::SubscribeRequest, _>(sent);
     }
 
     #[test]
@@ -86,8 +79,7 @@ proptest! {
     ) {
         let wait = Duration::from_millis(wait);
         let sent = HistoryRequest { topic, after, limit, min_position, wait };
-        let raw: pb::PageRequest = over_the_wire(&sent.clone().into());
-        prop_assert_eq!(HistoryRequest::try_from(raw), Ok(sent));
+        round_trip::<pb::PageRequest, _>(sent);
     }
 
     /// A resume may start inside a run and frames have a size limit, so any slice must hold whole

@@ -187,13 +187,7 @@ async fn the_view_says_who_leads_and_who_is_behind() {
         .unwrap()
         .into_inner()
         .samples;
-    assert_eq!(
-        samples[0].head,
-        Some(pb::Position {
-            epoch: 7,
-            offset: 12
-        })
-    );
+    assert_eq!(samples[0].head, at(12));
 }
 
 #[tokio::test]

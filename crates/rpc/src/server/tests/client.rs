@@ -1,34 +1,23 @@
 //! Tests the public services through this crate's own client.
 
 use fanfare_core::code::Outcome;
-use fanfare_core::rule::RuleLayer;
-use fanfare_host::TcpConnector;
+use fanfare_core::testing::{keyed, retain};
 
 use super::*;
-use crate::client::{ClientSettings, PublicClient};
 use crate::public::Start;
 use crate::received::{CallError, GrpcAnswer, GrpcEvent, GrpcItem, GrpcReason};
 use crate::testing::nowhere;
 
-fn client(address: &str) -> PublicClient {
-    let settings = ClientSettings::default();
-    PublicClient::connect(
-        address,
-        Arc::new(TcpConnector),
-        TaskTracker::new(),
-        settings,
-    )
-    .unwrap()
+fn draft(to: &str) -> Draft {
+    keyed(to, "m1", "k")
 }
 
-fn draft(to: &str) -> Draft {
-    Draft {
-        topic: topic(to),
-        content: message(1).content.clone(),
-        key: Some(fanfare_core::message::Key::new(Bytes::from_static(b"k")).unwrap()),
-        key_age_ms: 0,
-        ack: fanfare_core::message::Ack::Committed,
-        expect: None,
+fn sent(seq: u64, to: &str) -> StreamDraft {
+    StreamDraft {
+        seq,
+        draft: draft(to),
+        within: Duration::from_secs(5),
+        in_order: false,
     }
 }
 
@@ -47,9 +36,7 @@ fn request(to: &str) -> SubscribeRequest {
 #[tokio::test]
 async fn a_draft_is_acked_or_refused_with_all_that_was_said() {
     let public = public().await;
-    let client = client(&public._served.address.to_string())
-        .authorized("Bearer x")
-        .unwrap();
+    let client = public.client().authorized("Bearer x").unwrap();
     let within = Duration::from_secs(2);
     let receipt = client.publish(draft("news"), within).await.unwrap();
     assert_eq!(receipt, place(&draft("news")).unwrap());
@@ -75,20 +62,11 @@ async fn where_nobody_listens_nothing_was_sent() {
 #[tokio::test]
 async fn a_stream_answers_many_drafts_and_then_ends_in_order() {
     let public = public().await;
-    let client = client(&public._served.address.to_string());
+    let client = public.client();
     let (drafts, rx) = mpsc::channel(8);
     let mut answers = client.publish_stream(rx).await.unwrap();
-    let within = Duration::from_secs(5);
     for (seq, to) in [(3, "news"), (4, "full"), (9, "news")] {
-        drafts
-            .send(StreamDraft {
-                seq,
-                draft: draft(to),
-                within,
-                in_order: false,
-            })
-            .await
-            .unwrap();
+        drafts.send(sent(seq, to)).await.unwrap();
     }
     drop(drafts);
     let mut got = Vec::new();
@@ -114,23 +92,17 @@ async fn a_stream_answers_many_drafts_and_then_ends_in_order() {
 #[tokio::test]
 async fn a_broken_stream_is_distinguished_from_a_finished_one() {
     let public = public().await;
-    let client = client(&public._served.address.to_string());
+    let client = public.client();
     let (drafts, rx) = mpsc::channel(8);
     let mut answers = client.publish_stream(rx).await.unwrap();
-    let crash = StreamDraft {
-        seq: 1,
-        draft: draft("crash"),
-        within: Duration::from_secs(5),
-        in_order: false,
-    };
-    drafts.send(crash).await.unwrap();
+    drafts.send(sent(1, "crash")).await.unwrap();
     assert!(matches!(answers.next().await, Err(CallError::NoAnswer(_))));
 }
 
 #[tokio::test]
 async fn a_session_delivers_its_events_in_order() {
     let public = public().await;
-    let client = client(&public._served.address.to_string());
+    let client = public.client();
     let mut events = client
         .subscribe(request("news"), Some(String::new()))
         .await
@@ -162,23 +134,12 @@ async fn a_session_delivers_its_events_in_order() {
 #[tokio::test]
 async fn the_admin_client_decodes_the_responses() {
     let public = public().await;
-    let client = client(&public._served.address.to_string());
+    let client = public.client();
     let news = topic("news");
     assert_eq!(client.topic(&news).await.unwrap(), info(&news));
-    let rules = RuleLayer {
-        retain_count: Some(5),
-        ..RuleLayer::default()
-    };
-    assert_eq!(
-        client
-            .create(&news, rules.clone())
-            .await
-            .unwrap()
-            .info
-            .rules
-            .retain_count,
-        5
-    );
+    let rules = retain(5);
+    let created = client.create(&news, rules.clone()).await.unwrap();
+    assert_eq!(created.info.rules.retain_count, 5);
     let (page, token) = client.list(None, 2, String::new()).await.unwrap();
     let (rest, end) = client.list(None, 2, token.unwrap()).await.unwrap();
     assert_eq!((page.len(), rest.len(), end), (2, 1, None));
@@ -203,7 +164,7 @@ async fn the_admin_client_decodes_the_responses() {
 #[tokio::test]
 async fn the_client_requests_a_repair_and_decodes_its_findings() {
     let public = public().await;
-    let client = client(&public._served.address.to_string());
+    let client = public.client();
     let request = RepairRequest {
         shard: None,
         accept_data_loss: true,

@@ -4,10 +4,8 @@ use std::sync::Arc;
 
 use fanfare_core::credential::ApiKey;
 use fanfare_core::grant::Grants;
-use fanfare_host::TcpConnector;
 
 use super::*;
-use crate::client::{ClientSettings, PublicClient};
 use crate::keys::{KeyAdmin, KeyRow, MadeKey, NewKey};
 use crate::received::CallError;
 
@@ -39,30 +37,22 @@ fn billing() -> NewKey {
 }
 
 impl KeyAdmin for Arc<Script> {
-    fn create_key(
-        &self,
-        _caller: Caller,
-        request: NewKey,
-    ) -> BoxFuture<'static, Result<MadeKey, Refusal>> {
+    fn create_key(&self, _caller: Caller, request: NewKey) -> Reply<MadeKey> {
         let made = MadeKey::new("ffk_x".to_owned(), row(request));
         std::future::ready(Ok(made)).boxed()
     }
 
-    fn keys(&self, _caller: Caller) -> BoxFuture<'static, Result<Vec<KeyRow>, Refusal>> {
+    fn keys(&self, _caller: Caller) -> Reply<Vec<KeyRow>> {
         std::future::ready(Ok(vec![row(billing())])).boxed()
     }
 
-    fn revoke_key(&self, _caller: Caller, name: String) -> BoxFuture<'static, Result<(), Refusal>> {
+    fn revoke_key(&self, _caller: Caller, name: String) -> Reply<()> {
         let known = name == "billing";
         let unknown = || Refusal::new(Code::InvalidArgument, "no such key").field("name");
         std::future::ready(known.then_some(()).ok_or_else(unknown)).boxed()
     }
 
-    fn revoke_subject(
-        &self,
-        _caller: Caller,
-        subject: String,
-    ) -> BoxFuture<'static, Result<u64, Refusal>> {
+    fn revoke_subject(&self, _caller: Caller, subject: String) -> Reply<u64> {
         std::future::ready(Ok(MADE + subject.len() as u64)).boxed()
     }
 }
@@ -70,15 +60,7 @@ impl KeyAdmin for Arc<Script> {
 #[tokio::test]
 async fn a_key_is_created_listed_and_revoked() {
     let public = public().await;
-    let address = public._served.address.to_string();
-    let settings = ClientSettings::default();
-    let client = PublicClient::connect(
-        &address,
-        Arc::new(TcpConnector),
-        TaskTracker::new(),
-        settings,
-    );
-    let client = client.unwrap();
+    let client = public.client();
     let made = client.create_key(billing()).await.unwrap();
     assert_eq!((made.text.as_str(), &made.row), ("ffk_x", &row(billing())));
     assert!(!format!("{made:?}").contains("ffk_x"));

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_host::TcpConnector;
-
 use super::*;
-use crate::client::{ClientSettings, PublicClient};
 use crate::public::Statuses;
 use crate::roster::{
     ClientOrder, ClientRow, ClientsPage, DisconnectWish, NodeCounts, SessionInfo, SessionRow,
@@ -13,11 +10,11 @@ use crate::roster::{
 };
 
 impl ClusterAdmin for Arc<Script> {
-    fn view(&self, _caller: Caller) -> BoxFuture<'static, Result<ClusterStatus, Refusal>> {
+    fn view(&self, _caller: Caller) -> Reply<ClusterStatus> {
         std::future::ready(Ok(status())).boxed()
     }
 
-    fn watch_view(&self, _caller: Caller) -> BoxFuture<'static, Result<Statuses, Refusal>> {
+    fn watch_view(&self, _caller: Caller) -> Reply<Statuses> {
         let (tx, rx) = mpsc::channel(3);
         tx.try_send(Ok(status())).unwrap();
         tx.try_send(Ok(status())).unwrap();
@@ -26,11 +23,7 @@ impl ClusterAdmin for Arc<Script> {
         std::future::ready(Ok(rx)).boxed()
     }
 
-    fn sample(
-        &self,
-        _caller: Caller,
-        topics: Vec<TopicName>,
-    ) -> BoxFuture<'static, Result<Vec<Sample>, Refusal>> {
+    fn sample(&self, _caller: Caller, topics: Vec<TopicName>) -> Reply<Vec<Sample>> {
         let sample = |topic| Sample {
             topic,
             epoch: Epoch(7),
@@ -40,47 +33,30 @@ impl ClusterAdmin for Arc<Script> {
         std::future::ready(Ok(topics.into_iter().map(sample).collect())).boxed()
     }
 
-    fn change(
-        &self,
-        _caller: Caller,
-        change: ClusterChange,
-    ) -> BoxFuture<'static, Result<Changed, Refusal>> {
+    fn change(&self, _caller: Caller, change: ClusterChange) -> Reply<Changed> {
         self.changes.lock().push(change);
         let (node, version) = (NodeId(2), 9);
         std::future::ready(Ok(Changed { node, version })).boxed()
     }
 
-    fn sessions(
-        &self,
-        _caller: Caller,
-        asked: SessionsAsked,
-    ) -> BoxFuture<'static, Result<SessionsPage<SessionInfo>, Refusal>> {
+    fn sessions(&self, _caller: Caller, asked: SessionsAsked) -> Reply<SessionsPage<SessionInfo>> {
         std::future::ready(Ok(sessions(&asked))).boxed()
     }
 
-    fn disconnect(
-        &self,
-        _caller: Caller,
-        target: Target,
-    ) -> BoxFuture<'static, Result<u64, Refusal>> {
+    fn disconnect(&self, _caller: Caller, target: Target) -> Reply<u64> {
         let told = u64::from(target == alice());
         std::future::ready(Ok(told)).boxed()
     }
 
-    fn clients(
-        &self,
-        _caller: Caller,
-        order: ClientOrder,
-        limit: usize,
-    ) -> BoxFuture<'static, Result<ClientsPage, Refusal>> {
+    fn clients(&self, _caller: Caller, order: ClientOrder, limit: usize) -> Reply<ClientsPage> {
         std::future::ready(Ok(ClientsPage::first(clients(), order, limit))).boxed()
     }
 
-    fn counts(&self, _caller: Caller) -> BoxFuture<'static, Result<NodeCounts, Refusal>> {
+    fn counts(&self, _caller: Caller) -> Reply<NodeCounts> {
         std::future::ready(Ok(counts())).boxed()
     }
 
-    fn upgrade(&self, _caller: Caller) -> BoxFuture<'static, Result<Upgraded, Refusal>> {
+    fn upgrade(&self, _caller: Caller) -> Reply<Upgraded> {
         let done = Upgraded {
             level: 2,
             known: 3,
@@ -89,11 +65,7 @@ impl ClusterAdmin for Arc<Script> {
         async move { Ok(done) }.boxed()
     }
 
-    fn repair(
-        &self,
-        _caller: Caller,
-        request: RepairRequest,
-    ) -> BoxFuture<'static, Result<Repair, Refusal>> {
+    fn repair(&self, _caller: Caller, request: RepairRequest) -> Reply<Repair> {
         let (node, replica, term) = (NodeId(1), ReplicaId(4), Term(3));
         let copy = Copy {
             shard: request.shard,
@@ -116,11 +88,7 @@ impl ClusterAdmin for Arc<Script> {
         std::future::ready(Ok(Repair { findings, done })).boxed()
     }
 
-    fn dump_shard(
-        &self,
-        _caller: Caller,
-        _shard: ShardId,
-    ) -> BoxFuture<'static, Result<mpsc::Receiver<TopicDump>, Refusal>> {
+    fn dump_shard(&self, _caller: Caller, _shard: ShardId) -> Reply<mpsc::Receiver<TopicDump>> {
         let dump = |name, rows: u64| TopicDump {
             node: NodeId(1),
             topic: topic(name),
@@ -193,13 +161,7 @@ fn counts() -> NodeCounts {
 #[tokio::test]
 async fn sessions_come_in_pages_and_are_ended_by_subject() {
     let public = public().await;
-    let client = PublicClient::connect(
-        &public._served.address.to_string(),
-        Arc::new(TcpConnector),
-        TaskTracker::new(),
-        ClientSettings::default(),
-    )
-    .unwrap();
+    let client = public.client();
     let mut request = SessionsWish {
         limit: 1,
         subject: Some("alice".to_owned()),

@@ -30,13 +30,7 @@ async fn a_draft_is_placed_and_its_receipt_says_so() {
         ..draft("news")
     };
     let receipt = publish(&public, keyed).await.unwrap();
-    assert_eq!(
-        receipt.position,
-        Some(pb::Position {
-            epoch: 7,
-            offset: 44
-        })
-    );
+    assert_eq!(receipt.position, at(44));
     assert_eq!(receipt.class(), pb::Class::Durable);
     assert_eq!(receipt.reached(), pb::Reached::Durable);
     assert_eq!(

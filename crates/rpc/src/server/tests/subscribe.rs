@@ -2,6 +2,7 @@
 
 use fanfare_core::code::Outcome;
 use pb::history_client::HistoryClient;
+use pb::start::At::{After, Last, Latest};
 use pb::subscribe_response::Event;
 use pb::subscriber_client::SubscriberClient;
 
@@ -50,20 +51,7 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
         panic!("the answer comes first");
     };
     assert_eq!(subscribed.answer(), pb::Answer::Gap);
-    assert_eq!(
-        subscribed.from,
-        Some(pb::Position {
-            epoch: 7,
-            offset: 2
-        })
-    );
-    assert_eq!(
-        subscribed.head,
-        Some(pb::Position {
-            epoch: 7,
-            offset: 12
-        })
-    );
+    assert_eq!((subscribed.from, subscribed.head), (at(2), at(12)));
     assert_eq!(subscribed.cursor, "C2");
 
     let gap = items(next().await.unwrap());
@@ -120,70 +108,36 @@ async fn invalid_requests_are_refused_with_their_field() {
         topics,
         ..Default::default()
     };
-    let at = |at| pb::Start {
-        at: Some(at),
-        ..start("news")
+    let since = |at| {
+        of(vec![pb::Start {
+            at: Some(at),
+            ..start("news")
+        }])
     };
     let min = pb::Start {
-        min_position: Some(pb::Position {
-            epoch: 7,
-            offset: 1,
-        }),
+        min_position: at(1),
         ..start("b")
     };
-    let zero = pb::start::At::After(pb::Position {
-        epoch: 0,
-        offset: 0,
-    });
+    let (mut cursor, mut heartbeat) = (of(vec![start("news")]), of(vec![start("news")]));
+    cursor.cursor = "AQHOpqnA".to_owned();
+    heartbeat.heartbeat_ms = 4_999;
+    let bad_name = of(vec![start("news"), start("a b")]);
+    let invalid = Code::InvalidArgument;
     let cases = [
-        (of(Vec::new()), Code::InvalidArgument, "topics"),
+        (of(Vec::new()), invalid, "topics"),
+        (bad_name, Code::InvalidTopic, "topics[1].topic"),
+        (of(vec![start("a"), start("a")]), invalid, "topics[1].topic"),
+        (since(Last(0)), invalid, "topics[0].last"),
+        (since(Last(1_001)), invalid, "topics[0].last"),
         (
-            of(vec![start("news"), start("a b")]),
-            Code::InvalidTopic,
-            "topics[1].topic",
+            since(After(Position::NONE.into())),
+            invalid,
+            "topics[0].after",
         ),
-        (
-            of(vec![start("a"), start("a")]),
-            Code::InvalidArgument,
-            "topics[1].topic",
-        ),
-        (
-            of(vec![at(pb::start::At::Last(0))]),
-            Code::InvalidArgument,
-            "topics[0].last",
-        ),
-        (
-            of(vec![at(pb::start::At::Last(1_001))]),
-            Code::InvalidArgument,
-            "topics[0].last",
-        ),
-        (of(vec![at(zero)]), Code::InvalidArgument, "topics[0].after"),
-        (
-            of(vec![at(pb::start::At::Latest(false))]),
-            Code::InvalidArgument,
-            "topics[0].latest",
-        ),
-        (
-            of(vec![start("a"), min]),
-            Code::InvalidArgument,
-            "topics[1].min_position",
-        ),
-        (
-            pb::SubscribeRequest {
-                cursor: "AQHOpqnA".to_owned(),
-                ..of(vec![start("news")])
-            },
-            Code::BadCursor,
-            "cursor",
-        ),
-        (
-            pb::SubscribeRequest {
-                heartbeat_ms: 4_999,
-                ..of(vec![start("news")])
-            },
-            Code::InvalidArgument,
-            "heartbeat_ms",
-        ),
+        (since(Latest(false)), invalid, "topics[0].latest"),
+        (of(vec![start("a"), min]), invalid, "topics[1].min_position"),
+        (cursor, Code::BadCursor, "cursor"),
+        (heartbeat, invalid, "heartbeat_ms"),
     ];
     for (request, code, field) in cases {
         let status = subscribe(&public, request).await.unwrap_err();
@@ -220,36 +174,17 @@ async fn a_page_has_its_gap_first_and_says_where_to_go_on() {
         page.items[1].item,
         Some(pb::item::Item::Message(_))
     ));
-    assert_eq!(
-        page.next,
-        Some(pb::Position {
-            epoch: 7,
-            offset: 10
-        })
-    );
+    assert_eq!(page.next, at(10));
     assert!(page.more);
+    let with = |change: fn(&mut pb::PageRequest)| {
+        let mut request = request.clone();
+        change(&mut request);
+        request
+    };
     for (bad, field) in [
-        (
-            pb::PageRequest {
-                limit: 1_001,
-                ..request.clone()
-            },
-            "limit",
-        ),
-        (
-            pb::PageRequest {
-                wait_ms: 50_001,
-                ..request.clone()
-            },
-            "wait_ms",
-        ),
-        (
-            pb::PageRequest {
-                topic: String::new(),
-                ..request
-            },
-            "topic",
-        ),
+        (with(|bad| bad.limit = 1_001), "limit"),
+        (with(|bad| bad.wait_ms = 50_001), "wait_ms"),
+        (with(|bad| bad.topic.clear()), "topic"),
     ] {
         let status = client.page(bad).await.unwrap_err();
         assert_eq!(told(&status).field.as_deref(), Some(field));

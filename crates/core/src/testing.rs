@@ -1,0 +1,291 @@
+//! Fixtures for the tests of this crate and of the crates that build on it.
+//!
+//! Each returns the plainest valid value. A test overrides the fields that it is about with struct
+//! update syntax. The functions panic on invalid input.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::gap::{Answer, Gap, GapReason, Policy, Resumed, Since, TrimmedBy};
+use crate::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
+use crate::level::KNOWN;
+use crate::link::{PublishRequest, ResumeRequest};
+use crate::message::{Content, ContentType, Draft, Key, Message};
+use crate::name::TopicName;
+use crate::placement;
+use crate::position::Position;
+use crate::receipt::{Reached, Receipt};
+use crate::rule::{Class, RuleLayer};
+use crate::view::{
+    Addresses, Bootstrap, Command, NewNode, Node, NodeState, Outcome, Refusal, Replica, ShardRow,
+    StoreState, View,
+};
+
+/// The ID of the cluster that [`bootstrap`] creates.
+pub const CLUSTER: ClusterId = ClusterId(7);
+
+pub fn topic(name: &str) -> TopicName {
+    name.parse().expect("a valid topic name")
+}
+
+pub fn content(payload: impl AsRef<[u8]>) -> Content {
+    Content {
+        payload: Bytes::copy_from_slice(payload.as_ref()),
+        meta: Arc::default(),
+    }
+}
+
+pub fn draft(name: &str, payload: impl AsRef<[u8]>) -> Draft {
+    let payload = Bytes::copy_from_slice(payload.as_ref());
+    Draft::new(topic(name), ContentType::default(), payload)
+}
+
+/// Returns a draft with an idempotency key.
+pub fn keyed(name: &str, payload: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Draft {
+    let key = Key::new(Bytes::copy_from_slice(key.as_ref()));
+    Draft {
+        key: Some(key.expect("a valid key")),
+        ..draft(name, payload)
+    }
+}
+
+pub fn message(position: Position, payload: impl AsRef<[u8]>) -> Arc<Message> {
+    Arc::new(Message {
+        position,
+        wall_ms: 1_500,
+        content: content(payload),
+    })
+}
+
+/// Returns a request to shard 0, in run 1 of stream 1.
+pub fn publish_request(seq: u64, draft: Draft) -> PublishRequest {
+    PublishRequest {
+        seq,
+        stream: 1,
+        run: 1,
+        shard: ShardId(0),
+        draft,
+        timeout_ms: 1_000,
+        in_order: false,
+    }
+}
+
+/// Returns the receipt of a durable message without a key.
+pub fn receipt(topic: &TopicName, position: Position) -> Receipt {
+    Receipt {
+        topic: topic.clone(),
+        position: Some(position),
+        class: Class::Durable,
+        reached: Reached::Durable,
+        duplicate: false,
+        dedup_remaining_ms: None,
+    }
+}
+
+pub fn resume_request(name: &str, since: Since) -> ResumeRequest {
+    ResumeRequest {
+        topic: topic(name),
+        since,
+        poll: false,
+        min_position: None,
+    }
+}
+
+/// Returns the response for a topic that retains all messages up to `head`.
+pub fn resumed(answer: Answer, head: Position) -> Resumed {
+    Resumed {
+        answer,
+        start: Position::new(head.epoch.0, 1),
+        head,
+        exists: true,
+        policy: Policy::default(),
+        term: Term(1),
+    }
+}
+
+/// Returns the gap that retention leaves between two positions of one stream.
+pub fn trimmed(by: TrimmedBy, from: Position, to: Position) -> Gap {
+    Gap {
+        reason: GapReason::Trimmed(by),
+        from,
+        to,
+        missed: Some(to.offset.0 - from.offset.0),
+    }
+}
+
+/// Returns rules that retain `count` messages.
+pub fn retain(count: u64) -> RuleLayer {
+    RuleLayer {
+        retain_count: Some(count),
+        ..RuleLayer::default()
+    }
+}
+
+/// Returns rules that make a topic ephemeral.
+pub fn ephemeral() -> RuleLayer {
+    RuleLayer {
+        class: Some(Class::Ephemeral),
+        ..RuleLayer::default()
+    }
+}
+
+/// Returns addresses whose peer address is port 7070 of `host`.
+pub fn addresses(host: &str) -> Addresses {
+    Addresses {
+        peer: format!("{host}:7070"),
+        ..Addresses::default()
+    }
+}
+
+/// Returns the row of the active node `n{id}`, whose disk has the same ID.
+pub fn node(id: u64) -> Node {
+    let name = format!("n{id}");
+    Node {
+        id: NodeId(id),
+        generation: Generation(1),
+        level: KNOWN,
+        disk: DiskId(id.into()),
+        store: StoreState::ReadWrite,
+        state: NodeState::Active,
+        addresses: addresses(&name),
+        history_budget: 0,
+        name,
+    }
+}
+
+/// Returns the row of a shard that has begun, given the replica and node ID of each replica.
+pub fn shard_row(id: u32, replicas: impl IntoIterator<Item = (u64, u64)>) -> ShardRow {
+    ShardRow {
+        id: ShardId(id),
+        replicas: replicas.into_iter().map(replica).collect(),
+        leaving: Vec::new(),
+        repaired: None,
+        preferred: None,
+        begun: true,
+    }
+}
+
+fn replica((id, node): (u64, u64)) -> Replica {
+    Replica {
+        id: ReplicaId(id),
+        node: NodeId(node),
+    }
+}
+
+/// Returns the bootstrap of nodes 1 to `nodes`, at the highest feature level. Each node's metadata
+/// replica has the node's ID.
+pub fn bootstrap(nodes: u64, shards: u32) -> Bootstrap {
+    let new_node = |node: Node| NewNode {
+        id: node.id,
+        name: node.name,
+        disk: node.disk,
+        level: node.level,
+        addresses: node.addresses,
+    };
+    let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
+    Bootstrap {
+        cluster: CLUSTER,
+        level: KNOWN,
+        payload_limit: 65_536,
+        nodes: (1..=nodes).map(node).map(new_node).collect(),
+        meta: (1..=nodes).map(|id| replica((id, id))).collect(),
+        shards: placement::first(&ids, shards),
+    }
+}
+
+/// Returns the view after [`bootstrap`]. No shard has begun.
+pub fn cluster(nodes: u64, shards: u32) -> View {
+    cluster_at(KNOWN, nodes, shards)
+}
+
+/// Like [`cluster`], but at this feature level. The nodes still support the highest one.
+pub fn cluster_at(level: u32, nodes: u64, shards: u32) -> View {
+    let bootstrap = Bootstrap {
+        level,
+        ..bootstrap(nodes, shards)
+    };
+    let mut view = View::empty();
+    assert_eq!(done(&mut view, &Command::Bootstrap(bootstrap)), 1);
+    view
+}
+
+/// Like [`cluster`], but every shard has begun.
+pub fn running_cluster(nodes: u64, shards: u32) -> View {
+    let mut view = cluster(nodes, shards);
+    begin_all(&mut view);
+    view
+}
+
+/// Records that every shard has begun.
+pub fn begin_all(view: &mut View) {
+    let shards: Vec<ShardId> = view.shards.iter().map(|row| row.id).collect();
+    for shard in shards {
+        done(view, &Command::ShardBegun { shard });
+    }
+}
+
+/// Applies a command that must succeed, and returns the view's version.
+pub fn done(view: &mut View, command: &Command) -> u64 {
+    let outcome = view.apply(command);
+    let Outcome::Done { version } = outcome else {
+        panic!("{command:?} gave {outcome:?}")
+    };
+    version
+}
+
+/// Returns the refusal of a command, and checks that the view is unchanged.
+pub fn refused(view: &mut View, command: &Command) -> Refusal {
+    let before = view.clone();
+    let outcome = view.apply(command);
+    let Outcome::Refused(refusal) = outcome else {
+        panic!("{command:?} gave {outcome:?}")
+    };
+    assert_eq!(*view, before, "a refused command changed the view");
+    refusal
+}
+
+/// Returns the command that records a start of a [`node`].
+pub fn started(id: u64, generation: u64) -> Command {
+    started_with(generation, node(id))
+}
+
+/// Returns the command that records a start with this node's disk, level and addresses.
+pub fn started_with(generation: u64, node: Node) -> Command {
+    Command::NodeStarted {
+        node: node.id,
+        generation: Generation(generation),
+        disk: node.disk,
+        level: node.level,
+        addresses: node.addresses,
+    }
+}
+
+/// Returns the command that adds a node whose disk has ID 99.
+pub fn add_node(name: &str) -> Command {
+    Command::AddNode {
+        name: name.to_owned(),
+        disk: DiskId(99),
+        level: KNOWN,
+        addresses: addresses(name),
+    }
+}
+
+/// Adds a node, and returns its ID and that of its metadata replica.
+pub fn join(view: &mut View, name: &str) -> (NodeId, ReplicaId) {
+    let outcome = view.apply(&add_node(name));
+    let Outcome::Added { node, replica, .. } = outcome else {
+        panic!("adding {name} gave {outcome:?}")
+    };
+    (node, replica)
+}
+
+/// Records that all leaving replicas have left their groups.
+pub fn finish_moves(view: &mut View) {
+    for row in view.shards.clone() {
+        let replicas = row.leaving.iter().map(|r| r.id).collect();
+        let shard = row.id;
+        done(view, &Command::Left { shard, replicas });
+    }
+}
