@@ -119,7 +119,7 @@ fn progress(events: &EventLog, second: u64, of: u64) {
 
 /// Returns the index of the node that leads the most shards, according to the first node.
 async fn leads_most(cluster: &Processes) -> Result<usize> {
-    let status = status::fetch(&[cluster.nodes[0].node.grpc.clone()]).await?;
+    let status = status::fetch(std::slice::from_ref(&cluster.nodes[0].node.grpc)).await?;
     let led = |at: &usize| status.led_by(&cluster.nodes[*at].name).len();
     (0..cluster.nodes.len()).max_by_key(led).context("no node")
 }

@@ -20,7 +20,8 @@ pub(super) use connection::{Connection, Refused, Visit};
 pub(super) use query::{QueryTransport, query_members};
 
 const TOPICS: usize = 4;
-/// Followers per topic. One lasts the whole run; the others are replaced after [`FOLLOWER_LIFETIME`] on average.
+/// Followers per topic. One lasts the whole run; the others are replaced after
+/// [`FOLLOWER_LIFETIME`] on average.
 const FOLLOWERS: usize = 3;
 const FOLLOWER_LIFETIME: Duration = Duration::from_secs(40);
 /// How long a subscriber stays with a node, on average.

@@ -72,7 +72,7 @@ pub async fn returns(plan: &ReturnsPlan) -> Result<String> {
     };
     for n in 1..=plan.subscribers {
         clients.subscribe(&topics[n % TOPICS], &options)?;
-        if n % AT_ONCE == 0 || n == plan.subscribers {
+        if n.is_multiple_of(AT_ONCE) || n == plan.subscribers {
             until_sessions(&cluster.nodes[..1], n, &mut 0).await?;
         }
     }

@@ -90,6 +90,8 @@ pub struct Subscriber {
 struct State {
     progress: Progress,
     processed: Option<Position>,
+    /// The head when a subscriber that starts at the latest position was first attached.
+    started_after: Option<Position>,
 }
 
 impl Subscriber {
@@ -100,7 +102,7 @@ impl Subscriber {
         let mut state = State::default();
         let mut last = env.nodes.at(self.home).context("no node is known")?;
         for (turn, transport) in self.options.transports.iter().cycle().enumerate() {
-            if self.is_done(state.processed) {
+            if self.is_done(&state) {
                 break;
             }
             ensure!(
@@ -126,8 +128,9 @@ impl Subscriber {
         Ok(())
     }
 
-    fn is_done(&self, processed: Option<Position>) -> bool {
-        let has_all = || self.env.events.acked(self.topic.as_str()) <= processed;
+    fn is_done(&self, state: &State) -> bool {
+        let reached = state.processed.or(state.started_after);
+        let has_all = || self.env.events.acked(self.topic.as_str()) <= reached;
         self.stop.is_cancelled() && (self.options.start == Start::AlwaysLatest || has_all())
     }
 
@@ -188,7 +191,7 @@ impl Subscriber {
         loop {
             // Read this first, so that a stop after the check below still wakes the loop.
             let stopped = self.stop.is_cancelled();
-            if self.is_done(state.processed) {
+            if self.is_done(state) {
                 return "done".to_owned();
             }
             let idle_at = from_now(self.options.idle_timeout);
@@ -218,13 +221,18 @@ impl Subscriber {
     fn observe(&self, id: &str, event: Event, state: &mut State) -> Result<checker::Event, String> {
         let session = id.to_owned();
         match event {
-            Event::Attached(attached) => Ok(checker::Event::Attached {
-                session,
-                topic: attached.topic.to_string(),
-                answer: attached.answer.to_string(),
-                from: attached.from.map(checker_position),
-                head: Some(checker_position(attached.head)),
-            }),
+            Event::Attached(attached) => {
+                if self.options.start == Start::Latest {
+                    state.started_after.get_or_insert(attached.head);
+                }
+                Ok(checker::Event::Attached {
+                    session,
+                    topic: attached.topic.to_string(),
+                    answer: attached.answer.to_string(),
+                    from: attached.from.map(checker_position),
+                    head: Some(checker_position(attached.head)),
+                })
+            }
             Event::Message(ReceivedMessage { topic, message }) => {
                 state.processed = Some(message.position);
                 // Anything that is not a valid list or change is recorded as a message that was
