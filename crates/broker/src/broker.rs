@@ -8,6 +8,7 @@ use fanfare_core::id::{ReplicaId, ShardId, Term};
 use fanfare_core::repair::Copy;
 use fanfare_core::shard::{At, TopicDump};
 use fanfare_rpc::peer::Peer;
+use futures_util::future::BoxFuture;
 use ractor::ACTIVE_STATES;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -79,7 +80,12 @@ pub struct Broker {
 
 impl Broker {
     /// Starts the replicas that the view places on this node, and keeps following the view.
-    pub async fn build(deps: BrokerDeps) -> Result<Self, BuildError> {
+    pub fn build(deps: BrokerDeps) -> BoxFuture<'static, Result<Self, BuildError>> {
+        // Boxing keeps the caller's crate from compiling all of these tasks again.
+        Box::pin(Self::start_replicas(deps))
+    }
+
+    async fn start_replicas(deps: BrokerDeps) -> Result<Self, BuildError> {
         let deps = Arc::new(deps);
         let shared = Arc::new(Shared {
             directory: Arc::new(Directory::new(Arc::clone(&deps))),

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use fanfare_consensus::IdentityError;
 use fanfare_rpc::members::{Members, Stage};
+use futures_util::future::BoxFuture;
 
 use crate::registration::Verdict;
 use crate::shared::Shared;
@@ -54,7 +55,12 @@ impl Cluster {
     /// With a marker, this durably increments the generation and starts the group. Without one, it
     /// asks the seeds whether they know this node, which would mean that it has lost its data.
     /// Otherwise it waits until it is adopted or [`Cluster::init`] is called.
-    pub async fn start(&self) -> Result<ClusterHandle, StartError> {
+    pub fn start(&self) -> BoxFuture<'_, Result<ClusterHandle, StartError>> {
+        // Boxing keeps the caller's crate from compiling all of these tasks again.
+        Box::pin(self.start_membership())
+    }
+
+    async fn start_membership(&self) -> Result<ClusterHandle, StartError> {
         let shared = &self.shared;
         if shared.started.swap(true, Ordering::SeqCst) {
             return Err(StartError::Running);

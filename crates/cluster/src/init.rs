@@ -12,6 +12,7 @@ use fanfare_core::view::{
     Bootstrap, Command, NewNode, Node, Outcome, Placement, Refusal, Replica, ShardRow, View,
 };
 use fanfare_rpc::members::{Adopt, Members as _, NodeInfo, Stage};
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use crate::requests::SeedResponse;
@@ -30,7 +31,11 @@ impl Cluster {
     ///
     /// The number of `shards` can never change. All seeds must respond and be empty, and `start`
     /// must be in progress.
-    pub async fn init(&self, shards: u32) -> Result<ClusterId, InitError> {
+    pub fn init(&self, shards: u32) -> BoxFuture<'_, Result<ClusterId, InitError>> {
+        Box::pin(self.create_cluster(shards))
+    }
+
+    async fn create_cluster(&self, shards: u32) -> Result<ClusterId, InitError> {
         let shared = &self.shared;
         let _one = shared.init.lock().await;
         let max = View::MAX_SHARDS;

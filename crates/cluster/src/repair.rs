@@ -15,6 +15,7 @@ use fanfare_core::repair::Copy;
 use fanfare_core::shard::At;
 use fanfare_core::view::{NodeState, Outcome, Refusal, StoreState, View};
 use fanfare_rpc::members::CallError;
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 
@@ -70,7 +71,14 @@ impl ClusterHandle {
     /// lost their data. Returns the new view, and the group elects a leader soon after.
     ///
     /// Call this only at an operator's request, and after a survey.
-    pub async fn repair_meta(&self, lost: BTreeSet<NodeId>) -> Result<Arc<View>, RepairError> {
+    pub fn repair_meta(
+        &self,
+        lost: BTreeSet<NodeId>,
+    ) -> BoxFuture<'_, Result<Arc<View>, RepairError>> {
+        Box::pin(self.rebuild_meta(lost))
+    }
+
+    async fn rebuild_meta(&self, lost: BTreeSet<NodeId>) -> Result<Arc<View>, RepairError> {
         let shared = self.shared();
         let _one = shared.adoption.lock().await;
         let old = shared.group.send_replace(None);

@@ -27,6 +27,7 @@ use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::view::{Addresses, View};
 use fanfare_host::{FailPoints, descriptor_limit};
 use fanfare_rpc::public::ShardStatus;
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use crate::admin::leaders;
@@ -86,7 +87,12 @@ impl Node {
     ///
     /// The data directory stays locked until the process exits or the given disk simulates a power
     /// loss.
-    pub async fn start(mut config: Config, deps: Deps, mode: Mode) -> Result<Self> {
+    pub fn start(config: Config, deps: Deps, mode: Mode) -> BoxFuture<'static, Result<Self>> {
+        // Boxing keeps the caller's crate from compiling all of these tasks again.
+        Box::pin(Self::open(config, deps, mode))
+    }
+
+    async fn open(mut config: Config, deps: Deps, mode: Mode) -> Result<Self> {
         fit_descriptors(&mut config);
         config.edge.clamp_timeouts();
         for doubt in config.doubts() {
@@ -224,8 +230,8 @@ impl Node {
     /// sessions, closes streams, stops its raft groups and closes the log. Each stage has a
     /// deadline within `grace`. If the node is still starting, startup is cancelled and the parts
     /// that exist are stopped.
-    pub async fn shutdown(self, grace: Duration) {
-        stop::stop(&self.shared, self.running, grace).await;
+    pub fn shutdown(self, grace: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(async move { stop::stop(&self.shared, self.running, grace).await })
     }
 }
 

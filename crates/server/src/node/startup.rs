@@ -77,7 +77,7 @@ async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Opti
             .clone()
             .spawn(leave.run_until_cancelled_owned(init(shared, shards)));
     }
-    let starting = Box::pin(shared.cluster.start());
+    let starting = shared.cluster.start();
     let Some(handle) = shared.leave.run_until_cancelled(starting).await else {
         return Ok(None);
     };
