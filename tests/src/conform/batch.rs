@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use super::door::Visit;
+use super::json::without;
 
 /// A request with its drafts. The response is sent once every draft has a result.
 pub(super) struct Batch {
@@ -68,16 +69,11 @@ impl Batch {
     /// Sets a draft's result, an `ack` or an `error`. The last result triggers the response.
     pub(super) fn answer(&mut self, id: u64, frame: &Value) {
         let index = id - self.first;
-        let mut members = frame.clone();
-        let kind = members["type"].take();
-        if let Some(object) = members.as_object_mut() {
-            object.remove("type");
-            object.remove("id");
-        }
+        let members = without(frame, &["type", "id"]);
         if let Ok(at) = usize::try_from(index)
             && let Some(answer) = self.answers.get_mut(at)
         {
-            *answer = Some(match kind == "ack" {
+            *answer = Some(match frame["type"] == "ack" {
                 true => json!({"index": index, "ack": members}),
                 false => json!({"index": index, "error": members}),
             });

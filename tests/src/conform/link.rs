@@ -19,8 +19,9 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role};
 
 use super::door::{Bit, Kind, Visit};
+use super::json::text;
 use super::socket::{ARRIVED, Cutter};
-use super::spelling::{asked, events};
+use super::spelling::{asked, events, subscribed};
 
 /// A frame of a client, and the link it came on.
 #[derive(Clone, Debug)]
@@ -128,7 +129,7 @@ impl Link {
         };
         let frames = asked(&visit);
         let same = |frame: &Value| {
-            let at = polls.told.get(frame["topic"].as_str().unwrap_or_default());
+            let at = polls.told.get(text(frame, "topic"));
             at.is_some_and(|at| frame["from"] == at.to_string())
         };
         if self.over || frames.len() != polls.told.len() || !frames.iter().all(same) {
@@ -143,7 +144,7 @@ impl Link {
     /// Whether one of these `subscribe`s is for a topic of this session.
     pub(super) fn has_any(&self, frames: &[Value]) -> bool {
         let has = |frame: &Value| {
-            let topic = frame["topic"].as_str().unwrap_or_default();
+            let topic = text(frame, "topic");
             self.stands.contains_key(topic) || self.asked.contains_key(topic)
         };
         frames.iter().any(has)
@@ -152,7 +153,7 @@ impl Link {
     /// Returns the position of a topic that a new request from the same client asks for again, as
     /// when it adds a topic to its URL. Returns `None` if this session did not send that position.
     pub(super) fn knows(&self, frame: &Value) -> Option<Position> {
-        let topic = frame["topic"].as_str().unwrap_or_default();
+        let topic = text(frame, "topic");
         let stands = match &self.way {
             Way::Poll(polls) => &polls.told,
             Way::Ws(_) | Way::Sse(_) => &self.stands,
@@ -173,18 +174,18 @@ impl Link {
 
     /// Continues a topic from an earlier request.
     pub(super) fn resume(&mut self, frame: &Value, at: Position) -> Result<()> {
-        let mut said = json!({
-            "type": "subscribed", "topic": frame["topic"], "class": "durable", "answer": "latest", "head": at.to_string(),
-        });
-        if frame["from"] == at.to_string() {
-            said["answer"] = json!("recovered");
-            said["from"] = frame["from"].clone();
-        }
+        let head = json!(at.to_string());
+        let from = if frame["from"] == head {
+            &head
+        } else {
+            &Value::Null
+        };
+        let said = subscribed(&frame["topic"], &head, from);
         self.follow(&said);
         match &mut self.way {
             // This is sent with the next items.
             Way::Poll(polls) => {
-                let topic = frame["topic"].as_str().unwrap_or_default();
+                let topic = text(frame, "topic");
                 polls.topics.insert(topic.to_owned(), said);
                 Ok(())
             }
@@ -199,7 +200,7 @@ impl Link {
         }
         let cursors = self.follow_each(frame);
         let cursor = self.cursor();
-        let kind = frame["type"].as_str().unwrap_or_default();
+        let kind = text(frame, "type");
         match &mut self.way {
             Way::Ws(orders) => {
                 let mut frame = frame.clone();
@@ -208,7 +209,7 @@ impl Link {
                 }
                 drop(orders.send(Order::Text(frame.to_string())));
                 if kind == "disconnect" {
-                    let name = frame["code"].as_str().unwrap_or_default();
+                    let name = text(&frame, "code");
                     let number = Code::by_name(name).and_then(Code::ws).unwrap_or(1011);
                     drop(orders.send(Order::Close(number, name.to_owned())));
                 }
@@ -234,7 +235,7 @@ impl Link {
             }
             Way::Poll(polls) => match kind {
                 "subscribed" => {
-                    let topic = frame["topic"].as_str().unwrap_or_default().to_owned();
+                    let topic = text(frame, "topic").to_owned();
                     // A client that is behind gets this together with the items.
                     polls.due |= frame["from"].is_null() || frame["from"] == frame["head"];
                     polls.topics.insert(topic, frame.clone());
@@ -303,7 +304,7 @@ impl Link {
 
     /// Records the requested start of a topic.
     pub(super) fn on_asked(&mut self, frame: &Value) {
-        let topic = frame["topic"].as_str().unwrap_or_default();
+        let topic = text(frame, "topic");
         self.asked.insert(topic.to_owned(), frame["from"].clone());
     }
 
@@ -346,7 +347,7 @@ impl Link {
             self.stands.insert(topic.to_owned(), at);
         }
         for item in frame["items"].as_array().into_iter().flatten() {
-            let topic = item["topic"].as_str().unwrap_or_default();
+            let topic = text(item, "topic");
             self.asked.remove(topic);
             let Some(at) = place(&item["position"]).or_else(|| place(&item["to"])) else {
                 continue;
@@ -383,7 +384,7 @@ impl Link {
         };
         // A node responds once it has attached all topics of a poll.
         let attached = |frame: &Value| {
-            let topic = frame["topic"].as_str().unwrap_or_default();
+            let topic = text(frame, "topic");
             polls.topics.contains_key(topic)
         };
         if polls.refusal.is_none() && !asked(&visit).iter().all(attached) {

@@ -4,6 +4,7 @@
 mod batch;
 mod door;
 mod driver;
+mod json;
 mod link;
 mod plan;
 mod player;

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep_until};
 use super::batch::Batch;
 use super::door::{Door, Kind, Visit};
 use super::driver::Driver;
+use super::json::{millis, text};
 use super::link::{Heard, Link};
 use super::script::{self, Script};
 use super::socket::{Knife, Pieces};
@@ -27,6 +28,10 @@ const START: Duration = Duration::from_secs(60);
 const AFTERWARDS: Duration = Duration::from_millis(60);
 /// The link number of drafts received by POST.
 const BY_POST: usize = usize::MAX;
+
+pub(super) fn timeout_of(step: &Value) -> Duration {
+    millis(step, "within_ms").unwrap_or(PATIENCE)
+}
 
 /// How a transcript is played.
 #[derive(Clone, Debug)]
@@ -194,12 +199,7 @@ impl<'a> Player<'a> {
     /// Waits for the first frame with the expected type and, if one is given, topic.
     pub(super) async fn expect(&mut self, step: &Value) -> Result<Heard> {
         let wanted = &step["expect"];
-        let mut limit = step["within_ms"]
-            .as_u64()
-            .map_or(PATIENCE, Duration::from_millis);
-        if let Some(after) = step["after_ms"].as_u64() {
-            limit += Duration::from_millis(after);
-        }
+        let limit = timeout_of(step) + millis(step, "after_ms").unwrap_or_default();
         let same = |heard: &Heard, name: &str| {
             wanted
                 .get(name)
@@ -218,13 +218,7 @@ impl<'a> Player<'a> {
         if let Some(why) = script::difference(wanted, &heard.frame, &[]) {
             bail!("{why}\n  came: {}", heard.frame);
         }
-        if let Some(after) = step["after_ms"].as_u64() {
-            let waited = self.since.elapsed();
-            ensure!(
-                waited >= Duration::from_millis(after),
-                "it came after {waited:?} already"
-            );
-        }
+        self.check_not_early(step)?;
         if let Some(link) = self.links.get(heard.link) {
             let other = link.at != self.address;
             ensure!(
@@ -243,6 +237,19 @@ impl<'a> Player<'a> {
         Ok(heard)
     }
 
+    /// Fails if the step's `after_ms` has not passed since the previous step.
+    pub(super) fn check_not_early(&self, step: &Value) -> Result<()> {
+        let (waited, least) = (self.since.elapsed(), millis(step, "after_ms"));
+        ensure!(Some(waited) >= least, "it came after {waited:?} already");
+        Ok(())
+    }
+
+    /// Returns the frame that an earlier step has named with `as`.
+    pub(super) fn frame_named(&self, name: &str) -> Result<&Heard> {
+        let frame = self.named.get(name);
+        frame.with_context(|| format!("nothing came that is named `{name}`"))
+    }
+
     /// Accepts a request, or applies the override that the transcript has set.
     fn enter(&mut self, visit: Visit) -> Result<()> {
         ensure!(
@@ -255,24 +262,8 @@ impl<'a> Player<'a> {
             visit.cutter.reset();
             return Ok(());
         }
-        let rule = self.rules.get(&(visit.at, visit.kind.as_str())).cloned();
-        match rule {
-            None => {}
-            Some(rule) if visit.kind == Kind::Ws && rule["code"].is_string() => {
-                // A node sends the error after the upgrade, because browsers hide rejected
-                // handshakes.
-                let (mute, _) = mpsc::unbounded_channel();
-                let mut link = Link::accept(BY_POST, visit, &mute);
-                let mut word = rule;
-                word["type"] = json!("disconnect");
-                link.send(&word)?;
-                self.parked.push(link);
-                return Ok(());
-            }
-            Some(rule) => {
-                self.turn_away(visit, &rule);
-                return Ok(());
-            }
+        if let Some(rule) = self.rules.get(&(visit.at, visit.kind.as_str())).cloned() {
+            return self.turn_away(visit, &rule);
         }
         match visit.kind {
             Kind::Publish => {
@@ -338,7 +329,7 @@ impl<'a> Player<'a> {
             match before.and_then(|before| self.links[before].knows(&heard.frame)) {
                 Some(at) => {
                     link.resume(&heard.frame, at)?;
-                    let topic = heard.frame["topic"].as_str().unwrap_or_default();
+                    let topic = text(&heard.frame, "topic");
                     self.subscribes.insert(topic.to_owned(), heard);
                 }
                 None => {
@@ -365,7 +356,7 @@ impl<'a> Player<'a> {
     }
 
     fn hear(&mut self, mut heard: Heard) -> Result<()> {
-        let kind = heard.frame["type"].as_str().unwrap_or_default().to_owned();
+        let kind = text(&heard.frame, "type").to_owned();
         match kind.as_str() {
             "hello" => {
                 let hello = &heard.frame;
@@ -392,7 +383,7 @@ impl<'a> Player<'a> {
                 if let Some(token) = hello.and_then(|hello| hello.get("token")) {
                     heard.frame["token"] = token.clone();
                 }
-                let topic = heard.frame["topic"].as_str().unwrap_or_default().to_owned();
+                let topic = text(&heard.frame, "topic").to_owned();
                 self.subscribes.insert(topic, heard.clone());
             }
             "ping" => {
@@ -413,9 +404,9 @@ impl<'a> Player<'a> {
 
     /// Responds to a page request.
     pub(super) fn show(&mut self, name: &str, answer: &Value) -> Result<()> {
-        let heard = self.named.get(name).context("no page has this name")?;
+        let heard = self.frame_named(name)?;
         let id = heard.frame["id"].as_u64().unwrap_or_default();
-        let topic = heard.frame["topic"].as_str().unwrap_or_default();
+        let topic = text(&heard.frame, "topic").to_owned();
         let visit = self.pages.remove(&id).context("it was answered before")?;
         let items = script::items(&answer["items"])?;
         let mut about = json!({"class": "durable", "answer": "recovered", "head": answer["head"]});
@@ -428,10 +419,7 @@ impl<'a> Player<'a> {
 
     /// Returns the link that a step refers to: the named one, else the topic's, else the last one.
     pub(super) fn link(&mut self, step: &Value, topic: Option<&str>) -> Result<&mut Link> {
-        let named = step["to"].as_str().map(|name| {
-            let named = self.named.get(name);
-            named.with_context(|| format!("nothing came that is named `{name}`"))
-        });
+        let named = step["to"].as_str().map(|name| self.frame_named(name));
         let number = match (
             named.transpose()?,
             topic.and_then(|topic| self.subscribes.get(topic)),
@@ -462,7 +450,7 @@ impl<'a> Player<'a> {
     pub(super) async fn nothing_else(&mut self) -> Result<()> {
         self.until(AFTERWARDS, |_| Ok(None::<()>)).await?;
         let heard = self.frames.iter().find(|one| {
-            let kind = one.frame["type"].as_str().unwrap_or_default();
+            let kind = text(&one.frame, "type");
             !matches!(
                 kind,
                 "hello" | "ping" | "unsubscribe" | "closed" | "refresh"

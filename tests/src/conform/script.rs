@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Map, Value, json};
 
 use super::door::Kind;
+use super::json::{positions, substitute, text, without};
 
 /// One conversation.
 #[derive(Clone, Debug)]
@@ -65,38 +66,18 @@ fn each(script: &Value) -> Result<Vec<Value>> {
     let mut out = Vec::new();
     for row in rows {
         let row = row.as_object().context("a row of `each` is no object")?;
-        let mut one = filled(script, row);
-        let members = one.as_object_mut().context("no object")?;
-        members.remove("each");
+        let mut one = substitute(&without(script, &["each"]), &|text| {
+            let given = text.strip_prefix('@').and_then(|name| row.get(name));
+            given.cloned().unwrap_or_else(|| json!(text))
+        });
         let words = row.values().filter(|value| !value.is_object());
         let words: Vec<String> = words
             .map(|value| value.to_string().replace('"', ""))
             .collect();
-        let name = script["name"].as_str().unwrap_or_default();
-        members.insert(
-            "name".to_owned(),
-            json!(format!("{name}: {}", words.join(" "))),
-        );
+        one["name"] = json!(format!("{}: {}", text(script, "name"), words.join(" ")));
         out.push(one);
     }
     Ok(out)
-}
-
-fn filled(value: &Value, row: &Map<String, Value>) -> Value {
-    match value {
-        Value::String(text) => {
-            let given = text.strip_prefix('@').and_then(|name| row.get(name));
-            given.unwrap_or(value).clone()
-        }
-        Value::Array(all) => all.iter().map(|one| filled(one, row)).collect(),
-        Value::Object(all) => {
-            let all = all
-                .iter()
-                .map(|(name, one)| (name.clone(), filled(one, row)));
-            Value::Object(all.collect())
-        }
-        _ => value.clone(),
-    }
 }
 
 /// The optional client features that `--without` accepts.
@@ -191,9 +172,8 @@ pub(super) fn items(of: &Value) -> Result<Value> {
         let mut word = || words.next().with_context(|| format!("no item: `{text}`"));
         let (topic, place) = (word()?, word()?);
         let data = word().ok();
-        let (epoch, offsets) = place.split_once('-').context("no position")?;
-        let (first, last) = offsets.split_once("..").unwrap_or((offsets, offsets));
-        for offset in first.parse::<u64>()?..=last.parse()? {
+        let (epoch, offsets) = positions(place)?;
+        for offset in offsets {
             let data = data.map_or_else(|| offset.to_string(), ToOwned::to_owned);
             out.push(whole(&json!({
                 "type": "message", "topic": topic, "position": format!("{epoch}-{offset}"),

@@ -44,6 +44,16 @@ pub(super) fn place(frame: &mut Value, hello: Option<&Value>) {
     }
 }
 
+/// Returns a `subscribed` frame. It confirms a recovery if `from` is a position.
+pub(super) fn subscribed(topic: &Value, head: &Value, from: &Value) -> Value {
+    let mut frame = json!({"type": "subscribed", "topic": topic, "class": "durable", "answer": "latest", "head": head});
+    if from.is_string() {
+        frame["answer"] = json!("recovered");
+        frame["from"] = from.clone();
+    }
+    frame
+}
+
 /// Encodes a frame as server-sent events. `cursors` has one cursor per item, or a single one for
 /// any other frame. Empty cursors are omitted.
 pub(super) fn events(frame: &Value, cursors: &[String]) -> String {

@@ -8,12 +8,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::door::{Kind, Visit};
+use super::json::{positions, substitute, text, without};
 use super::link::{Heard, Link};
-use super::player::Player;
+use super::player::{Player, timeout_of};
 use super::script::{self, step_of};
+use super::spelling::subscribed;
 
-/// How long the application has to see something.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// The lifetime of a connection that is closed soon after it opens.
 const SHORT: Duration = Duration::from_millis(30);
 /// The error page of a proxy whose upstream is down.
@@ -31,13 +31,12 @@ impl Player<'_> {
                 self.link(step, None)?.send_text(text)?;
             }
             "ack" => self.ack(step)?,
-            "error" => self.refuse(step)?,
-            "reply" => {
-                let mut frame = step.clone();
-                let members = frame.as_object_mut().context("no object")?;
-                members.remove("reply");
-                self.answer(text(step, "reply"), frame)?;
+            "error" => {
+                let mut frame = without(step, &["error"]);
+                frame["type"] = json!("error");
+                self.answer(text(step, "error"), frame)?;
             }
+            "reply" => self.answer(text(step, "reply"), without(step, &["reply"]))?,
             "page" => self.show(step["page"].as_str().unwrap_or_default(), step)?,
             "saw" => {
                 let count = step["count"].as_u64().unwrap_or(1);
@@ -64,11 +63,8 @@ impl Player<'_> {
     async fn command(&mut self, step: &Value) -> Result<()> {
         let count = step["count"].as_u64();
         for number in 1..=count.unwrap_or(1) {
-            let mut command = step.clone();
-            command["do"] = command["app"].take();
-            let members = command.as_object_mut().context("no object")?;
-            members.remove("app");
-            members.remove("count");
+            let mut command = without(step, &["app", "count"]);
+            command["do"] = step["app"].clone();
             if count.is_some() {
                 command["as"] = json!(format!("{}{number}", text(step, "as")));
                 if command["data"].is_null() {
@@ -104,10 +100,7 @@ impl Player<'_> {
                 .as_str()
                 .and_then(|text| text.strip_prefix('$')?.split_once('.'));
             if let Some((name, member)) = place {
-                let named = self.named.get(name);
-                let named =
-                    named.with_context(|| format!("nothing came that is named `{name}`"))?;
-                *value = named.frame[member].clone();
+                *value = self.frame_named(name)?.frame[member].clone();
             }
         }
         Ok(step)
@@ -127,13 +120,7 @@ impl Player<'_> {
             true => from,
             false => &step["start"],
         };
-        let mut answer = json!({
-            "type": "subscribed", "topic": step["serve"], "class": "durable", "answer": "latest", "head": step["head"],
-        });
-        if start.is_string() {
-            answer["answer"] = json!("recovered");
-            answer["from"] = start.clone();
-        }
+        let mut answer = subscribed(&step["serve"], &step["head"], start);
         if let Some(id) = heard.frame.get("id") {
             answer["id"] = id.clone();
         }
@@ -183,32 +170,17 @@ impl Player<'_> {
         let Some(count) = step["count"].as_u64() else {
             return self.answer(name, ack(step, text(step, "position")));
         };
-        let (epoch, first) = text(step, "position")
-            .split_once('-')
-            .context("no position")?;
-        let first: u64 = first.parse()?;
+        let (epoch, offsets) = positions(text(step, "position"))?;
         for number in 0..count {
-            let position = format!("{epoch}-{}", first + number);
+            let position = format!("{epoch}-{}", offsets.start() + number);
             self.answer(&format!("{name}{}", number + 1), ack(step, &position))?;
         }
         Ok(())
     }
 
-    /// `error`: a draft or a subscription is refused.
-    fn refuse(&mut self, step: &Value) -> Result<()> {
-        let mut frame = step.clone();
-        let name = text(step, "error");
-        let members = frame.as_object_mut().context("no object")?;
-        members.remove("error");
-        members.insert("type".to_owned(), json!("error"));
-        self.answer(name, frame)
-    }
-
     fn answer(&mut self, name: &str, mut frame: Value) -> Result<()> {
-        let asked = self.named.get(name);
-        let asked = asked.with_context(|| format!("nothing came that is named `{name}`"))?;
-        let topic = asked.frame["topic"].clone();
-        frame["topic"] = topic;
+        let asked = self.frame_named(name)?;
+        frame["topic"] = asked.frame["topic"].clone();
         frame["id"] = asked.frame["id"].clone();
         let (link, id) = (asked.link, asked.frame["id"].as_u64().unwrap_or_default());
         let mut batches = self.batches.iter_mut();
@@ -231,10 +203,9 @@ impl Player<'_> {
         let positions = match &step["position"] {
             Value::Array(list) => list.clone(),
             Value::String(range) if range.contains("..") => {
-                let (epoch, offsets) = range.split_once('-').context("no position")?;
-                let (first, last) = offsets.split_once("..").context("no range")?;
-                let all = first.parse::<u64>()?..=last.parse()?;
-                all.map(|offset| json!(format!("{epoch}-{offset}")))
+                let (epoch, offsets) = positions(range)?;
+                offsets
+                    .map(|offset| json!(format!("{epoch}-{offset}")))
                     .collect()
             }
             _ => return self.saw_one(step).await,
@@ -248,9 +219,7 @@ impl Player<'_> {
     }
 
     async fn saw_one(&mut self, step: &Value) -> Result<()> {
-        let limit = step["within_ms"]
-            .as_u64()
-            .map_or(PATIENCE, Duration::from_millis);
+        let limit = timeout_of(step);
         let is_status = step["saw"] == "status";
         let besides = ["within_ms", "after_ms", "count"];
         let found = self.until(limit, |player| {
@@ -278,14 +247,7 @@ impl Player<'_> {
         if let Some(why) = script::difference(step, &line, &besides) {
             bail!("{why}\n  came: {line}");
         }
-        if let Some(after) = step["after_ms"].as_u64() {
-            let waited = self.since.elapsed();
-            anyhow::ensure!(
-                waited >= Duration::from_millis(after),
-                "it came after {waited:?} already"
-            );
-        }
-        Ok(())
+        self.check_not_early(step)
     }
 
     /// `cut`: `reset`, `end`, or a close code.
@@ -342,7 +304,7 @@ impl Player<'_> {
     }
 
     /// Applies a `door` rule to a request instead of serving it.
-    pub(super) fn turn_away(&mut self, visit: Visit, rule: &Value) {
+    pub(super) fn turn_away(&mut self, visit: Visit, rule: &Value) -> Result<()> {
         let cutter = std::sync::Arc::clone(&visit.cutter);
         let opened = |visit| {
             let (mute, _) = mpsc::unbounded_channel::<Heard>();
@@ -356,6 +318,13 @@ impl Player<'_> {
                     .as_u64()
                     .and_then(|status| u16::try_from(status).ok());
                 visit.say(status.unwrap_or(502), "text/html", PAGE);
+            }
+            // A node sends the error after the upgrade, because browsers hide rejected handshakes.
+            rule if visit.kind == Kind::Ws && rule["code"].is_string() => {
+                let (mut link, mut frame) = (opened(visit), rule.clone());
+                frame["type"] = json!("disconnect");
+                link.send(&frame)?;
+                self.parked.push(link);
             }
             Value::Object(_) => visit.refuse(rule),
             // The connection stays open without a response.
@@ -375,26 +344,16 @@ impl Player<'_> {
             }
             _ => cutter.reset(),
         }
+        Ok(())
     }
 }
 
 /// Substitutes a number for each `#` in a step.
 fn numbered(value: &Value, number: u64) -> Value {
-    match value {
-        Value::String(text) if text == "#" => json!(number),
-        Value::String(text) => json!(text.replace('#', &number.to_string())),
-        Value::Object(all) => {
-            let all = all
-                .iter()
-                .map(|(name, one)| (name.clone(), numbered(one, number)));
-            Value::Object(all.collect())
-        }
-        _ => value.clone(),
-    }
-}
-
-fn text<'a>(step: &'a Value, member: &str) -> &'a str {
-    step[member].as_str().unwrap_or_default()
+    substitute(value, &|text| match text {
+        "#" => json!(number),
+        text => json!(text.replace('#', &number.to_string())),
+    })
 }
 
 fn ack(step: &Value, position: &str) -> Value {
