@@ -32,9 +32,15 @@ async fn a_leader_that_is_cut_off_under_load_loses_nothing() -> Result<()> {
     let leader = cluster.leader_of(shard_of("load.0")?).await?;
     traffic.fault("partition", "leader");
     network.isolate(leader, &cluster.nodes[leader])?;
-    let before = traffic.events().acked("load.0").context("nothing is acked")?;
+    let before = traffic
+        .events()
+        .acked("load.0")
+        .context("nothing is acked")?;
     until("acks of a new leader", SOON, || async {
-        let acked = traffic.events().acked("load.0").context("nothing is acked")?;
+        let acked = traffic
+            .events()
+            .acked("load.0")
+            .context("nothing is acked")?;
         // No more than a full window of acks can have been on their way from the old leader.
         ensure!(acked.offset.0 > before.offset.0 + u64::try_from(plan.in_flight)?);
         Ok(())
