@@ -23,7 +23,8 @@ import { randomInt, clock } from "./wake.js";
  * @typedef {ReturnType<typeof toFrame> & { access: import("./credentials.js").Access, since: number, done: Done, group?: Group,
  *   queued?(): void, token?: import("./credentials.js").Token, error?: Failure, forwarded?: boolean, conditional?: unknown }} Message
  *
- * A failure that left a hole in a topic, and whether the application has seen it.
+ * A failure that left a hole in a topic, and whether the application has seen it. From `until` on it stops only messages that the
+ * application awaits, so that a program that awaits none can publish again.
  * @typedef {{ error: Failure, until: number, seen?: boolean }} Hole
  */
 
@@ -33,7 +34,7 @@ const MAX_QUEUED = 1000, MAX_BULK = 500;
 const MAX_WAITING = 10e3;
 /** The limits on messages and bytes in flight. */
 const WINDOW_WS = 64, WINDOW_HTTP = 256, WINDOW_BYTES = 512e3;
-/** How long an unobserved failure blocks its topic, and for how many topics such failures are remembered. */
+/** How long an unobserved failure blocks all messages of its topic, and for how many topics such failures are remembered. */
 const HOLE_TTL = 60e3, MAX_HOLES = 1000;
 
 /** A promise that knows whether it was awaited or handled. @template T @extends {Promise<T>} */
@@ -95,18 +96,29 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
       if (row) fail(outbox.end(row), { code: "invalid_payload", detail: "the Blob could not be read", cause });
     }).then(soon);
     soon();
+    return /** @type {Row} */ (outbox.rows.get(number));
   }
 
   /** Returns the hole in a topic, if the application has not seen it yet. @param {string} topic */
   function unseenHole(topic) {
     const hole = holes.get(topic);
-    if (hole && !hole.seen && clock() < hole.until) return hole;
+    if (hole && !hole.seen) return hole;
     holes.delete(topic);
     return undefined;
   }
 
   /** @param {string} topic @param {Failure} cause */
   const earlierFailed = (topic, cause) => failure({ code: "earlier_failed", topic, cause }, "not_placed");
+
+  /** Fails a new row behind an old hole if the application awaits it. @param {Row} row @param {Observed<Ack>} promise @param {Hole} hole */
+  async function failIfAwaited(row, promise, hole) {
+    row.at = Infinity;
+    // `await` calls `then` in a later microtask, and the row must not be sent before that.
+    for (let ticks = 0; ticks < 3; ticks++) await null;
+    row.at = 0;
+    if (promise.observed && outbox.rows.has(row.id)) outbox.end(row).message.done(earlierFailed(row.frame.topic, hole.error), "other");
+    soon();
+  }
 
   /** @param {string} topic @param {unknown} data @param {Draft | undefined} options @param {Done} done @param {Group} [group] @returns {Message} */
   function prepare(topic, data, options, done, group) {
@@ -171,6 +183,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
         if (!(result instanceof Error)) return settle.resolve(result);
         if (hole) {
           promise.hole = holes.get(topic) ?? { error: result, until: clock() + HOLE_TTL };
+          if (result.code !== "earlier_failed") promise.hole.until = clock() + HOLE_TTL;
           promise.hole.seen ||= promise.observed;
           holes.set(topic, promise.hole);
           if (holes.size > MAX_HOLES) holes.delete(/** @type {string} */ (holes.keys().next().value));
@@ -180,8 +193,9 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
       try {
         const message = prepare(topic, data, options, done), hole = unseenHole(topic);
         if (outbox.rows.size >= MAX_QUEUED) done(failure({ code: "too_many", topic }, "not_placed"), "other");
-        else if (hole) done(earlierFailed(topic, hole.error), "other");
-        else push(message, message.since);
+        else if (!hole) push(message, message.since);
+        else if (clock() < hole.until) done(earlierFailed(topic, hole.error), "other");
+        else failIfAwaited(push(message, message.since), promise, hole);
       } catch (error) {
         done(/** @type {Failure} */ (error));
       }

@@ -29,12 +29,20 @@ process.on("unhandledRejection", (error, promise) => {
   if (!unawaited.has(promise)) throw error;
 });
 
+// A failure stops messages that are not awaited for only a minute, and on a busy machine a stream can take longer than that.
+const AWAIT_INTERVAL = 30e3;
+
 async function stream({ topic, messages, every, writer }) {
   const words = messages.map(content), last = words.pop();
   const out = writer && client.stream(topic);
+  let awaitedAt = Date.now();
   for (const word of words) {
     if (out) await out.write(word);
-    else unawaited.add(client.publish(topic, word));
+    else if (Date.now() - awaitedAt < AWAIT_INTERVAL) unawaited.add(client.publish(topic, word));
+    else {
+      await client.publish(topic, word);
+      awaitedAt = Date.now();
+    }
     await pause(every);
   }
   return out ? out.end(last) : client.publish(topic, last);

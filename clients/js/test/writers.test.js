@@ -46,9 +46,45 @@ test("a failure that nobody has seen blocks its topic until one is seen, or for 
   await settle();
   assert.equal((await next.ack()).length, 1);
   await pass(60_000);
-  client.publish("metrics", "later");
+  ignore(client.publish("metrics", "later"));
   await settle();
   assert.equal((await next.ack()).length, 1);
+});
+
+/** Returns a connected client whose message to `run` timed out more than a minute ago, without anybody seeing that. */
+async function longAfterFailure() {
+  const { client, socket, sockets } = await connected({ timeout: 1000, heartbeat: 100_000 });
+  await socket.drop();
+  ignore(client.publish("run", "lost"));
+  await pass(1200);
+  await sockets.at(-1).accept("7-0", { heartbeat_ms: 100_000 });
+  await pass(60_000);
+  return { client, sockets, socket: sockets.at(-1) };
+}
+
+test("the awaited end of a stream fails, however long ago its hole was", async () => {
+  const { client, socket } = await longAfterFailure();
+  for (const word of ["a", "b"]) ignore(client.publish("run", word));
+  const end = codeOf((async () => await client.publish("run", "done"))());
+  await settle();
+  assert.deepEqual((await socket.ack()).map(({ data }) => data), ["a", "b"]);
+  assert.equal(await end, "earlier_failed");
+
+  const next = codeOf(client.publish("run", "starting over"));
+  await settle();
+  await socket.ack();
+  assert.equal(await next, "acked");
+});
+
+test("a second failure that nobody sees blocks its topic for another minute", async () => {
+  const { client, socket, sockets } = await longAfterFailure();
+  await socket.drop();
+  ignore(client.publish("run", "lost too"));
+  await pass(1200);
+  await sockets.at(-1).accept();
+  ignore(client.publish("run", "after the hole"));
+  await settle();
+  assert.deepEqual(sockets.at(-1).take("publish"), []);
 });
 
 test("a message without room blocks its topic if nobody sees that", async () => {
