@@ -87,6 +87,30 @@ for (const via of ["ws", "sse", "poll"]) {
   });
 }
 
+for (const via of ["ws", "sse", "poll"]) for (const offline of [false, true]) {
+  test(`${via}: no render after a logout has private data, ${offline ? "although the next user logs in offline" : "even if more was arriving"}`, async (t) => {
+    const { server, app } = open(t, via, ["chat"]);
+    server.publish("chat", "secret");
+    server.join("chat", { member: "secret" });
+    const stores = [feed(app.client, "chat"), foldStore(app.client, "chat", "first", concatenate, ""), presenceStore(app.client, "chat")];
+    const renders = [];
+    const render = () => renders.push(stores.map((store) => JSON.stringify(store.get()).includes("secret")));
+    for (const store of stores) store.subscribe(render);
+    await eventually(() => renders.at(-1), [true, true, true]);
+
+    // The stores are notified after this listener, so every later render belongs to the time after the logout.
+    app.client._onSignOut(() => (renders.length = 0));
+    for (let count = 0; count < 200; count++) server.publish("chat", "secret");
+    if (offline) server.stop();
+    await app.change({ user: "" });
+    await app.change({ user: "ben", rooms: [] });
+    if (offline) server.start();
+    app.client.retry();
+    await eventually(() => [stores[0].get().why?.code, stores[2].get().error?.code], ["forbidden", "forbidden"]);
+    assert.deepEqual(new Set(renders.flat()), new Set([false]));
+  });
+}
+
 test("a topic that stays refused causes no further token calls", async (t) => {
   const { server, app, show, present } = open(t, "ws", []);
   const [{ shown }, { here }] = [show("chat"), present({})];
