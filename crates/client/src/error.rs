@@ -6,9 +6,8 @@ use fanfare_core::name::BadTopicName;
 use fanfare_protocol::spelling::Named;
 
 use crate::endpoint::BadEndpoint;
-use crate::machine::NO_TOKEN;
 use crate::outbox::PublishError;
-use crate::server_error::{Ending, ServerError, Status, problem_with_code};
+use crate::server_error::{Ending, NO_TOKEN, ServerError, Status, problem_with_code};
 use crate::subscriber::Stopped;
 use crate::transport::TopicEnd;
 

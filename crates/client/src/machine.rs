@@ -159,8 +159,6 @@ impl Machine {
     }
 }
 
-/// The error text while there is no token yet.
-pub(crate) const NO_TOKEN: &str = "the function that fetches the token has not returned one";
 /// The error text for a token that cannot be sent.
 pub(crate) const NO_HEADER: &str = "the token has characters that a header cannot have";
 

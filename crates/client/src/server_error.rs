@@ -12,8 +12,8 @@ use fanfare_protocol::ws::{AfterClose, after_close};
 use fanfare_rpc::received::{CallError, GrpcDisconnect, OtherRefusal};
 use http::{HeaderMap, Response, header};
 
-use crate::machine::NO_TOKEN;
-
+/// The error text while there is no token yet.
+pub(crate) const NO_TOKEN: &str = "the function that fetches the token has not returned one";
 /// The cap on a requested delay. A client that is idle for hours would look dead.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 /// The code for a feature that the cluster is too old for. Only the library creates it.

@@ -15,8 +15,8 @@ use super::topics::Need;
 use super::{Fetched, Source, Token};
 use crate::closing::Closing;
 use crate::error::Error;
-use crate::machine::{Machine, NO_TOKEN, sleep};
-use crate::server_error::{Ending, ServerError};
+use crate::machine::{Machine, sleep};
+use crate::server_error::{Ending, NO_TOKEN, ServerError};
 use crate::stamp::Stamp;
 
 /// Abandoned calls keep running, since their result may still be useful. Beyond this many, the
