@@ -58,7 +58,7 @@ mutants *BUGS:
 
 # Kill each involved node at each barrier of a replica move. A round is about forty moves with new choices.
 barriers ROUNDS="3" FIRST="1":
-    for n in $(seq {{FIRST}} $(({{FIRST}} + {{ROUNDS}} - 1))); do FANFARE_DEATHS=all FANFARE_SEED=$n cargo nextest run -p fanfare-tests --test stories --success-output final a_death || exit 1; done
+    for n in $(seq {{FIRST}} $(({{FIRST}} + {{ROUNDS}} - 1))); do FANFARE_DEATHS=all FANFARE_SEED=$n cargo nextest run -p fanfare-tests --test stories --success-output final survives_a_crash || exit 1; done
 
 # Run three nodes in one process, with data in .fanfare-dev.
 dev *ARGS:

@@ -31,7 +31,7 @@ jobs:
           - name: power-cuts
             run: FANFARE_CRASH_SEEDS=50 cargo test --release -p fanfare-consensus power
           - name: moves
-            run: FANFARE_DEATHS=all FANFARE_SEED=$SEED cargo test -p fanfare-tests --test stories a_death
+            run: FANFARE_DEATHS=all FANFARE_SEED=$SEED cargo test -p fanfare-tests --test stories survives_a_crash
           - name: planted-bugs
             run: .ci/mutants
           - name: upgrades

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_ends_late_leaves_its_successor_alone() {
+    fn a_stream_that_ends_late_does_not_affect_its_successor() {
         let ledger = Arc::new(Ledger::default());
         let a: TopicName = "a".parse().unwrap();
         let account = || Account::new(Arc::clone(&ledger), a.clone());
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_are_listed_a_few_at_a_time() {
+    fn streams_are_listed_in_pages() {
         let ledger = Arc::new(Ledger::default());
         let names = ["a", "a", "b", "c"].map(|name| name.parse::<TopicName>().unwrap());
         let accounts = names.clone().map(|name| {
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_ends_gives_back_what_it_had() {
+    fn an_ended_stream_releases_its_budget() {
         let ledger = Arc::new(Ledger::default());
         let account = |name: &str| Account::new(Arc::clone(&ledger), name.parse().unwrap());
         let (mut a, mut b) = (account("a"), account("b"));

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_learns_catches_up_votes_and_the_old_one_leaves() {
+    fn a_new_replica_catches_up_and_becomes_a_voter_before_the_old_one_leaves() {
         let (row, me) = (row(&[1, 2, 4]), ReplicaId(1));
         let learn = next_step(&row, &status(&[1, 2, 3], &[], &[]), me);
         assert_eq!(learn, Some(Step::Learn(ReplicaId(4))));
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_must_go_hands_over_first() {
+    fn a_leaving_leader_hands_over_first() {
         let (row, me) = (row(&[2, 3, 4]), ReplicaId(1));
         let near = status(&[1, 2, 3], &[4], &[(2, 0), (3, 0), (4, 0)]);
         assert_eq!(
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_let_go_by_a_committed_change_only() {
+    fn a_replica_is_released_only_by_a_committed_change() {
         let mut row = row(&[1, 2, 4]);
         row.leaving = vec![Replica {
             id: ReplicaId(3),
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_has_left_when_its_group_is_of_others_only() {
+    fn a_replica_has_left_once_the_membership_excludes_it() {
         assert!(has_left(&status(&[2, 3, 4], &[], &[]), ReplicaId(1)));
         assert!(!has_left(&status(&[1, 2, 3], &[], &[]), ReplicaId(1)));
         assert!(

@@ -132,7 +132,7 @@ mod tests {
     use NodeState::{Active, Draining};
 
     #[test]
-    fn the_preferred_node_takes_over_else_they_are_spread() {
+    fn leadership_goes_to_the_preferred_node_or_is_spread_evenly() {
         let view = view(&[(1, Draining), (2, Active), (3, Active)]);
         let mut successors = Successors::default();
         let mut successor =

@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_read_as_it_was_written() {
+    fn an_observation_line_round_trips() {
         let line = Line {
             t: 1,
             wall: 2,

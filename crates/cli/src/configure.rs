@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_are_keys() {
+    fn flags_map_to_configuration_keys() {
         let flags = NodeFlags {
             edge: Some(([127, 0, 0, 1], 80).into()),
             seeds: vec!["n1:7070".to_owned()],

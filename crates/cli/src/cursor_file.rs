@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_bounded_and_without_a_file_nothing_is_behind() {
+    fn unsaved_progress_is_bounded_and_tracked_only_with_a_file() {
         let mut file = CursorFile::at(Some("a".into()));
         (0..BATCH).for_each(|_| file.processed());
         assert!(file.is_full());

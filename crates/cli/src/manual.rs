@@ -25,7 +25,7 @@ mod tests {
         clippy::disallowed_methods,
         reason = "the test reads the generated files"
     )]
-    fn every_command_that_help_shows_has_a_page_with_its_examples() {
+    fn every_visible_command_has_a_man_page_with_examples() {
         fn check(command: &clap::Command, page: &str, dir: &Path, pages: &mut usize) {
             let path = dir.join(format!("{page}.1"));
             let text = std::fs::read_to_string(&path).unwrap_or_default();
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_is_not_there_is_named() {
+    fn a_missing_directory_is_named_in_the_error() {
         let dir = Path::new("/nonexistent/man1").to_owned();
         let why = run(&Man { dir }).expect_err("there is none").text();
         assert!(why.contains("/nonexistent/man1"), "{why}");

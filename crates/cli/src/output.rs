@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_of_json_keeps_its_meaning() {
+    fn escaping_a_json_line_keeps_its_value() {
         let row = serde_json::json!({ "agent": "\x1b[31m\u{9b}2J\u{202e}\n" });
         let line = printable(&row.to_string());
         assert!(line.is_ascii(), "{line}");

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn colour_is_for_terminals() {
+    fn colour_is_used_only_on_terminals() {
         assert_eq!(Painter { on: false }.style(Style::Bad, "no"), "no");
         assert_eq!(
             Painter { on: true }.style(Style::Bad, "no"),
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn long_sentences_are_wrapped_under_their_beginning() {
+    fn long_sentences_wrap_with_a_hanging_indent() {
         assert_eq!(
             wrap("one two three four", 2, 10),
             "one two\n  three\n  four"

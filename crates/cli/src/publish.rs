@@ -442,7 +442,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ack_is_a_position() {
+    fn an_ack_is_printed_as_a_position() {
         let json = br#"{"topic":"news","position":"7-42","class":"durable","reached":"durable","duplicate":true,"dedup":{"remaining_ms":5}}"#;
         let acked = Acked::read(json).unwrap();
         assert_eq!(shown(&acked, false), "7-42 duplicate");

@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_a_row_that_no_name_can_break() {
+    fn a_client_name_cannot_break_its_session_row() {
         let (found, row) = found();
         let cells = found.cells(&row);
         let wanted = [

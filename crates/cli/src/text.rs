@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_that_come_at_once_share_their_memory() {
+    async fn lines_from_one_chunk_share_their_buffer() {
         let mut lines = Lines::text(&b"one\ntwo\nthree\n"[..]);
         let one = lines.next().await.unwrap().unwrap();
         let two = lines.next().await.unwrap().unwrap();

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_suspected_and_one_word_ends_it() {
+    fn a_silent_node_is_suspected_until_its_next_heartbeat() {
         let (mut detector, nodes) = watched(&[1, 2]);
         for second in 2..=4 {
             detector.tick(&nodes, SECOND * second);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stood_still_itself_suspects_nobody() {
+    fn a_paused_process_suspects_no_other_node() {
         let (mut detector, nodes) = watched(&[1, 2]);
         detector.tick(&nodes, SECOND * 600);
         assert!(detector.is_alive(NodeId(1), SECOND * 600));

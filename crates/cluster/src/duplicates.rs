@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_meets_itself_is_no_namesake_and_a_copy_is() {
+    fn a_node_detects_a_copy_of_itself_but_not_its_own_heartbeat() {
         let at = Duration::from_secs;
         let namesakes = DuplicateNodeDetector::default();
         namesakes.asked(at(1));

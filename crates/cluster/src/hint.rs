@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_a_release_wrote_is_read_by_this_one() {
+    fn a_hint_file_from_an_earlier_release_is_readable() {
         let dir = Path::new("/data");
         let disk = MemDisk::new();
         disk.create_dir_all(dir).unwrap();
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_that_nobody_waits_for_any_more_keeps_its_turn() {
+    async fn a_cancelled_write_keeps_its_place_in_the_order() {
         let (turns, disk) = (WriteLock::default(), MemDisk::new());
         let first = turns.take(|_| 1).await;
         let second = turns.take(|_| 2);

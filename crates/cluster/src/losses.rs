@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_whose_id_was_never_given_or_of_no_shard_is_not_known() {
+    fn an_unassigned_replica_id_or_an_unknown_shard_is_not_recognized() {
         let mut view = view();
         view.next_replica = 10;
         let shard = |id| GroupId::Shard(ShardId(id));

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_goes_back_to_where_it_came_from_if_its_new_node_dies_before_it_votes() {
+    fn a_move_is_reverted_if_the_new_node_dies_before_it_votes() {
         let mut view = cluster(3, 8);
         join(&mut view, "new");
         let before = view.shards.clone();
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_whose_leader_is_not_heard_stays() {
+    fn a_shard_with_a_silent_leader_is_not_moved() {
         let mut view = cluster(3, 4);
         join(&mut view, "new");
         assert_eq!(
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_nodes_replicas_are_made_anew_though_they_do_not_answer() {
+    fn replicas_of_a_lost_node_are_recreated_without_its_response() {
         let mut view = cluster(4, 8);
         view.apply(&Command::RecordDataLoss { node: NodeId(2) });
         let mut reports = settled(&view);
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_node_that_departs_is_emptied_though_nothing_of_it_catches_up() {
+    fn a_dead_departing_node_is_emptied_although_its_replicas_never_catch_up() {
         let mut view = cluster(4, 8);
         let gone = NodeId(2);
         let departs = view.apply(&Command::Depart {

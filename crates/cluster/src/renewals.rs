@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_a_release_wrote_is_read_by_this_one() {
+    fn a_renewal_file_from_an_earlier_release_is_readable() {
         let (disk, dir) = (MemDisk::new(), Path::new("/data"));
         let renewed = Renewed {
             generation: Generation(7),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_start_has_counted_says_nothing_of_this_one() {
+    fn renewals_of_another_start_do_not_apply_to_this_one() {
         let renewed = Renewed {
             generation: Generation(7),
             count: 9,

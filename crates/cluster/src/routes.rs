@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn old_views_of_a_replayed_log_take_nothing_back() {
+    fn old_views_from_a_replayed_log_do_not_revert_routes() {
         let routes = Routes::new();
         let old = cluster();
         let mut new = old.clone();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_says_of_a_later_start_wins_until_the_view_has_it() {
+    fn a_newer_start_reported_by_a_node_wins_until_the_view_records_it() {
         let routes = Routes::new();
         let mut view = cluster();
         started(&mut view, 1, "n2:1");

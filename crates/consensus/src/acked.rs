@@ -73,7 +73,7 @@ mod tests {
     const PEER: ReplicaId = ReplicaId(2);
 
     #[test]
-    fn who_lacks_what_it_acknowledged_went_back() {
+    fn a_follower_that_lacks_acknowledged_entries_has_rolled_back() {
         let acked = Acked::default();
         assert!(!acked.lacks(PEER, 3, 9), "it has said nothing yet");
         acked.stored(PEER, 3, 7);
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_leadership_had_acknowledged_may_have_been_cut() {
+    fn entries_acknowledged_to_another_leader_may_have_been_truncated() {
         let acked = Acked::default();
         acked.stored(PEER, 3, 7);
         assert!(!acked.lacks(PEER, 4, 5));
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn of_earlier_leaderships_only_who_went_back_is_remembered() {
+    fn only_rollbacks_are_remembered_from_earlier_terms() {
         let acked = Acked::default();
         for replica in 2..=4 {
             acked.stored(ReplicaId(replica), 3, 7);

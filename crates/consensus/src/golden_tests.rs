@@ -107,7 +107,7 @@ fn frames() -> Values {
 }
 
 #[test]
-fn calls_of_raft_and_stored_structs() {
+fn raft_calls_and_stored_structs_keep_their_encoding() {
     let old = values("v1", "raft_frames.txt", &frames());
     let of = |name: &str| Bytes::from(old[name].clone());
     let read = format::read_append_request::<Counter>(of("append_request"), &Numbers).unwrap();
@@ -162,7 +162,7 @@ fn transfers() -> Values {
 }
 
 #[test]
-fn what_is_said_while_a_snapshot_is_sent() {
+fn snapshot_transfer_messages_keep_their_encoding() {
     use format::{Part, Reply};
     let old = values("v1", "transfers.txt", &transfers());
     assert_eq!(old, transfers());
@@ -266,7 +266,7 @@ fn write_log(disk: &MemDisk) {
 }
 
 #[test]
-fn a_log_with_every_kind_of_record() {
+fn every_kind_of_log_record_keeps_its_encoding() {
     let written = MemDisk::new();
     write_log(&written);
     let old = values("v1", "log.txt", &files(&written));
@@ -287,7 +287,7 @@ fn a_log_with_every_kind_of_record() {
 }
 
 #[test]
-fn the_marker_of_a_data_directory() {
+fn the_directory_marker_keeps_its_encoding() {
     let (cluster, node, id) = (ClusterId(0xC0FFEE << 64), NodeId(3), DiskId(77 << 90));
     let written = MemDisk::new();
     let marker = Identity::create(&written, Path::new(DIR), cluster, node, id).unwrap();
@@ -344,7 +344,7 @@ fn read_snapshot(disk: &MemDisk) -> SnapshotFile {
 }
 
 #[test]
-fn the_file_of_a_snapshot() {
+fn the_snapshot_file_keeps_its_encoding() {
     let written = MemDisk::new();
     write_snapshot(&written);
     let old = values("v1", "snapshot.txt", &files(&written));

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_of_a_node_look_at_once() {
+    fn leaders_on_one_node_tick_together() {
         let pace = Pace::default();
         let now = TokioInstant::now();
         timer(&pace, 0).next(now);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_is_never_early_and_at_most_a_period_late() {
+    fn a_tick_is_never_early_and_at_most_a_period_late() {
         let pace = Pace::default();
         let now = TokioInstant::now();
         for replica in 0..64 {
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_before_the_first_line_has_a_look_too() {
+    fn a_time_before_the_first_period_also_gets_a_tick() {
         let pace = Pace::default();
         let now = TokioInstant::now();
         timer(&pace, 1).next(now + PERIOD * 3);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_of_a_group_that_do_not_lead_look_at_different_times() {
+    fn followers_of_a_group_tick_at_different_times() {
         let pace = Pace::default();
         let now = TokioInstant::now();
         for first in 0..500 {
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_have_lines_of_their_own() {
+    fn each_node_has_its_own_tick_phase() {
         let now = TokioInstant::now();
         let mut lines = BTreeSet::new();
         for node in 0..4 {

@@ -188,7 +188,7 @@ mod tests {
     use crate::pace::Pace;
 
     #[tokio::test]
-    async fn a_task_that_run_begins_waits_for_its_lines_and_others_do_not() {
+    async fn only_tasks_started_by_run_have_aligned_timers() {
         let timer = Timer::new(Pace::default(), ReplicaId(1), Duration::from_millis(150));
         timer.set_leads(true);
         let began = TokioInstant::now();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_stood_still_hears_what_came_before_it_looks() {
+    async fn a_paused_replica_handles_pending_messages_before_its_timer() {
         let period = Duration::from_millis(200);
         let look = async |leads: bool, stood: Duration| {
             let timer = Timer::new(Pace::default(), ReplicaId(0), Duration::from_millis(150));
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_replica_is_broken_by_a_panic_of_any_of_its_tasks() {
+    async fn a_panic_in_any_task_fails_the_replica() {
         let timer = || Timer::new(Pace::default(), ReplicaId(1), Duration::from_millis(150));
         let (broken, other) = (CancellationToken::new(), CancellationToken::new());
         let fails = || async { panic!("as the test wants it") };

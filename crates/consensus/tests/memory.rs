@@ -62,7 +62,7 @@ fn after_many_publishes_the_logs_cache_is_within_its_bound() {
 }
 
 #[test]
-fn many_small_entries_take_little_of_memory() {
+fn many_small_entries_use_little_memory() {
     let mut wal = open(0);
     let taken = measure(|| {
         for first in (0..MANY).step_by(1_000) {

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revocation_ends_what_was_issued_up_to_its_second() {
+    fn a_revocation_covers_tokens_issued_up_to_its_second() {
         let row = Revoked {
             at_ms: NOW,
             until_ms: NOW + DAY,

@@ -243,7 +243,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cursors_are_read_as_they_are_written(rows in prop::collection::btree_map(any::<u64>(), (any::<u64>(), any::<u64>()), 0..100)) {
+        fn cursors_round_trip_through_text(rows in prop::collection::btree_map(any::<u64>(), (any::<u64>(), any::<u64>()), 0..100)) {
             let mut cursor = Cursor::default();
             for (hash, (epoch, offset)) in rows {
                 cursor.set(hash, Position::new(epoch, offset));

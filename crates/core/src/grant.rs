@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_publishes_to_the_system() {
+    fn publishing_to_system_topics_is_never_allowed() {
         let system = topic("$sys.probe");
         assert!(!Grants::open().may(Act::Publish, &system));
         let named = Grants {
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_node_knows_what_will_end_when_it_is_closed() {
+    fn an_open_node_knows_which_sessions_closing_it_would_end() {
         let left = Grants {
             subscribe: vec!["news".parse().unwrap()],
             ..Grants::default()

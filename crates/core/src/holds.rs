@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_leaves_one_mark_of_a_topic_and_none_when_it_is_over() {
+    fn an_outage_leaves_one_mark_per_topic_and_none_afterwards() {
         let mut holds = Holds::new(1_000);
         for number in 1..100 {
             assert_eq!(holds.admit(&"news", first(number)), Ok(()));

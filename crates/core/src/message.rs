@@ -417,7 +417,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_and_text_are_known_by_their_essence() {
+    fn json_and_text_are_recognized_by_their_media_type() {
         let ct = |raw: &str| raw.parse::<ContentType>().unwrap();
         assert!(ct("application/json").is_json());
         assert!(ct("Application/JSON; charset=utf-8").is_json());
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_content_hash_tells_the_parts_apart() {
+    fn a_content_hash_separates_its_fields() {
         let content = |payload: &'static [u8], event: Option<&str>| Content {
             payload: Bytes::from_static(payload),
             meta: Arc::new(Meta {

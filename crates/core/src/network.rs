@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_hold_their_addresses() {
+    fn networks_contain_their_addresses() {
         let holds =
             |network: &str, address: &str| network.parse::<Network>().unwrap().holds(ip(address));
         assert!(holds("10.0.0.0/8", "10.255.0.1"));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_is_written_as_it_is_read() {
+    fn a_network_round_trips_through_text() {
         let all = [
             "10.0.0.0/8",
             "0.0.0.0/0",

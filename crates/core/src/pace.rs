@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_a_minute_old_is_forgotten() {
+    fn samples_older_than_a_minute_are_dropped() {
         let mut recent = Recent::default();
         assert!(recent.is_quiet(at(5)));
         recent.note(at(5), 7);

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_are_read_as_they_are_written() {
+    fn positions_round_trip_through_text() {
         let max = format!("{0}-{0}", u64::MAX);
         for text in ["7-42", "0-0", max.as_str()] {
             assert_eq!(text.parse::<Position>().unwrap().to_string(), text);

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_answers_without_a_copy_has_none_to_come_back_with() {
+    fn a_node_that_reports_no_copy_is_not_expected_to_return_with_one() {
         let view = cluster(3);
         let answers = [
             copy(&view, 1, 4, 90),
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_whose_majority_was_not_reached_is_doubted() {
+    fn a_leader_is_not_trusted_if_its_majority_was_not_reached() {
         let view = cluster(3);
         let mut answers = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
         answers[0].1[0].serves = true;
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_was_given_up_is_a_copy_and_no_voter() {
+    fn an_abandoned_replica_counts_as_a_copy_but_not_as_a_voter() {
         let mut view = cluster(3);
         let (mut given_up, mut left) = (copy(&view, 2, 4, 90), copy(&view, 3, 4, 90));
         let lost = Command::ReplicasLost {

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_says_when_its_topics_are_forgotten_until_it_has_other_rules() {
+    fn a_pattern_sets_the_idle_expiry_of_its_topics_until_its_rules_are_replaced() {
         let days = |days: u64| Duration::from_secs(days * DAY);
         let mut table = RuleTable::default();
         let after = |table: &RuleTable, topic: &str| table.forget_after(&topic.parse().unwrap());

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_apart_and_a_network_of_ipv6_is_one() {
+    fn addresses_are_limited_separately_and_an_ipv6_network_counts_as_one() {
         let rate = Rate {
             per_second: 1,
             burst: 1,
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn only_named_proxies_are_believed() {
+    fn only_configured_proxies_are_trusted() {
         let forwarded = "198.51.100.9, 203.0.113.7, 10.0.0.2";
         let client = |proxies: &[&str], peer: &str| {
             let proxies = proxies.iter().map(|text| text.parse().unwrap()).collect();
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_in_the_network_of_the_proxies_is_itself() {
+    fn a_client_in_the_proxy_network_keeps_its_own_address() {
         let forwarded = "10.0.0.9, 10.0.0.2";
         let limiter = Limiter::new(Some(RATE), vec!["10.0.0.0/8".parse().unwrap()]);
         let client = limiter.client(Some(ip("10.0.0.1")), &[forwarded], None);

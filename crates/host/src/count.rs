@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_time_is_in_the_first_step_that_has_room_for_it() {
+    fn each_duration_is_counted_in_the_first_bucket_that_fits() {
         let times = Histogram::default();
         for micros in [0, 100, 101, 3_000, 60_000_000, 61_000_000] {
             times.add(Duration::from_micros(micros));

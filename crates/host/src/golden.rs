@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_and_texts_are_read_as_they_were_written() {
+    fn bytes_and_texts_round_trip() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("v1").join("values.txt");
         let values: Values = [
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "just golden")]
-    fn a_file_that_is_missing_is_no_empty_one() {
+    fn a_missing_file_differs_from_an_empty_one() {
         let dir = tempfile::tempdir().unwrap();
         drop(values(&dir.path().join("none.txt"), &Values::new()));
     }

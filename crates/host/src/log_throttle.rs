@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_comes_often_passes_now_and_then() {
+    fn frequent_events_are_throttled() {
         let seldom = LogThrottle::every(Duration::from_secs(1));
         let passed = (0..35).filter(|tenth| seldom.is_due(Duration::from_millis(tenth * 100)));
         assert_eq!(passed.collect::<Vec<_>>(), [0, 10, 20, 30]);

@@ -313,7 +313,7 @@ mod tests {
     /// When a node restarts, all its clients connect before it accepts the first one.
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn a_crowd_that_comes_at_once_has_room_to_wait() -> io::Result<()> {
+    async fn a_burst_of_connections_fits_in_the_backlog() -> io::Result<()> {
         #[expect(clippy::disallowed_methods, reason = "what this machine allows")]
         let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn")?;
         let crowd = allowed
@@ -333,7 +333,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn a_connection_has_the_patience_of_its_listener() -> io::Result<()> {
+    async fn a_connection_inherits_the_timeout_of_its_listener() -> io::Result<()> {
         let time = std::time::Duration::from_secs(70);
         let listener = TcpListener::bind("127.0.0.1:0")
             .await?
@@ -349,7 +349,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn what_a_slow_peer_does_not_take_waits_with_the_writer() -> io::Result<()> {
+    async fn data_that_a_slow_peer_has_not_read_stays_with_the_writer() -> io::Result<()> {
         const KIB: usize = 1 << 10;
         // The send buffer is large, and the peer reads nothing.
         let listener = TcpListener::bind("127.0.0.1:0").await?.unsent(64 << 10)?;

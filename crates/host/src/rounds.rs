@@ -117,7 +117,7 @@ mod tests {
     use tokio::sync::Semaphore;
 
     #[tokio::test]
-    async fn who_asks_while_an_answer_is_on_its_way_shares_the_next() {
+    async fn callers_during_a_request_share_the_next_one() {
         let (gate, tasks) = (Arc::new(Semaphore::new(0)), Tasks::default());
         let rounds = Rounds::new(9);
         let join = || {
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_question_that_fails_lets_go_who_waits_and_can_be_asked_again() {
+    async fn a_failed_request_releases_its_waiters_and_can_be_retried() {
         let (rounds, tasks) = (Rounds::new(9), Tasks::default().apart());
         let failed = rounds.join(7, &tasks, |_| async { panic!("no answer") });
         assert!(failed.unwrap().await.is_err());

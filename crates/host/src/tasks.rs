@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_answers_for_a_task_hears_that_it_panicked_and_so_does_who_waits() {
+    async fn a_panic_is_reported_to_the_owner_and_the_waiter() {
         let (tasks, mut told) = heard();
         assert_eq!(tasks.spawn(async { 7 }).await.unwrap(), 7);
         let failed = tasks.spawn(async { panic!("no {}", "milk") }).await;
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_end_that_is_waited_for_is_heard_of_a_panic_too() {
+    async fn a_panic_is_reported_to_the_exit_callback_too() {
         let (tasks, mut told) = heard();
         let (report, ends) = tokio::sync::oneshot::channel();
         let report = |end: Result<u32, Panicked>| drop(report.send(end.map_err(|why| why.why)));
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_actor_that_ends_before_its_time_is_heard_of() {
+    async fn an_actor_that_exits_early_is_reported() {
         let (tasks, mut told) = heard();
         for over in [true, false] {
             tasks.monitor_actor(tasks.spawn(async {}), move || over);
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_test_has_a_task_fail_that_runs() {
+    async fn a_test_can_make_a_running_task_fail() {
         let fails = Arc::new(std::sync::atomic::AtomicBool::new(false));
         let now = Arc::clone(&fails);
         let fail_points = FailPoints::new(move |_| now.load(std::sync::atomic::Ordering::SeqCst));

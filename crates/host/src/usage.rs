@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_of_open_files_is_the_one_that_counts() {
+    fn the_open_file_limit_is_read() {
         let limits = "Limit                     Soft Limit           Hard Limit           Units\n\
                       Max open files            1024                 524288               files\n";
         assert_eq!(number(limits, "Max open files"), Some(1_024));
@@ -109,7 +109,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn this_process_takes_some_and_may_take_more() {
+    fn this_process_uses_some_memory_and_is_below_its_limit() {
         let MemoryUse { resident, most } = memory_use().unwrap();
         assert!(0 < resident && resident < most, "{resident} of {most}");
         assert!(descriptor_limit().is_none_or(|limit| limit > 2));

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn html_is_for_those_who_name_it() {
+    fn html_is_served_only_if_accept_names_it() {
         assert!(prefers_html("text/html,application/xhtml+xml,*/*;q=0.8"));
         assert!(prefers_html("application/json;q=0.5, TEXT/HTML"));
         assert!(prefers_html("application/json, text/html"));

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_article_of_the_protocol_is_ours_byte_for_byte() {
+    fn an_article_matches_the_protocol_example() {
         assert_eq!(
             shown("text/plain", b"2 < 3", Html::Escape),
             r#"<article class="fanfare-message" data-topic="news" data-position="7-42" data-event="score" data-time="2026-03-01T10:15:30.123Z"><p>2 &lt; 3</p></article>"#
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn the_poller_of_the_protocol_is_ours_byte_for_byte() {
+    fn the_poller_matches_the_protocol_example() {
         let poller = |wait| {
             let mut out = Vec::new();
             let url = "/v1/poll?topic=news&format=html&follow=5&cursor=C42";
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn polling_ends_where_repeating_cannot_help() {
+    fn polling_ends_on_permanent_errors() {
         let refusal = Refusal::new(Code::Forbidden, "no grant for \"vault\"");
         let mut out = Vec::new();
         put_error(&mut out, &refusal);
@@ -286,7 +286,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_payload_opens_an_element(payload in prop::collection::vec(any::<u8>(), 0..100), kind in "text/html|text/plain|application/json|image/png") {
+        fn a_payload_cannot_inject_an_element(payload in prop::collection::vec(any::<u8>(), 0..100), kind in "text/html|text/plain|application/json|image/png") {
             let inner = inside(&kind, &payload, Html::Escape);
             let text = inner.split_once('>').unwrap().1.rsplit_once("</").unwrap().0;
             prop_assert!(!text.contains(['<', '>', '"', '\'']));

@@ -120,7 +120,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn lines_come_whole_however_they_are_cut(lines in prop::collection::vec("[a-z]{1,20}", 1..8), cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..8)) {
+        fn lines_are_reassembled_from_any_chunking(lines in prop::collection::vec("[a-z]{1,20}", 1..8), cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..8)) {
             let stream = lines.join("\n") + "\n";
             let mut ends: Vec<usize> = cuts.iter().map(|cut| cut.index(stream.len())).collect();
             ends.extend([0, stream.len()]);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_end_is_refused() {
+    fn an_unterminated_long_line_is_refused() {
         let mut cutter = Lines::new(4);
         cutter.push(b"abc", |_| {}).unwrap();
         assert_eq!(

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_read_as_they_are_spelled() {
+    fn keywords_round_trip() {
         all_come_back::<Ack>();
         all_come_back::<Class>();
         all_come_back::<Reached>();

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_ends_once_even_if_its_end_is_cut() {
+    fn a_line_ending_split_across_chunks_counts_once() {
         let whole: &[u8] = b"data: a\r\ndata: b\r\n\r\n";
         for at in 0..=whole.len() {
             let (first, second) = whole.split_at(at);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_lasts_and_an_unfinished_event_never_comes() {
+    fn an_id_persists_and_an_unfinished_event_is_dropped() {
         let mut parser = Parser::new(100);
         let mut items = Vec::new();
         parser
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_grows_without_end_is_refused() {
+    fn unbounded_input_is_refused() {
         let mut parser = Parser::new(10);
         let long = parser.push(b"data: 456789", &mut Vec::new());
         assert_eq!(long, Err(Malformed::TooLong { limit: 10 }));
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn new_events_of_the_system_are_passed_over() {
+    fn unknown_system_events_are_ignored() {
         let item = |name: &str, data: &str| Event {
             name: Some(name.to_owned()),
             data: data.to_owned(),
@@ -330,7 +330,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn events_come_back_however_they_are_cut(
+        fn events_round_trip_with_any_chunking(
             events in prop::collection::vec((prop::option::of("[!-~]{1,20}"), "[a-z\\r\\n :é]{0,40}", prop::option::of("[A-Za-z0-9_-]{1,30}")), 1..6),
             cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..8),
         ) {

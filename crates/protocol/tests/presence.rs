@@ -23,7 +23,7 @@ fn text(put: impl FnOnce(&mut Vec<u8>)) -> String {
 }
 
 #[test]
-fn data_is_taken_only_if_everybody_can_read_a_list_with_it() {
+fn member_data_is_accepted_only_if_every_client_can_parse_its_list() {
     let taken = |json: &str| member_data(json).map(|data| data.to_string()).ok();
     assert_eq!(
         taken(" { \"a b\" :\n[1.0, null] } ").unwrap(),
@@ -70,7 +70,7 @@ fn the_next_poll_says_how_old_its_data_is_unless_the_data_is_replaced() {
 }
 
 #[test]
-fn what_is_wrong_with_a_join_is_named() {
+fn an_invalid_join_is_reported_with_its_cause() {
     let many = "join=a&".repeat(101);
     for (route, query, code, field) in [
         (
@@ -118,7 +118,7 @@ fn what_is_wrong_with_a_join_is_named() {
 }
 
 #[test]
-fn frames_are_written_as_they_are_read() {
+fn frames_round_trip() {
     for json in [
         r#"{"type":"join","id":1,"topic":"chat.7","member":"anna","data":{"name":"Anna"}}"#,
         r#"{"type":"join","id":1,"topic":"chat.7","guest":true}"#,
@@ -159,7 +159,7 @@ fn a_members_query_round_trips_and_selects_one_thing() {
 }
 
 #[test]
-fn an_answer_is_read_back_and_no_member_opens_an_element() {
+fn a_response_round_trips_and_a_member_cannot_inject_an_element() {
     let member = |id: &str, json| Member {
         id: id.parse().unwrap(),
         data: Some(member_data(json).unwrap()),

@@ -104,7 +104,7 @@ mod tests {
     use crate::items::encode_gap;
 
     #[test]
-    fn ready_items_are_what_protobuf_would_have_written() {
+    fn pre_encoded_items_match_the_protobuf_encoding() {
         let gap = Gap {
             reason: GapReason::Trimmed(TrimmedBy::Age),
             from: Position::new(7, 42),

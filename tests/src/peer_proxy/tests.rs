@@ -35,7 +35,7 @@ async fn echo() -> Result<SocketAddr> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_late_arrives_whole_and_in_order() -> Result<()> {
+async fn delayed_data_arrives_intact_and_in_order() -> Result<()> {
     let (least, jitter) = (Duration::from_millis(100), Duration::from_millis(50));
     let proxy = Proxy::open(HERE, echo().await?, Manner::Delay { least, jitter }).await?;
     let mut stream = TcpStream::connect(proxy.address()).await?;
@@ -57,7 +57,7 @@ async fn what_is_late_arrives_whole_and_in_order() -> Result<()> {
 }
 
 #[tokio::test]
-async fn of_two_ends_of_a_half_closed_connection_one_is_told() -> Result<()> {
+async fn only_one_end_of_a_half_closed_connection_is_notified() -> Result<()> {
     let proxy = Proxy::open(HERE, echo().await?, Manner::HalfClose).await?;
     // The proxy picks the end at random, so open enough connections that some close on this side.
     let mut streams = Vec::new();
@@ -163,7 +163,7 @@ async fn only_calls_of_the_metadata_group_are_lost() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_call_without_an_answer_stays_open() -> Result<()> {
+async fn a_call_without_a_response_stays_open() -> Result<()> {
     let manner = Manner::Calls(Rule::Unanswered);
     let proxy = Proxy::open(HERE, callee().await?, manner).await?;
     let at = proxy.address();

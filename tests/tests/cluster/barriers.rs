@@ -156,53 +156,53 @@ const THREE: [Victim; 3] = [Source, Target, Planner];
 const FOUR: [Victim; 4] = [Source, Target, Planner, Leader];
 
 #[test]
-fn a_move_survives_a_death_when_the_new_replica_has_started() -> Result<()> {
+fn a_move_survives_a_crash_after_the_new_replica_has_started() -> Result<()> {
     row(Barrier::ReplicaStarted, &THREE)
 }
 
 #[test]
-fn a_move_survives_a_death_when_the_new_replica_is_to_learn() -> Result<()> {
+fn a_move_survives_a_crash_before_the_new_replica_is_a_learner() -> Result<()> {
     row(Barrier::LearnerChosen, &FOUR)
 }
 
 #[test]
-fn a_move_survives_a_death_when_the_new_replica_learns() -> Result<()> {
+fn a_move_survives_a_crash_while_the_new_replica_is_a_learner() -> Result<()> {
     row(Barrier::LearnerAdded, &FOUR)
 }
 
 #[test]
-fn a_move_survives_a_death_when_the_new_replica_has_caught_up() -> Result<()> {
+fn a_move_survives_a_crash_after_the_new_replica_has_caught_up() -> Result<()> {
     row(Barrier::CaughtUp, &FOUR)
 }
 
 #[test]
-fn a_move_survives_a_death_when_the_voters_have_changed() -> Result<()> {
+fn a_move_survives_a_crash_after_the_voters_have_changed() -> Result<()> {
     row(Barrier::VotersChanged, &FOUR)
 }
 
 /// The leader that hands over is the source, so there is no fourth victim.
 #[test]
-fn a_move_survives_a_death_when_its_leader_hands_over() -> Result<()> {
+fn a_move_survives_a_crash_while_its_leader_hands_over() -> Result<()> {
     row(Barrier::HandingOver, &THREE)
 }
 
 #[test]
-fn a_move_survives_a_death_when_the_old_replica_is_out() -> Result<()> {
+fn a_move_survives_a_crash_after_the_old_replica_has_left_the_group() -> Result<()> {
     row(Barrier::OldRemoved, &FOUR)
 }
 
 #[test]
-fn a_move_survives_a_death_when_the_view_has_let_the_old_replica_go() -> Result<()> {
+fn a_move_survives_a_crash_after_the_view_has_released_the_old_replica() -> Result<()> {
     row(Barrier::ViewRecorded, &FOUR)
 }
 
 /// From here on the source alone acts.
 #[test]
-fn a_move_survives_a_death_when_the_old_replica_has_stopped() -> Result<()> {
+fn a_move_survives_a_crash_after_the_old_replica_has_stopped() -> Result<()> {
     row(Barrier::Stopped, &THREE)
 }
 
 #[test]
-fn a_move_survives_a_death_when_the_old_files_are_gone() -> Result<()> {
+fn a_move_survives_a_crash_after_the_old_files_are_deleted() -> Result<()> {
     row(Barrier::FilesDeleted, &THREE)
 }

@@ -11,7 +11,7 @@ use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 
 #[test]
-fn a_replica_with_another_state_is_found_by_what_nodes_tell_each_other() -> Result<()> {
+fn a_diverged_replica_is_detected_through_heartbeats() -> Result<()> {
     let left = AtomicU32::new(5);
     let spoils = move |_, _, state: &mut Shard| {
         // Once, after a few entries, apply an entry that is not in the log.

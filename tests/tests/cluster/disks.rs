@@ -58,7 +58,7 @@ async fn publish(cluster: &Cluster, at: usize, topic: &str) -> Result<http::Answ
 }
 
 #[test]
-fn a_leader_whose_disk_is_full_gives_its_shards_away_and_takes_them_when_it_has_room() -> Result<()>
+fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_space() -> Result<()>
 {
     story(async |cluster, faults| {
         let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
@@ -104,7 +104,7 @@ async fn refused_for_certain(cluster: &Cluster, at: usize) -> Result<()> {
 }
 
 #[test]
-fn on_three_full_disks_every_publish_is_refused_for_certain_until_there_is_room() -> Result<()> {
+fn with_three_full_disks_every_publish_fails_definitely_until_space_is_freed() -> Result<()> {
     story(async |cluster, faults| {
         cluster.publish(0, "news", 1..=5).await?;
         for disk in faults {
@@ -185,7 +185,7 @@ fn node_named(view: &pb::ClusterView, at: usize) -> Result<u64> {
 }
 
 #[test]
-fn bad_bytes_cost_one_replica_which_is_made_anew_under_a_fresh_id() -> Result<()> {
+fn corruption_loses_one_replica_which_is_rebuilt_under_a_new_id() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let body = "a rather long message that rots on one of three disks";
         for _ in 0..3 {
@@ -232,7 +232,7 @@ fn bad_bytes_cost_one_replica_which_is_made_anew_under_a_fresh_id() -> Result<()
 }
 
 #[test]
-fn bytes_that_rot_under_a_running_leader_cost_nothing() -> Result<()> {
+fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let body = "a rather long message that rots while its leader runs";
         cluster.publish(0, "rot", 1..=1).await?;
@@ -338,7 +338,7 @@ fn listing(dir: &Path) -> Result<Vec<(PathBuf, u64)>> {
 }
 
 #[test]
-fn a_wiped_disk_says_data_loss_and_what_to_do() -> Result<()> {
+fn a_wiped_disk_is_reported_as_data_loss_with_advice() -> Result<()> {
     Cluster::run(3, async |cluster| {
         cluster.publish(0, "news", 1..=5).await?;
         cluster.kill(2).await?;

@@ -25,7 +25,7 @@ fn shim(dir: &Path) -> Result<Option<PathBuf>> {
 }
 
 #[test]
-fn a_node_whose_disk_fails_to_sync_ends_and_the_others_go_on() -> Result<()> {
+fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;

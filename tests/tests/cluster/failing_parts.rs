@@ -131,7 +131,7 @@ async fn start_what_has_ended(cluster: &Cluster) -> Result<Vec<String>> {
 }
 
 #[test]
-fn whatever_part_of_a_node_fails_every_shard_goes_on() -> Result<()> {
+fn every_shard_survives_the_failure_of_any_node_component() -> Result<()> {
     let sniper = Arc::new(Sniper::default());
     let setup = Setup {
         shards: SHARDS,

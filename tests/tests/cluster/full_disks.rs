@@ -110,7 +110,7 @@ async fn reads(cluster: &Cluster, at: usize, wanted: &[String]) -> Result<()> {
 }
 
 #[test]
-fn a_follower_with_a_full_disk_is_done_without_and_catches_up_when_it_has_room() -> Result<()> {
+fn a_follower_with_a_full_disk_is_bypassed_and_catches_up_with_free_space() -> Result<()> {
     story(async |cluster, faults| {
         let mut all = Vec::new();
         let mut say = |n: u64| {
@@ -156,7 +156,7 @@ fn a_follower_with_a_full_disk_is_done_without_and_catches_up_when_it_has_room()
 }
 
 #[test]
-fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_for_certain() -> Result<()> {
+fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> Result<()> {
     story(async |cluster, faults| {
         let all = ["said-001.", "said-002."].map(str::to_owned);
         for body in &all {

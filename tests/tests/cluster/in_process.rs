@@ -74,7 +74,7 @@ fn all_killed_at_once_come_back_with_everything_acked() -> Result<()> {
 }
 
 #[test]
-fn a_leader_that_sleeps_and_wakes_acks_nothing_false() -> Result<()> {
+fn a_paused_and_resumed_leader_sends_no_false_ack() -> Result<()> {
     story(async |cluster, traffic| {
         let leader = cluster.leader_of("load.0").await?;
         traffic.fault("pause", "leader");

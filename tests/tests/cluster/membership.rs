@@ -115,7 +115,7 @@ fn stored(data: &Path) -> Result<BTreeSet<String>> {
 }
 
 #[test]
-fn a_node_joins_and_another_is_removed_and_nobody_notices() -> Result<()> {
+fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
     Cluster::run_with(setup(4), async |cluster| {
         let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
         let traffic = Traffic::start(&plan(), &nodes).await?;
@@ -184,7 +184,7 @@ fn a_node_joins_and_another_is_removed_and_nobody_notices() -> Result<()> {
 }
 
 #[test]
-fn a_dead_node_is_removed_and_its_replicas_are_made_anew() -> Result<()> {
+fn a_dead_node_is_removed_and_its_replicas_are_rebuilt() -> Result<()> {
     Cluster::run_with(setup(4), async |cluster| {
         cluster.start_node(3).await?;
         settled(cluster, 0, "n4").await?;
@@ -216,7 +216,7 @@ fn a_dead_node_is_removed_and_its_replicas_are_made_anew() -> Result<()> {
 }
 
 #[test]
-fn what_would_hurt_is_refused_and_says_why() -> Result<()> {
+fn unsafe_changes_are_refused_with_a_reason() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let refused = async |change: pb::RemoveNodeRequest| -> Result<String> {
             let answer = admin(cluster, 0).await?.remove_node(change).await;

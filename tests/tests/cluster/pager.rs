@@ -34,7 +34,7 @@ async fn shown(what: &str, nodes: &[Process]) -> Result<()> {
 }
 
 #[test]
-fn a_node_that_hangs_hides_the_others_from_no_command() -> Result<()> {
+fn commands_show_the_other_nodes_while_one_hangs() -> Result<()> {
     block_on(async {
         let dir = tempfile::tempdir()?;
         let cluster = Processes::start(3, dir.path(), 4).await?;
@@ -79,7 +79,7 @@ fn a_node_that_hangs_hides_the_others_from_no_command() -> Result<()> {
 }
 
 #[test]
-fn once_it_is_calm_any_node_may_die_and_every_shard_goes_on() -> Result<()> {
+fn a_healthy_cluster_survives_the_loss_of_any_node() -> Result<()> {
     block_on(async {
         let dir = tempfile::tempdir()?;
         let mut cluster = Processes::single(dir.path()).await?;
@@ -109,7 +109,7 @@ fn once_it_is_calm_any_node_may_die_and_every_shard_goes_on() -> Result<()> {
 }
 
 #[test]
-fn a_node_that_was_stopped_and_does_not_come_back_is_silent() -> Result<()> {
+fn a_stopped_node_that_does_not_return_is_reported_as_silent() -> Result<()> {
     block_on(async {
         let dir = tempfile::tempdir()?;
         let mut cluster = Processes::start(3, dir.path(), 4).await?;

@@ -98,7 +98,7 @@ fn all_acked(lines: &[Line]) -> Result<()> {
 }
 
 #[test]
-fn every_shard_goes_around_the_nodes_and_back() -> Result<()> {
+fn every_shard_is_handed_over_to_each_node_and_back() -> Result<()> {
     story(async |cluster, traffic| {
         for to in [1, 2, 1, 0] {
             for shard in 0..4 {
@@ -112,7 +112,7 @@ fn every_shard_goes_around_the_nodes_and_back() -> Result<()> {
 }
 
 #[test]
-fn nodes_are_stopped_and_started_one_after_the_other() -> Result<()> {
+fn a_rolling_restart_loses_nothing() -> Result<()> {
     story(async |cluster, traffic| {
         for at in 0..3 {
             traffic.fault("stop", &format!("node {at}"));
@@ -161,7 +161,8 @@ fn a_successor_that_is_killed_as_it_takes_over_leaves_the_shard_to_another() -> 
 }
 
 #[test]
-fn leaderships_go_home_one_after_the_other_once_all_is_calm() -> Result<()> {
+fn leaderships_return_to_their_preferred_nodes_one_by_one_once_the_cluster_is_stable() -> Result<()>
+{
     let times = Times {
         calm: Duration::from_secs(1),
         ..Times::default()

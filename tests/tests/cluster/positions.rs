@@ -59,7 +59,7 @@ fn immediate_transports() -> impl Iterator<Item = Transport> {
 
 /// C4 and C22.
 #[test]
-fn what_follows_an_ack_is_above_it_on_every_node() -> Result<()> {
+fn a_publish_after_an_ack_gets_a_higher_position_on_every_node() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let mut last = publish(cluster.node(0)).await?;
         while_leaders_change(cluster, async |nodes| {

@@ -44,7 +44,7 @@ fn a_process_killed_and_started_again_loses_nothing() -> Result<()> {
 }
 
 #[test]
-fn a_process_stopped_in_its_leadership_acks_nothing_false_when_it_wakes() -> Result<()> {
+fn a_suspended_leader_process_sends_no_false_ack_when_it_resumes() -> Result<()> {
     block_on(async {
         let dir = tempfile::tempdir()?;
         let cluster = Processes::start(3, dir.path(), 4).await?;
@@ -86,7 +86,7 @@ fn sigterm_ends_a_process_cleanly() -> Result<()> {
 /// Starts one node of three and stops it: once as soon as it responds, and once while it looks for
 /// the others.
 #[test]
-fn a_process_that_waits_for_the_others_ends_when_it_is_told() -> Result<()> {
+fn a_process_that_waits_for_its_peers_stops_on_request() -> Result<()> {
     block_on(async {
         let dir = tempfile::tempdir()?;
         let mut cluster = Processes::start(3, dir.path(), 4).await?;
@@ -113,7 +113,7 @@ fn a_process_that_waits_for_the_others_ends_when_it_is_told() -> Result<()> {
 }
 
 #[test]
-fn a_wiped_disk_is_refused_and_says_so() -> Result<()> {
+fn a_wiped_disk_is_refused_with_an_explanation() -> Result<()> {
     block_on(async {
         let dir = tempfile::tempdir()?;
         let mut cluster = Processes::start(3, dir.path(), 4).await?;

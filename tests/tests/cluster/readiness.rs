@@ -70,7 +70,7 @@ async fn stay_ready(edges: &[String]) -> Result<()> {
 }
 
 #[test]
-fn the_last_node_of_three_lives_and_is_not_ready_until_there_is_a_majority() -> Result<()> {
+fn the_last_node_of_three_is_live_but_not_ready_until_there_is_a_majority() -> Result<()> {
     story(async {
         let dir = tempfile::tempdir()?;
         let mut cluster = Processes::start(3, dir.path(), 4).await?;
@@ -108,7 +108,7 @@ fn a_node_that_is_restarted_takes_no_other_out_of_service() -> Result<()> {
 }
 
 #[test]
-fn a_node_whose_data_directory_is_taken_away_says_so_and_takes_nothing_until_it_is_back()
+fn a_node_whose_data_directory_is_removed_reports_it_and_accepts_nothing_until_it_is_back()
 -> Result<()> {
     story(async {
         let dir = tempfile::tempdir()?;

@@ -122,7 +122,7 @@ async fn gone(ring: &Ring<'_>) -> Result<()> {
 }
 
 #[test]
-fn a_removal_survives_a_death_when_a_placement_is_planned_and_placed() -> Result<()> {
+fn a_removal_survives_a_crash_while_a_placement_is_planned_and_applied() -> Result<()> {
     // Eighteen replicas are moved away: one for each kill and many spares, because the moves
     // continue while a victim restarts.
     story_of(setup(24), async |ring| {
@@ -161,7 +161,7 @@ async fn voters(ring: &Ring<'_>, wanted: [usize; 3]) -> Result<()> {
 }
 
 #[test]
-fn a_change_of_the_metadatas_voters_survives_a_death_and_is_taken_back() -> Result<()> {
+fn a_change_of_metadata_voters_survives_a_crash_and_can_be_cancelled() -> Result<()> {
     story_of(setup(2), async |ring| {
         for victim in [Leaver, Successor, Planner] {
             ring.stage.release_until(Some(Barrier::MetaVoters.into()));
@@ -179,7 +179,7 @@ fn a_change_of_the_metadatas_voters_survives_a_death_and_is_taken_back() -> Resu
 
 /// There is no successor here: everything has been taken over.
 #[test]
-fn an_emptied_node_is_removed_whoever_dies_before() -> Result<()> {
+fn an_emptied_node_is_removed_whichever_node_crashes_first() -> Result<()> {
     story_of(setup(2), async |ring| {
         ring.traffic.endpoints().close(ring.cluster.node(LEAVER));
         ring.stage.release_until(Some(Barrier::Emptied.into()));

@@ -109,7 +109,7 @@ async fn published(cluster: &Cluster, topic: &str, text: &str) -> Result<()> {
 }
 
 #[test]
-fn two_lost_disks_of_three_close_all_until_an_operator_accepts_the_loss() -> Result<()> {
+fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() -> Result<()> {
     let setup = Setup {
         spare: 2,
         ..Setup::of(3)

@@ -59,7 +59,7 @@ async fn settled(cluster: &Cluster, topic: &str) -> Result<pb::TopicDump> {
 }
 
 #[test]
-fn what_is_beyond_the_budget_is_forgotten_everywhere_and_told() -> Result<()> {
+fn messages_beyond_the_budget_are_dropped_everywhere_and_reported() -> Result<()> {
     Cluster::run_with_history(3, BUDGET, async |cluster| {
         let payload = "x".repeat(PAYLOAD);
         for _ in 0..MESSAGES {
@@ -115,7 +115,7 @@ async fn counted(cluster: &Cluster, messages: u64) -> Result<()> {
 }
 
 #[test]
-fn a_rule_that_no_shard_can_hold_is_refused_with_what_would_fit() -> Result<()> {
+fn a_rule_too_large_for_any_shard_is_refused_with_the_limit() -> Result<()> {
     Cluster::run_with_history(3, BUDGET, async |cluster| {
         let rules = |retain_bytes| pb::Rules {
             retain_bytes: Some(retain_bytes),

@@ -13,7 +13,7 @@ use serde_json::Value;
 const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/stored");
 
 #[tokio::test]
-async fn what_a_release_stored_is_read_by_this_one() -> Result<()> {
+async fn data_stored_by_earlier_releases_is_readable() -> Result<()> {
     let mut releases = 0;
     for entry in fs::read_dir(STORED)? {
         let told = entry?.path();

@@ -48,7 +48,7 @@ async fn is_none_the_worse(mut node: Process) -> Result<()> {
 }
 
 #[test]
-fn a_node_goes_on_when_the_reader_of_its_log_has_ended() -> Result<()> {
+fn a_node_continues_when_the_reader_of_its_log_exits() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut node = Process::alone(dir.path())?;
     let (reader, log) = io::pipe()?;
@@ -58,7 +58,7 @@ fn a_node_goes_on_when_the_reader_of_its_log_has_ended() -> Result<()> {
 }
 
 #[test]
-fn a_node_goes_on_when_the_disk_of_its_log_is_full() -> Result<()> {
+fn a_node_continues_when_the_disk_of_its_log_is_full() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut node = Process::alone(dir.path())?;
     node.logs_to(fs::File::options().write(true).open("/dev/full")?);
@@ -66,7 +66,7 @@ fn a_node_goes_on_when_the_disk_of_its_log_is_full() -> Result<()> {
 }
 
 #[test]
-fn a_node_goes_on_when_the_reader_of_its_log_stands_still() -> Result<()> {
+fn a_node_continues_when_the_reader_of_its_log_stalls() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut node = Process::alone(dir.path())?;
     let (_reader, log) = io::pipe()?;
@@ -77,7 +77,7 @@ fn a_node_goes_on_when_the_reader_of_its_log_stands_still() -> Result<()> {
 }
 
 #[test]
-fn a_log_of_json_has_nothing_else_in_it() -> Result<()> {
+fn a_json_log_contains_only_json() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut node = Process::alone(dir.path())?;
     let (mut reader, log) = io::pipe()?;

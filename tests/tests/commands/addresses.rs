@@ -6,7 +6,7 @@ use fanfare_tests::cluster::Cluster;
 use crate::commands::running::{Running, fanfare, piped, text};
 
 #[test]
-fn a_message_goes_through_the_edge_where_only_that_is_named() -> Result<()> {
+fn a_message_is_published_over_http_if_only_the_edge_is_configured() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let mut command = fanfare(cluster.node(0), &["pub", "news", "hello"])?;
         command.env_remove("FANFARE_GRPC");
@@ -18,7 +18,7 @@ fn a_message_goes_through_the_edge_where_only_that_is_named() -> Result<()> {
 }
 
 #[test]
-fn an_edge_that_is_taken_for_a_grpc_endpoint_is_named() -> Result<()> {
+fn an_edge_address_used_as_a_grpc_endpoint_is_reported() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let edge = format!("--grpc=http://{}", node.edge);

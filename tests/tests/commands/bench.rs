@@ -124,7 +124,7 @@ fn on_a_terminal_progress_is_shown_and_the_table_follows() -> Result<()> {
 }
 
 #[test]
-fn an_interrupt_ends_it_with_the_report_of_what_was_done() -> Result<()> {
+fn an_interrupt_ends_the_run_with_a_partial_report() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let (mut terminal, theirs) = pty::open()?;
         let flags = ["--seconds=600", "--warmup=0", "--rate=50", "--json"];
@@ -144,7 +144,7 @@ fn an_interrupt_ends_it_with_the_report_of_what_was_done() -> Result<()> {
 }
 
 #[tokio::test]
-async fn where_nobody_listens_it_ends_with_3() -> Result<()> {
+async fn an_unreachable_server_gives_exit_code_3() -> Result<()> {
     let shut = format!("127.0.0.1:{}", free_port()?);
     let mut command = bench(&shut, &shut, &["--json"])?;
     let output = Running::start(command.stderr(Stdio::piped()))?
@@ -161,7 +161,7 @@ async fn where_nobody_listens_it_ends_with_3() -> Result<()> {
 }
 
 #[tokio::test]
-async fn wrong_usage_ends_it_with_2() -> Result<()> {
+async fn wrong_usage_gives_exit_code_2() -> Result<()> {
     for flags in [
         &["--payload=8"][..],
         &["--rate=0"],

@@ -42,7 +42,7 @@ fn lines(printed: &str) -> Result<Vec<Value>> {
 }
 
 #[test]
-fn top_is_redrawn_on_a_terminal_and_is_one_look_through_a_pipe() -> Result<()> {
+fn top_is_redrawn_on_a_terminal_and_printed_once_through_a_pipe() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let command = fanfare(node, &["top", "--interval=100ms"])?;
@@ -94,7 +94,7 @@ fn sessions_are_watched_on_a_terminal_and_listed_through_a_pipe() -> Result<()> 
 }
 
 #[test]
-fn who_is_loud_is_named_and_can_be_sent_away() -> Result<()> {
+fn a_heavy_publisher_is_listed_and_can_be_disconnected() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let node = cluster.node(0);
         for line in ["one", "two", "three"] {
@@ -131,7 +131,7 @@ fn who_is_loud_is_named_and_can_be_sent_away() -> Result<()> {
 }
 
 #[test]
-fn a_watched_cluster_is_told_again_when_it_changes() -> Result<()> {
+fn a_watched_cluster_is_printed_again_when_it_changes() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let command = fanfare(node, &["cluster", "status", "--watch", "--json"])?;
@@ -160,7 +160,7 @@ fn a_watched_cluster_is_told_again_when_it_changes() -> Result<()> {
 }
 
 #[test]
-fn a_doctor_writes_in_colour_to_people_only() -> Result<()> {
+fn doctor_uses_colour_only_on_a_terminal() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let url = format!("http://{}", node.edge);
@@ -183,7 +183,7 @@ fn a_doctor_writes_in_colour_to_people_only() -> Result<()> {
 }
 
 #[test]
-fn exit_codes_tell_a_script_who_said_no() -> Result<()> {
+fn exit_codes_distinguish_the_causes_of_failure() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let nobody = format!("127.0.0.1:{}", free_port()?);

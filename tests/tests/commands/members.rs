@@ -35,7 +35,7 @@ async fn printed(node: &Node, args: &[&str]) -> Result<String> {
 }
 
 #[test]
-fn members_are_shown_to_people_and_programs_and_no_terminal_obeys_them() -> Result<()> {
+fn members_are_shown_as_text_and_json_with_control_characters_escaped() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let join = |args: &[&str]| {
@@ -86,7 +86,7 @@ ben\u202e  -
 }
 
 #[test]
-fn who_follows_is_told_who_is_here_and_then_who_comes_and_goes() -> Result<()> {
+fn following_shows_the_members_and_then_joins_and_leaves() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let client = Client::new(&format!("http://{}", node.edge))?;
@@ -169,7 +169,7 @@ fn a_large_topic_is_paged_through_and_its_list_arrives_over_every_transport() ->
 }
 
 #[test]
-fn tokens_and_keys_grant_presence_and_a_token_says_the_data() -> Result<()> {
+fn tokens_and_keys_grant_presence_and_a_token_sets_the_data() -> Result<()> {
     let setup = Setup {
         closed: true,
         auth: Auth {

@@ -87,7 +87,7 @@ fn changing_one_rule_leaves_the_others_and_what_they_keep() -> Result<()> {
 }
 
 #[test]
-fn a_person_is_asked_before_messages_go() -> Result<()> {
+fn a_change_that_drops_messages_asks_for_confirmation() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         done(node, &["pub", "orders", "one", "--count", "3"]).await?;
@@ -136,7 +136,7 @@ fn the_rules_that_a_topic_was_created_with_can_be_changed() -> Result<()> {
 }
 
 #[test]
-fn the_topic_that_is_loud_is_the_first_in_the_list() -> Result<()> {
+fn the_busiest_topic_is_listed_first() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         done(node, &["pub", "quiet", "one"]).await?;
@@ -155,7 +155,7 @@ fn the_topic_that_is_loud_is_the_first_in_the_list() -> Result<()> {
 }
 
 #[test]
-fn what_was_read_out_goes_back_once() -> Result<()> {
+fn a_backup_is_restored_only_once() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let dir = TempDir::new()?;
@@ -243,7 +243,7 @@ fn what_was_read_out_goes_back_once() -> Result<()> {
 }
 
 #[test]
-fn who_makes_what_is_there_is_told_so() -> Result<()> {
+fn creating_an_existing_topic_is_reported() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let create = ["topic", "create", "news", "--retain-count=5", "--json"];
@@ -277,7 +277,7 @@ fn file(lines: &str) -> Result<(TempDir, String)> {
 }
 
 #[test]
-fn what_is_put_back_takes_nothing_from_what_is_there() -> Result<()> {
+fn a_restore_keeps_existing_messages() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         done(node, &["pub", "bill.1", "line", "--count", "9"]).await?;
@@ -305,7 +305,7 @@ fn what_is_put_back_takes_nothing_from_what_is_there() -> Result<()> {
 }
 
 #[test]
-fn a_backup_that_breaks_off_tells_what_was_put_back() -> Result<()> {
+fn a_truncated_backup_reports_what_was_restored() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         done(node, &["pub", "bill.1", "line", "--count", "3"]).await?;
@@ -331,7 +331,7 @@ fn a_backup_that_breaks_off_tells_what_was_put_back() -> Result<()> {
 }
 
 #[test]
-fn a_topic_that_nobody_can_look_at_is_not_taken_for_lost() -> Result<()> {
+fn an_unavailable_topic_is_not_treated_as_lost() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let node = cluster.node(0);
         done(node, &["pub", "bill.1", "line", "--count", "5"]).await?;

@@ -47,7 +47,7 @@ fn clean(outcome: &Outcome) -> Result<()> {
 }
 
 #[test]
-fn every_way_in_and_every_way_out_is_measured_and_judged() -> Result<()> {
+fn every_publish_and_subscribe_transport_is_measured_and_verified() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let outcome = run(Plan {
             via: vec![Via::Grpc, Via::Http, Via::Ws],
@@ -145,7 +145,7 @@ fn a_node_that_dies_under_the_load_loses_nothing() -> Result<()> {
 }
 
 #[test]
-fn a_closed_loop_has_so_many_under_way_and_topics_are_tidied_up() -> Result<()> {
+fn a_closed_loop_keeps_a_fixed_number_in_flight_and_deletes_its_topics() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let rules = RuleLayer {
             class: Some(Class::Ephemeral),
@@ -182,7 +182,7 @@ async fn topics(cluster: &Cluster) -> Result<usize> {
 }
 
 #[test]
-fn what_is_due_and_cannot_be_sent_is_told() -> Result<()> {
+fn messages_that_are_due_but_cannot_be_sent_are_reported() -> Result<()> {
     Cluster::run(1, async |cluster| {
         // Sequential requests cannot reach a million per second.
         let outcome = run(Plan {
@@ -206,7 +206,7 @@ fn what_is_due_and_cannot_be_sent_is_told() -> Result<()> {
 }
 
 #[tokio::test]
-async fn where_nobody_listens_there_is_no_run() -> Result<()> {
+async fn an_unreachable_server_fails_the_run() -> Result<()> {
     let url = format!("http://127.0.0.1:{}", free_port()?);
     let nobody = Endpoints::read(&[&url], &[&url])?;
     let Err(error) = run(Plan::new(nobody)).await else {
@@ -217,7 +217,7 @@ async fn where_nobody_listens_there_is_no_run() -> Result<()> {
 }
 
 #[test]
-fn a_door_that_is_shut_is_left_out_and_named() -> Result<()> {
+fn an_unavailable_transport_is_skipped_and_reported() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let mut plan = small(cluster, 1);
         let shut = format!("http://127.0.0.1:{}", free_port()?);

@@ -25,7 +25,7 @@ async fn publish(node: &Node, topic: &str, path: &Path, lines: &[u8]) -> Result<
 }
 
 #[test]
-fn what_was_saved_in_another_form_is_read_or_named() -> Result<()> {
+fn files_in_other_encodings_are_read_or_rejected_with_the_cause() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let dir = tempfile::tempdir()?;

@@ -21,7 +21,7 @@ const EACH: u64 = 1_000;
 const KILLS: u64 = 6;
 
 #[test]
-fn what_happens_to_the_session_is_told_on_a_terminal_only() -> Result<()> {
+fn session_events_are_printed_on_a_terminal_only() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         http::publish(&node.edge, "news", "hello").await?;
@@ -94,7 +94,7 @@ async fn run(node: &Node, dir: &Path, name: &str, wanted: Option<u64>) -> Result
 }
 
 #[test]
-fn killed_while_messages_flow_it_misses_nothing_and_repeats_little() -> Result<()> {
+fn a_killed_subscriber_misses_nothing_and_repeats_little() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let dir = tempfile::tempdir()?;
@@ -155,7 +155,7 @@ async fn read(node: &Node, topics: &[&str], flags: &[&str]) -> Result<Vec<String
 }
 
 #[test]
-fn what_was_read_in_part_is_gone_on_from_over_every_transport() -> Result<()> {
+fn a_partial_read_resumes_over_every_transport() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let dir = tempfile::tempdir()?;
@@ -187,7 +187,7 @@ fn what_was_read_in_part_is_gone_on_from_over_every_transport() -> Result<()> {
 }
 
 #[test]
-fn killed_after_its_first_line_it_does_not_begin_at_the_latest() -> Result<()> {
+fn a_subscriber_killed_after_its_first_line_does_not_restart_at_the_latest() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let dir = tempfile::tempdir()?;

@@ -54,7 +54,7 @@ fn data<'a>(members: &'a Members, id: &str) -> Option<&'a str> {
 }
 
 #[test]
-fn a_client_joins_changes_follows_and_asks_over_every_transport() -> Result<()> {
+fn a_client_joins_updates_follows_and_queries_over_every_transport() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let story = async |transport| {
             let (client, topic) = (client(cluster, &[0], transport)?, format!("by.{transport}"));

@@ -19,7 +19,7 @@ async fn next(subscription: &mut Subscription) -> Result<(String, u64)> {
 }
 
 #[test]
-fn who_subscribes_and_publishes_by_one_client_misses_nothing_when_its_node_dies() -> Result<()> {
+fn a_client_that_subscribes_and_publishes_misses_nothing_when_its_node_dies() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let urls = [0, 1, 2].map(|at| format!("http://{}", cluster.node(at).edge));
         let client = Client::new(&urls.join(","))?;

@@ -20,7 +20,7 @@ fn ephemeral() -> pb::Rules {
 }
 
 #[test]
-fn an_ephemeral_topic_acks_what_it_is_and_delivers() -> Result<()> {
+fn an_ephemeral_topic_acks_as_ephemeral_and_delivers() -> Result<()> {
     Cluster::run(3, async |cluster| {
         cluster.put_rule("live.>", ephemeral()).await?;
         let mut sessions = Vec::new();
@@ -56,7 +56,7 @@ fn an_ephemeral_topic_acks_what_it_is_and_delivers() -> Result<()> {
 }
 
 #[test]
-fn a_new_leader_begins_a_new_epoch_and_says_so() -> Result<()> {
+fn a_new_leader_starts_a_new_epoch_and_reports_it() -> Result<()> {
     Cluster::run(3, async |cluster| {
         cluster.put_rule("live.>", ephemeral()).await?;
         cluster.publish(0, "live.score", 1..=5).await?;

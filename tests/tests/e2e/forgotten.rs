@@ -34,7 +34,7 @@ async fn next(session: &mut Session) -> Result<(String, u64)> {
 }
 
 #[test]
-fn a_reader_of_a_forgotten_topic_is_told_the_truth_and_hears_what_comes() -> Result<()> {
+fn a_reader_of_a_forgotten_topic_gets_a_correct_result_and_later_messages() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let second = Some(prost_types::Duration {
             seconds: 1,

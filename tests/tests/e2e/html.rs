@@ -38,7 +38,7 @@ fn a_page_that_polls_every_five_seconds_works_as_it_stands() -> Result<()> {
 }
 
 #[test]
-fn a_follower_takes_its_place_with_a_cursor_and_then_nothing_swaps() -> Result<()> {
+fn a_polling_element_is_replaced_with_a_cursor_and_then_not_swapped() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         cluster.publish(0, "news", 1..=2).await?;
@@ -61,7 +61,7 @@ fn a_follower_takes_its_place_with_a_cursor_and_then_nothing_swaps() -> Result<(
 }
 
 #[test]
-fn a_refusal_that_repeating_cannot_help_ends_the_following() -> Result<()> {
+fn a_permanent_refusal_ends_polling() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let path = "/v1/poll?topic=news&format=html&follow=5&cursor=AQHOpqnA";

@@ -151,7 +151,7 @@ fn several_topics_come_over_one_connection() -> Result<()> {
 }
 
 #[test]
-fn one_grpc_channel_carries_a_session_a_user_and_what_they_publish() -> Result<()> {
+fn one_grpc_channel_carries_a_session_its_user_and_their_publishes() -> Result<()> {
     /// More than most servers allow on one connection, where one more call would silently wait.
     const USERS: usize = 300;
     Cluster::run(1, async |cluster| {

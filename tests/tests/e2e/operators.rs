@@ -12,7 +12,7 @@ use fanfare_tests::wire::http;
 const SOON: Duration = Duration::from_secs(60);
 
 #[test]
-fn a_node_says_that_it_lives_and_that_it_is_ready() -> Result<()> {
+fn a_node_reports_liveness_and_readiness() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let answer = http::get(cluster.ops(0), "/healthz").await?;
         assert_eq!(answer.status, 200, "{}", answer.text());
@@ -75,7 +75,7 @@ fn counts_have_the_names_of_the_metrics() -> Result<()> {
 }
 
 #[test]
-fn every_metric_is_in_the_operators_page() -> Result<()> {
+fn every_metric_is_documented() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let text = http::get(cluster.ops(0), "/metrics").await?.text();
         let page = include_str!("../../../docs/metrics.md");

@@ -38,7 +38,7 @@ fn a_poll_follows_its_next_link_to_the_end() -> Result<()> {
 }
 
 #[test]
-fn a_poll_without_news_is_not_modified_by_its_own_tag() -> Result<()> {
+fn an_empty_poll_with_its_own_etag_is_not_modified() -> Result<()> {
     Cluster::run(1, async |cluster| {
         cluster.publish(0, "news", 1..=2).await?;
         let edge = &cluster.node(0).edge;
@@ -114,7 +114,7 @@ impl Client {
 }
 
 #[test]
-fn long_polls_go_on_over_their_connection_with_tags_and_without() -> Result<()> {
+fn long_polls_reuse_their_connection_with_and_without_etags() -> Result<()> {
     Cluster::run(3, async |cluster| {
         cluster.publish(0, "news", 1..=1).await?;
         let edge = &cluster.node(0).edge;
@@ -164,7 +164,7 @@ fn long_polls_go_on_over_their_connection_with_tags_and_without() -> Result<()> 
 
 /// Polling clients keep their connection and repeat the same request until there is a message.
 #[test]
-fn a_poll_that_is_repeated_on_its_connection_hears_of_news_at_once() -> Result<()> {
+fn a_poll_repeated_on_its_connection_sees_new_messages_at_once() -> Result<()> {
     Cluster::run(1, async |cluster| {
         cluster.publish(0, "news", 1..=2).await?;
         let edge = &cluster.node(0).edge;
@@ -211,7 +211,7 @@ fn head_gives_the_headers_of_the_short_poll() -> Result<()> {
 }
 
 #[test]
-fn min_position_is_the_head_or_not_ready() -> Result<()> {
+fn min_position_is_reached_or_reported_as_not_ready() -> Result<()> {
     Cluster::run(3, async |cluster| {
         cluster.publish(0, "news", 1..=3).await?;
         let at = cluster.position("news", 3).await?;
@@ -236,7 +236,7 @@ fn min_position_is_the_head_or_not_ready() -> Result<()> {
 }
 
 #[test]
-fn a_long_poll_without_news_answers_empty_with_the_same_cursor() -> Result<()> {
+fn a_long_poll_without_messages_returns_empty_with_the_same_cursor() -> Result<()> {
     Cluster::run(1, async |cluster| {
         cluster.publish(0, "news", 1..=1).await?;
         let edge = &cluster.node(0).edge;

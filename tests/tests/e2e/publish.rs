@@ -48,7 +48,7 @@ fn ack_none_promises_nothing_and_still_arrives() -> Result<()> {
 }
 
 #[test]
-fn an_expectation_is_the_head_or_nothing_is_placed() -> Result<()> {
+fn a_message_is_placed_only_if_its_expectation_matches_the_head() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let publish = async |expect: &str| {
             let path = format!("/v1/publish?topic=news&expect={expect}");
@@ -94,7 +94,7 @@ fn the_head_of_an_empty_topic_can_be_expected_as_it_was_read() -> Result<()> {
 }
 
 #[test]
-fn a_batch_is_answered_line_by_line_and_a_bad_line_spoils_itself_alone() -> Result<()> {
+fn a_batch_gets_a_result_per_line_and_a_bad_line_fails_alone() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let lines = [
             r#"{"topic":"a","data":{"n": 1},"key":"k1"}"#,

@@ -135,7 +135,7 @@ fn publishing_refuses_what_it_cannot_place() -> Result<()> {
 }
 
 #[test]
-fn a_strange_origin_gets_no_answer_it_can_read() -> Result<()> {
+fn an_unlisted_origin_cannot_read_responses() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let ask = async |origin: &str, host: &str| {

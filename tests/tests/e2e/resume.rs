@@ -26,7 +26,7 @@ async fn read(session: &mut Session, first: u64, last: u64) -> Result<String> {
 }
 
 #[test]
-fn a_cursor_of_each_transport_resumes_on_each_other_at_another_node() -> Result<()> {
+fn a_cursor_from_any_transport_resumes_on_any_other_at_another_node() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let mut at = 0;
         for first in Transport::ALL {
@@ -59,7 +59,7 @@ fn a_cursor_of_each_transport_resumes_on_each_other_at_another_node() -> Result<
 }
 
 #[test]
-fn a_resume_below_the_start_is_told_a_gap_on_each_transport() -> Result<()> {
+fn a_resume_below_the_start_gets_a_gap_on_each_transport() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let rules = pb::Rules {
             retain_count: Some(10),
@@ -96,7 +96,7 @@ fn a_resume_below_the_start_is_told_a_gap_on_each_transport() -> Result<()> {
 }
 
 #[test]
-fn a_position_ahead_of_the_head_is_told_and_goes_back() -> Result<()> {
+fn a_position_ahead_of_the_head_is_reported_and_reset() -> Result<()> {
     Cluster::run(3, async |cluster| {
         cluster.publish(0, "news", 1..=3).await?;
         for transport in Transport::ALL {
@@ -195,7 +195,7 @@ fn a_reader_of_an_absent_topic_gets_its_first_message_and_writes_nothing() -> Re
 }
 
 #[test]
-fn earliest_and_the_last_few_begin_where_they_say() -> Result<()> {
+fn earliest_and_last_n_start_at_the_right_message() -> Result<()> {
     Cluster::run(1, async |cluster| {
         cluster.publish(0, "news", 1..=10).await?;
         for transport in Transport::ALL {

@@ -66,7 +66,7 @@ impl Source {
 }
 
 #[test]
-fn a_stream_begins_with_retry_and_its_answer_with_an_id() -> Result<()> {
+fn a_stream_starts_with_retry_and_a_subscribe_result_with_an_id() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let first = loop {
             let mut source = Source::open(&cluster.node(0).edge, "topic=news", None).await?;

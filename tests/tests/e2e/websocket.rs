@@ -102,7 +102,7 @@ async fn ending(ws: &mut Ws) -> Result<(String, u16)> {
 }
 
 #[test]
-fn what_is_no_frame_ends_the_session_with_its_code() -> Result<()> {
+fn an_invalid_frame_ends_the_session_with_its_code() -> Result<()> {
     Cluster::run(1, async |cluster| {
         for text in ["not json", "[1]", "42"] {
             let mut ws = Ws::open(&cluster.node(0).edge, "topic=news").await?;
@@ -118,7 +118,7 @@ fn what_is_no_frame_ends_the_session_with_its_code() -> Result<()> {
 }
 
 #[test]
-fn a_refusal_of_the_url_is_told_after_the_upgrade() -> Result<()> {
+fn an_error_in_the_url_is_reported_after_the_upgrade() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let cases = [
             ("topic=bad%20topic", "invalid_topic", 4601),
@@ -153,7 +153,7 @@ async fn hears_at_once(ws: &mut Ws, first: u64, count: u64) -> Result<()> {
 }
 
 #[test]
-fn a_burst_is_heard_at_once_live_and_after_a_pause() -> Result<()> {
+fn a_burst_is_delivered_without_delay_live_and_after_a_pause() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let ephemeral = pb::Rules {
             class: pb::Class::Ephemeral.into(),

@@ -151,7 +151,7 @@ fn files_of_a_crate_import_each_other_one_way() {
 }
 
 #[test]
-fn imports_are_read_as_they_are_written() {
+fn imports_are_parsed_correctly() {
     let text = "use crate::{a::{B, c}, d::e as f};\nfn x() -> super::g::H { fanfare::crate::i() }";
     let mut found: Vec<String> = paths(text).iter().map(|path| path.join("/")).collect();
     found.sort();

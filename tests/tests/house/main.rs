@@ -139,7 +139,7 @@ fn a_wrapped_crate_is_imported_by_its_wrapper_alone() {
 }
 
 #[test]
-fn every_file_says_what_is_in_it_and_stays_short() {
+fn every_file_has_a_header_and_stays_short() {
     for path in sources() {
         let text = fs::read_to_string(&path).unwrap();
         let shown = path.strip_prefix(root()).unwrap().display().to_string();
@@ -152,7 +152,7 @@ fn every_file_says_what_is_in_it_and_stays_short() {
 /// Tests belong in the file that they test or in a `tests.rs` below it, and shared helpers in
 /// `testing.rs`.
 #[test]
-fn a_file_that_is_for_tests_says_so_by_its_name() {
+fn a_test_only_file_is_named_as_one() {
     for path in sources() {
         let text = fs::read_to_string(&path).unwrap();
         for (before, line) in text.lines().zip(text.lines().skip(1)) {
@@ -173,7 +173,7 @@ fn a_file_that_is_for_tests_says_so_by_its_name() {
 
 /// A comment that cites `protocol section 4` refers to that section of docs/protocol.md.
 #[test]
-fn every_section_that_is_cited_is_there() {
+fn every_cited_section_exists() {
     let mut cited = 0;
     for path in sources() {
         let shown = path.strip_prefix(root()).unwrap().display().to_string();
@@ -202,7 +202,7 @@ fn every_section_that_is_cited_is_there() {
 
 /// What ARCHITECTURE.md names as `crate::…::name` is a function, a type or a module of that crate.
 #[test]
-fn the_walks_lead_through_functions_that_are_there() {
+fn the_code_walkthroughs_name_existing_functions() {
     let text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
     let names = text.split('`').skip(1).step_by(2);
     let paths: Vec<Vec<&str>> = names
@@ -258,7 +258,7 @@ fn the_edge_is_free_of_http_libraries() {
 
 /// Bugs are planted by a feature that only `.ci/mutants` asks for.
 #[test]
-fn no_bug_is_planted_unless_somebody_asks_for_it() {
+fn injected_bugs_are_off_by_default() {
     let mut files = Vec::new();
     for part in ["crates", "tests", "deploy", ".ci"] {
         walk(&root().join(part), &mut files);

@@ -119,7 +119,7 @@ fn matches(want: &str, line: &str) -> bool {
 }
 
 #[test]
-fn a_page_is_its_blocks_in_order() {
+fn a_page_is_parsed_into_its_blocks_in_order() {
     let page = Page::read(&[
         "## Look\n```sh\nfanfare cluster status\n```\nYou see\n```text\nview …\nexit code 3\n```\n<!-- sh\nbreak it\n-->\n",
     ])
@@ -140,7 +140,7 @@ fn a_page_is_its_blocks_in_order() {
 }
 
 #[test]
-fn an_answer_may_leave_out_but_not_say_otherwise() {
+fn documented_output_may_omit_lines_but_not_differ() {
     let step = Step {
         seen: vec![
             "view …, 4 of 4 shards".to_owned(),

@@ -185,7 +185,7 @@ fn with(file: &str, more: &str) -> String {
 }
 
 #[test]
-fn lines_come_below_the_heads_of_their_tables() {
+fn rows_follow_the_headers_of_their_tables() {
     let file = "name = \"n1\"\n[edge]\nlisten = 1\n[ops]\nlisten = 2";
     let more = "[edge]\ncleartext = true\n\n[edge.tls]\ncert = 3\nkey = 4";
     let both = "name = \"n1\"\n[edge]\ncleartext = true\nlisten = 1\n[ops]\nlisten = 2\n[edge.tls]\ncert = 3\nkey = 4\n";

@@ -36,7 +36,7 @@ async fn sse(edge: &str, name: &str) -> Result<TcpStream> {
 }
 
 #[test]
-fn a_tab_that_closes_beside_another_and_a_reload_are_not_heard_of() -> Result<()> {
+fn closing_one_of_two_tabs_or_reloading_causes_no_event() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let edge = |at: usize| [cluster.node(at).edge.clone()];
         let follower = Follower::start(&edge(2)).await?;
@@ -83,7 +83,7 @@ async fn relay(
 }
 
 #[test]
-fn who_falls_silent_is_gone_in_time_and_who_polls_once_a_minute_stays() -> Result<()> {
+fn a_silent_member_is_removed_in_time_and_one_that_polls_once_a_minute_stays() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = cluster.node(0).edge.clone();
         let follower = Follower::start(std::slice::from_ref(&edge)).await?;

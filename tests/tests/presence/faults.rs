@@ -42,8 +42,7 @@ fn with_people(
 }
 
 #[test]
-fn the_death_of_the_leader_and_a_third_of_the_connections_takes_only_those_who_stay_away()
--> Result<()> {
+fn losing_the_leader_and_a_third_of_the_connections_removes_only_absent_members() -> Result<()> {
     with_people(300, async |cluster, mut people, follower| {
         let shard = MEMBERS.parse::<TopicName>()?.shard(SHARDS);
         let leader = cluster.leader_of(shard.0).await?;
@@ -77,7 +76,7 @@ fn the_death_of_the_leader_and_a_third_of_the_connections_takes_only_those_who_s
 }
 
 #[test]
-fn nobody_comes_or_goes_while_all_nodes_restart_in_turn() -> Result<()> {
+fn a_rolling_restart_causes_no_joins_or_leaves() -> Result<()> {
     with_people(60, async |cluster, mut people, follower| {
         for at in 0..3 {
             cluster.nodes[at].signal("TERM")?;

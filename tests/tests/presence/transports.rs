@@ -28,7 +28,7 @@ fn grpc_join(data: &str) -> pb::SubscribeRequest {
 }
 
 #[test]
-fn every_transport_joins_and_every_one_is_told_the_same_list() -> Result<()> {
+fn every_transport_joins_and_receives_the_same_list() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let edge = |at: usize| cluster.node(at).edge.as_str();
         let stream = async |at, path: String| {

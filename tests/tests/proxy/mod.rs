@@ -144,7 +144,7 @@ impl Drop for Killed {
 }
 
 #[test]
-fn a_node_killed_behind_the_proxy_costs_nobody_a_message() -> Result<()> {
+fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
     story(|mut cluster, nginx| async move {
         let plan = Plan {
             rate: 150,
@@ -202,7 +202,7 @@ fn a_node_killed_behind_the_proxy_costs_nobody_a_message() -> Result<()> {
 }
 
 #[test]
-fn a_node_stopped_in_order_behind_the_proxy_fails_no_poll() -> Result<()> {
+fn a_graceful_stop_behind_the_proxy_fails_no_poll() -> Result<()> {
     story(|mut cluster, nginx| async move {
         http::publish(&nginx.endpoint.edge, "news", "before").await?;
         let begin = Begin::From("earliest".to_owned());
@@ -251,7 +251,7 @@ fn a_node_stopped_in_order_behind_the_proxy_fails_no_poll() -> Result<()> {
 }
 
 #[test]
-fn what_is_wrong_with_a_proxy_is_found_and_the_directive_named() -> Result<()> {
+fn a_proxy_misconfiguration_is_found_and_its_directive_named() -> Result<()> {
     let spoil = |shipped: String| {
         shipped
             .replace(

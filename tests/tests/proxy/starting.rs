@@ -14,7 +14,7 @@ use crate::proxy::{SOON, STORY, installed};
 const TRIES: usize = 60;
 
 #[test]
-fn a_node_that_is_starting_behind_nginx_keeps_nobody() -> Result<()> {
+fn a_starting_node_behind_nginx_blocks_no_client() -> Result<()> {
     if !installed("nginx")? {
         return Ok(());
     }

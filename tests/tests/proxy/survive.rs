@@ -143,18 +143,18 @@ fn of_a_node(answer: &Answer) -> Result<()> {
 }
 
 #[test]
-fn behind_nginx_one_clients_mistake_is_nobody_elses() -> Result<()> {
+fn behind_nginx_an_error_of_one_client_affects_no_other() -> Result<()> {
     let start = async |nodes: &[Node]| Nginx::start(nodes, |shipped| shipped).await;
     story("nginx", start, |nginx| &nginx.endpoint.edge, Nginx::log)
 }
 
 #[test]
-fn behind_caddy_one_clients_mistake_is_nobody_elses() -> Result<()> {
+fn behind_caddy_an_error_of_one_client_affects_no_other() -> Result<()> {
     story("caddy", Running::caddy, |caddy| &caddy.edge, Running::log)
 }
 
 #[test]
-fn behind_haproxy_one_clients_mistake_is_nobody_elses() -> Result<()> {
+fn behind_haproxy_an_error_of_one_client_affects_no_other() -> Result<()> {
     story(
         "haproxy",
         Running::haproxy,

@@ -171,7 +171,7 @@ async fn call(address: &str, path: &str, token: Option<&str>) -> Result<Option<S
 }
 
 #[test]
-fn s01_every_door_asks_for_a_credential() -> Result<()> {
+fn s01_every_endpoint_requires_a_credential() -> Result<()> {
     closed(1, async |cluster| {
         let node = cluster.node(0);
         let topic = "topic=orders.new";
@@ -237,7 +237,7 @@ fn s01_every_door_asks_for_a_credential() -> Result<()> {
 }
 
 #[test]
-fn s29_administration_is_for_administrators() -> Result<()> {
+fn s29_admin_calls_require_the_admin_grant() -> Result<()> {
     closed(1, async |cluster| {
         let all = serde_json::json!({ "subscribe": [">"], "publish": [">"], "history": [">"] });
         let user = token("anna", all);
@@ -351,7 +351,7 @@ fn s02_a_node_that_nobody_could_use_does_not_start() -> Result<()> {
 }
 
 #[test]
-fn a_variable_that_is_no_text_is_nobodys_business() -> Result<()> {
+fn an_unrelated_variable_that_is_not_utf8_is_ignored() -> Result<()> {
     use std::os::unix::ffi::OsStrExt as _;
     let foreign = std::ffi::OsStr::from_bytes(b"caf\xe9");
     let issue = |name: &str| {

@@ -55,7 +55,7 @@ async fn keyed(cluster: &Cluster, who: Option<&str>, key: &str) -> Result<Answer
 }
 
 #[test]
-fn s83_a_message_says_by_whom_it_is_on_every_transport() -> Result<()> {
+fn s83_a_message_names_its_author_on_every_transport() -> Result<()> {
     Cluster::run_with(half_open(), async |cluster| {
         let anna = token("anna", Value::Null);
         let key = api_key(cluster).await?;
@@ -127,7 +127,7 @@ async fn three(mut body: hyper::body::Incoming) -> Result<String> {
 }
 
 #[test]
-fn s83_nobody_writes_in_anothers_name() -> Result<()> {
+fn s83_the_author_cannot_be_forged() -> Result<()> {
     Cluster::run_with(half_open(), async |cluster| {
         let anna = token("anna", Value::Null);
         let ben = token("ben", Value::Null);
@@ -186,7 +186,7 @@ fn s83_nobody_writes_in_anothers_name() -> Result<()> {
 }
 
 #[test]
-fn a_cluster_may_keep_to_itself_who_published() -> Result<()> {
+fn a_cluster_can_hide_authors() -> Result<()> {
     let mut setup = half_open();
     setup.auth.author = false;
     Cluster::run_with(setup, async |cluster| {

@@ -28,7 +28,7 @@ async fn publish(edge: &str, topic: &str, payload: &str) -> Result<Answer> {
 }
 
 #[test]
-fn s48_a_node_whose_descriptors_are_all_wanted_goes_on() -> Result<()> {
+fn s48_a_node_survives_descriptor_exhaustion() -> Result<()> {
     const DESCRIPTORS: u32 = 256;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -91,7 +91,7 @@ fn topic_where(view: &View, holds: impl Fn(&[NodeId]) -> bool) -> Result<String>
 }
 
 #[test]
-fn s50_what_waits_for_a_shard_without_a_majority_leaves_room_for_others() -> Result<()> {
+fn s50_drafts_for_a_shard_without_a_majority_leave_capacity_for_others() -> Result<()> {
     const DRAFTS: usize = 128;
     let setup = Setup {
         shards: 8,
@@ -183,7 +183,7 @@ fn s50_what_waits_for_a_shard_without_a_majority_leaves_room_for_others() -> Res
 }
 
 #[test]
-fn s51_new_names_come_to_an_end_and_reading_makes_none() -> Result<()> {
+fn s51_topic_creation_is_limited_and_reading_creates_none() -> Result<()> {
     const MANY: usize = 10_000;
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
@@ -223,7 +223,7 @@ fn s51_new_names_come_to_an_end_and_reading_makes_none() -> Result<()> {
 }
 
 #[test]
-fn s52_more_keys_than_a_shard_knows_are_refused_and_known_ones_stay_known() -> Result<()> {
+fn s52_keys_beyond_the_shard_limit_are_refused_and_known_keys_are_kept() -> Result<()> {
     const KEYS: usize = 20;
     let setup = Setup {
         shards: 1,

@@ -98,7 +98,7 @@ fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn s37_who_breaks_the_rules_hears_which() -> Result<()> {
+fn s37_a_protocol_violation_is_named() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let text = LAST | TEXT;
@@ -139,7 +139,7 @@ fn s37_who_breaks_the_rules_hears_which() -> Result<()> {
 }
 
 #[test]
-fn s38_what_is_too_large_is_refused_and_not_kept() -> Result<()> {
+fn s38_oversized_frames_are_refused_and_not_buffered() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let limit = 256 << 10;
@@ -189,7 +189,7 @@ fn s38_what_is_too_large_is_refused_and_not_kept() -> Result<()> {
 }
 
 #[test]
-fn s40_json_that_is_meant_to_hurt_is_refused_by_its_name() -> Result<()> {
+fn s40_malicious_json_is_refused_with_its_cause() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let deep = format!("{}{}", "[".repeat(200), "]".repeat(200));

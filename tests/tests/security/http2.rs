@@ -124,7 +124,7 @@ fn once(all: &[u8]) -> Speech<'_> {
 }
 
 #[test]
-fn s33_streams_that_are_begun_and_cut_leave_nothing() -> Result<()> {
+fn s33_streams_that_are_opened_and_reset_leak_nothing() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let end = END_STREAM | END_HEADERS;
@@ -163,7 +163,7 @@ fn s33_streams_that_are_begun_and_cut_leave_nothing() -> Result<()> {
 }
 
 #[test]
-fn s34_headers_without_end_are_cut() -> Result<()> {
+fn s34_endless_headers_are_rejected() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let begin = frame(HEADERS, END_STREAM, 1, &head(0x82, "/"));
@@ -219,7 +219,7 @@ fn leb(mut value: usize) -> Vec<u8> {
 }
 
 #[test]
-fn s35_frames_that_say_nothing_cost_nothing() -> Result<()> {
+fn s35_empty_frames_use_no_resources() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let open = frame(

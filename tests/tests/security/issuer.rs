@@ -70,7 +70,7 @@ fn token(id: &str, claims: &Value) -> Result<String> {
 }
 
 #[test]
-fn s20_a_token_of_an_issuer_reads_what_is_its_users_and_nothing_else() -> Result<()> {
+fn s20_a_token_of_an_issuer_reads_only_the_topics_of_its_user() -> Result<()> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().build()?.block_on(async {
         let issuer = Arc::new(Issuer::default());

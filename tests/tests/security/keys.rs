@@ -67,7 +67,7 @@ async fn takes(cluster: &Cluster, at: usize, key: &str, wanted: bool) -> Result<
 }
 
 #[test]
-fn s05_s06_an_api_key_is_good_at_every_node_until_it_is_revoked() -> Result<()> {
+fn s05_s06_an_api_key_is_valid_at_every_node_until_it_is_revoked() -> Result<()> {
     closed(3, async |cluster| {
         let first = done(
             cluster,
@@ -141,7 +141,7 @@ fn s05_s06_an_api_key_is_good_at_every_node_until_it_is_revoked() -> Result<()> 
 }
 
 #[test]
-fn s03_an_api_key_stands_in_the_header_alone() -> Result<()> {
+fn s03_an_api_key_is_accepted_only_in_the_header() -> Result<()> {
     closed(1, async |cluster| {
         let create = [
             "token",
@@ -205,7 +205,7 @@ fn an_open_node_without_a_key_for_tokens_takes_api_keys() -> Result<()> {
 }
 
 #[test]
-fn a_key_that_nobody_could_use_is_not_made() -> Result<()> {
+fn an_unusable_key_is_not_created() -> Result<()> {
     closed(1, async |cluster| {
         done(
             cluster,
@@ -337,7 +337,7 @@ async fn all_end(
 }
 
 #[test]
-fn s19_of_polls_that_wait_at_one_place_only_the_revoked_end() -> Result<()> {
+fn s19_a_revocation_ends_only_the_revoked_among_shared_polls() -> Result<()> {
     closed(1, async |cluster| {
         let grants = json!({ "subscribe": ["orders.>"], "publish": ["orders.>"] });
         let [anna, ben, cem, dora] = ["anna", "ben", "cem", "dora"].map(|sub| {
@@ -393,7 +393,7 @@ fn s19_of_polls_that_wait_at_one_place_only_the_revoked_end() -> Result<()> {
 }
 
 #[test]
-fn s19_what_a_revoked_credential_opened_ends_on_all_nodes() -> Result<()> {
+fn s19_sessions_of_a_revoked_credential_end_on_all_nodes() -> Result<()> {
     closed(3, async |cluster| {
         let grants = json!({ "subscribe": ["orders.>"], "admin": true });
         let claims =

@@ -59,7 +59,7 @@ async fn stream(
 }
 
 #[test]
-fn s46_sessions_have_bounds_and_one_leaves_and_one_enters() -> Result<()> {
+fn s46_sessions_are_limited_and_a_freed_slot_is_reused() -> Result<()> {
     let setup = behind_a_proxy(Edge {
         max_sessions: 5,
         per_ip: PerIp {
@@ -118,7 +118,7 @@ fn s46_sessions_have_bounds_and_one_leaves_and_one_enters() -> Result<()> {
 }
 
 #[test]
-fn s46_a_subject_is_known_by_hello_and_by_refresh_too() -> Result<()> {
+fn s46_the_subject_limit_applies_to_hello_and_refresh() -> Result<()> {
     let mut setup = setup(1);
     setup.edge.per_subject.sessions = 1;
     Cluster::run_with(setup, async |cluster| {
@@ -210,7 +210,7 @@ fn s47_an_address_is_the_one_that_a_trusted_proxy_has_seen() -> Result<()> {
 }
 
 #[test]
-fn s46_connections_of_an_address_have_a_bound() -> Result<()> {
+fn s46_connections_per_address_are_limited() -> Result<()> {
     let mut setup = setup(1);
     setup.edge.trusted_proxies = vec!["10.0.0.0/8".to_owned()];
     setup.edge.per_ip.connections = 3;
@@ -274,7 +274,7 @@ fn s49_what_a_subject_publishes_too_fast_is_refused_and_never_delivered() -> Res
 }
 
 #[test]
-fn s08_before_welcome_a_frame_is_small() -> Result<()> {
+fn s08_frames_before_welcome_have_a_small_limit() -> Result<()> {
     closed(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let large = "x".repeat(33 << 10);
@@ -306,7 +306,7 @@ fn s08_before_welcome_a_frame_is_small() -> Result<()> {
 }
 
 #[test]
-fn who_may_not_read_a_topic_of_the_url_is_not_welcomed() -> Result<()> {
+fn a_forbidden_topic_in_the_url_prevents_the_welcome() -> Result<()> {
     closed(1, async |cluster| {
         let query = "topic=public.news&topic=orders.new";
         let mut ws = Ws::open(&cluster.node(0).edge, query).await?;
@@ -320,7 +320,7 @@ fn who_may_not_read_a_topic_of_the_url_is_not_welcomed() -> Result<()> {
 }
 
 #[test]
-fn s39_a_flood_of_frames_that_say_nothing_ends_the_session() -> Result<()> {
+fn s39_a_flood_of_empty_frames_ends_the_session() -> Result<()> {
     closed(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         // Pings, then fragments of a message that never completes, all with a zero mask.
@@ -362,7 +362,7 @@ fn s39_a_flood_of_frames_that_say_nothing_ends_the_session() -> Result<()> {
 }
 
 #[test]
-fn what_is_published_after_a_login_is_counted_as_its_subjects() -> Result<()> {
+fn publishes_after_a_login_count_towards_the_subject() -> Result<()> {
     // The node is open, so that the client can publish before it sends a token.
     let mut setup = setup(1);
     setup.closed = false;
@@ -400,7 +400,7 @@ fn what_is_published_after_a_login_is_counted_as_its_subjects() -> Result<()> {
 }
 
 #[test]
-fn s07_who_tries_tokens_is_told_to_stop_and_others_are_served() -> Result<()> {
+fn s07_token_guessing_is_rate_limited_and_others_are_served() -> Result<()> {
     let setup = behind_a_proxy(Edge {
         per_ip: PerIp {
             requests: 1,

@@ -76,7 +76,7 @@ async fn plainly(at: &str, path: &str, message: &[u8]) -> Result<String> {
 }
 
 #[test]
-fn nodes_with_certificates_are_a_cluster_and_let_in_whoever_has_one() -> Result<()> {
+fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> Result<()> {
     told(async {
         let dir = tempfile::tempdir()?;
         let names = ["n1", "n2", "n3", "n4"];
@@ -139,7 +139,7 @@ fn s61_a_node_with_the_certificate_of_another_does_not_start() -> Result<()> {
 }
 
 #[test]
-fn s62_who_proves_nothing_is_no_node_whatever_token_he_has() -> Result<()> {
+fn s62_a_caller_without_node_credentials_is_refused_whatever_its_token() -> Result<()> {
     told(async {
         let dir = tempfile::tempdir()?;
         let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
@@ -163,7 +163,7 @@ fn s62_who_proves_nothing_is_no_node_whatever_token_he_has() -> Result<()> {
 }
 
 #[test]
-fn s64_what_nodes_ask_each_other_is_served_to_them_alone() -> Result<()> {
+fn s64_peer_calls_are_served_only_to_nodes() -> Result<()> {
     told(async {
         let dir = tempfile::tempdir()?;
         let cluster = Processes::single(dir.path()).await?;
@@ -211,7 +211,7 @@ fn s65_a_message_that_is_too_large_for_nodes_changes_nothing() -> Result<()> {
 }
 
 #[test]
-fn a_closed_node_that_is_left_alone_lets_its_cluster_be_repaired() -> Result<()> {
+fn a_secured_node_that_is_left_alone_can_repair_its_cluster() -> Result<()> {
     told(async {
         let dir = tempfile::tempdir()?;
         let mut cluster = Processes::start(3, dir.path(), 4).await?;

@@ -66,7 +66,7 @@ fn lines_from_stdin_are_placed_in_their_order_whatever_is_refused_between() -> R
 }
 
 #[test]
-fn a_publisher_that_is_told_to_wait_keeps_its_order_on_every_way() -> Result<()> {
+fn a_throttled_publisher_keeps_its_order_on_every_transport() -> Result<()> {
     Cluster::run_with(limited(), async |cluster| {
         let node = cluster.node(0);
         let url = |address: &str| [format!("http://{address}")];
@@ -111,7 +111,7 @@ fn a_publisher_that_is_told_to_wait_keeps_its_order_on_every_way() -> Result<()>
 }
 
 #[test]
-fn of_a_batch_nothing_follows_a_line_that_may_be_sent_again() -> Result<()> {
+fn no_line_of_a_batch_overtakes_a_retryable_one() -> Result<()> {
     Cluster::run_with(limited(), async |cluster| {
         let anna = token("anna", Value::Null);
         let bearer = format!("Bearer {anna}");

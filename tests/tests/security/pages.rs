@@ -23,7 +23,7 @@ const UPGRADE: [(&str, &str); 4] = [
 ];
 
 #[test]
-fn s70_no_page_of_others_opens_a_session() -> Result<()> {
+fn s70_a_foreign_origin_cannot_open_a_session() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let port = edge.rsplit(':').next().context("a port")?;
@@ -76,7 +76,7 @@ fn s70_no_page_of_others_opens_a_session() -> Result<()> {
 }
 
 #[test]
-fn s75_a_name_that_was_rebound_opens_nothing() -> Result<()> {
+fn s75_dns_rebinding_is_refused() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let ask = async |host: &str, path: &str| {
@@ -170,7 +170,7 @@ fn s71_a_cookie_publishes_nothing_and_reads_for_no_other_site() -> Result<()> {
 }
 
 #[test]
-fn s72_a_preflight_lets_in_who_may_come_and_nobody_else() -> Result<()> {
+fn s72_a_preflight_admits_only_allowed_origins() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let own = format!("http://{edge}");
@@ -218,7 +218,7 @@ fn elements(html: &str) -> Vec<&str> {
 }
 
 #[test]
-fn s73_what_people_write_opens_no_element() -> Result<()> {
+fn s73_user_content_cannot_inject_an_element() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let read = async |topic: &str, format: &str| {
@@ -299,7 +299,7 @@ fn s73_what_people_write_opens_no_element() -> Result<()> {
 }
 
 #[test]
-fn s74_every_answer_says_what_browsers_may_do_with_it() -> Result<()> {
+fn s74_every_response_has_the_security_headers() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let evil = "Host: evil.example\r\n";

@@ -86,7 +86,7 @@ fn s41_a_payload_is_one_event_with_the_same_bytes() -> Result<()> {
 }
 
 #[test]
-fn s42_what_describes_a_message_adds_no_line() -> Result<()> {
+fn s42_message_metadata_cannot_inject_a_line() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let evil = [
@@ -163,7 +163,7 @@ fn s42_what_describes_a_message_adds_no_line() -> Result<()> {
 }
 
 #[test]
-fn s43_a_cursor_that_is_not_ours_is_refused_or_leads_to_an_honest_answer() -> Result<()> {
+fn s43_a_forged_cursor_is_refused_or_gets_a_correct_response() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         cluster.publish(0, "news", 1..=3).await?;
@@ -298,7 +298,7 @@ fn message(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn s45_a_message_of_grpc_that_is_none_has_a_status() -> Result<()> {
+fn s45_a_malformed_grpc_message_gets_a_status() -> Result<()> {
     alone(async |node| {
         let grpc = &node.node.grpc;
         // A draft (1) whose topic (1) is not UTF-8.

@@ -79,7 +79,7 @@ fn only_the_grant_presence_shows_members_and_it_shows_nothing_else() -> Result<(
 }
 
 #[test]
-fn nobody_is_anna_but_anna_and_whom_a_backend_names() -> Result<()> {
+fn a_member_id_comes_only_from_the_subject_or_a_backend() -> Result<()> {
     let mut setup = setup(1);
     setup.auth.anonymous.presence = vec!["chat.7".to_owned()];
     Cluster::run_with(setup, async |cluster| {
@@ -118,7 +118,7 @@ fn nobody_is_anna_but_anna_and_whom_a_backend_names() -> Result<()> {
 }
 
 #[test]
-fn a_token_says_the_data_and_a_new_one_changes_it_or_ends_the_visit() -> Result<()> {
+fn a_token_sets_the_member_data_and_a_new_one_changes_it_or_ends_the_membership() -> Result<()> {
     let mut setup = setup(1);
     setup.auth.user.presence = vec!["chat.*".to_owned()];
     Cluster::run_with(setup, async |cluster| {

@@ -35,7 +35,7 @@ fn talkative(story: impl AsyncFnOnce(&Process) -> Result<()>) -> Result<()> {
 }
 
 #[test]
-fn s68_what_people_send_is_nowhere_but_with_readers() -> Result<()> {
+fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
     talkative(async |node| {
         let edge = &node.node.edge;
         let topic = "marked.topic";
@@ -177,7 +177,7 @@ fn s68_what_people_send_is_nowhere_but_with_readers() -> Result<()> {
 }
 
 #[test]
-fn s69_nobody_writes_lines_into_the_log() -> Result<()> {
+fn s69_clients_cannot_inject_log_lines() -> Result<()> {
     talkative(async |node| {
         let edge = &node.node.edge;
         let evil = "x\r\n1999-01-01T00:00:00Z  INFO forged: all is well\u{1b}[2J";

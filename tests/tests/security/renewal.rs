@@ -22,7 +22,7 @@ fn issued(at: u64) -> String {
 }
 
 #[test]
-fn a_subscriber_that_is_revoked_goes_on_with_the_next_token_in_its_file() -> Result<()> {
+fn a_revoked_subscriber_continues_with_the_next_token_in_its_file() -> Result<()> {
     closed(1, async |cluster| {
         let dir = tempfile::tempdir()?;
         let file = dir.path().join("token");

@@ -25,7 +25,7 @@ async fn said(address: &str, bytes: &str) -> Result<String> {
 }
 
 #[test]
-fn s30_a_request_hides_no_other() -> Result<()> {
+fn s30_request_smuggling_is_refused() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let post = |headers: &str, body: &str| {
@@ -104,7 +104,7 @@ fn s30_a_request_hides_no_other() -> Result<()> {
 }
 
 #[test]
-fn s31_a_head_has_a_size_and_names_no_second_host() -> Result<()> {
+fn s31_a_head_is_limited_in_size_and_has_one_host() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let long = format!("X-Long: {}\r\n", "x".repeat(33 << 10));
@@ -134,7 +134,7 @@ fn s31_a_head_has_a_size_and_names_no_second_host() -> Result<()> {
 }
 
 #[test]
-fn s32_a_body_takes_no_more_than_it_may() -> Result<()> {
+fn s32_a_body_is_limited_in_size() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let publish = "POST /v1/publish?topic=news";

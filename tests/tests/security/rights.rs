@@ -53,7 +53,7 @@ fn s22_a_topic_without_a_grant_looks_the_same_whether_it_exists_or_not() -> Resu
 }
 
 #[test]
-fn s23_patterns_open_what_they_say() -> Result<()> {
+fn s23_patterns_grant_exactly_what_they_match() -> Result<()> {
     let patterns = [
         "news", "news.*", "news.>", "*", "*.*", ">", "a.*.c", "a.*.>", "$sys.*", "*.probe",
     ];
@@ -140,7 +140,7 @@ fn s25_one_forbidden_topic_refuses_a_request_and_one_subscription() -> Result<()
 
 /// A cursor grants nothing: a resume is authorized again on every node.
 #[test]
-fn s26_a_resume_is_asked_for_its_rights_again() -> Result<()> {
+fn s26_a_resume_is_authorized_again() -> Result<()> {
     closed(3, async |cluster| {
         let both = token(
             "anna",
@@ -182,7 +182,7 @@ fn s26_a_resume_is_asked_for_its_rights_again() -> Result<()> {
 }
 
 #[test]
-fn s27_a_grant_that_is_taken_back_ends_a_long_catch_up() -> Result<()> {
+fn s27_a_withdrawn_grant_ends_a_long_catch_up() -> Result<()> {
     closed(1, async |cluster| {
         let wide = token(
             "anna",

@@ -66,7 +66,7 @@ async fn rest(stream: &mut (impl AsyncRead + Unpin)) -> Result<String> {
 }
 
 #[test]
-fn s54_who_says_nothing_is_closed_but_http2_may_be_silent() -> Result<()> {
+fn s54_a_silent_connection_is_closed_unless_it_is_http2() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
     let edge = Edge {
@@ -147,7 +147,7 @@ async fn drips(edge: &str, head: &str, body: &str) -> Result<String> {
 }
 
 #[test]
-fn s56_a_body_that_does_not_come_is_not_waited_for() -> Result<()> {
+fn s56_a_stalled_body_times_out() -> Result<()> {
     let edge = Edge {
         body_timeout: SECOND,
         ..Edge::default()
@@ -185,7 +185,7 @@ async fn narrow(edge: &str, topic: &str) -> Result<TcpStream> {
 }
 
 #[test]
-fn s57_who_stops_reading_is_let_go_and_others_get_everything() -> Result<()> {
+fn s57_a_client_that_stops_reading_is_dropped_and_others_get_everything() -> Result<()> {
     const READERS: u32 = 300;
     let edge = Edge {
         write_timeout: 2 * SECOND,
@@ -301,7 +301,7 @@ impl Stand {
 }
 
 #[test]
-fn s58_who_reads_a_byte_at_a_time_is_told_what_it_missed_or_comes_back_for_it() -> Result<()> {
+fn s58_a_very_slow_reader_gets_a_gap_or_can_resume() -> Result<()> {
     const MESSAGES: u64 = 200;
     for (write_timeout, ends) in [(10 * SOON, false), (SECOND, true)] {
         let edge = Edge {
@@ -367,7 +367,7 @@ fn s58_who_reads_a_byte_at_a_time_is_told_what_it_missed_or_comes_back_for_it() 
 }
 
 #[test]
-fn s59_who_answers_no_ping_is_let_go_and_who_is_only_slow_is_not() -> Result<()> {
+fn s59_a_client_that_ignores_pings_is_dropped_but_a_slow_one_is_not() -> Result<()> {
     Cluster::run_with(node(Edge::default(), 0), async |cluster| {
         let edge = &cluster.node(0).edge;
         // This client reads everything and sends nothing.
@@ -411,7 +411,7 @@ fn s59_who_answers_no_ping_is_let_go_and_who_is_only_slow_is_not() -> Result<()>
 }
 
 #[test]
-fn s59_who_goes_in_the_middle_of_an_upgrade_leaves_nothing() -> Result<()> {
+fn s59_a_disconnect_during_an_upgrade_leaks_nothing() -> Result<()> {
     const AT_ONCE: u32 = 50;
     let edge = Edge {
         // With these timeouts, a connection that was not cleaned up would stay open.

@@ -115,7 +115,7 @@ fn every_command_speaks_tls_and_the_doctor_finds_nothing_wrong() -> Result<()> {
 }
 
 #[test]
-fn who_speaks_no_tls_or_believes_somebody_else_is_told_what_to_do() -> Result<()> {
+fn a_client_without_tls_or_with_the_wrong_ca_gets_advice() -> Result<()> {
     told(async {
         let dir = tempfile::tempdir()?;
         let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
@@ -142,7 +142,7 @@ fn who_speaks_no_tls_or_believes_somebody_else_is_told_what_to_do() -> Result<()
 }
 
 #[test]
-fn a_port_may_take_both_while_clients_move_and_says_how_many_are_left() -> Result<()> {
+fn a_port_may_accept_both_during_a_migration_and_counts_plaintext_clients() -> Result<()> {
     told(async {
         let dir = tempfile::tempdir()?;
         let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;

@@ -49,7 +49,7 @@ async fn taken(
 }
 
 #[test]
-fn s03_a_credential_stands_in_one_place() -> Result<()> {
+fn s03_only_one_credential_is_accepted_per_request() -> Result<()> {
     closed(1, async |cluster| {
         let token = token("anna", Value::Null);
         for route in ["poll", "tail"] {
@@ -130,7 +130,7 @@ fn s09_no_byte_of_a_token_can_be_changed() -> Result<()> {
 }
 
 #[test]
-fn s10_s11_s12_a_head_names_no_key_and_no_algorithm_but_ours() -> Result<()> {
+fn s10_s11_s12_a_token_header_cannot_choose_the_key_or_algorithm() -> Result<()> {
     closed(1, async |cluster| {
         let long = "k".repeat(16 << 10);
         let heads = [
@@ -160,7 +160,7 @@ fn s10_s11_s12_a_head_names_no_key_and_no_algorithm_but_ours() -> Result<()> {
 }
 
 #[test]
-fn s13_s14_times_and_subjects_are_as_they_must_be() -> Result<()> {
+fn s13_s14_times_and_subjects_are_validated() -> Result<()> {
     closed(1, async |cluster| {
         let none = |name: &str| {
             let mut claims = claims();
@@ -246,7 +246,7 @@ fn s15_a_claim_that_is_not_understood_is_refused() -> Result<()> {
 }
 
 #[test]
-fn s16_weak_keys_start_no_node() -> Result<()> {
+fn s16_a_node_with_weak_keys_does_not_start() -> Result<()> {
     let small = include_str!("rsa-1024.pem");
     let dir = tempfile::tempdir()?;
     let (secret, key) = (dir.path().join("secret"), dir.path().join("issuer.pem"));
@@ -271,7 +271,7 @@ fn s16_weak_keys_start_no_node() -> Result<()> {
 }
 
 #[test]
-fn s17_what_a_token_opened_ends_with_it() -> Result<()> {
+fn s17_a_session_ends_when_its_token_expires() -> Result<()> {
     closed(1, async |cluster| {
         // Long enough for a busy machine to open all the sessions.
         let short = signed(&head(), &with("exp", json!(now() + 20)));
@@ -314,7 +314,7 @@ fn s17_what_a_token_opened_ends_with_it() -> Result<()> {
 }
 
 #[test]
-fn s18_a_session_goes_on_with_a_new_token_of_the_same_person() -> Result<()> {
+fn s18_a_session_continues_with_a_new_token_of_the_same_subject() -> Result<()> {
     closed(1, async |cluster| {
         let both =
             json!({ "subscribe": ["user.anna.>", "chat.>"], "publish": ["user.anna.>", "chat.>"] });
@@ -391,7 +391,7 @@ fn s82_a_token_of_any_issuer_opens_its_own_topics_alone() -> Result<()> {
 /// An open node verifies the tokens presented to it, and counts the requests that closing it would
 /// reject.
 #[test]
-fn s79_an_open_node_with_a_key_counts_who_shows_none() -> Result<()> {
+fn s79_an_open_node_with_a_key_counts_anonymous_clients() -> Result<()> {
     let open = Setup {
         closed: false,
         ..setup(1)

@@ -85,7 +85,7 @@ async fn a_waiting_edge_gets_the_first_messages_of_topics_that_retain_one() {
 }
 
 #[tokio::test]
-async fn an_attachment_behind_is_caught_up_or_sent_to_pages() {
+async fn a_lagging_attachment_is_caught_up_or_told_to_read_pages() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let first = alice.place(draft("news", "0")).await.position.unwrap();
@@ -134,7 +134,7 @@ async fn a_waiting_edge_gets_a_new_topic_from_its_first_message() {
 }
 
 #[tokio::test]
-async fn deleting_a_topic_ends_its_attachments_and_those_who_wait_again_get_the_next() {
+async fn deleting_a_topic_ends_its_attachments_and_waiting_edges_get_the_recreated_topic() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let old = alice.place(draft("news", "old")).await.position.unwrap();
@@ -162,7 +162,7 @@ async fn deleting_a_topic_ends_its_attachments_and_those_who_wait_again_get_the_
 }
 
 #[tokio::test]
-async fn a_detached_topic_is_silent_and_the_digest_counts_the_live() {
+async fn a_detached_topic_delivers_nothing_and_the_digest_counts_live_attachments() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let mut edge = Edge::of(&world.node(1).peer);
@@ -181,7 +181,7 @@ async fn a_detached_topic_is_silent_and_the_digest_counts_the_live() {
 }
 
 #[tokio::test]
-async fn an_edge_that_takes_nothing_lags_and_costs_no_memory() {
+async fn an_edge_that_stops_reading_lags_without_using_memory() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let mut edge = Edge::of(&world.node(1).peer);
@@ -216,7 +216,7 @@ async fn a_link_that_dies_leaves_no_listener() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_lead_says_so() {
+async fn a_follower_rejects_an_attach_request() {
     let world = World::unplaced(1, BrokerOptions::default()).await;
     let mut edge = Edge::of(&world.node(1).peer);
     let id = edge.request("news", None).await;

@@ -60,7 +60,7 @@ async fn from_start(world: &World, id: u64, topic: &str, head: Position) -> Gap 
 }
 
 #[tokio::test]
-async fn all_replicas_keep_the_same_share_and_say_what_is_missed() {
+async fn all_replicas_retain_the_same_share_and_report_the_gap() {
     let world = World::with(3, small()).await;
     let head = publish(&world, "news", 200).await;
     eventually("the share on all nodes", || {
@@ -112,7 +112,7 @@ async fn retained_after(world: &World, count: u64) -> u64 {
 }
 
 #[tokio::test]
-async fn ephemeral_streams_share_the_budget_and_the_largest_gives_back() {
+async fn ephemeral_streams_share_the_budget_and_the_largest_is_trimmed() {
     let world = World::with(1, small()).await;
     let small = publish(&world, "live.small", 5).await;
     let large = publish(&world, "live.large", 100).await;

@@ -70,7 +70,7 @@ async fn nothing_acked_is_lost_when_the_leader_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_sends_to_the_leader_and_serves_pages() {
+async fn a_follower_redirects_to_the_leader_and_serves_pages() {
     let world = World::new(3).await;
     let leader = world.leader().await;
     let position = publish_until_acked(&world, "news", "a").await;
@@ -99,7 +99,7 @@ async fn a_follower_sends_to_the_leader_and_serves_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_cut_off_leaves_what_it_proposed_unknown_and_refuses_the_rest() {
+async fn a_partitioned_leader_reports_proposed_drafts_as_unknown_and_refuses_the_rest() {
     let world = World::new(3).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
@@ -126,7 +126,7 @@ async fn a_leader_cut_off_leaves_what_it_proposed_unknown_and_refuses_the_rest()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_shuts_down_answers_what_is_pending_as_unknown() {
+async fn a_leader_that_shuts_down_reports_pending_drafts_as_unknown() {
     let mut world = World::new(3).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
@@ -163,7 +163,7 @@ async fn leadership_is_handed_over_without_a_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shard_moves_to_another_node_and_its_streams_go_on() {
+async fn streams_continue_after_a_shard_moves_to_another_node() {
     let mut world = World::new(3).await;
     let before = publish_until_acked(&world, "news", "a").await;
     world.start(NodeId(4)).await;

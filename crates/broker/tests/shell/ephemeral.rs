@@ -43,7 +43,7 @@ async fn messages_are_placed_and_delivered_without_the_log() {
 }
 
 #[tokio::test]
-async fn a_key_is_known_to_the_stream() {
+async fn an_ephemeral_stream_deduplicates_by_key() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let first = alice.place(keyed("live.a", "x", "k")).await;
@@ -52,7 +52,7 @@ async fn a_key_is_known_to_the_stream() {
 }
 
 #[tokio::test]
-async fn a_new_leadership_begins_new_streams_and_says_so() {
+async fn a_new_leader_starts_new_streams_and_reports_it() {
     let mut world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let old = alice.place(draft("live.a", "x")).await.position.unwrap();
@@ -178,7 +178,7 @@ async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
 }
 
 #[tokio::test]
-async fn a_head_that_is_waited_for_comes_without_the_log() {
+async fn waiting_for_an_ephemeral_head_does_not_use_the_log() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let first = alice.place(draft("live.a", "a")).await.position.unwrap();
@@ -250,7 +250,7 @@ async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
 }
 
 #[tokio::test]
-async fn a_quiet_topic_costs_nothing_and_its_stream_goes_on() {
+async fn an_idle_topic_uses_no_resources_and_its_stream_continues() {
     let world = forgetful(Duration::from_millis(100), Duration::from_secs(1)).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
@@ -280,7 +280,7 @@ async fn a_quiet_topic_costs_nothing_and_its_stream_goes_on() {
 }
 
 #[tokio::test]
-async fn a_stream_that_was_ended_while_it_was_quiet_does_not_go_on() {
+async fn a_stream_that_was_ended_while_idle_does_not_resume() {
     let options = BrokerOptions {
         linger: Duration::from_millis(100),
         ..BrokerOptions::default()

@@ -72,7 +72,7 @@ async fn publishers_and_edges_of_the_old_leader_are_told_the_new_one_and_its_ter
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_successor_that_is_cut_off_costs_nothing() {
+async fn a_handover_to_a_partitioned_successor_loses_nothing() {
     let world = World::new(3).await;
     let leader = world.leader().await;
     let before = term(&world, leader);

@@ -39,7 +39,7 @@ async fn receipts_come_in_the_order_of_the_drafts() {
 }
 
 #[tokio::test]
-async fn a_repeat_has_the_slot_of_the_first_and_another_content_has_none() {
+async fn a_duplicate_gets_the_original_position_and_a_different_payload_is_refused() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let first = alice.place(keyed("news", "a", "k")).await;
@@ -60,7 +60,7 @@ async fn a_repeat_has_the_slot_of_the_first_and_another_content_has_none() {
 }
 
 #[tokio::test]
-async fn an_expectation_that_is_not_met_tells_the_head() {
+async fn a_failed_expectation_reports_the_head() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let first = Draft {
@@ -78,7 +78,7 @@ async fn an_expectation_that_is_not_met_tells_the_head() {
 }
 
 #[tokio::test]
-async fn a_run_that_was_sent_back_stays_closed_when_the_node_begins_to_lead() {
+async fn a_redirected_run_stays_closed_when_the_node_becomes_leader() {
     let mut world = World::unplaced(1, BrokerOptions::default()).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     assert!(matches!(
@@ -117,7 +117,7 @@ async fn a_draft_without_room_for_its_bytes_is_refused_and_not_placed() {
 }
 
 #[tokio::test]
-async fn a_half_closed_link_answers_what_was_sent_and_ends() {
+async fn a_half_closed_link_responds_to_what_was_sent_and_ends() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     for _ in 0..10 {

@@ -147,7 +147,7 @@ async fn topics_are_created_listed_and_deleted() {
 }
 
 #[tokio::test]
-async fn a_topics_own_rules_change_once_every_replica_can_follow() {
+async fn topic_rules_can_change_once_every_replica_supports_it() {
     let mut world = World::unplaced(1, BrokerOptions::default()).await;
     world.change(|view| view.level = OWN_RULES - 1);
     world.place(1);

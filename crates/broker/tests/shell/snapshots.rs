@@ -30,7 +30,7 @@ fn state(world: &World, node: NodeId) -> Option<(u64, u128)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_comes_back_by_a_snapshot_knows_keys_ends_and_positions() {
+async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions() {
     let mut world = world().await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);

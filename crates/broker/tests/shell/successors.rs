@@ -10,7 +10,7 @@ use crate::clients::{Publisher, draft};
 use crate::world::{SHARD, World, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_cannot_start_for_long_gets_a_successor_that_has_all() {
+async fn a_replica_that_keeps_failing_to_start_is_replaced_without_loss() {
     let options = BrokerOptions {
         replace_after: Duration::from_secs(4),
         ..BrokerOptions::default()

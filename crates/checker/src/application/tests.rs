@@ -337,7 +337,7 @@ fn a_message_that_waited_through_a_change_of_user_keeps_its_author() {
 }
 
 #[test]
-fn a_stream_is_stored_whole_or_as_a_beginning() {
+fn a_stream_is_stored_completely_or_as_a_prefix() {
     let stream = |ids: &[&str]| {
         verdicts(|run| {
             run.call("w", CallKind::Stream(Duration::ZERO), &["a", "b", "done"])

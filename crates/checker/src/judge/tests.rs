@@ -435,7 +435,7 @@ fn explained_anomalies_have_no_verdict() {
 }
 
 #[test]
-fn a_witness_says_where_replicas_lack_a_slot() {
+fn a_witness_reports_slots_that_replicas_lack() {
     let mut history = History::good();
     history.edit(|event| {
         if let Event::Final { node, rows, .. } = event {

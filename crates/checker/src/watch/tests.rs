@@ -112,7 +112,7 @@ fn a_slot_left_out_is_a_skip() {
 }
 
 #[test]
-fn a_slot_again_or_before_is_repeated() {
+fn a_repeated_or_earlier_slot_is_reported_as_repeated() {
     let mut run = Run::begin();
     run.ack(1..=2);
     [1, 2, 2, 1].into_iter().for_each(|n| run.get(n));
@@ -149,7 +149,7 @@ fn one_draft_in_two_slots_is_duplicated() {
 }
 
 #[test]
-fn memory_is_a_window_of_the_newest_slots() {
+fn only_a_window_of_the_newest_slots_is_remembered() {
     let mut run = Run::with_slots(16);
     run.ack(1..=1_000);
     let (slots, drafts) = {

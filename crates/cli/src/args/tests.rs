@@ -31,7 +31,7 @@ fn every_command_shows_an_example() {
 }
 
 #[test]
-fn every_command_that_a_program_may_read_takes_json() {
+fn every_command_with_machine_readable_output_accepts_json() {
     fn check(command: &clap::Command, path: &str) {
         let own = command.get_subcommands().filter(|c| c.get_name() != "help");
         let own: Vec<_> = own.collect();
@@ -54,7 +54,7 @@ fn every_command_that_a_program_may_read_takes_json() {
 }
 
 #[test]
-fn every_command_is_on_the_page_of_commands() {
+fn every_command_is_documented() {
     fn check(command: &clap::Command, path: &str, page: &str) {
         let own = command.get_subcommands();
         let own = own.filter(|c| c.get_name() != "help" && !c.is_hide_set());

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drain_is_done_when_the_node_leads_nothing_that_it_could_lead() {
+    fn a_drain_waits_for_led_and_leaderless_shards() {
         let view = |shards| Overview {
             shards,
             ..Overview::default()
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_gone_when_no_shard_has_it_and_the_view_says_so() {
+    fn a_node_is_gone_when_it_has_no_replica_and_the_view_marks_it_removed() {
         let mut view = Overview {
             shards: vec![row(Some(2), &[2, 3], &[1])],
             ..Overview::default()

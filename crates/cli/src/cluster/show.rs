@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_two_tables() {
+    fn a_cluster_is_shown_as_two_tables() {
         let text = "\
 NODE  NAME   GEN  STATE   EDGE     GRPC     PEER     VERSION
 1     alpha  3    active  h1:8080  h1:9090  h1:7070  0.1.0

@@ -117,7 +117,7 @@ fn is_locked(dir: &Path) -> bool {
 }
 
 #[test]
-fn a_node_whose_disk_fails_ends_though_another_call_hangs() {
+fn a_node_exits_on_disk_failure_even_if_another_call_hangs() {
     let dir = tempfile::tempdir().unwrap();
     let (of_log, of_renewals) = (Faults::default(), Faults::default());
     let disk = FaultyDisk::of(Arc::new(RealDisk), ".wal", of_log.clone());
@@ -143,7 +143,7 @@ fn a_node_whose_disk_fails_ends_though_another_call_hangs() {
 }
 
 #[test]
-fn a_node_that_is_told_to_stop_ends_though_it_cannot_read_its_log() {
+fn a_node_stops_on_request_even_if_it_cannot_read_its_log() {
     let dir = tempfile::tempdir().unwrap();
     let faults = Faults::default();
     let hung = faults.hold(Operation::Create);

@@ -125,7 +125,7 @@ fn a_wrong_join_names_the_flag() {
 }
 
 #[test]
-fn each_topic_can_begin_at_a_place_of_its_own() {
+fn each_topic_can_have_its_own_start_position() {
     let of = |transport| {
         let topics = ["news", "chat", "log", "--transport", transport];
         let from = ["--from", "7-42", "--from", "earliest", "--from", "latest"];

@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_that_the_bytes_cannot_hold_is_pointed_out() {
+    fn a_message_limit_that_exceeds_the_byte_limit_causes_a_warning() {
         let warning = after(Some(20_000), None).unwrap();
         assert!(warning.contains("set --retain-bytes 5MiB"), "{warning}");
         assert_eq!(after(Some(20_000), Some(5 << 20)), None);

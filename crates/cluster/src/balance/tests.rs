@@ -122,7 +122,7 @@ impl Story {
 }
 
 #[test]
-fn in_calm_one_a_second_goes_back_and_then_none() {
+fn a_stable_cluster_moves_back_one_leadership_per_second_until_balanced() {
     let mut story = Story::of(3);
     assert_eq!(story.rounds(0, 100), [], "all are where they should be");
     (0..3).for_each(|shard| story.stray(shard));
@@ -134,7 +134,7 @@ fn in_calm_one_a_second_goes_back_and_then_none() {
 }
 
 #[test]
-fn what_takes_long_between_nodes_far_apart_is_no_unrest() {
+fn high_latency_between_nodes_does_not_count_as_instability() {
     let mut story = Story::of(3);
     (0..3).for_each(|shard| story.stray(shard));
     let (mut asked, mut done) = (Vec::new(), BTreeMap::new());
@@ -158,7 +158,7 @@ fn what_takes_long_between_nodes_far_apart_is_no_unrest() {
 }
 
 #[test]
-fn an_election_or_a_silent_or_leaving_node_ends_the_calm() {
+fn an_election_or_a_silent_or_leaving_node_pauses_balancing() {
     let mut story = Story::of(3);
     story.stray(0);
     assert_eq!(story.rounds(0, 29), []);
@@ -177,7 +177,7 @@ fn an_election_or_a_silent_or_leaving_node_ends_the_calm() {
 }
 
 #[test]
-fn a_leadership_that_does_not_stay_is_not_tossed_to_and_fro() {
+fn a_leadership_that_does_not_stick_is_not_moved_repeatedly() {
     let mut story = Story::of(1);
     story.stray(0);
     assert_eq!(story.rounds(0, 31), [(30, 0)]);
@@ -197,7 +197,7 @@ fn a_leadership_that_does_not_stay_is_not_tossed_to_and_fro() {
 }
 
 #[test]
-fn a_node_with_a_slow_disk_hands_its_shards_to_those_that_lead_least_and_gets_them_back() {
+fn a_node_with_a_slow_disk_hands_its_shards_to_the_least_loaded_nodes_and_gets_them_back() {
     let mut story = Story::of(12);
     let lead = |story: &Story| {
         let mut led = [0; 3];
@@ -228,7 +228,7 @@ fn a_node_with_a_slow_disk_hands_its_shards_to_those_that_lead_least_and_gets_th
 }
 
 #[test]
-fn nobody_who_is_far_behind_or_full_is_a_successor() {
+fn a_lagging_or_full_node_is_not_chosen_as_successor() {
     let mut story = Story::of(1);
     story.stray(0);
     story.behind = MAX_BEHIND;
@@ -241,7 +241,7 @@ fn nobody_who_is_far_behind_or_full_is_a_successor() {
 }
 
 #[test]
-fn a_shard_that_moves_is_no_calm() {
+fn a_moving_shard_pauses_balancing() {
     let mut story = Story::of(2);
     story.stray(0);
     story.rounds(0, 20);

@@ -86,7 +86,7 @@ fn ids(ids: &[u64]) -> BTreeSet<ReplicaId> {
 }
 
 #[test]
-fn every_node_learns_and_three_vote() {
+fn every_node_is_a_learner_and_three_are_voters() {
     let view = view(5);
     let step = next_step(&view, &status(&[1, 2, 3], &[], &[]), ReplicaId(1));
     assert_eq!(step, Some(Step::Learn(ReplicaId(4))));
@@ -146,7 +146,7 @@ fn a_node_that_was_never_seen_to_start_does_not_vote() {
 }
 
 #[test]
-fn a_replica_on_a_lost_disk_is_let_go_though_none_takes_its_place() {
+fn a_replica_on_a_lost_disk_is_removed_even_without_a_replacement() {
     let mut view = view(3);
     view.apply(&Command::RecordDataLoss { node: NodeId(2) });
     let step = next_step(&view, &status(&[1, 2, 3], &[], &[]), ReplicaId(1));
@@ -159,7 +159,7 @@ fn a_replica_on_a_lost_disk_is_let_go_though_none_takes_its_place() {
 }
 
 #[test]
-fn a_change_that_was_cut_in_the_middle_is_brought_to_its_end() {
+fn an_interrupted_membership_change_is_completed() {
     let joint = Status {
         joint: true,
         ..status(&[1, 2, 3], &[], &[])
@@ -171,7 +171,7 @@ fn a_change_that_was_cut_in_the_middle_is_brought_to_its_end() {
 }
 
 #[test]
-fn a_removed_node_leaves_after_it_votes_no_more() {
+fn a_removed_node_leaves_after_losing_its_vote() {
     let mut view = view(4);
     view.apply(&Command::RemoveNode { node: NodeId(3) });
     let step = next_step(&view, &status(&[1, 2, 3], &[4], &[(4, 0)]), ReplicaId(1));
@@ -181,7 +181,7 @@ fn a_removed_node_leaves_after_it_votes_no_more() {
 }
 
 #[test]
-fn the_vote_of_a_node_that_is_away_passes_to_one_that_answers_and_comes_back_with_it() {
+fn the_vote_of_an_absent_node_moves_to_a_live_one_and_returns_with_it() {
     let view = view(5);
     let all_near = status(&[1, 2, 3], &[4, 5], &[(4, 0), (5, 0)]);
     let step = |silent, away| step_without(&view, &all_near, ReplicaId(1), [silent, away]);
@@ -195,7 +195,7 @@ fn the_vote_of_a_node_that_is_away_passes_to_one_that_answers_and_comes_back_wit
 }
 
 #[test]
-fn a_dead_node_gets_no_vote_of_a_departing_one_and_holds_nothing_up() {
+fn a_dead_node_does_not_get_the_vote_of_a_departing_one_or_block_it() {
     let mut view = view(5);
     view.apply(&Command::Depart {
         node: NodeId(1),

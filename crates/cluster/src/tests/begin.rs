@@ -9,7 +9,7 @@ use fanfare_core::view::Outcome;
 use fanfare_rpc::members::{ReplicaStatus, Stage};
 
 #[tokio::test]
-async fn one_act_makes_a_cluster_and_every_node_holds_its_view() {
+async fn init_creates_a_cluster_and_every_node_gets_its_view() {
     let world = World::of(&THREE, 1);
     let nodes = world.found(4).await;
     for (node, handle) in &nodes {
@@ -32,7 +32,7 @@ async fn one_act_makes_a_cluster_and_every_node_holds_its_view() {
 }
 
 #[tokio::test]
-async fn a_node_alone_is_a_cluster() {
+async fn a_single_node_forms_a_cluster() {
     let world = World::of(&[], 2);
     let node = world.boot("solo");
     let (handle, made) = tokio::join!(node.start(), node.init(16));
@@ -70,7 +70,7 @@ async fn of_five_nodes_three_vote_and_all_hold_the_view() {
 }
 
 #[tokio::test]
-async fn init_wants_all_seeds_empty_and_awake() {
+async fn init_requires_all_seeds_to_be_empty_and_reachable() {
     let world = World::of(&THREE, 13);
     let (n1, n2) = (world.boot("n1"), world.boot("n2"));
     let (s1, s2) = (n1.start(), n2.start());
@@ -109,7 +109,7 @@ async fn init_wants_all_seeds_empty_and_awake() {
 }
 
 #[tokio::test]
-async fn an_init_that_was_cut_short_is_taken_up_again() {
+async fn an_interrupted_init_can_be_resumed() {
     let world = World::of(&THREE, 14);
     let nodes = THREE.map(|name| world.boot(name));
     world.net.lose_adoptions("n3", true);
@@ -131,7 +131,7 @@ async fn an_init_that_was_cut_short_is_taken_up_again() {
 }
 
 #[tokio::test]
-async fn a_shard_that_is_led_is_recorded_as_begun() {
+async fn a_shard_with_a_leader_is_recorded_as_begun() {
     let world = World::of(&THREE, 16);
     let nodes = world.found(3).await;
     let view = nodes[0].1.view().borrow().clone();

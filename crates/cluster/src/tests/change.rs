@@ -37,7 +37,7 @@ async fn a_proposal_finds_the_next_leader_when_the_first_dies() {
 }
 
 #[tokio::test]
-async fn a_proposal_whose_answer_is_lost_is_not_made_twice() {
+async fn a_proposal_whose_response_is_lost_is_not_applied_twice() {
     let world = World::of(&THREE, 22);
     let nodes = world.found(1).await;
     let leader = nodes[0].1.leader().unwrap();
@@ -64,7 +64,7 @@ async fn a_proposal_whose_answer_is_lost_is_not_made_twice() {
 }
 
 #[tokio::test]
-async fn a_leader_that_is_cut_off_from_the_other_voters_alone_asks_who_leads_now() {
+async fn a_leader_partitioned_only_from_the_other_voters_looks_up_the_new_leader() {
     let world = World::of(&THREE, 24);
     let nodes = world.found(1).await;
     let old = nodes[0].1.leader().unwrap();
@@ -83,7 +83,7 @@ async fn a_leader_that_is_cut_off_from_the_other_voters_alone_asks_who_leads_now
 }
 
 #[tokio::test]
-async fn without_a_majority_a_proposal_fails_and_says_what_may_have_become_of_it() {
+async fn without_a_majority_a_proposal_fails_and_reports_its_possible_outcome() {
     let world = World::of(&THREE, 5);
     let mut nodes = world.found(1).await;
     for _ in 0..2 {
@@ -104,7 +104,7 @@ async fn without_a_majority_a_proposal_fails_and_says_what_may_have_become_of_it
 }
 
 #[tokio::test]
-async fn what_nobody_could_take_is_not_proposed_whenever_its_time_is_over() {
+async fn a_proposal_that_no_node_accepted_is_reported_as_not_proposed_at_any_timeout() {
     let world = World::of(&THREE, 25);
     let nodes = world.found(1).await;
     for name in THREE {
@@ -126,7 +126,7 @@ async fn what_nobody_could_take_is_not_proposed_whenever_its_time_is_over() {
 }
 
 #[tokio::test]
-async fn who_answers_late_and_is_not_heard_is_not_taken_for_lost() {
+async fn a_node_with_late_responses_and_no_heartbeats_is_not_considered_lost() {
     let mut world = World::of(&THREE, 80);
     world.call = Duration::from_secs(6);
     let nodes = world.found(1).await;
@@ -139,7 +139,7 @@ async fn who_answers_late_and_is_not_heard_is_not_taken_for_lost() {
 }
 
 #[tokio::test]
-async fn a_silent_node_is_suspected_and_told_so_until_it_is_heard_again() {
+async fn a_silent_node_is_suspected_and_notified_until_its_heartbeats_return() {
     let world = World::of(&THREE, 15);
     let mut nodes = world.found(1).await;
     let (node, handle) = nodes.remove(2);
@@ -159,7 +159,7 @@ async fn a_silent_node_is_suspected_and_told_so_until_it_is_heard_again() {
 }
 
 #[tokio::test]
-async fn a_lost_voter_is_replaced_by_a_node_that_learned() {
+async fn a_lost_voter_is_replaced_by_a_learner() {
     let world = World::of(&["n1", "n2", "n3", "n4"], 18);
     let mut nodes = world.found(2).await;
     let (node, handle) = nodes.remove(1);
@@ -237,7 +237,7 @@ async fn a_replacement_under_the_same_name_is_another_node() {
 }
 
 #[tokio::test]
-async fn an_admission_that_was_cut_short_is_taken_up_again() {
+async fn an_interrupted_admission_can_be_resumed() {
     let world = World::of(&["n1"], 20);
     let nodes = world.found(1).await;
     let first = &nodes[0].1;
@@ -258,7 +258,7 @@ async fn an_admission_that_was_cut_short_is_taken_up_again() {
 }
 
 #[tokio::test]
-async fn a_second_machine_of_a_name_that_is_being_let_in_is_refused() {
+async fn a_second_node_is_refused_while_its_name_is_being_admitted() {
     let world = World::of(&["n1"], 25);
     let nodes = world.found(1).await;
     let first = &nodes[0].1;
@@ -284,7 +284,7 @@ async fn a_second_machine_of_a_name_that_is_being_let_in_is_refused() {
 }
 
 #[tokio::test]
-async fn a_call_for_another_or_from_the_past_is_refused() {
+async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
     let world = World::of(&THREE, 21);
     let mut nodes = world.found(1).await;
     let (node, handle) = nodes.remove(2);
@@ -357,7 +357,7 @@ async fn a_call_for_another_or_from_the_past_is_refused() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_admitted_gets_shards_once_they_are_led() {
+async fn an_admitted_node_gets_shards_once_they_have_leaders() {
     let world = World::of(&THREE, 23);
     let nodes = world.found(4).await;
     let first = &nodes[0].1;

@@ -34,7 +34,7 @@ async fn a_restarted_node_comes_back_with_the_next_generation() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_stopped_as_a_whole_finds_itself_again() {
+async fn a_cluster_recovers_after_a_full_stop() {
     let world = World::of(&THREE, 7);
     let nodes = world.found(2).await;
     let done = nodes[2].1.propose(&policy(77)).await;
@@ -55,7 +55,7 @@ async fn a_cluster_that_stopped_as_a_whole_finds_itself_again() {
 }
 
 #[tokio::test]
-async fn nodes_that_have_moved_find_each_other_by_one_seed_that_is_right() {
+async fn nodes_with_new_addresses_find_each_other_through_one_valid_seed() {
     let mut world = World::of(&THREE, 81);
     for (node, handle) in world.found(1).await {
         node.kill(Some(handle)).await;
@@ -77,7 +77,7 @@ async fn nodes_that_have_moved_find_each_other_by_one_seed_that_is_right() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_alone_says_whom_it_cannot_reach() {
+async fn an_isolated_node_reports_the_peers_it_cannot_reach() {
     let world = World::of(&THREE, 75);
     for (node, handle) in world.found(1).await {
         node.kill(Some(handle)).await;
@@ -93,7 +93,7 @@ async fn a_node_that_is_alone_says_whom_it_cannot_reach() {
 }
 
 #[tokio::test]
-async fn a_node_that_tells_the_others_a_wrong_address_says_so() {
+async fn a_node_reports_that_its_advertised_address_is_wrong() {
     let world = World::of(&THREE, 78);
     let mut nodes = world.found(1).await;
     let (third, handle) = nodes.remove(2);
@@ -120,7 +120,7 @@ async fn a_node_that_tells_the_others_a_wrong_address_says_so() {
 }
 
 #[tokio::test]
-async fn every_node_knows_whose_clock_is_off() {
+async fn every_node_detects_a_skewed_clock() {
     const DAY: u64 = 86_400_000;
     let mut world = World::of(&THREE, 77);
     world.ahead.insert("n3", 3 * DAY);
@@ -137,7 +137,7 @@ async fn every_node_knows_whose_clock_is_off() {
 }
 
 #[tokio::test]
-async fn a_node_that_nobody_has_made_a_cluster_of_says_so() {
+async fn a_node_reports_that_its_cluster_is_not_initialized() {
     let world = World::of(&THREE, 76);
     let nodes = THREE.map(|name| world.boot(name));
     let starting = futures_util::future::join_all(nodes.iter().map(Node::start));
@@ -150,7 +150,7 @@ async fn a_node_that_nobody_has_made_a_cluster_of_says_so() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_lost_its_data_does_not_ask_for_a_new_cluster() {
+async fn a_node_that_lost_its_data_does_not_suggest_init() {
     let world = World::of(&THREE, 81);
     let mut nodes = world.found(1).await;
     let (second, handle) = nodes.remove(1);
@@ -174,7 +174,7 @@ async fn a_node_that_has_lost_its_data_does_not_ask_for_a_new_cluster() {
 }
 
 #[tokio::test]
-async fn a_node_with_a_wiped_disk_says_so_and_does_not_start() {
+async fn a_node_with_a_wiped_disk_is_refused_at_startup() {
     let world = World::of(&THREE, 8);
     let mut nodes = world.found(2).await;
     let (node, handle) = nodes.remove(1);
@@ -196,7 +196,7 @@ async fn a_node_with_a_wiped_disk_says_so_and_does_not_start() {
 }
 
 #[tokio::test]
-async fn a_node_that_lost_its_log_alone_does_not_start_either() {
+async fn a_node_that_lost_only_its_log_is_refused_at_startup() {
     let world = World::of(&THREE, 9);
     let mut nodes = world.found(2).await;
     let (node, handle) = nodes.remove(2);
@@ -237,7 +237,7 @@ async fn a_log_without_its_marker_is_not_touched() {
 }
 
 #[tokio::test]
-async fn a_node_with_the_disk_of_another_does_not_start() {
+async fn a_node_with_the_disk_of_another_node_does_not_start() {
     let world = World::of(&THREE, 11);
     let mut nodes = world.found(2).await;
     for _ in 0..2 {
@@ -267,7 +267,7 @@ async fn a_node_with_the_disk_of_another_does_not_start() {
 }
 
 #[tokio::test]
-async fn a_second_node_of_a_living_name_is_refused_and_harms_nobody() {
+async fn a_second_node_with_the_name_of_a_live_one_is_refused_without_harm() {
     let world = World::of(&["n1", "n2"], 12);
     let nodes = world.found(1).await;
     // This node uses the name n2 at another address, while the real n2 is alive.
@@ -305,7 +305,7 @@ async fn a_drain_is_seen_by_all_and_ends_with_the_next_start() {
 }
 
 #[tokio::test]
-async fn metadata_that_rots_while_a_node_runs_is_replaced_by_what_the_node_knows() {
+async fn corrupt_metadata_of_a_running_node_is_rewritten_from_memory() {
     let mut world = World::of(&THREE, 12);
     // Use a long election timeout, so that the leader does not change before it finds the
     // corruption.
@@ -359,7 +359,7 @@ fn flip(dir: &Path, text: &str) {
 }
 
 #[tokio::test]
-async fn a_node_that_was_made_a_cluster_by_mistake_says_so_once_its_seeds_are_right() {
+async fn a_node_initialized_by_mistake_reports_it_once_its_seeds_are_corrected() {
     let mut world = World::of(&THREE, 84);
     let _others = world.found(1).await;
     world.seeds = Some(Vec::new());

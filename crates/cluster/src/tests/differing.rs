@@ -33,7 +33,7 @@ async fn nodes_name_the_one_whose_metadata_differs() {
 }
 
 #[tokio::test]
-async fn heartbeats_are_made_while_views_are_published() {
+async fn heartbeats_are_built_while_views_are_being_published() {
     let world = World::of(&THREE, 92);
     let nodes = world.found(1).await;
     let (done, finished) = mpsc::channel();

@@ -69,7 +69,7 @@ pub(super) async fn refused(node: Node) -> StartError {
 }
 
 #[tokio::test]
-async fn a_node_without_its_log_does_not_vote_and_goes_on_once_it_is_there() {
+async fn a_node_is_refused_until_its_missing_log_is_restored() {
     let world = World::of(&THREE, 60);
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
@@ -93,7 +93,7 @@ async fn a_node_without_its_log_does_not_vote_and_goes_on_once_it_is_there() {
 }
 
 #[tokio::test]
-async fn a_replica_of_the_metadata_goes_on_without_its_directory() {
+async fn a_metadata_replica_continues_without_its_directory() {
     let world = World::of(&THREE, 61);
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
@@ -102,7 +102,7 @@ async fn a_replica_of_the_metadata_goes_on_without_its_directory() {
 }
 
 #[tokio::test]
-async fn a_node_goes_on_without_the_copy_of_the_view() {
+async fn a_node_starts_without_its_view_hint() {
     let world = World::of(&THREE, 62);
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
@@ -117,7 +117,7 @@ async fn a_node_goes_on_without_the_copy_of_the_view() {
 }
 
 #[tokio::test]
-async fn a_marker_is_put_back_from_the_logs_own_or_from_an_old_copy() {
+async fn a_marker_can_be_restored_from_the_log_directory_or_a_backup() {
     let world = World::of(&THREE, 64);
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
@@ -161,7 +161,7 @@ async fn a_directory_restored_from_a_backup_never_runs() {
 }
 
 #[tokio::test]
-async fn a_copy_is_kept_out_while_its_original_runs() {
+async fn a_copy_is_refused_while_its_original_runs() {
     let world = World::of(&THREE, 66);
     let nodes = world.found(1).await;
     copy(&world.dir("n2"), &world.dir("twin"));
@@ -204,7 +204,7 @@ async fn outdated_twin(world: &World, nodes: &mut Vec<(Node, ClusterHandle)>) ->
 }
 
 #[tokio::test]
-async fn a_copy_that_was_made_of_a_running_node_stays_out_while_that_is_down() {
+async fn a_copy_of_a_running_node_is_refused_while_the_original_is_down() {
     let world = World::of(&THREE, 73);
     let mut nodes = world.found(1).await;
     outdated_twin(&world, &mut nodes).await;
@@ -218,7 +218,7 @@ async fn a_copy_that_was_made_of_a_running_node_stays_out_while_that_is_down() {
 }
 
 #[tokio::test]
-async fn a_copy_stays_out_though_the_others_have_started_again_one_by_one() {
+async fn a_copy_is_refused_after_a_rolling_restart_of_the_other_nodes() {
     let world = World::of(&THREE, 82);
     let mut nodes = world.found(1).await;
     let (last, copied) = outdated_twin(&world, &mut nodes).await;
@@ -234,7 +234,7 @@ async fn a_copy_stays_out_though_the_others_have_started_again_one_by_one() {
 }
 
 #[tokio::test]
-async fn a_copy_that_is_heard_before_anybody_has_judged_it_stays_out_too() {
+async fn a_copy_is_refused_even_if_its_heartbeat_arrives_first() {
     let world = World::of(&THREE, 78);
     let mut nodes = world.found(1).await;
     let (last, _) = outdated_twin(&world, &mut nodes).await;
@@ -259,7 +259,7 @@ async fn a_copy_that_is_heard_before_anybody_has_judged_it_stays_out_too() {
 }
 
 #[tokio::test]
-async fn a_sound_log_is_no_old_copy_whatever_was_put_back_beside_it() {
+async fn a_current_log_is_accepted_with_stale_files_restored_next_to_it() {
     let world = World::of(&THREE, 79);
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
@@ -281,7 +281,7 @@ async fn a_sound_log_is_no_old_copy_whatever_was_put_back_beside_it() {
 }
 
 #[tokio::test]
-async fn a_node_that_renews_its_directory_all_the_time_comes_back_after_every_crash() {
+async fn a_node_that_renews_its_directory_constantly_recovers_from_every_crash() {
     let mut world = World::of(&THREE, 74);
     world.renew = Duration::from_millis(100);
     let mut nodes = world.found(1).await;
@@ -295,7 +295,7 @@ async fn a_node_that_renews_its_directory_all_the_time_comes_back_after_every_cr
 }
 
 #[tokio::test]
-async fn a_copy_that_nobody_could_judge_is_refused_when_it_meets_the_others() {
+async fn a_copy_started_in_isolation_is_refused_on_reconnect() {
     let mut world = World::of(&THREE, 67);
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
@@ -339,7 +339,7 @@ async fn start_alone(world: &mut World, name: &str) {
 }
 
 #[tokio::test]
-async fn a_copy_does_not_pass_for_its_original_after_starts_that_nobody_heard() {
+async fn isolated_restarts_do_not_make_a_stale_copy_acceptable() {
     let mut world = World::of(&THREE, 71);
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
@@ -358,7 +358,7 @@ async fn a_copy_does_not_pass_for_its_original_after_starts_that_nobody_heard() 
 }
 
 #[tokio::test]
-async fn an_empty_directory_does_not_cost_a_node_the_real_one() {
+async fn the_real_directory_is_accepted_after_a_start_with_an_empty_one() {
     let world = World::of(&THREE, 68);
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
@@ -378,7 +378,7 @@ async fn an_empty_directory_does_not_cost_a_node_the_real_one() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_missed_while_it_is_cut_off_says_that_it_is_there() {
+async fn a_partitioned_node_clears_its_data_loss_state_on_reconnect() {
     let world = World::of(&THREE, 69);
     let nodes = world.found(1).await;
     world.net.cut("n2", super::net::Cut::All);
@@ -401,7 +401,7 @@ async fn a_node_that_is_missed_while_it_is_cut_off_says_that_it_is_there() {
 }
 
 #[tokio::test]
-async fn a_replica_of_the_metadata_whose_disk_forgot_gets_a_successor() {
+async fn a_rolled_back_metadata_replica_is_replaced() {
     let world = World::of(&THREE, 70);
     let mut nodes = world.found(1).await;
     let leader = nodes[0].1.leader().unwrap();

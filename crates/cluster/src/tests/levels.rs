@@ -14,7 +14,7 @@ use fanfare_rpc::members::ReplicaStatus;
     clippy::disallowed_methods,
     reason = "what lies on a disk is changed from outside"
 )]
-async fn the_level_rises_with_the_last_node_and_an_older_binary_says_so_and_does_not_start() {
+async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     let mut world = World::of(&THREE, 21);
     let mut nodes = world.found(2).await;
     let raise = Command::SetLevel { level: KNOWN + 1 };
@@ -81,7 +81,7 @@ fn too_old(said: &Result<(), StartError>) {
 }
 
 #[tokio::test]
-async fn a_cluster_of_the_first_level_is_told_nothing_that_its_binaries_cannot_read() {
+async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
     let mut world = World::of(&THREE, 22);
     world.level = 1;
     world.history_budget = 7_000;
@@ -129,7 +129,7 @@ async fn a_budget_that_changes_while_a_node_runs_reaches_the_others() {
 }
 
 #[tokio::test]
-async fn the_first_level_ends_only_when_no_replica_is_on_its_way() {
+async fn raising_to_level_2_is_refused_while_a_replica_moves() {
     let shard = ShardId(0);
     let mut world = World::of(&["n1"], 24);
     world.level = 1;

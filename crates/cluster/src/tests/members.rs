@@ -25,7 +25,7 @@ async fn an_empty_node_that_finds_a_cluster_joins_it() {
 }
 
 #[tokio::test]
-async fn a_new_node_begins_once_it_is_let_in_though_its_question_is_not_answered() {
+async fn an_admitted_node_starts_even_if_its_join_request_gets_no_response() {
     let world = World::of(&THREE, 44).admitting(Admission::Open);
     let _nodes = world.found(1).await;
     for seed in THREE {
@@ -36,7 +36,7 @@ async fn a_new_node_begins_once_it_is_let_in_though_its_question_is_not_answered
 }
 
 #[tokio::test]
-async fn a_cluster_that_is_not_open_lets_nobody_in_by_himself() {
+async fn a_closed_cluster_does_not_admit_nodes_automatically() {
     let world = World::of(&THREE, 41);
     let nodes = world.found(2).await;
     let new = world.boot("n4");
@@ -50,7 +50,7 @@ async fn a_cluster_that_is_not_open_lets_nobody_in_by_himself() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_refused_says_why() {
+async fn a_refused_node_reports_the_reason() {
     let world = World::of(&THREE, 42).admitting(Admission::Open);
     let nodes = world.found(2).await;
     let first = &nodes[0].1;
@@ -125,7 +125,7 @@ async fn move_until_gone(nodes: &[(super::world::Node, ClusterHandle)], node: No
 }
 
 #[tokio::test]
-async fn a_departing_node_gives_all_away_and_is_removed() {
+async fn a_departing_node_gives_up_all_replicas_and_is_removed() {
     let world = World::of(&["n1", "n2", "n3", "n4"], 43);
     let nodes = world.found(4).await;
     let first = &nodes[0].1;

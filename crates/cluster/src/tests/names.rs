@@ -16,7 +16,7 @@ fn is_of_another(why: &StartError) {
 }
 
 #[tokio::test]
-async fn a_node_that_is_led_to_another_cluster_does_not_join_it() {
+async fn a_node_whose_seeds_point_to_another_cluster_does_not_join_it() {
     let mut world = World::of(&THREE, 80).admitting(Admission::Open);
     world.cluster = "prod";
     let nodes = world.found(1).await;
@@ -30,7 +30,7 @@ async fn a_node_that_is_led_to_another_cluster_does_not_join_it() {
 }
 
 #[tokio::test]
-async fn a_member_that_does_not_tell_its_clusters_name_leads_to_those_that_do() {
+async fn a_member_that_reports_no_cluster_name_leads_to_members_that_do() {
     let mut world = World::of(&THREE, 81).admitting(Admission::Open);
     world.cluster = "prod";
     let mut nodes = world.found(1).await;
@@ -47,7 +47,7 @@ async fn a_member_that_does_not_tell_its_clusters_name_leads_to_those_that_do() 
 }
 
 #[tokio::test]
-async fn a_cluster_whose_members_all_keep_silent_lets_nodes_in_as_ever() {
+async fn a_cluster_whose_members_report_no_name_still_admits_nodes() {
     let mut world = World::of(&THREE, 82).admitting(Admission::Open);
     let nodes = world.found(1).await;
     world.cluster = "prod";
@@ -83,7 +83,7 @@ async fn data_is_not_served_under_another_clusters_name() {
 }
 
 #[tokio::test]
-async fn no_cluster_is_made_of_nodes_of_two_names() {
+async fn nodes_with_different_cluster_names_do_not_form_a_cluster() {
     let mut world = World::of(&["n1", "n2"], 84);
     world.cluster = "prod";
     let one = world.boot("n1");

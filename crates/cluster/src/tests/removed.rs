@@ -31,7 +31,7 @@ async fn is_sent_away(world: &World, (node, handle): (Node, ClusterHandle), why:
 }
 
 #[tokio::test]
-async fn a_node_that_was_removed_while_it_was_cut_off_ends_when_it_hears_the_others() {
+async fn a_node_removed_during_a_partition_stops_on_reconnect() {
     let world = World::of(&THREE, 50);
     let mut nodes = world.found(1).await;
     let cut_off = nodes.remove(1);
@@ -68,7 +68,7 @@ async fn a_node_stays_while_the_successor_of_a_lost_replica_does_not_vote() {
 }
 
 #[tokio::test]
-async fn nodes_that_were_given_up_behind_a_partition_are_no_second_cluster() {
+async fn nodes_removed_during_a_partition_do_not_form_a_second_cluster() {
     let world = World::of(&THREE, 51);
     let mut nodes = world.found(1).await;
     let (_first, handle) = nodes.remove(0);
@@ -91,7 +91,7 @@ async fn nodes_that_were_given_up_behind_a_partition_are_no_second_cluster() {
 }
 
 #[tokio::test]
-async fn a_node_of_which_an_operator_was_told_that_it_stays_is_not_removed() {
+async fn a_node_is_not_removed_after_its_removal_was_reported_as_cancelled() {
     let mut world = World::of(&["n1", "n2", "n3", "n4"], 52);
     let (stopped, mut stops) = mpsc::channel(4);
     let go = Arc::new(Semaphore::new(0));
@@ -131,7 +131,7 @@ async fn a_node_of_which_an_operator_was_told_that_it_stays_is_not_removed() {
 
 /// The node is one of its own seeds, so it reaches itself before it has an identity.
 #[tokio::test]
-async fn a_node_that_joins_anew_under_its_old_name_is_nobodys_copy() {
+async fn a_node_that_rejoins_under_its_old_name_is_not_treated_as_a_copy() {
     let world = World::of(&THREE, 59).admitting(Admission::Open);
     let mut nodes = world.found(1).await;
     let (old, handle) = nodes.remove(2);

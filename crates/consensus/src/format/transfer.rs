@@ -132,7 +132,7 @@ mod tests {
     use crate::raft_types::LeaderId;
 
     #[test]
-    fn a_chunk_reads_back_and_no_flipped_bit_does() {
+    fn a_chunk_round_trips_and_any_flipped_bit_is_detected() {
         let body = chunk(GroupId::Shard(ShardId(7)), 4096, b"state");
         let Part::Chunk { group, at, bytes } = read_part(body.clone()).unwrap() else {
             panic!("no chunk");
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_read_back() {
+    fn replies_round_trip() {
         let vote = Vote {
             leader_id: LeaderId {
                 term: 3,

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_without_a_vote_or_a_sign_of_life_is_a_successor() {
+    async fn a_non_voter_or_an_unresponsive_replica_cannot_be_a_successor() {
         let mut cluster = Cluster::of(3).await;
         let (id, _) = cluster.leader(Term(0)).await;
         let silent = ReplicaId(id.0 % 3 + 1);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_follower_hands_nothing_over() {
+    async fn a_follower_cannot_hand_over() {
         let cluster = Cluster::of(3).await;
         let (id, _) = cluster.leader(Term(0)).await;
         let follower = &cluster.members[&ReplicaId(id.0 % 3 + 1)];
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_successor_that_dies_with_the_crown_leaves_it_to_the_third() {
+    async fn the_third_replica_leads_if_the_successor_dies_during_the_handover() {
         let mut cluster = Cluster::of(3).await;
         let (id, term) = cluster.leader(Term(0)).await;
         let leader = &cluster.members[&id];

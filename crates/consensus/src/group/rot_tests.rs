@@ -37,7 +37,7 @@ async fn until_due<M: StateMachine>(group: &Group<M>, wanted: Option<Due>) {
 }
 
 #[tokio::test]
-async fn a_snapshot_takes_the_place_of_a_bad_record_that_is_applied() {
+async fn a_snapshot_replaces_a_corrupt_record_that_was_applied() {
     let (mut cluster, leader, _, numbers) = one_left_behind().await;
     let group = cluster.members[&leader].group.clone();
     let last = group.last_entry().unwrap();
@@ -57,7 +57,7 @@ async fn a_snapshot_takes_the_place_of_a_bad_record_that_is_applied() {
 }
 
 #[tokio::test]
-async fn a_bad_snapshot_costs_nothing_while_the_log_has_all_of_it() {
+async fn a_corrupt_snapshot_loses_nothing_while_the_log_covers_it() {
     let mut cluster = Cluster::of(1).await;
     let (id, _) = cluster.leader(Term(0)).await;
     for number in 1..=20 {
@@ -76,7 +76,7 @@ async fn a_bad_snapshot_costs_nothing_while_the_log_has_all_of_it() {
 }
 
 #[tokio::test]
-async fn a_read_that_fails_once_costs_nothing() {
+async fn a_transient_read_failure_loses_nothing() {
     let (mut cluster, leader, away, numbers) = one_left_behind().await;
     let group = cluster.members[&leader].group.clone();
     let term = group.last_entry().unwrap().term;
@@ -91,7 +91,7 @@ async fn a_read_that_fails_once_costs_nothing() {
 }
 
 #[tokio::test]
-async fn no_snapshot_is_due_for_a_bad_record_that_is_not_applied() {
+async fn a_corrupt_record_that_is_not_applied_triggers_no_snapshot() {
     let cluster = Cluster::of(3).await;
     let (leader, term) = cluster.leader(Term(0)).await;
     cluster.members[&leader].propose(1).await;

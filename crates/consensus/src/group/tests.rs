@@ -13,7 +13,7 @@ use crate::{ConfirmError, Due, ProposeError};
 const FIRST: Term = Term(0);
 
 #[tokio::test]
-async fn what_a_leader_places_every_replica_applies() {
+async fn every_replica_applies_what_the_leader_commits() {
     let cluster = Cluster::of(3).await;
     let (leader, term) = cluster.leader(FIRST).await;
     let leader = &cluster.members[&leader];
@@ -68,7 +68,7 @@ async fn a_follower_and_a_wrong_term_refuse_definitely() {
 }
 
 #[tokio::test]
-async fn a_follower_that_refuses_connections_is_asked_again_with_pauses() {
+async fn a_follower_that_refuses_connections_is_retried_with_backoff() {
     let cluster = Cluster::lasting(3).await;
     let (id, _) = cluster.leader(FIRST).await;
     let leader = &cluster.members[&id];
@@ -84,7 +84,7 @@ async fn a_follower_that_refuses_connections_is_asked_again_with_pauses() {
 }
 
 #[tokio::test]
-async fn an_entry_that_comes_alone_costs_each_follower_one_call() {
+async fn a_single_entry_takes_one_call_per_follower() {
     let cluster = Cluster::of(3).await;
     let (id, _) = cluster.leader(FIRST).await;
     let leader = &cluster.members[&id];
@@ -106,7 +106,7 @@ async fn an_entry_that_comes_alone_costs_each_follower_one_call() {
 }
 
 #[tokio::test]
-async fn a_stopped_leader_is_followed_by_one_that_has_all() {
+async fn a_stopped_leader_is_succeeded_by_an_up_to_date_replica() {
     let mut cluster = Cluster::of(3).await;
     let (old, term) = cluster.leader(FIRST).await;
     for number in [1, 2, 3] {
@@ -125,7 +125,7 @@ async fn a_stopped_leader_is_followed_by_one_that_has_all() {
 }
 
 #[tokio::test]
-async fn a_group_that_stopped_as_a_whole_goes_on_from_its_disks() {
+async fn a_group_recovers_from_its_disks_after_a_full_stop() {
     let mut cluster = Cluster::of(3).await;
     let (leader, term) = cluster.leader(FIRST).await;
     let all: Vec<u64> = (1..=50).collect();
@@ -147,7 +147,7 @@ async fn a_group_that_stopped_as_a_whole_goes_on_from_its_disks() {
 }
 
 #[tokio::test]
-async fn a_leader_alone_does_not_know_and_then_refuses() {
+async fn an_isolated_leader_reports_unknown_outcomes_and_then_refuses() {
     let cluster = Cluster::of(3).await;
     let (id, term) = cluster.leader(FIRST).await;
     let leader = &cluster.members[&id];
@@ -191,7 +191,7 @@ async fn a_leader_alone_does_not_know_and_then_refuses() {
 }
 
 #[tokio::test]
-async fn a_leader_that_nobody_hears_knows_it_whatever_its_wall_clock_says() {
+async fn a_leader_that_nobody_hears_detects_it_regardless_of_its_wall_clock() {
     let cluster = Cluster::of(3).await;
     let (id, _) = cluster.leader(FIRST).await;
     let leader = &cluster.members[&id];
@@ -210,7 +210,7 @@ async fn a_leader_that_nobody_hears_knows_it_whatever_its_wall_clock_says() {
 }
 
 #[tokio::test]
-async fn a_confirmed_leader_has_applied_all_that_was_placed_before() {
+async fn a_confirmed_leader_has_applied_all_earlier_entries() {
     let cluster = Cluster::of(3).await;
     let (id, term) = cluster.leader(FIRST).await;
     let leader = &cluster.members[&id];
@@ -220,7 +220,7 @@ async fn a_confirmed_leader_has_applied_all_that_was_placed_before() {
 }
 
 #[tokio::test]
-async fn a_new_leader_answers_nothing_before_it_knows_what_was_placed() {
+async fn a_new_leader_serves_nothing_before_it_knows_what_was_committed() {
     let mut cluster = Cluster::of(3).await;
     let (old, term) = cluster.leader(FIRST).await;
     cluster.members[&old].propose(1).await;
@@ -244,7 +244,7 @@ async fn a_new_leader_answers_nothing_before_it_knows_what_was_placed() {
 }
 
 #[tokio::test]
-async fn a_new_replica_learns_votes_and_replaces_another() {
+async fn a_new_replica_catches_up_becomes_a_voter_and_replaces_another() {
     let mut cluster = Cluster::of(3).await;
     let (id, term) = cluster.leader(FIRST).await;
     cluster.members[&id].propose(1).await;
@@ -316,7 +316,7 @@ async fn a_removed_replica_leaves_nothing_on_the_disk() {
 }
 
 #[tokio::test]
-async fn a_disk_that_forgot_what_it_acknowledged_is_named_and_its_leader_goes_on() {
+async fn a_follower_that_lost_acknowledged_entries_is_reported_and_the_leader_continues() {
     for empty in [false, true] {
         let mut cluster = Cluster::lasting(3).await;
         let (leader, term) = cluster.leader(FIRST).await;
@@ -357,7 +357,7 @@ async fn a_disk_that_forgot_what_it_acknowledged_is_named_and_its_leader_goes_on
 }
 
 #[tokio::test]
-async fn a_command_is_let_go_by_the_log_once_it_is_applied() {
+async fn the_log_releases_a_command_once_it_is_applied() {
     let cluster = Cluster::of(3).await;
     let (leader, _) = cluster.leader(FIRST).await;
     let all: Vec<u64> = (1..=20).collect();
@@ -375,7 +375,7 @@ async fn a_command_is_let_go_by_the_log_once_it_is_applied() {
 }
 
 #[tokio::test]
-async fn entries_that_crowd_the_logs_index_make_a_snapshot_due() {
+async fn a_large_log_index_triggers_a_snapshot() {
     const BOUND: usize = 64 << 10;
     let cluster = Cluster::sized(1, |options| {
         options.snapshot_after = u64::MAX;
@@ -407,7 +407,7 @@ async fn entries_that_crowd_the_logs_index_make_a_snapshot_due() {
 }
 
 #[tokio::test]
-async fn a_replica_whose_machine_panics_ends_though_no_other_command_comes() {
+async fn a_replica_stops_when_its_state_machine_panics_without_further_commands() {
     let cluster = Cluster::of(1).await;
     let (id, term) = cluster.leader(FIRST).await;
     let group = &cluster.members[&id].group;

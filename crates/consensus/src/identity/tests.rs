@@ -15,7 +15,7 @@ fn dir() -> &'static Path {
 }
 
 #[test]
-fn a_marker_is_made_once_and_counts_starts_over_power_cuts() {
+fn a_marker_is_created_once_and_counts_starts_across_power_cuts() {
     let below = MemDisk::new();
     for start in 0..4 {
         let disk = VolatileDisk::new(Arc::new(below.clone()));
@@ -36,7 +36,7 @@ fn a_marker_is_made_once_and_counts_starts_over_power_cuts() {
 }
 
 #[test]
-fn a_marker_of_another_node_is_named() {
+fn a_marker_of_another_node_is_reported() {
     let disk = MemDisk::new();
     let marker = Identity::create(&disk, dir(), CLUSTER, NODE, DISK).unwrap();
     assert_eq!(marker.expect(dir(), CLUSTER, NODE).unwrap(), marker);
@@ -54,7 +54,7 @@ fn a_marker_of_another_node_is_named() {
 }
 
 #[test]
-fn a_flipped_or_cut_marker_is_corrupt_and_never_missing() {
+fn a_flipped_or_truncated_marker_is_reported_as_corrupt_not_missing() {
     let disk = MemDisk::new();
     Identity::create(&disk, dir(), CLUSTER, NODE, DISK).unwrap();
     let file = disk.open(&dir().join(NAME), Open::Write).unwrap();

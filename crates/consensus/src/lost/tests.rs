@@ -132,7 +132,7 @@ async fn start(
 }
 
 #[tokio::test]
-async fn bad_bytes_cost_the_shards_replica_that_wrote_them_until_it_is_removed() {
+async fn corruption_marks_the_affected_shard_replica_as_lost_until_it_is_removed() {
     let disk = stopped().await;
     flip(&disk, 3);
     for round in 0..2 {
@@ -161,7 +161,7 @@ async fn bad_bytes_cost_the_shards_replica_that_wrote_them_until_it_is_removed()
 }
 
 #[tokio::test]
-async fn nothing_is_begun_anew_from_a_replica_whose_log_was_found_bad_while_it_ran() {
+async fn a_replica_whose_log_became_corrupt_while_running_cannot_seed_a_repair() {
     let store = open(&stopped().await).unwrap();
     let (group, replica) = shard(3);
     assert_eq!(store.last_entry(replica).map(|at| at.index), Some(3));
@@ -171,7 +171,7 @@ async fn nothing_is_begun_anew_from_a_replica_whose_log_was_found_bad_while_it_r
 }
 
 #[tokio::test]
-async fn a_flipped_bit_costs_nobody_anything() {
+async fn a_single_flipped_bit_loses_no_data() {
     let disk = stopped().await;
     let before = all(&disk, Path::new("/data/log"));
     // This includes the metadata replica.
@@ -190,7 +190,7 @@ async fn a_flipped_bit_costs_nobody_anything() {
 }
 
 #[tokio::test]
-async fn what_else_a_lost_replica_has_stays_until_it_is_removed() {
+async fn the_other_files_of_a_lost_replica_stay_until_it_is_removed() {
     let disk = stopped().await;
     flip(&disk, 3);
     let store = open(&disk).unwrap();
@@ -219,7 +219,7 @@ async fn what_else_a_lost_replica_has_stays_until_it_is_removed() {
 }
 
 #[tokio::test]
-async fn records_of_one_that_was_removed_cost_nobody_anything() {
+async fn corrupt_records_of_a_removed_replica_affect_no_other() {
     let disk = stopped().await;
     // A crash removed the replica's directory, and its records are corrupt too.
     for file in disk.list(Path::new("/data/replicas/shard-3-3")).unwrap() {
@@ -237,7 +237,7 @@ async fn records_of_one_that_was_removed_cost_nobody_anything() {
 }
 
 #[tokio::test]
-async fn bad_bytes_of_the_metadata_group_refuse_the_start_and_change_nothing() {
+async fn corruption_in_the_metadata_group_prevents_startup_and_changes_nothing() {
     let disk = stopped().await;
     flip(&disk, 1);
     let before = all(&disk, Path::new(DATA));
@@ -257,7 +257,7 @@ async fn bad_bytes_of_the_metadata_group_refuse_the_start_and_change_nothing() {
 }
 
 #[tokio::test]
-async fn a_bad_snapshot_costs_a_shards_replica_and_is_set_aside() {
+async fn a_corrupt_snapshot_loses_its_shard_replica_and_is_quarantined() {
     let disk = stopped().await;
     // The log has no entry 9, so it cannot replace this snapshot.
     let name = "00000000000000000009-00000000000000000001.snapshot";
@@ -294,7 +294,7 @@ async fn a_bad_snapshot_of_the_metadata_group_is_not_touched() {
 }
 
 #[tokio::test]
-async fn what_nobody_knows_is_put_aside_whole() {
+async fn unknown_replicas_are_put_aside_whole() {
     let disk = stopped().await;
     let dir = Path::new("/data/replicas/shard-4-4");
     let file = disk.open(&dir.join("1-1.snapshot"), Open::Create).unwrap();
@@ -310,7 +310,7 @@ async fn what_nobody_knows_is_put_aside_whole() {
 }
 
 #[tokio::test]
-async fn a_doctor_names_what_is_wrong_and_changes_nothing() {
+async fn the_doctor_reports_faults_and_changes_nothing() {
     let disk = stopped().await;
     let sound = inspect(&disk, Path::new(DATA)).unwrap();
     // The only fault is that this store never had a marker.
@@ -351,7 +351,7 @@ async fn a_doctor_names_what_is_wrong_and_changes_nothing() {
 }
 
 #[test]
-fn a_sector_that_cannot_be_read_is_as_bad_as_wrong_bytes() {
+fn an_unreadable_sector_is_treated_as_corruption() {
     assert!(is_bad_data(&io::Error::from_raw_os_error(5)));
     assert!(is_bad_data(&io::ErrorKind::InvalidData.into()));
     assert!(!is_bad_data(&io::Error::from_raw_os_error(28)));
@@ -369,7 +369,7 @@ async fn a_directory_that_no_node_has_used_has_no_faults() {
 }
 
 #[tokio::test]
-async fn a_lost_marker_comes_back_from_the_log() {
+async fn a_lost_marker_is_restored_from_the_log() {
     let disk = stopped().await;
     let marker = Identity {
         cluster: ClusterId(1),

@@ -92,7 +92,7 @@ fn restore(disk: &dyn Disk, part: &str, kept: &[(PathBuf, Vec<u8>)]) {
 }
 
 #[tokio::test]
-async fn a_log_that_is_gone_is_missed_and_found_again() {
+async fn a_missing_log_is_detected_and_accepted_once_restored() {
     let disk = MemDisk::new();
     assert_eq!(start(&disk).await.unwrap(), None);
     assert_eq!(start(&disk).await.unwrap(), at(0));
@@ -113,7 +113,7 @@ async fn a_log_that_is_gone_is_missed_and_found_again() {
 }
 
 #[tokio::test]
-async fn an_older_copy_of_the_log_is_not_the_log() {
+async fn an_older_copy_of_the_log_is_rejected() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     let old = files(&disk, &dir("log"));
@@ -131,7 +131,7 @@ async fn an_older_copy_of_the_log_is_not_the_log() {
 }
 
 #[tokio::test]
-async fn a_log_that_began_anew_is_not_the_log() {
+async fn a_recreated_log_is_rejected() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     let other = MemDisk::new();
@@ -143,7 +143,7 @@ async fn a_log_that_began_anew_is_not_the_log() {
 }
 
 #[tokio::test]
-async fn the_parts_of_another_node_are_named() {
+async fn files_of_another_node_are_reported() {
     let (disk, other) = (MemDisk::new(), MemDisk::new());
     start(&disk).await.unwrap();
     Identity::create(&other, Path::new(DIR), ClusterId(1), NodeId(9), DiskId(4)).unwrap();
@@ -168,7 +168,7 @@ async fn the_parts_of_another_node_are_named() {
 }
 
 #[tokio::test]
-async fn replicas_that_are_all_gone_are_missed_if_the_log_needs_them() {
+async fn missing_replica_directories_are_reported_if_the_log_needs_them() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     remove(&disk, "replicas");
@@ -195,7 +195,7 @@ async fn replicas_that_are_all_gone_are_missed_if_the_log_needs_them() {
 }
 
 #[tokio::test]
-async fn a_marker_that_rots_costs_nothing() {
+async fn a_corrupt_marker_loses_no_data() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     for part in ["log", "replicas"] {
@@ -208,7 +208,7 @@ async fn a_marker_that_rots_costs_nothing() {
 
 /// Earlier releases wrote only the top-level marker.
 #[tokio::test]
-async fn data_without_markers_inside_gets_them_whenever_the_power_goes() {
+async fn missing_inner_markers_are_written_despite_a_power_cut_at_any_point() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     for part in ["log", "replicas"] {

@@ -74,7 +74,7 @@ fn request(previous: u64, entry: Option<u64>) -> AppendEntriesRequest<Types<Coun
 }
 
 #[tokio::test]
-async fn an_old_answer_does_not_stand_for_a_new_request() {
+async fn an_old_response_is_not_matched_to_a_new_request() {
     let (cluster, world) = (Cluster::of(1).await, Arc::new(World::default()));
     let store = cluster.deps(ReplicaId(1)).store;
     let network = Network {

@@ -38,7 +38,7 @@ async fn refounded(
 }
 
 #[tokio::test]
-async fn a_new_group_has_all_that_the_copy_had_and_grows_again() {
+async fn a_new_group_has_all_data_of_the_copy_and_grows_again() {
     let mut cluster = Cluster::of(3).await;
     let (left, term) = survivor(&mut cluster).await;
     cluster.member(left.0).group.stop().await;
@@ -63,7 +63,7 @@ async fn a_new_group_has_all_that_the_copy_had_and_grows_again() {
 }
 
 #[tokio::test]
-async fn what_was_not_committed_is_carried_over_too() {
+async fn uncommitted_entries_are_carried_over_too() {
     let mut cluster = Cluster::of(3).await;
     let (leader, term) = cluster.leader(FIRST).await;
     cluster.members[&leader].propose(1).await;
@@ -83,7 +83,7 @@ async fn what_was_not_committed_is_carried_over_too() {
 }
 
 #[tokio::test]
-async fn a_replica_that_runs_or_has_nothing_is_no_beginning() {
+async fn a_running_or_empty_replica_cannot_seed_a_new_group() {
     let cluster = Cluster::of(1).await;
     cluster.leader(FIRST).await;
     let running = refounded(&cluster, ReplicaId(1), 9).await;

@@ -80,7 +80,7 @@ fn a_snapshot_with_a_flipped_or_missing_byte_is_refused_and_stays() {
 }
 
 #[test]
-fn only_the_latest_snapshot_stays_and_no_earlier_one_takes_its_place() {
+fn only_the_latest_snapshot_is_kept_and_an_older_one_cannot_replace_it() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let snapshots = open(Arc::clone(&disk)).unwrap();
     let old = write(&snapshots, 3).unwrap();
@@ -94,7 +94,7 @@ fn only_the_latest_snapshot_stays_and_no_earlier_one_takes_its_place() {
 }
 
 #[test]
-fn what_was_being_written_goes_at_the_next_start() {
+fn a_partly_written_snapshot_is_deleted_at_the_next_start() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let snapshots = open(Arc::clone(&disk)).unwrap();
     write(&snapshots, 3).unwrap();
@@ -106,7 +106,7 @@ fn what_was_being_written_goes_at_the_next_start() {
 }
 
 #[test]
-fn a_volume_that_is_full_ends_a_snapshot_and_leaves_the_one_before() {
+fn a_full_volume_aborts_a_snapshot_and_keeps_the_previous_one() {
     let (below, faults) = (MemDisk::new(), Faults::default());
     let disk: Arc<dyn Disk> = Arc::new(FaultyDisk::new(Arc::new(below), faults.clone()));
     let snapshots = open(Arc::clone(&disk)).unwrap();

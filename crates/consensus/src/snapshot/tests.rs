@@ -78,7 +78,7 @@ fn numbers(count: u64) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn who_was_away_too_long_comes_back_by_a_snapshot_and_can_lead() {
+async fn a_long_absent_replica_recovers_from_a_snapshot_and_can_lead() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.start(away).await;
     let member = &cluster.members[&away];
@@ -101,7 +101,7 @@ async fn who_was_away_too_long_comes_back_by_a_snapshot_and_can_lead() {
 }
 
 #[tokio::test]
-async fn a_new_replica_learns_by_a_snapshot() {
+async fn a_new_replica_catches_up_from_a_snapshot() {
     let (mut cluster, leader, _, count) = one_left_behind().await;
     let new = ReplicaId(4);
     cluster.start(new).await;
@@ -134,7 +134,7 @@ async fn a_replica_that_is_a_little_behind_needs_no_snapshot() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_broken_on_the_way_is_sent_again() {
+async fn a_snapshot_corrupted_in_transit_is_sent_again() {
     let (mut cluster, _, away, count) = one_left_behind().await;
     let mut pieces = 0;
     cluster.pieces(move |piece| {
@@ -183,7 +183,7 @@ async fn give(cluster: &Cluster, to: ReplicaId, pieces: Vec<Bytes>) -> Result<Re
 }
 
 #[tokio::test]
-async fn s65_what_is_not_a_whole_snapshot_is_refused_and_changes_nothing() {
+async fn s65_an_incomplete_snapshot_is_refused_and_changes_nothing() {
     let (mut cluster, leader, away, _) = one_left_behind().await;
     let file = cluster.members[&leader]
         .group
@@ -244,7 +244,7 @@ async fn s65_what_is_not_a_whole_snapshot_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_rots_on_the_senders_disk_is_found_and_written_anew() {
+async fn a_snapshot_corrupted_on_the_senders_disk_is_detected_and_rewritten() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.rot(leader);
     assert_eq!(cluster.members[&leader].group.due(), None);
@@ -258,7 +258,7 @@ async fn a_snapshot_that_rots_on_the_senders_disk_is_found_and_written_anew() {
 }
 
 #[tokio::test]
-async fn a_sender_of_an_old_term_is_told_so() {
+async fn a_sender_with_an_old_term_is_rejected() {
     let (mut cluster, leader, away, _) = one_left_behind().await;
     let file = cluster.members[&leader]
         .group
@@ -294,7 +294,7 @@ const STEPS: [Operation; 6] = [
 ];
 
 #[tokio::test]
-async fn a_full_volume_at_any_step_ends_a_snapshot_and_never_the_node() {
+async fn a_full_volume_at_any_step_aborts_the_snapshot_but_not_the_node() {
     let cluster = Cluster::of(1).await;
     let (id, _) = cluster.leader(FIRST).await;
     propose(&cluster, id, 0..100).await;
@@ -333,7 +333,7 @@ async fn a_full_volume_at_any_step_ends_a_snapshot_and_never_the_node() {
 }
 
 #[tokio::test]
-async fn a_crash_at_any_step_of_writing_leaves_everything() {
+async fn a_crash_at_any_step_of_writing_loses_nothing() {
     let mut cluster = Cluster::of(1).await;
     let (id, mut term) = cluster.leader(FIRST).await;
     let mut count = 0;
@@ -354,7 +354,7 @@ async fn a_crash_at_any_step_of_writing_leaves_everything() {
 }
 
 #[tokio::test]
-async fn a_crash_at_any_step_of_installing_leaves_a_replica_that_comes_back() {
+async fn a_replica_recovers_from_a_crash_at_any_step_of_installing() {
     let (mut cluster, leader, away, mut count) = one_left_behind().await;
     let mut crashed = 0;
     for step in STEPS {
@@ -383,7 +383,7 @@ async fn a_crash_at_any_step_of_installing_leaves_a_replica_that_comes_back() {
 }
 
 #[tokio::test]
-async fn a_volume_too_full_to_name_a_received_snapshot_ends_the_node() {
+async fn a_volume_too_full_to_rename_a_received_snapshot_stops_the_node() {
     let (mut cluster, _, away, count) = one_left_behind().await;
     cluster.start(away).await;
     let power = cluster.power(away);
@@ -399,7 +399,7 @@ async fn a_volume_too_full_to_name_a_received_snapshot_ends_the_node() {
 }
 
 #[tokio::test]
-async fn a_sender_that_leaves_while_its_snapshot_is_installed_harms_nobody() {
+async fn a_sender_may_leave_while_its_snapshot_is_installed() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     let snapshots = cluster.members[&leader].group.snapshots().clone();
     let file = snapshots.current().unwrap();
@@ -452,7 +452,7 @@ async fn a_sender_that_leaves_while_its_snapshot_is_installed_harms_nobody() {
 }
 
 #[tokio::test]
-async fn a_replica_that_is_removed_while_its_snapshot_is_written_ends_no_node() {
+async fn removing_a_replica_while_its_snapshot_is_written_does_not_stop_the_node() {
     let cluster = Cluster::of(1).await;
     let (id, _) = cluster.leader(FIRST).await;
     propose(&cluster, id, 0..100).await;

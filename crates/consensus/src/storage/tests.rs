@@ -159,7 +159,7 @@ async fn after_a_failed_sync_nothing_is_acked_and_the_node_is_told_once() {
 }
 
 #[tokio::test]
-async fn a_closed_log_has_all_that_was_submitted_and_vouches_for_it() {
+async fn a_closed_log_contains_everything_submitted_and_marks_it_durable() {
     let below = MemDisk::new();
     let volatile = VolatileDisk::new(Arc::new(below.clone()));
     let store = Store::open(Arc::new(volatile.clone()), "/data", options(), never()).unwrap();
@@ -191,7 +191,7 @@ async fn a_closed_log_has_all_that_was_submitted_and_vouches_for_it() {
 }
 
 #[tokio::test]
-async fn below_the_reserve_there_is_no_room() {
+async fn free_space_below_the_reserve_counts_as_full() {
     let faults = Faults::default();
     let disk = FaultyDisk::new(Arc::new(MemDisk::new()), faults.clone());
     let total = 1 << 40;
@@ -232,7 +232,7 @@ fn held_until(held: Held) -> (mpsc::Sender<()>, thread::JoinHandle<bool>) {
 }
 
 #[tokio::test]
-async fn a_leader_whose_disk_answers_no_read_goes_on_while_a_follower_lags() {
+async fn a_leader_whose_disk_reads_hang_keeps_serving_while_a_follower_lags() {
     let cluster = Cluster::sized(3, |options| options.cache_bytes = 32 << 10);
     let mut cluster = cluster.await;
     let (leader, _) = cluster.leader(Term(0)).await;
@@ -262,7 +262,7 @@ async fn a_leader_whose_disk_answers_no_read_goes_on_while_a_follower_lags() {
 }
 
 #[tokio::test]
-async fn others_run_while_many_entries_are_applied() {
+async fn other_tasks_run_while_many_entries_are_applied() {
     let (_, _, mut machine) = Builder.build().await.unwrap();
     let entries = (0..10_000).map(|index| {
         let log_id = log_id(crate::LogPosition {
@@ -287,7 +287,7 @@ async fn others_run_while_many_entries_are_applied() {
 }
 
 #[tokio::test]
-async fn a_log_whose_thread_panics_fails_all_that_wait_and_tells_the_node() {
+async fn a_panic_of_the_log_thread_fails_all_waiters_and_notifies_the_node() {
     let (on_poison, told) = counted();
     let store = Store::open(Arc::new(MemDisk::new()), "/data", options(), on_poison).unwrap();
     let mut last = Job::new(1, vec![entry(0)]);

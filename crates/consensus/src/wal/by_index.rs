@@ -153,7 +153,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_map(steps in prop::collection::vec(step(), 1..40), from in 0..2_500_u64, to in 0..2_500_u64) {
+        fn behaves_like_a_map(steps in prop::collection::vec(step(), 1..40), from in 0..2_500_u64, to in 0..2_500_u64) {
             let mut map = ByIndex::default();
             let mut plain = BTreeMap::new();
             let mut value = 0;
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_row_of_neighbours_costs_little_more_than_its_values() {
+    fn consecutive_indexes_use_little_more_memory_than_their_values() {
         let mut map = ByIndex::default();
         for index in 0..100_000_u64 {
             map.insert(index, [index; 3]);

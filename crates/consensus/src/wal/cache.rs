@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn who_came_first_goes_first_whosever_it_is() {
+    fn the_oldest_entry_is_evicted_first_across_replicas() {
         let mut cache = Cache::new(usize::MAX);
         fill(&mut cache, 1, 0..10, 1);
         fill(&mut cache, 2, 0..10, 11);
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_let_go_once_it_is_applied_and_its_bytes_stay() {
+    fn an_applied_command_is_released_and_its_bytes_are_kept() {
         let mut cache = Cache::new(usize::MAX);
         fill(&mut cache, 1, 0..1, 1);
         let before = cache.memory();
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_counted_that_is_gone() {
+    fn removed_entries_are_not_counted() {
         let mut cache = Cache::new(usize::MAX);
         fill(&mut cache, 1, 0..10, 1);
         fill(&mut cache, 1, 5..7, 11);

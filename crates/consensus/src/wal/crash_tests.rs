@@ -15,7 +15,7 @@ use crate::testing::{endings, setting};
 const MAX_OUTCOMES: usize = 16;
 
 #[test]
-fn the_power_may_go_at_any_call() {
+fn the_power_may_go_off_at_any_call() {
     let (mut cuts, mut disks) = (0, 0);
     for seed in 1..=setting("FANFARE_CRASH_SEEDS", 8) {
         let told = ScriptedRun::new(seed);
@@ -38,7 +38,7 @@ fn the_power_may_go_at_any_call() {
 }
 
 #[test]
-fn the_power_may_go_again_while_the_log_recovers() {
+fn the_power_may_go_off_again_while_the_log_recovers() {
     let mut disks = 0;
     for seed in 1..=setting("FANFARE_CRASH_SEEDS", 8) {
         let told = ScriptedRun::new(seed);
@@ -66,7 +66,7 @@ fn the_power_may_go_again_while_the_log_recovers() {
 }
 
 #[test]
-fn a_new_directory_is_durable_with_all_that_were_made_above_it() {
+fn a_new_directory_is_durable_with_all_its_new_parents() {
     let disk = JournalDisk::new(Arc::new(MemDisk::new()), Path::new("/")).unwrap();
     create_dir(&disk, Path::new("/srv/fanfare/data/log")).unwrap();
     assert_eq!(disk.cut(disk.calls()).open(), 0);

@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_written_anew_while_its_old_record_is_copied_does_not_get_the_copy() {
+    fn an_entry_rewritten_while_its_old_record_is_copied_does_not_point_to_the_copy() {
         let (old, copied, new) = (
             Place::new(1, 64, 40),
             Place::new(3, 64, 40),

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn one_bit_in_each_record_of_a_stretch_is_found_and_two_in_one_are_not() {
+    fn one_flipped_bit_per_record_is_corrected_but_two_are_not() {
         let all = records();
         let mut bad = all.clone();
         let places = [20, HEAD + 5 + 200, HEAD + 5 + HEAD + 300 + 1];

@@ -50,7 +50,7 @@ fn with_an_idle_one(wal: &mut Wal, size: usize, segments: u64) {
 }
 
 #[test]
-fn who_holds_the_oldest_segment_is_named_and_lets_it_go_by_a_purge() {
+fn the_replica_that_needs_the_oldest_segment_is_reported_and_releases_it_by_a_purge() {
     let mut wal = open(u64::MAX);
     assert_eq!(wal.index().lock().oldest_holder(), None);
     with_an_idle_one(&mut wal, 2_000, 10);
@@ -62,7 +62,7 @@ fn who_holds_the_oldest_segment_is_named_and_lets_it_go_by_a_purge() {
 }
 
 #[test]
-fn at_its_bound_a_log_carries_more_of_who_is_idle() {
+fn a_log_at_its_limit_copies_more_records_of_idle_replicas_forward() {
     let mut wal = open(4 * SEGMENT);
     with_an_idle_one(&mut wal, 900, 20);
     let (_, all) = wal.index().lock().bytes();
@@ -71,7 +71,7 @@ fn at_its_bound_a_log_carries_more_of_who_is_idle() {
 }
 
 #[test]
-fn a_bad_record_in_the_oldest_segment_ends_nobody_and_goes_with_a_purge() {
+fn a_corrupt_record_in_the_oldest_segment_stops_no_replica_and_is_purged() {
     let disk = MemDisk::new();
     let mut wal = open_on(&disk, 2 * SEGMENT, 0);
     let vote = || Record::vote(Bytes::from_static(b"vote"));
@@ -103,7 +103,7 @@ fn a_bad_record_in_the_oldest_segment_ends_nobody_and_goes_with_a_purge() {
 }
 
 #[test]
-fn a_last_stretch_is_counted_in_bytes() {
+fn the_tail_of_a_log_is_measured_in_bytes() {
     let mut wal = open(u64::MAX);
     for index in 0..20 {
         commit(&mut wal, 1, entry(index, 100));

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn the_writer_is_woken_once_and_only_for_what_it_must_do() {
+    fn the_writer_is_woken_once_and_only_when_it_has_work() {
         let mut waiting = Waiting::default();
         assert!(!waiting.push(job(true)), "it is at work");
         waiting.asleep = Asleep::UntilUrgent;

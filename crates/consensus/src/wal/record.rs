@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_reads_back_and_no_flipped_bit_does() {
+    fn a_record_round_trips_and_any_flipped_bit_is_detected() {
         let record = Record::entry(7, 42, 1, Bytes::from_static(b"hello"));
         let mut bytes = Vec::new();
         record.encode(9, 0xABCD, &mut bytes);
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_is_found_amid_rubbish_and_a_payload_cannot_imitate_one() {
+    fn a_mark_is_found_in_garbage_and_a_payload_cannot_imitate_one() {
         let mark = Record::new(RecordKind::Mark, 3, 4096);
         let mut bytes = vec![0xFF; 13];
         mark.encode(0, 1, &mut bytes);

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_whose_directory_was_taken_away_takes_nothing_until_it_is_back() {
+    fn a_log_whose_directory_was_removed_accepts_nothing_until_it_is_back() {
         let root = tempfile::tempdir().unwrap();
         let (dir, aside) = (root.path().join("log"), root.path().join("aside"));
         make(&dir);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_of_a_look_is_no_verdict() {
+    fn a_failed_space_check_does_not_count_as_a_full_disk() {
         let root = tempfile::tempdir().unwrap();
         let (data, aside) = (root.path().join("data"), root.path().join("aside"));
         let dir = data.join("log");

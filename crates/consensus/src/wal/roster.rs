@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_roster_reads_back_and_lists_who_wrote_lately() {
+    fn a_roster_round_trips_and_lists_the_recent_writers() {
         let mut roster = Roster::default();
         roster.note(900, (1, 64), 40);
         roster.note(3, (4, 70), 40);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_roster_of_a_release_is_read_by_this_one() {
+    fn a_roster_from_an_earlier_release_is_readable() {
         let mut roster = Roster::default();
         roster.note(900, (4, 70), 40);
         roster.note(3, (4, 5 << 20), 40);
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_reaches_into_the_segment_before() {
+    fn the_window_extends_into_the_previous_segment() {
         let mut roster = Roster::default();
         roster.note(1, (2, (64 << 20) - 5_000), 40);
         roster.written(40, (2, (64 << 20) - 4_000));

@@ -97,7 +97,7 @@ fn log_of_five() -> (MemDisk, Vec<(u64, Extent)>) {
 }
 
 #[test]
-fn a_bad_byte_costs_the_replica_whose_record_it_is_in_and_no_other() {
+fn a_corrupt_byte_affects_only_the_replica_of_its_record() {
     let (disk, extents) = log_of_five();
     let good = bytes_of(&disk, &segment_path(1));
     let clean = survey(&disk, Path::new(DIR), &BTreeSet::new()).unwrap();
@@ -140,7 +140,7 @@ fn a_bad_byte_costs_the_replica_whose_record_it_is_in_and_no_other() {
 }
 
 #[test]
-fn a_lost_sector_costs_those_who_wrote_there() {
+fn a_lost_sector_affects_only_replicas_with_records_in_it() {
     let (disk, extents) = log_of_five();
     let bad = damaged(&disk, &segment_path(1), |bytes| bytes[512..1024].fill(0));
     let suspects = salvage(&bad);
@@ -158,7 +158,7 @@ fn a_lost_sector_costs_those_who_wrote_there() {
 }
 
 #[test]
-fn a_segments_bad_head_or_length_costs_nobody_anything() {
+fn a_corrupt_header_or_trailing_garbage_loses_nothing_but_truncation_does() {
     let disk = MemDisk::new();
     let mut wal = open(&disk, &BTreeSet::new()).unwrap();
     for index in 0..400 {
@@ -210,7 +210,7 @@ fn suspects_of(disk: &MemDisk, damage: impl FnOnce(&mut Vec<u8>)) -> Option<BTre
 }
 
 #[test]
-fn whose_record_is_bad_is_told_also_in_a_long_buffer_and_before_a_long_record() {
+fn the_affected_replica_is_identified_in_large_commits_and_records() {
     let disk = MemDisk::new();
     let mut wal = open_long(&disk);
     // The very first record is large too.
@@ -226,7 +226,7 @@ fn whose_record_is_bad_is_told_also_in_a_long_buffer_and_before_a_long_record() 
 }
 
 #[test]
-fn a_log_at_rest_tells_whose_records_were_in_any_lost_sector() {
+fn an_idle_log_identifies_the_replicas_for_any_lost_sector() {
     let disk = MemDisk::new();
     let mut wal = open_long(&disk);
     let count = 40;
@@ -240,7 +240,7 @@ fn a_log_at_rest_tells_whose_records_were_in_any_lost_sector() {
 }
 
 #[test]
-fn what_no_roster_tells_of_is_not_guessed() {
+fn affected_replicas_are_unknown_without_a_roster() {
     let disk = MemDisk::new();
     let mut wal = open(&disk, &BTreeSet::new()).unwrap();
     for index in 0..20 {
@@ -260,7 +260,7 @@ fn what_no_roster_tells_of_is_not_guessed() {
 }
 
 #[test]
-fn a_crash_while_a_segment_is_set_aside_is_brought_to_its_end() {
+fn an_interrupted_quarantine_completes_on_restart() {
     let (disk, _) = log_of_five();
     for operation in [
         Operation::Create,

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn work_that_does_not_end_is_known() {
+    fn a_stalled_sync_is_detected() {
         let hand = Arc::new(ManualClock::default());
         let time = SyncTime::by(hand.clone());
         hand.pass(MAX_AGE);

@@ -211,7 +211,7 @@ fn a_torn_tail_is_cut_at_any_byte() {
 }
 
 #[test]
-fn whole_records_behind_a_cut_do_not_come_back() {
+fn intact_records_after_a_torn_one_are_not_recovered() {
     let disk = MemDisk::new();
     let mut wal = open(disk.clone()).unwrap();
     commit(&mut wal, 1, entries(1, 0..5)).unwrap();
@@ -238,7 +238,7 @@ fn whole_records_behind_a_cut_do_not_come_back() {
 }
 
 #[test]
-fn a_flipped_bit_below_a_mark_is_refused_and_named() {
+fn a_flipped_bit_before_a_mark_is_refused_and_reported() {
     let disk = MemDisk::new();
     let mut wal = open(disk.clone()).unwrap();
     commit(&mut wal, 1, entries(1, 0..3)).unwrap();
@@ -295,7 +295,7 @@ fn a_segment_that_is_missing_or_whose_head_is_bad_is_refused() {
 }
 
 #[test]
-fn after_any_failed_write_or_sync_nothing_is_taken_and_a_restart_is_consistent() {
+fn after_any_failed_write_or_sync_nothing_is_accepted_and_a_restart_is_consistent() {
     for operation in [
         Operation::Write,
         Operation::Sync,
@@ -361,7 +361,7 @@ fn a_power_cut_with_blocks_in_any_order_keeps_what_was_acked() {
 }
 
 #[test]
-fn a_start_writes_again_what_it_has_checked_and_not_what_the_disk_gives_then() {
+fn recovery_rewrites_the_bytes_that_it_verified_without_rereading_them() {
     let below = MemDisk::new();
     let mut wal = open(below.clone()).unwrap();
     commit(&mut wal, 1, entries(1, 0..5)).unwrap();
@@ -374,7 +374,7 @@ fn a_start_writes_again_what_it_has_checked_and_not_what_the_disk_gives_then() {
 }
 
 #[test]
-fn segments_go_when_nobody_needs_them_and_idle_replicas_do_not_hold_them() {
+fn unneeded_segments_are_deleted_and_idle_replicas_do_not_retain_them() {
     let disk = MemDisk::new();
     let mut wal = open(disk.clone()).unwrap();
     // An idle replica has one record of each kind, all in the first segment.
@@ -424,7 +424,7 @@ fn a_segment_is_kept_while_its_purge_is_not_durable() {
 }
 
 #[test]
-fn an_entry_is_not_read_from_the_place_of_another() {
+fn an_entry_is_not_read_from_the_location_of_another() {
     let options = WalOptions {
         cache_bytes: 0,
         ..options()

@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_code_says_when_and_what_to_do_in_its_own_words() {
+    fn each_code_has_its_own_cause_and_advice() {
         let mut seen = std::collections::BTreeSet::new();
         for code in Code::ALL {
             let Meaning { when, remedy } = code.meaning();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_of_the_protocols_table_is_here_and_no_other() {
+    fn the_codes_match_the_table_in_the_protocol() {
         let page = include_str!("../../../../docs/protocol.md");
         let (_, table) = page.split_once("| code | HTTP |").unwrap();
         let (table, _) = table.split_once("\n\n").unwrap();

@@ -106,7 +106,7 @@ fn a_key_has_one_slot_for_its_window() {
 }
 
 #[test]
-fn telemetry_with_a_key_each_millisecond_is_taken_for_longer_than_the_window() {
+fn a_thousand_keys_per_second_are_accepted_for_longer_than_the_window() {
     let rules = Rules {
         class: Class::Ephemeral,
         ..Rules::default()
@@ -126,7 +126,7 @@ fn telemetry_with_a_key_each_millisecond_is_taken_for_longer_than_the_window() {
 }
 
 #[test]
-fn an_expectation_is_the_head_or_that_there_is_none() {
+fn an_expectation_matches_the_head_or_an_empty_topic() {
     let mut stream = stream(10);
     let expecting = |expect| Draft {
         expect: Some(expect),
@@ -235,7 +235,7 @@ fn an_idle_stream_resumes_where_it_ended() {
 }
 
 #[test]
-fn new_rules_hold_for_what_is_retained() {
+fn new_rules_apply_to_retained_messages() {
     let mut stream = stream(10);
     for _ in 0..5 {
         stream.append(&draft("x"), 0, 0);

@@ -181,7 +181,7 @@ fn a_message_above_the_limit_of_bytes_stays_until_the_next_one() {
 }
 
 #[test]
-fn a_kept_payload_does_not_hold_the_frame_it_came_in() {
+fn a_retained_payload_does_not_keep_its_frame_alive() {
     let frame = Bytes::from(vec![7_u8; 4_096]);
     let sliced = Content {
         payload: frame.slice(10..20),

@@ -89,7 +89,7 @@ fn the_level_rises_once_all_binaries_know_it_and_older_ones_do_not_start() {
 }
 
 #[test]
-fn what_older_binaries_cannot_read_waits_for_the_level() {
+fn commands_that_older_binaries_cannot_read_wait_for_the_level() {
     let mut view = cluster(4, 1);
     let later = [
         Command::Depart {
@@ -142,7 +142,7 @@ fn a_leaving_replica_is_taken_back_only_from_its_feature_level() {
 }
 
 #[test]
-fn a_placement_means_at_each_level_what_it_meant_when_it_was_taken() {
+fn a_placement_keeps_the_meaning_of_the_level_that_accepted_it() {
     let leaving = |level| {
         let mut view = cluster(4, level);
         let shard = ShardId(0);

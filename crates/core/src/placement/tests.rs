@@ -320,7 +320,7 @@ fn a_shard_that_has_not_begun_stays_where_it_is() {
 }
 
 #[test]
-fn three_vote_in_the_metadata_group_and_a_lost_one_is_replaced_by_the_next() {
+fn the_metadata_group_has_three_voters_and_replaces_a_lost_one() {
     let mut view = cluster(5, 1);
     let voters = |view: &View| {
         meta_voters(view)

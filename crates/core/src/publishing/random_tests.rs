@@ -227,7 +227,7 @@ impl World {
 
 proptest! {
     #[test]
-    fn order_is_kept_and_every_result_is_true(steps in prop::collection::vec(step(), 1..200)) {
+    fn order_is_kept_and_every_result_is_correct(steps in prop::collection::vec(step(), 1..200)) {
         let mut world = World { leader: 1, ..World::default() };
         let mut lanes: BTreeMap<(u64, usize), Vec<u64>> = BTreeMap::new();
         // The drafts of the ordered stream that must not overtake their predecessor.

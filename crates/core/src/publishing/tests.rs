@@ -146,7 +146,7 @@ fn a_redirect_sends_the_rest_of_the_run_again_in_order() {
 }
 
 #[test]
-fn a_new_run_waits_for_the_answers_of_the_old_one() {
+fn a_new_run_waits_for_the_responses_of_the_old_one() {
     let (mut publishing, sent) = sent_to_a(&[false, false]);
     publishing.verdict(ms(1), rerouted(&sent[1], Some(B), 2));
     assert!(take_all(&mut publishing, ms(1), B).is_empty());
@@ -203,7 +203,7 @@ fn a_draft_that_overtook_an_earlier_one_on_a_lost_link_is_not_acked() {
 }
 
 #[test]
-fn the_deadline_tells_whether_something_was_sent() {
+fn the_outcome_at_the_deadline_depends_on_whether_the_draft_was_sent() {
     let (mut publishing, _) = sent_to_a(&[false]);
     publishing.submit(ms(0), 8, SHARD, draft(2, "news", false), ms(5_000));
     publishing.submit(ms(0), 8, ShardId(1), draft(3, "chat", false), ms(5_000));
@@ -358,7 +358,7 @@ fn shutdown_distinguishes_sent_from_unsent_drafts() {
 }
 
 #[test]
-fn a_shard_that_answers_nothing_leaves_room_on_the_link_for_others() {
+fn an_unresponsive_shard_leaves_link_capacity_for_others() {
     let mut publishing = Publishing::default();
     let (hung, well) = (SHARD, ShardId(1));
     let later = ms(60_000);

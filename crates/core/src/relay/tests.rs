@@ -69,7 +69,7 @@ fn a_trimmed_tail_keeps_its_newest_run() {
 }
 
 #[test]
-fn a_tail_takes_what_follows_and_nothing_else() {
+fn a_tail_accepts_only_the_next_run() {
     let mut tail = tail();
     let again = tail.push_run(span((7, 41), (7, 42), 2), "again", 1);
     assert_eq!(again, Err(Misfit::Known));
@@ -84,7 +84,7 @@ fn a_tail_takes_what_follows_and_nothing_else() {
 }
 
 #[test]
-fn a_tail_answers_only_while_it_is_live_and_holds_all() {
+fn a_tail_serves_reads_only_while_it_is_live_and_complete() {
     let mut tail = tail();
     assert_eq!(tail.answer(at(7, 42)), Some(Answer::Recovered(at(7, 42))));
     assert_eq!(tail.answer(at(7, 44)), Some(Answer::Recovered(at(7, 44))));
@@ -131,7 +131,7 @@ fn a_backward_gap_is_delivered_too() {
 }
 
 #[test]
-fn every_head_of_a_topic_that_is_not_there_waits_for_its_first_message() {
+fn any_head_of_a_missing_topic_waits_for_its_first_message() {
     let mut tail = Tail::default();
     tail.reset(at(5, 0));
     assert_eq!(found(&tail, at(5, 0)), "head");
@@ -145,7 +145,7 @@ fn every_head_of_a_topic_that_is_not_there_waits_for_its_first_message() {
 }
 
 #[test]
-fn while_there_is_no_topic_the_counter_moves_on_and_readers_stay_at_head() {
+fn the_counter_of_a_missing_topic_advances_and_readers_stay_at_the_head() {
     let mut tail = Tail::default();
     tail.reset(at(5, 0));
     tail.live = true;

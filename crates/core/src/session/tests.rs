@@ -57,7 +57,7 @@ fn nothing_is_served_before_hello_and_hello_comes_once() {
 }
 
 #[test]
-fn an_id_is_free_again_once_it_is_answered() {
+fn a_request_id_is_free_again_after_its_response() {
     let mut session = session(true);
     session.on_request(Some(1)).unwrap();
     assert_eq!(
@@ -97,7 +97,7 @@ fn a_session_has_a_bounded_number_of_topics_each_once() {
 }
 
 #[test]
-fn an_answer_for_a_topic_that_was_left_is_not_wanted() {
+fn a_response_for_an_unsubscribed_topic_is_ignored() {
     let mut session = session(true);
     session.on_subscribe(&topic("a")).unwrap();
     session.on_unsubscribe(&topic("a")).unwrap();
@@ -192,7 +192,7 @@ fn a_client_that_does_not_respond_times_out_despite_outgoing_traffic() {
 }
 
 #[test]
-fn silence_does_not_count_while_nothing_gets_through() {
+fn the_idle_timeout_pauses_while_output_is_blocked() {
     let mut stuck = session(true);
     let zero = Duration::ZERO;
     assert_eq!(

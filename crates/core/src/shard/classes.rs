@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_pattern_that_reaches_into_an_ephemeral_one_can_end_its_streams() {
+    fn only_a_pattern_that_overlaps_an_ephemeral_one_can_end_its_streams() {
         let live = Some(Class::Ephemeral);
         let old = table(&[("live.>", live), ("news", None)]);
         let ended = |rows: &[(&str, Option<Class>)]| may_end_streams(&old, &table(rows));

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn samples_that_follow_each_other_have_every_topic() {
+    fn consecutive_samples_cover_every_topic() {
         let mut world = World::new();
         for n in 0..9 {
             world.publish(&format!("t{n}"));

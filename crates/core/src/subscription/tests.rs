@@ -161,7 +161,7 @@ fn a_run_that_the_pump_already_delivered_is_ignored() {
 }
 
 #[test]
-fn a_blocked_subscription_is_behind_and_goes_on_inside_the_run() {
+fn a_blocked_subscription_falls_behind_and_resumes_inside_the_run() {
     let (mut tail, mut reader) = (tail_of(0), Reader::with_room(2));
     reader.at = at(7, 0);
     let mut subscription = Subscription::default();
@@ -176,7 +176,7 @@ fn a_blocked_subscription_is_behind_and_goes_on_inside_the_run() {
 }
 
 #[test]
-fn a_gap_of_the_answer_is_the_first_item() {
+fn a_gap_in_the_response_is_the_first_item() {
     let gap = Gap {
         reason: GapReason::Trimmed(TrimmedBy::Age),
         from: at(6, 9),

@@ -18,7 +18,7 @@ fn trace(epoch: u64, used_ms: u64) -> Trace {
 }
 
 #[test]
-fn a_trace_is_found_by_the_name_and_the_secret_it_was_left_under() {
+fn a_trace_is_found_only_with_its_name_and_secret() {
     let mut traces = Traces::default();
     assert_eq!(traces.keep(&SECRET, &name(1), trace(5, 9)), None);
     assert_eq!(traces.get(&SECRET, &name(1)), Some(&trace(5, 9)));

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_has_a_name_of_its_own_until_it_is_deleted() {
+    fn a_key_name_is_unique_until_the_key_is_deleted() {
         let mut view = cluster(1);
         let billing = put(1, key("billing", 0, None));
         let version = done(&mut view, &billing);

@@ -117,7 +117,7 @@ fn a_node_departs_and_is_removed_when_it_holds_nothing() {
 }
 
 #[test]
-fn a_departure_is_taken_back() {
+fn a_departure_can_be_cancelled() {
     let mut view = cluster(4);
     done(&mut view, &depart(2, None));
     let version = done(&mut view, &Command::Stay { node: NodeId(2) });

@@ -123,7 +123,7 @@ mod tests {
     use crate::view::tests::{begin_all, cluster, done, refused, started};
 
     #[test]
-    fn a_disk_that_was_missed_is_taken_back_and_one_that_was_given_up_is_not() {
+    fn a_missing_disk_is_accepted_again_but_an_abandoned_one_is_not() {
         let mut view = cluster(3);
         done(&mut view, &started(2, 1));
         let missed = Command::MissDisk { node: NodeId(2) };
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn disks_are_missed_only_while_every_group_has_a_majority_without_them() {
+    fn disks_are_marked_missing_only_while_every_group_has_a_majority_without_them() {
         let mut view = cluster(5);
         begin_all(&mut view);
         done(&mut view, &Command::MissDisk { node: NodeId(4) });
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_of_the_metadata_that_is_lost_has_a_successor() {
+    fn a_lost_metadata_replica_gets_a_successor() {
         let mut view = cluster(3);
         let lost = |view: &View, node| Command::ReplicasLost {
             node: NodeId(node),

@@ -200,7 +200,7 @@ fn a_node_that_lost_its_data_never_starts_again() {
 }
 
 #[test]
-fn a_lost_replica_gets_a_successor_under_an_id_that_was_never_given() {
+fn a_lost_replica_gets_a_successor_with_a_new_id() {
     let mut view = cluster(3);
     let row = view.shards[1].clone();
     let old = row.on(NodeId(2)).unwrap();
@@ -244,7 +244,7 @@ fn a_drain_ends_with_the_next_start_and_a_late_one_is_refused() {
 }
 
 #[test]
-fn ids_are_never_given_again() {
+fn ids_are_never_reused() {
     let mut view = cluster(4);
     begin_all(&mut view);
     let add = |view: &mut View, name: &str| {
@@ -292,7 +292,7 @@ fn a_name_is_taken_while_its_node_lives() {
 }
 
 #[test]
-fn a_replica_is_taken_back_while_it_leaves_and_has_a_fresh_id_once_it_has_left() {
+fn a_leaving_replica_can_be_reinstated_but_gets_a_new_id_once_it_has_left() {
     let mut view = cluster(4);
     begin_all(&mut view);
     let shard = ShardId(0);

@@ -92,7 +92,7 @@ const PLACES: &[&str] = &[
 ];
 
 #[test]
-fn seeds_keep_every_promise() {
+fn seeds_keep_every_guarantee() {
     let first = setting("FANFARE_MODEL_FIRST", 1);
     let count = setting("FANFARE_MODEL_SEEDS", 200);
     let failures = |seeds: Vec<u64>| {
@@ -134,7 +134,7 @@ fn seeds_keep_every_promise() {
 }
 
 #[test]
-fn a_seed_always_tells_the_same_story() {
+fn a_seed_is_deterministic() {
     for seed in [3, 14, 159] {
         let plan = Plan::new(seed);
         assert!(
@@ -190,7 +190,7 @@ fn a_snapshot_without_keys_is_found() {
 }
 
 #[test]
-fn a_resume_below_the_start_that_is_no_gap_is_found() {
+fn a_resume_below_the_start_without_a_gap_is_found() {
     finds(Sabotage::RecoverBelowStart, &["GAP_UNSIGNALLED"]);
 }
 
@@ -203,7 +203,7 @@ fn an_epoch_used_by_two_leaders_is_found() {
 }
 
 #[test]
-fn a_skip_in_silence_is_found() {
+fn a_silent_skip_is_found() {
     finds(Sabotage::SkipWhenSlow, &["SKIP", "NOT_LIVE"]);
 }
 
@@ -213,7 +213,7 @@ fn a_proposed_draft_that_is_refused_is_found() {
 }
 
 #[test]
-fn a_latest_without_asking_the_leader_is_found() {
+fn a_latest_that_bypasses_the_leader_is_found() {
     finds(Sabotage::LatestFromRelay, &["STALE_HEAD"]);
 }
 
@@ -226,16 +226,16 @@ fn a_replica_with_its_own_clock_is_found() {
 }
 
 #[test]
-fn a_relay_that_begins_at_the_head_in_silence_is_found() {
+fn a_relay_that_silently_starts_at_the_head_is_found() {
     finds(Sabotage::SilentJump, &["NOT_LIVE"]);
 }
 
 #[test]
-fn a_draft_that_passes_those_that_wait_for_a_stream_is_found() {
+fn a_draft_that_overtakes_drafts_waiting_for_a_stream_is_found() {
     finds(Sabotage::PassWaiting, &["PUBLISHER_ORDER"]);
 }
 
 #[test]
-fn a_draft_that_passes_those_in_the_log_is_found() {
+fn a_draft_that_overtakes_drafts_in_the_log_is_found() {
     finds(Sabotage::PassLog, &["PUBLISHER_ORDER"]);
 }

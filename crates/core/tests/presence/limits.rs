@@ -51,7 +51,7 @@ fn a_few_members_with_much_data_are_a_large_topic() {
 }
 
 #[test]
-fn the_more_members_the_fewer_messages() {
+fn larger_topics_send_fewer_updates() {
     for (size, pause) in [(10, 200), (5_000, 1_000), (11_000, 5_000)] {
         let mut world = World::new();
         crowd(&mut world, 0..size, None);
@@ -77,7 +77,7 @@ fn the_more_members_the_fewer_messages() {
 }
 
 #[test]
-fn a_member_among_many_guests_does_not_wait_for_their_pace() {
+fn a_member_change_is_not_slowed_by_many_guests() {
     let mut world = World::new();
     (0..20_000).for_each(|_| world.join(0, "", None));
     world.pass(5_000);
@@ -103,7 +103,7 @@ fn a_full_node_accepts_only_new_connections_of_existing_members() {
 }
 
 #[test]
-fn a_full_leader_says_that_it_leaves_members_out_and_finds_them_once_it_has_room() {
+fn a_full_leader_reports_omitted_members_and_adds_them_once_it_has_capacity() {
     let mut world = World::new();
     world.allow(30_000, 1 << 20);
     crowd(&mut world, 0..200, None);
@@ -118,7 +118,7 @@ fn a_full_leader_says_that_it_leaves_members_out_and_finds_them_once_it_has_room
 }
 
 #[test]
-fn a_stream_that_nobody_reads_gives_its_room_to_another() {
+fn an_unread_stream_releases_its_budget_to_another() {
     let mut world = World::new();
     let read = |world: &mut World, name: &str| {
         let at = (world.now, world.now);
@@ -137,7 +137,7 @@ fn a_stream_that_nobody_reads_gives_its_room_to_another() {
 }
 
 #[test]
-fn a_room_that_has_emptied_gives_up_its_history_once_the_budget_is_used_up() {
+fn an_empty_topic_drops_its_history_once_the_budget_is_used_up() {
     let mut world = World::new();
     let empty = world.rooms.memory().streams;
     let behind = world.stream(|stream| stream.resume_from(Since::Latest).head);
@@ -171,7 +171,7 @@ fn a_list_that_exceeds_the_budget_by_itself_is_not_written_again_and_again() {
 }
 
 #[test]
-fn a_leader_that_has_left_out_one_member_finds_it_without_much_room_and_keeps_its_guests() {
+fn a_leader_that_omitted_one_member_recovers_it_with_little_capacity_and_keeps_its_guests() {
     let mut world = World::new();
     world.join(0, "", None);
     crowd(&mut world, 100..300, None);
@@ -192,7 +192,7 @@ fn a_leader_that_has_left_out_one_member_finds_it_without_much_room_and_keeps_it
 }
 
 #[test]
-fn readers_of_empty_topics_take_no_room_from_members() {
+fn readers_of_empty_topics_use_none_of_the_member_budget() {
     let mut world = World::new();
     world.allow(2_000, 1 << 20);
     for n in 0..100 {
@@ -228,7 +228,7 @@ fn turns(size: usize, guests: usize, pause: u64) -> Vec<Vec<Value>> {
 }
 
 #[test]
-fn no_change_waits_behind_a_list_that_says_nothing_new() {
+fn no_change_waits_behind_an_unchanged_list() {
     for guests in [0, 2_000] {
         for (n, messages) in turns(10, guests, 200).iter().enumerate() {
             assert_eq!(messages[0]["joined"][0]["id"], format!("m{}", 11 + n));
@@ -237,6 +237,6 @@ fn no_change_waits_behind_a_list_that_says_nothing_new() {
 }
 
 #[test]
-fn in_a_large_topic_a_list_is_the_one_message_of_its_turn() {
+fn in_a_large_topic_a_list_is_the_only_message_of_its_interval() {
     assert!(turns(5_000, 0, 1_000).iter().all(|turn| turn.len() == 1));
 }

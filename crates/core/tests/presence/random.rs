@@ -52,7 +52,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn any_claims_in_any_cuts_fold_to_who_is_connected(steps in prop::collection::vec(step(), 0..400)) {
+    fn any_claims_in_any_batches_fold_to_the_connected_members(steps in prop::collection::vec(step(), 0..400)) {
         let mut world = World::new();
         let empty = world.rooms.memory().members;
         let mut connections: Vec<(usize, String)> = Vec::new();

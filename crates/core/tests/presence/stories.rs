@@ -21,7 +21,7 @@ fn anna_and_ben() -> World {
 }
 
 #[test]
-fn the_first_change_comes_at_once_and_the_next_are_gathered() {
+fn the_first_change_is_sent_at_once_and_later_ones_are_batched() {
     let mut world = World::new();
     world.join(0, "an\"na\\", Some(r#"{"name":"Anna"}"#));
     world.pass(0);
@@ -80,7 +80,7 @@ fn a_member_that_leaves_after_a_reload_at_another_node_is_gone_at_once() {
 }
 
 #[test]
-fn the_later_data_of_one_node_wins_however_long_each_was_on_its_way() {
+fn the_later_data_from_one_node_wins_regardless_of_transit_time() {
     let mut world = World::new();
     world.join(0, "anna", Some("1"));
     world.send(0);
@@ -124,7 +124,7 @@ fn a_poll_keeps_a_member_present_despite_node_failure_and_other_leaves() {
 }
 
 #[test]
-fn a_poll_that_a_new_leader_hears_of_ends_no_grace_at_another_node() {
+fn a_poll_reported_to_a_new_leader_ends_no_grace_period_on_another_node() {
     for (polled, connected) in [(0, 2), (2, 0)] {
         let mut world = World::new();
         world.join(connected, "anna", None);
@@ -141,7 +141,7 @@ fn a_poll_that_a_new_leader_hears_of_ends_no_grace_at_another_node() {
 }
 
 #[test]
-fn the_youngest_data_wins_under_every_leader_and_a_join_without_any_keeps_it() {
+fn the_newest_data_wins_under_every_leader_and_a_join_without_data_keeps_it() {
     let mut world = World::new();
     world.join(2, "anna", Some("1"));
     world.pass(1_000);
@@ -167,7 +167,7 @@ fn the_youngest_data_wins_under_every_leader_and_a_join_without_any_keeps_it() {
 }
 
 #[test]
-fn a_new_leader_that_hears_all_nodes_begins_with_a_whole_list_and_knows_whose_grace_runs() {
+fn a_new_leader_that_reaches_all_nodes_starts_with_a_full_list_and_keeps_grace_periods() {
     let mut world = anna_and_ben();
     world.part(0, "anna", LOST);
     world.pass(5_000);
@@ -180,7 +180,7 @@ fn a_new_leader_that_hears_all_nodes_begins_with_a_whole_list_and_knows_whose_gr
 }
 
 #[test]
-fn a_list_settles_while_a_node_is_missing_and_ends_without_those_who_stayed_away() {
+fn a_list_settles_while_a_node_is_missing_and_then_drops_absent_members() {
     let mut world = anna_and_ben();
     world.join(0, "cem", None);
     world.pass(1_000);
@@ -222,7 +222,7 @@ fn a_node_that_returns_before_its_members_does_not_end_the_settling() {
 }
 
 #[test]
-fn a_reader_begins_at_a_list_wherever_it_comes_from() {
+fn a_reader_starts_at_a_full_list_from_any_position() {
     let mut world = anna_and_ben();
     let first = world
         .stream(|stream| stream.resume_from(Since::Latest))
@@ -260,7 +260,7 @@ fn a_reader_begins_at_a_list_wherever_it_comes_from() {
 }
 
 #[test]
-fn pages_give_each_member_once_and_friends_are_found() {
+fn pages_return_each_member_once_and_members_can_be_looked_up() {
     let mut world = World::new();
     (0..250).for_each(|n| world.join(n % 3, &format!("m{n}"), None));
     world.pass(0);

@@ -14,7 +14,7 @@ fn leads(node: NodeId, term: u64) -> Redirect {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_newest_term_is_believed() {
+async fn the_leader_with_the_newest_term_is_used() {
     let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let directory = edge.directory();
     assert_eq!(
@@ -44,7 +44,7 @@ async fn the_newest_term_is_believed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_gone_is_believed_no_more() {
+async fn a_node_that_is_gone_is_no_longer_used_as_leader() {
     let Fixture {
         edge, view: sender, ..
     } = Fixture::open(EdgeConfig::default()).await;
@@ -58,7 +58,7 @@ async fn a_node_that_is_gone_is_believed_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn readers_are_this_node_then_the_leader_then_the_rest() {
+async fn reads_try_this_node_then_the_leader_then_the_rest() {
     let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let directory = edge.directory();
     directory.learn(SHARD, leads(NODES[2], 3));
@@ -67,7 +67,7 @@ async fn readers_are_this_node_then_the_leader_then_the_rest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_search_asks_all_and_needs_no_answer_from_the_silent() {
+async fn a_lookup_asks_all_nodes_and_does_not_wait_for_silent_ones() {
     let Fixture {
         cluster,
         edge,

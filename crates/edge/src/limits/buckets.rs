@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_larger_than_the_burst_is_paid_for_later() {
+    fn a_request_larger_than_the_burst_is_paid_off_later() {
         let mut buckets = Buckets::default();
         let mut take = |ms, count| buckets.take(at(ms), RATE, &1, count);
         assert_eq!(take(0, 20), Ok(()));

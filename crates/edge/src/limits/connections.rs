@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_ends_makes_room() {
+    fn a_closed_connection_frees_its_slot() {
         let connections = Connections::new(1, Vec::new());
         let [one, other] = ["2001:db8::1", "2001:db8::2"].map(|text| text.parse().unwrap());
         let first = connections.admit(one).unwrap();

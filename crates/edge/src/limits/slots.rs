@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_leaves_and_one_enters() {
+    fn a_released_slot_can_be_taken_again() {
         let slots = Slots::new(2);
         let first = slots.take(&"anna").unwrap();
         let second = slots.take(&"anna").unwrap();

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shards_that_answer_nothing_leave_room_for_the_others() {
+    fn unresponsive_shards_leave_capacity_for_the_others() {
         let budget = ByteBudget::new(60);
         let flood = |shard| {
             let one = || {

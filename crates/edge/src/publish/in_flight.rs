@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_refusal_leaders_judge_until_a_later_one_is_placed() {
+    fn after_a_refusal_drafts_go_through_the_leader_until_a_later_one_is_placed() {
         let (stream, news) = (InFlight::default(), topic("news"));
         let (first, second) = (stream.sent(&news), stream.sent(&news));
         stream.answered(&news, second, false, true);

@@ -78,7 +78,7 @@ async fn drafts_of_a_stream_are_placed_in_the_order_of_submission() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_low_on_memory_takes_only_its_allowance() {
+async fn a_node_that_is_low_on_memory_accepts_only_its_allowance() {
     let Fixture {
         cluster,
         edge,
@@ -115,7 +115,7 @@ async fn a_moved_leader_is_followed_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broken_link_tells_keyed_drafts_from_others() {
+async fn a_broken_link_resends_only_keyed_drafts() {
     let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     cluster.set_behavior(LeaderBehavior::ApplySilently);
@@ -157,7 +157,7 @@ async fn a_leader_that_fell_silent_is_left_for_the_new_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_silent_on_one_link_is_sent_to_on_another() {
+async fn a_leader_that_is_silent_on_one_link_is_retried_on_another() {
     let Fixture {
         cluster,
         edge,
@@ -178,7 +178,7 @@ async fn a_leader_that_is_silent_on_one_link_is_sent_to_on_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_draft_at_a_time_with_little_time_leaves_a_silent_link_too() {
+async fn sequential_drafts_with_short_deadlines_also_replace_a_silent_link() {
     let Fixture {
         cluster,
         edge,
@@ -199,7 +199,7 @@ async fn one_draft_at_a_time_with_little_time_leaves_a_silent_link_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_that_answers_others_is_kept_whatever_one_draft_waits_for() {
+async fn a_link_with_other_responses_is_kept_while_one_draft_waits() {
     let Fixture {
         cluster,
         edge,
@@ -242,7 +242,7 @@ async fn without_a_leader_a_draft_ends_in_a_definite_failure_at_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_comes_in_time_serves_what_waited() {
+async fn a_leader_elected_in_time_serves_the_waiting_drafts() {
     let Fixture {
         cluster,
         edge,
@@ -268,7 +268,7 @@ async fn an_unanswered_draft_is_unknown_at_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn too_many_bytes_in_flight_are_overload_and_come_back() {
+async fn too_many_bytes_in_flight_cause_overload_until_they_are_released() {
     let mut config = EdgeConfig::default();
     config.publish.bytes = 1_000;
     let Fixture { cluster, edge, .. } = Fixture::open(config).await;
@@ -289,7 +289,7 @@ async fn too_many_bytes_in_flight_are_overload_and_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ack_none_is_answered_at_once_and_placed_all_the_same() {
+async fn ack_none_returns_at_once_and_is_still_placed() {
     let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     let draft = Draft {
@@ -352,7 +352,7 @@ async fn a_locally_refused_draft_never_reaches_a_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_stops_answers_what_is_in_flight() {
+async fn a_stopping_node_responds_to_drafts_in_flight() {
     let Fixture {
         cluster,
         edge,
@@ -416,7 +416,7 @@ async fn a_process_pause_counts_towards_the_age_of_a_draft() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
+async fn nothing_overtakes_a_temporarily_refused_draft() {
     let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     let send = async |text: &str, in_order: bool| {
@@ -450,7 +450,7 @@ async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_placed_at_once_overtakes_nothing() {
+async fn the_fast_path_overtakes_nothing() {
     let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     let live = |text: &str| Draft {

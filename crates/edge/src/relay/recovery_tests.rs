@@ -64,7 +64,7 @@ async fn a_subscriber_of_a_missing_topic_follows_the_counter_across_leaders() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_counter_of_a_topic_that_never_was_does_not_grow_old_under_one_leader() {
+async fn the_counter_of_a_missing_topic_stays_current_under_one_leader() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let relay = fixture.sessions().relays().lease(&"news".parse().unwrap());
     fixture

@@ -68,7 +68,7 @@ async fn attached(fixture: &Fixture, topics: usize) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crowd_does_not_hold_up_the_other_topics_of_its_worker() {
+async fn a_large_audience_does_not_block_the_other_topics_of_its_worker() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let relays = fixture.sessions().relays().clone();
     let large = relays.lease(&"crowd".parse().unwrap());
@@ -144,7 +144,7 @@ async fn subscribers_of_a_failed_worker_check_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_topics_leave_their_room_to_busy_ones() {
+async fn idle_topics_leave_their_budget_to_busy_ones() {
     let sessions = SessionLimits {
         tail_bytes: 256 << 10,
         ..SessionLimits::default()
@@ -180,7 +180,7 @@ async fn idle_topics_leave_their_room_to_busy_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_is_wanted_twice_is_attached_once() {
+async fn a_topic_requested_twice_is_attached_once() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let relays = fixture.sessions().relays().clone();
     let relay = relays.lease(&"news".parse().unwrap());
@@ -194,7 +194,7 @@ async fn a_topic_that_is_wanted_twice_is_attached_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_of_an_older_term_is_left_though_it_says_nothing() {
+async fn a_silent_leader_of_an_older_term_is_abandoned() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let relays = fixture.sessions().relays().clone();
     let relay = relays.lease(&"news".parse().unwrap());
@@ -218,7 +218,7 @@ async fn a_leader_of_an_older_term_is_left_though_it_says_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_delivery_is_counted_once_for_a_crowd_and_never_for_nobody() {
+async fn a_delivery_is_counted_once_per_audience_and_not_without_subscribers() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let relay = fixture.sessions().relays().lease(&"crowd".parse().unwrap());
     attached(&fixture, 1).await;

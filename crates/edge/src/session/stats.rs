@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_counts_once_and_until_nobody_holds_it() {
+    fn a_session_is_counted_once_until_its_last_handle_is_dropped() {
         let metrics = Arc::<Metrics>::default();
         let session = Arc::new(AnonymousSessionGuard::new(metrics.clone()));
         let actor = session.clone();

@@ -43,7 +43,7 @@ fn count(count: u64) -> RuleLayer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_is_made_described_listed_and_ended_on_its_leader() {
+async fn a_topic_is_created_described_listed_and_deleted_on_its_leader() {
     let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     cluster.elect(Some(NODES[2]));
     let admin = admin(&edge, &Arc::default());
@@ -99,7 +99,7 @@ async fn without_a_leader_there_is_no_quorum_after_a_while() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_that_its_leader_took_and_did_not_answer_is_no_failure() {
+async fn a_change_without_a_response_from_the_leader_is_not_reported_as_failed() {
     let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let admin = admin(&edge, &Arc::default());
     let news: TopicName = "news".parse().unwrap();
@@ -162,7 +162,7 @@ async fn rules_are_checked_and_then_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_no_shard_can_hold_is_refused_with_what_would_fit() {
+async fn a_rule_too_large_for_any_shard_is_refused_with_the_limit() {
     let Fixture { edge, view, .. } = Fixture::open(EdgeConfig::default()).await;
     view.send_modify(|shared| {
         let mut told = fanfare_core::view::View::clone(shared);

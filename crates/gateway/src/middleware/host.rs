@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_host_name_is_a_rebound_one() {
+    fn a_foreign_host_name_is_treated_as_dns_rebinding() {
         let hosts = Hosts::Listed(vec!["push.example".to_owned()]);
         for ours in [
             "push.example",
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_health_check_names_an_address_or_nothing() {
+    fn a_health_check_may_use_an_ip_address_or_no_host() {
         let hosts = Hosts::Listed(vec!["push.example".to_owned()]);
         for address in ["10.0.3.7:8080", "10.0.3.7", "[fd00::7]:8080", ""] {
             assert!(host_allowed(&request(address), &hosts), "{address}");

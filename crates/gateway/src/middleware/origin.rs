@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn by_default_a_page_talks_to_its_own_host() {
+    fn only_the_same_origin_is_allowed_by_default() {
         let same = Origins::SameHost;
         assert!(allowed(&same, "a.example:8080", "http://a.example:8080"));
         assert!(allowed(&same, "a.example", "https://a.example"));
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_comes_without_credentials() {
+    fn a_wildcard_origin_allows_no_credentials() {
         let mut answer = Response::default();
         let origin = Origin::of(&request("x", Some("https://a.example")), &Origins::Any);
         origin.add_cors_headers(&mut answer, &Origins::Any);

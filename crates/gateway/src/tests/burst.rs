@@ -49,7 +49,7 @@ async fn has(socket: &mut Socket, first: Position, count: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_is_there_at_once() {
+async fn a_burst_is_delivered_without_delay() {
     let fixture = fixture().await;
     fixture.cluster.rules(&many(Slow::CatchUp));
     // One client reads everything at once, and the other a little at a time.

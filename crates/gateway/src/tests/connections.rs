@@ -99,7 +99,7 @@ async fn http2_names_the_host_in_its_uri() {
 }
 
 #[tokio::test]
-async fn the_pages_of_a_mode_are_guarded_and_have_the_headers_of_every_answer() {
+async fn extra_pages_are_guarded_and_get_the_common_response_headers() {
     let fixture = fixture_with_host().await;
     let page = axum::Router::new().route("/", axum::routing::get(async || "hi"));
     let pages = fixture.gateway.pages(page);

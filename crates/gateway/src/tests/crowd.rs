@@ -13,7 +13,7 @@ const BOUND: u64 = 64 << 10;
 const ITEM: u64 = 8 << 10;
 
 #[tokio::test(start_paused = true)]
-async fn what_waits_for_slow_readers_is_bounded_and_nothing_is_lost() {
+async fn output_queued_for_slow_readers_is_bounded_and_nothing_is_lost() {
     let config = EdgeConfig {
         sessions: SessionLimits {
             waiting_bytes: BOUND,

@@ -54,7 +54,7 @@ fn request(topic: &str, after: Option<Position>) -> HistoryRequest {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_hears_answers_items_and_the_end() {
+async fn a_call_receives_responses_items_and_the_end() {
     let fixture = opened().await;
     let head = fixture.cluster.publish("news", "1");
     let mut events = subscribe(&fixture, vec![start("news", None)]).await;
@@ -90,7 +90,7 @@ async fn a_call_hears_answers_items_and_the_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_is_not_read_loses_nothing_and_one_that_is_dropped_leaves_nothing() {
+async fn an_unread_call_loses_nothing_and_a_dropped_one_is_cleaned_up() {
     let fixture = opened().await;
     let mut events = subscribe(&fixture, vec![start("news", None)]).await;
     let mut cursors = Vec::new();
@@ -165,7 +165,7 @@ async fn history_comes_in_pages_and_waits_if_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_may_wait_says_where_the_history_begins_now() {
+async fn a_waiting_page_reports_the_current_start_of_the_history() {
     let fixture = opened().await;
     let mut few = RuleTable::default();
     few.version = 1;
@@ -200,7 +200,7 @@ async fn a_page_that_may_wait_says_where_the_history_begins_now() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_may_not_be_read_is_refused_before_anything_is_attached() {
+async fn a_forbidden_topic_is_refused_before_anything_is_attached() {
     let fixture = opened().await;
     let topics = vec![start("news", None), start("$vault", None)];
     let request = SubscribeRequest {

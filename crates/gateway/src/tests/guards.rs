@@ -58,7 +58,7 @@ async fn an_open_node_refuses_credentials_it_cannot_check() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn paths_and_methods_that_are_not_there_are_told() {
+async fn unknown_paths_and_methods_get_an_error() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let answer = fixture.send(Request::get("/v1/nothing"), "").await;
     assert_eq!(
@@ -130,7 +130,7 @@ async fn pages_of_other_origins_neither_publish_nor_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn allowed_pages_read_answers_and_errors() {
+async fn allowed_origins_can_read_responses_and_errors() {
     let listed = vec!["https://app.example".to_owned()];
     let config = GatewayConfig {
         origins: Origins::Listed(listed),
@@ -180,7 +180,7 @@ async fn allowed_pages_read_answers_and_errors() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_that_is_not_ours_is_a_rebound_name() {
+async fn an_unknown_host_is_refused_as_dns_rebinding() {
     let config = GatewayConfig {
         hosts: Hosts::Listed(vec!["push.example".to_owned()]),
         ..GatewayConfig::default()

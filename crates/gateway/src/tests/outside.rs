@@ -24,7 +24,7 @@ fn kept(answer: &Answer) -> (BTreeMap<String, String>, &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_poll_for_everybody_is_the_same_whoever_asks_first() {
+async fn a_public_poll_is_the_same_for_every_client() {
     let page = "https://app.example";
     let listed = |origins: &[&str]| {
         Origins::Listed(origins.iter().map(|origin| (*origin).to_owned()).collect())
@@ -71,7 +71,7 @@ async fn a_poll_for_everybody_is_the_same_whoever_asks_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_length_is_that_of_the_whole_answer_or_is_not_told() {
+async fn content_length_is_exact_or_absent() {
     let fixture = fixture().await;
     fixture.cluster.publish("news", "1");
     for url in [
@@ -101,7 +101,7 @@ async fn a_length_is_that_of_the_whole_answer_or_is_not_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handshake_of_another_version_is_told_ours() {
+async fn a_handshake_with_another_version_gets_the_supported_version() {
     let fixture = fixture().await;
     let old = [
         ("connection", "upgrade"),
@@ -118,7 +118,7 @@ async fn a_handshake_of_another_version_is_told_ours() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_paste_that_is_too_long_is_refused_and_the_session_goes_on() {
+async fn an_oversized_frame_is_refused_and_the_session_continues() {
     let fixture = fixture().await;
     let mut socket = greeted(&fixture).await;
     socket

@@ -62,7 +62,7 @@ async fn a_byte_order_mark_before_json_is_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn json_that_nobody_could_read_is_refused_on_every_way_in() {
+async fn invalid_json_is_refused_on_every_transport() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let deep = format!("{}{}", "[".repeat(10_000), "]".repeat(10_000));
     let detail = "more than 100 levels of lists and objects, at column 101";
@@ -129,7 +129,7 @@ async fn a_batch_that_is_not_ndjson_gets_one_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lines_of_json_have_several_names() {
+async fn ndjson_has_several_content_types() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let line = "{\"topic\":\"news\",\"data\":\"a\"}";
     for (name, status) in [
@@ -143,7 +143,7 @@ async fn lines_of_json_have_several_names() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_text_cut_within_an_emoji_is_placed_as_a_browser_sends_it() {
+async fn text_truncated_inside_an_emoji_is_accepted_as_a_browser_sends_it() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let line = r#"{"topic":"news","data":"see you \ud83d","tags":{"mood":"\ud83d"}}"#;
     let answer = batch(&fixture, line).await;

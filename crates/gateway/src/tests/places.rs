@@ -10,7 +10,7 @@ use super::ws::fixture;
 use fanfare_edge::testing::NODES;
 
 #[tokio::test(start_paused = true)]
-async fn the_first_answer_of_several_carries_the_place_of_the_others() {
+async fn the_first_of_several_responses_carries_the_positions_of_the_other_topics() {
     let fixture = fixture().await;
     let mut both = Cursor::default();
     let topics = ["news", "chat"].map(|name| name.parse::<TopicName>().unwrap());
@@ -37,7 +37,7 @@ async fn the_first_answer_of_several_carries_the_place_of_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_is_refused_for_a_moment_keeps_its_place() {
+async fn a_temporarily_refused_topic_keeps_its_position() {
     let fixture = fixture().await;
     let mut both = Cursor::default();
     let [news, chat] = ["news", "chat"].map(|name| name.parse::<TopicName>().unwrap());

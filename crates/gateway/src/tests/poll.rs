@@ -32,7 +32,7 @@ fn next(answer: &Answer) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_short_poll_and_its_next_ones() {
+async fn short_polls_continue_from_their_cursor() {
     let fixture = opened().await;
     let head = fixture.cluster.publish_all("news", &["1", "2", "3"]);
     let first = get(&fixture, "/v1/poll?topic=news", &[]).await;
@@ -82,7 +82,7 @@ async fn a_short_poll_and_its_next_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_poll_is_cut_by_its_limit_and_goes_on_where_it_was_cut() {
+async fn a_poll_stops_at_its_limit_and_continues_from_there() {
     let fixture = opened().await;
     let texts: Vec<String> = (1..=600).map(|n| n.to_string()).collect();
     fixture.cluster.publish_all(
@@ -110,7 +110,7 @@ async fn a_poll_is_cut_by_its_limit_and_goes_on_where_it_was_cut() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_holds_at_most_a_mebibyte_of_payload() {
+async fn a_response_holds_at_most_a_mebibyte_of_payload() {
     let fixture = opened().await;
     let large = "x".repeat(60_000);
     fixture.cluster.publish_all("a", &[large.as_str(); 12]);
@@ -148,7 +148,7 @@ async fn a_long_poll_waits_for_the_first_item() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_poll_without_news_ends_a_little_before_its_time() {
+async fn an_empty_long_poll_ends_shortly_before_its_timeout() {
     let fixture = opened().await;
     fixture.allow_waiting(10);
     let begin = fixture.deps.clock.now();
@@ -160,7 +160,7 @@ async fn a_long_poll_without_news_ends_a_little_before_its_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wait_is_spent_once() {
+async fn a_long_poll_waits_only_once() {
     let fixture = opened().await;
     fixture.allow_waiting(10);
     let head = fixture.cluster.publish("news", "1");
@@ -180,7 +180,7 @@ async fn a_wait_is_spent_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_poll_passes_a_leader_that_says_nothing() {
+async fn a_long_poll_bypasses_a_silent_leader() {
     let fixture = opened().await;
     fixture.allow_waiting(5);
     let seen = fixture.cluster.publish("news", "1");
@@ -197,7 +197,7 @@ async fn a_long_poll_passes_a_leader_that_says_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_waits_for_a_head_longer_than_five_seconds() {
+async fn a_head_request_times_out_after_five_seconds() {
     let fixture = opened().await;
     fixture.allow_waiting(5);
     fixture.cluster.elect(None);
@@ -235,7 +235,7 @@ async fn a_failed_head_request_fails_its_waiters() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_is_not_there_is_an_empty_poll_and_then_its_first_message() {
+async fn a_missing_topic_gives_an_empty_poll_and_then_its_first_message() {
     let fixture = opened().await;
     let first = get(&fixture, "/v1/poll?topic=later", &[]).await;
     let read = body(&first);
@@ -250,7 +250,7 @@ async fn a_topic_that_is_not_there_is_an_empty_poll_and_then_its_first_message()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gap_alone_is_an_answer() {
+async fn a_gap_alone_completes_a_poll() {
     let fixture = opened().await;
     let at = fixture.cluster.publish("news", "1");
     fixture.cluster.delete("news");
@@ -267,7 +267,7 @@ async fn a_gap_alone_is_an_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn head_says_the_headers_of_the_short_poll() {
+async fn head_returns_the_headers_of_the_short_poll() {
     let fixture = opened().await;
     fixture.cluster.publish("news", "1");
     let full = get(&fixture, "/v1/poll?topic=news&from=earliest", &[]).await;
@@ -284,7 +284,7 @@ async fn head_says_the_headers_of_the_short_poll() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_least_position_is_reached_or_refused() {
+async fn a_minimum_position_is_reached_or_refused() {
     let fixture = opened().await;
     let head = fixture.cluster.publish("news", "1");
     let good = get(
@@ -309,7 +309,7 @@ async fn a_least_position_is_reached_or_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn polls_that_all_may_read_are_cached_if_the_operator_says_so() {
+async fn public_polls_are_cacheable_if_configured() {
     let config = GatewayConfig {
         public_polls: Some(5),
         ..GatewayConfig::default()
@@ -324,7 +324,7 @@ async fn polls_that_all_may_read_are_cached_if_the_operator_says_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_follows_polls_on_and_is_left_alone_without_news() {
+async fn a_following_page_keeps_polling_and_is_unchanged_without_messages() {
     let fixture = opened().await;
     fixture.allow_waiting(2);
     let at = fixture.cluster.publish("news", "2 < 3");
@@ -360,7 +360,7 @@ async fn a_page_that_follows_polls_on_and_is_left_alone_without_news() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_waits_for_a_topic_for_long_comes_back_with_a_young_cursor() {
+async fn a_page_that_waits_long_for_a_topic_gets_a_fresh_cursor() {
     let fixture = opened().await;
     let first = get(&fixture, "/v1/poll?topic=later&format=html&follow=5", &[]).await;
     let url = next(&first);
@@ -387,7 +387,7 @@ async fn a_page_that_waits_for_a_topic_for_long_comes_back_with_a_young_cursor()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_may_not_read_is_told_how_to_be_let_in() {
+async fn an_unauthorized_page_is_told_how_to_authenticate() {
     let fixture = opened().await;
     let url = "/v1/poll?topic=news&format=html";
     let plain = get(&fixture, url, &[("authorization", "Bearer x")]).await;
@@ -397,7 +397,7 @@ async fn a_page_that_may_not_read_is_told_how_to_be_let_in() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_follows_ends_on_what_cannot_pass_and_polls_on_through_the_rest() {
+async fn a_following_page_stops_on_permanent_errors_and_polls_through_temporary_ones() {
     let fixture = opened().await;
     fixture.allow_waiting(5);
     let gone = get(&fixture, "/v1/poll?topic=$vault&format=html&follow=5", &[]).await;
@@ -421,7 +421,7 @@ async fn a_page_that_follows_ends_on_what_cannot_pass_and_polls_on_through_the_r
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_is_opened_without_a_leader_begins_later_where_it_was_to_begin() {
+async fn a_page_opened_without_a_leader_keeps_its_start_position() {
     let fixture = opened().await;
     fixture.allow_waiting(25);
     let at = fixture.cluster.publish("news", "1");

@@ -21,7 +21,7 @@ fn post(uri: &str) -> http::request::Builder {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_publish_is_answered_with_its_position() {
+async fn a_publish_returns_its_position() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let answer = fixture.send(post(NEWS), "hi").await;
     assert_eq!(answer.status, 200);
@@ -61,7 +61,7 @@ async fn ack_none_is_202_and_placed_in_the_background() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_client_has_wrong_is_named_and_nothing_is_placed() {
+async fn a_client_error_is_named_and_nothing_is_placed() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let json = |body: &'static str| (post(NEWS).header("Content-Type", "application/json"), body);
     let cases = [
@@ -212,7 +212,7 @@ async fn refusals_of_the_leader_keep_code_status_outcome_and_advice() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn expectations_and_keys_are_judged_by_the_leader() {
+async fn expectations_and_keys_are_checked_by_the_leader() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let first = "/v1/publish?topic=news&expect=0-0";
     assert_eq!(fixture.send(post(first), "a").await.status, 200);
@@ -229,7 +229,7 @@ async fn expectations_and_keys_are_judged_by_the_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_not_known_in_time_is_504_and_what_was_not_sent_503() {
+async fn an_unknown_outcome_is_504_and_an_unsent_message_is_503() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let url = "/v1/publish?topic=news&timeout=2";
     fixture.cluster.set_behavior(LeaderBehavior::Ignore);
@@ -259,7 +259,7 @@ async fn what_is_not_known_in_time_is_504_and_what_was_not_sent_503() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_body_that_does_not_come_is_408_without_a_body() {
+async fn a_body_timeout_is_408_without_a_body() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let never = futures_util::stream::pending::<Result<Vec<u8>, std::io::Error>>();
     let answer = fixture.send(post(NEWS), Body::from_stream(never)).await;

@@ -9,7 +9,7 @@ use super::client::{Socket, one, subscribed};
 use super::ws::{fixture, many};
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_says_nothing_is_sent_away() {
+async fn a_silent_client_is_disconnected() {
     let fixture = fixture().await;
     fixture.allow_waiting(10);
     let mut silent = Socket::open(&fixture, "/v1/ws").await;
@@ -19,7 +19,7 @@ async fn a_client_that_says_nothing_is_sent_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_is_gone_without_a_word_is_noticed() {
+async fn a_vanished_client_is_detected() {
     let fixture = fixture().await;
     let mut socket = Socket::open(&fixture, "/v1/ws?topic=news&heartbeat=5").await;
     socket.frame().await;
@@ -66,7 +66,7 @@ async fn a_client_that_only_reads_a_busy_topic_is_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_of_a_busy_topic_that_is_gone_without_a_word_is_noticed() {
+async fn a_vanished_client_of_a_busy_topic_is_detected() {
     let fixture = fixture().await;
     let mut socket = Socket::open(&fixture, "/v1/ws?topic=news&heartbeat=5").await;
     socket.frame().await;
@@ -84,7 +84,7 @@ async fn a_client_of_a_busy_topic_that_is_gone_without_a_word_is_noticed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_takes_nothing_is_sent_away() {
+async fn a_client_that_stops_reading_is_disconnected() {
     let fixture = fixture().await;
     fixture.cluster.rules(&many(Slow::CatchUp));
     let mut socket = Socket::with_room(&fixture, "/v1/ws?topic=news", 300).await;

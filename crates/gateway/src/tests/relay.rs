@@ -47,7 +47,7 @@ async fn a_new_leader_is_followed_from_the_last_position() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_time_without_a_leader_is_a_pause_and_no_storm() {
+async fn a_leaderless_period_pauses_delivery_without_a_retry_storm() {
     let fixture = opened().await;
     let mut events = listening(&fixture).await;
     fixture.cluster.elect(None);
@@ -68,7 +68,7 @@ async fn a_time_without_a_leader_is_a_pause_and_no_storm() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_attachment_without_an_answer_begins_again_and_leaves_the_others_alone() {
+async fn an_unanswered_attachment_is_retried_without_affecting_others() {
     let fixture = opened().await;
     let mut events = listening(&fixture).await;
     let other = &neighbour("news");
@@ -94,7 +94,7 @@ async fn an_attachment_without_an_answer_begins_again_and_leaves_the_others_alon
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_that_breaks_is_another_link() {
+async fn a_broken_link_is_replaced() {
     let fixture = opened().await;
     let mut events = listening(&fixture).await;
     for round in 0..5 {
@@ -106,7 +106,7 @@ async fn a_link_that_breaks_is_another_link() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_that_fell_silent_is_left_for_another() {
+async fn a_silent_link_is_replaced() {
     let fixture = opened().await;
     let mut events = listening(&fixture).await;
     hears(&fixture, &mut events, "before").await;
@@ -127,7 +127,7 @@ async fn a_link_that_fell_silent_is_left_for_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_run_lost_on_its_way_is_missed_at_the_next() {
+async fn a_lost_run_is_detected_at_the_next_one() {
     let fixture = opened().await;
     let mut events = listening(&fixture).await;
     fixture.cluster.lose_runs(1);
@@ -143,7 +143,7 @@ async fn a_run_lost_on_its_way_is_missed_at_the_next() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscription_that_died_in_silence_is_found_by_its_digest() {
+async fn a_silently_lost_subscription_is_detected_by_its_digest() {
     let fixture = opened().await;
     fixture.allow_waiting(5);
     let mut events = listening(&fixture).await;
@@ -179,7 +179,7 @@ async fn digests_that_match_leave_everything_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_came_while_nobody_led_is_filled_once_for_all() {
+async fn messages_missed_without_a_leader_are_fetched_once_for_all_sessions() {
     let fixture = opened().await;
     let mut all = Vec::new();
     for _ in 0..20 {
@@ -209,7 +209,7 @@ async fn what_came_while_nobody_led_is_filled_once_for_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hole_too_large_for_the_tail_is_read_by_each_for_itself() {
+async fn each_session_pages_through_a_hole_too_large_for_the_tail() {
     let fixture = opened().await;
     let mut table = RuleTable::default();
     table.version = 1;
@@ -239,7 +239,7 @@ async fn a_hole_too_large_for_the_tail_is_read_by_each_for_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_position_ahead_of_the_topic_is_told_and_left() {
+async fn a_position_ahead_of_the_topic_is_reported_and_reset() {
     let fixture = opened().await;
     let head = fixture.cluster.publish("news", "1");
     let ahead = fanfare_core::position::Position::new(head.epoch.0, 7);
@@ -313,7 +313,7 @@ async fn a_relay_outlives_its_sessions_for_a_while() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn those_who_ask_for_the_head_at_once_share_the_question() {
+async fn concurrent_head_requests_are_coalesced() {
     let fixture = opened().await;
     fixture.cluster.publish("news", "1");
     let polls = (0..50).map(|_| get(&fixture, "/v1/poll?topic=news&from=latest", &[]));
@@ -328,7 +328,7 @@ async fn those_who_ask_for_the_head_at_once_share_the_question() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_says_nothing_is_not_waited_for_without_end() {
+async fn a_request_to_a_silent_leader_times_out() {
     let fixture = opened().await;
     fixture.allow_waiting(5);
     fixture.cluster.mute(NODES[0]);

@@ -18,7 +18,7 @@ async fn fixture() -> Fixture {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_polyfill_goes_on_with_the_last_id_in_its_url() {
+async fn a_polyfill_resumes_from_the_last_id_in_its_url() {
     let fixture = fixture().await;
     let url = "/v1/sse?topic=news&from=earliest";
     let mut stream = Events::open(&fixture, url, &[]).await;
@@ -44,7 +44,7 @@ async fn a_polyfill_goes_on_with_the_last_id_in_its_url() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_says_its_answer_then_what_comes() {
+async fn a_stream_sends_its_subscribe_result_and_then_messages() {
     let fixture = fixture().await;
     let head = fixture.cluster.publish("news", "before");
     let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
@@ -107,7 +107,7 @@ async fn a_browser_that_comes_back_gets_what_it_missed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_trimmed_is_told_as_a_gap() {
+async fn trimmed_messages_are_reported_as_a_gap() {
     let fixture = fixture().await;
     let mut table = RuleTable::default();
     table.version = 1;
@@ -140,7 +140,7 @@ async fn what_was_trimmed_is_told_as_a_gap() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_is_not_there_begins_with_its_first_message() {
+async fn a_missing_topic_starts_with_its_first_message() {
     let fixture = fixture().await;
     let mut events = Events::open(&fixture, "/v1/sse?topic=later", &[]).await;
     let (answer, _, head) = subscribed(events.frame().await);
@@ -159,7 +159,7 @@ async fn a_topic_that_is_not_there_begins_with_its_first_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_that_may_pass_is_a_short_stream_and_another_a_status() {
+async fn a_temporary_refusal_is_a_short_stream_and_a_permanent_one_is_a_status() {
     let fixture = fixture().await;
     fixture.allow_waiting(5);
     fixture.cluster.elect(None);
@@ -191,7 +191,7 @@ async fn a_refusal_that_may_pass_is_a_short_stream_and_another_a_status() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quiet_stream_says_that_it_lives() {
+async fn an_idle_stream_sends_heartbeats() {
     let fixture = fixture().await;
     fixture.allow_waiting(20);
     let mut events = Events::open(&fixture, "/v1/sse?topic=news&heartbeat=5", &[]).await;
@@ -210,7 +210,7 @@ async fn a_quiet_stream_says_that_it_lives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_leaves_tells_every_stream_where_it_stands() {
+async fn a_leaving_node_sends_every_stream_its_cursor() {
     let fixture = fixture().await;
     fixture.allow_waiting(2);
     let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
@@ -307,7 +307,7 @@ fn shown(html: Html, version: u64) -> RuleTable {
 }
 
 #[tokio::test(start_paused = true)]
-async fn html_that_may_not_be_shown_any_more_is_escaped_for_all() {
+async fn html_that_is_no_longer_allowed_is_escaped_for_all() {
     let fixture = fixture().await;
     fixture.cluster.rules(&shown(Html::Verbatim, 1));
     let uri = "/v1/sse?topic=news&format=html";
@@ -371,7 +371,7 @@ async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) ->
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_whose_client_takes_nothing_is_cut() {
+async fn a_stream_whose_client_stops_reading_is_closed() {
     let fixture = fixture().await;
     for uri in ["/v1/sse?topic=news", "/v1/tail?topic=news"] {
         let lived = unread(&fixture, uri, std::future::ready(())).await;
@@ -381,7 +381,7 @@ async fn a_stream_whose_client_takes_nothing_is_cut() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_was_told_its_end_and_takes_nothing_is_cut_too() {
+async fn an_ended_stream_whose_client_stops_reading_is_closed_too() {
     let fixture = fixture().await;
     let drained = async {
         let drained = fixture.edge.drain(Duration::from_secs(1));

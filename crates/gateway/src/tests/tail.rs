@@ -57,7 +57,7 @@ impl Tail {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_line_of_one_topic_says_where_it_stands() {
+async fn each_line_of_a_single_topic_carries_its_cursor() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let first = fixture.cluster.publish("news", "1");
     let mut tail = Tail::open(&fixture, "/v1/tail?topic=news&from=earliest").await;
@@ -85,7 +85,7 @@ async fn each_line_of_one_topic_says_where_it_stands() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quiet_tail_beats_and_a_leaving_node_ends_it() {
+async fn an_idle_tail_sends_heartbeats_and_a_leaving_node_ends_it() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     fixture.allow_waiting(7);
     let mut tail = Tail::open(&fixture, "/v1/tail?topic=a&topic=b&heartbeat=5").await;

@@ -36,7 +36,7 @@ async fn poll(fixture: &Fixture, begins: u64, query: String) -> (Vec<String>, u1
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_of_them_follows_the_topic_and_all_receive() {
+async fn identical_polls_share_one_subscription_and_all_receive() {
     let (fixture, head) = opened().await;
     let polls = (0..50).map(|n| poll(&fixture, n % 3, format!("from={head}&wait=25")));
     let published = async {
@@ -58,7 +58,7 @@ async fn one_of_them_follows_the_topic_and_all_receive() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_waits_for_its_own_time() {
+async fn each_poll_has_its_own_timeout() {
     let (fixture, head) = opened().await;
     let wait = |begins, wait| poll(&fixture, begins, format!("from={head}&wait={wait}"));
     let (first, shorter, longer) = tokio::join!(wait(0, 10), wait(1, 4), wait(1, 20));
@@ -70,7 +70,7 @@ async fn each_waits_for_its_own_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_others_receive_though_the_first_has_gone() {
+async fn the_other_polls_receive_after_the_first_disconnects() {
     let (fixture, head) = opened().await;
     let wait = |begins| poll(&fixture, begins, format!("from={head}&wait=25"));
     let goes = async {
@@ -89,7 +89,7 @@ async fn the_others_receive_though_the_first_has_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_limit_or_other_topics_are_another_wait() {
+async fn polls_with_another_limit_or_other_topics_wait_separately() {
     let (fixture, head) = opened().await;
     let chat = fixture.cluster.publish("chat", "1");
     poll(
@@ -117,7 +117,7 @@ async fn another_limit_or_other_topics_are_another_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_is_told_of_a_gap() {
+async fn each_poll_receives_a_gap() {
     let (fixture, head) = opened().await;
     let wait = |begins| poll(&fixture, begins, format!("from={head}&wait=25"));
     let deleted = async {
@@ -155,7 +155,7 @@ async fn a_poll_at_another_position_gets_its_own_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_are_answered_when_their_node_leaves() {
+async fn all_polls_complete_when_their_node_leaves() {
     let (fixture, head) = opened().await;
     let wait = |begins| poll(&fixture, begins, format!("from={head}&wait=25"));
     let leaves = async {

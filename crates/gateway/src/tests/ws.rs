@@ -113,7 +113,7 @@ async fn topics_of_the_url_need_no_frame() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cursor_of_the_url_is_for_what_is_subscribed_later() {
+async fn a_cursor_in_the_url_applies_to_later_subscriptions() {
     let fixture = fixture().await;
     let seen = fixture.cluster.publish("news", "1");
     let other = fixture.cluster.publish("chat", "1");
@@ -178,7 +178,7 @@ async fn bad_frames_are_read_no_faster_than_they_are_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_resume_inside_a_run_of_the_tail_asks_nobody() {
+async fn a_resume_inside_a_run_of_the_tail_needs_no_request() {
     let fixture = fixture().await;
     let mut keeper = Socket::open(&fixture, "/v1/ws?topic=news").await;
     keeper.frame().await;
@@ -211,7 +211,7 @@ async fn a_resume_inside_a_run_of_the_tail_asks_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bad_frames_are_answered_and_worse_ones_end_the_session() {
+async fn bad_frames_get_errors_and_fatal_ones_end_the_session() {
     let fixture = fixture().await;
     let mut socket = greeted(&fixture).await;
     for (frame, field) in [
@@ -250,7 +250,7 @@ async fn bad_frames_are_answered_and_worse_ones_end_the_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_reader_gets_everything_in_order_and_stops_nobody() {
+async fn a_slow_reader_gets_everything_in_order_and_blocks_no_others() {
     let fixture = fixture().await;
     fixture.cluster.rules(&many(Slow::CatchUp));
     let mut slow = Socket::with_room(&fixture, "/v1/ws?topic=news", 300).await;
@@ -378,7 +378,7 @@ async fn a_close_is_echoed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_asks_and_does_not_read_is_read_no_more_until_it_does() {
+async fn a_client_that_sends_without_reading_gets_backpressure() {
     let fixture = fixture().await;
     let mut socket = Socket::with_room(&fixture, "/v1/ws?topic=news", 1_000).await;
     socket.frame().await;

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_is_explained_by_its_numbers() {
+    fn every_code_has_an_explanation_page() {
         let text = explain(Code::NoQuorum);
         assert!(
             text.contains("HTTP 503")

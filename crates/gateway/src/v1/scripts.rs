@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_page_of_any_origin_imports_the_client_and_asks_for_a_newer_one() {
+    async fn any_origin_can_import_the_client_and_revalidate_it() {
         let fixture = Fixture::open(EdgeConfig::default()).await;
         let page = || {
             let request = Request::get("/v1/client/index.js");

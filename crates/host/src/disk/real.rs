@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_that_is_deleted_moved_or_replaced_is_not_there() {
+    fn a_deleted_moved_or_replaced_directory_is_detected() {
         let root = tempfile::tempdir().unwrap();
         let (dir, aside) = (root.path().join("data"), root.path().join("aside"));
         let disk = RealDisk;
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_one_holders_at_a_time() {
+    fn a_directory_has_one_lock_holder_at_a_time() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk;
         // Locking a directory that was never used does not create a lock file.

@@ -46,7 +46,7 @@ fn texts<const N: usize>(all: &[[Option<&str>; N]]) -> BTreeSet<Vec<Option<Strin
 }
 
 #[test]
-fn what_was_synced_is_there_and_the_rest_in_any_part() {
+fn synced_data_survives_and_unsynced_data_may_survive_in_part() {
     let disk = fresh();
     let file = disk.open(&at("a"), Open::Create).unwrap();
     file.write_all_at(b"one", 0).unwrap();
@@ -62,7 +62,7 @@ fn what_was_synced_is_there_and_the_rest_in_any_part() {
 }
 
 #[test]
-fn a_rename_is_done_or_not_and_names_do_not_wait_for_each_other() {
+fn renames_are_atomic_and_independent() {
     let disk = fresh();
     for (name, text) in [("new", "new"), ("old", "old"), ("name", "was")] {
         let file = disk.open(&at(name), Open::Create).unwrap();
@@ -88,7 +88,7 @@ fn a_rename_is_done_or_not_and_names_do_not_wait_for_each_other() {
 }
 
 #[test]
-fn a_failed_sync_is_not_mended_by_the_next_one() {
+fn a_failed_sync_is_not_repaired_by_the_next_one() {
     let (below, faults) = (MemDisk::new(), Faults::default());
     below.create_dir_all(Path::new(DIR)).unwrap();
     let faulty = FaultyDisk::new(Arc::new(below), faults.clone());
@@ -104,7 +104,7 @@ fn a_failed_sync_is_not_mended_by_the_next_one() {
 }
 
 #[test]
-fn a_directory_that_was_not_synced_goes_with_all_in_it() {
+fn an_unsynced_directory_is_lost_with_its_contents() {
     let disk = fresh();
     disk.create_dir_all(&at("deep/er")).unwrap();
     let file = disk.open(&at("deep/er/a"), Open::Create).unwrap();

@@ -54,7 +54,7 @@ async fn said(stream: &mut Stream, text: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn what_is_written_comes_back_however_much_it_is() {
+async fn data_of_any_size_round_trips() {
     let address = echo(Arc::new(TlsAcceptor::new(&certificate(), None).unwrap())).await;
     for scheme in ["https", "h2s"] {
         let stream = connector().connect(&format!("{scheme}://{address}")).await;
@@ -79,7 +79,7 @@ async fn what_is_written_comes_back_however_much_it_is() {
 }
 
 #[tokio::test]
-async fn a_port_may_take_both_and_counts_who_speaks_no_tls() {
+async fn a_port_may_accept_both_and_counts_plaintext_connections() {
     let count = Arc::new(Cleartext::default());
     let both = TlsAcceptor::new(&certificate(), Some(count.clone())).unwrap();
     let address = echo(Arc::new(both)).await;
@@ -92,7 +92,7 @@ async fn a_port_may_take_both_and_counts_who_speaks_no_tls() {
 }
 
 #[tokio::test]
-async fn who_speaks_the_wrong_language_is_told() {
+async fn a_protocol_mismatch_is_reported() {
     let address = echo(Arc::new(TlsAcceptor::new(&certificate(), None).unwrap())).await;
     let mut plain = TcpConnector.connect(&address).await.unwrap();
     plain.write_all(b"G").await.unwrap();
@@ -135,7 +135,7 @@ async fn who_speaks_the_wrong_language_is_told() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_is_its_own_authority_is_believed_for_its_names() {
+async fn a_self_signed_certificate_is_trusted_for_its_names() {
     let pem = include_str!("../../testdata/alone.pem");
     let alone = Certificate::read(pem, include_str!("../../testdata/alone.key.pem")).unwrap();
     let address = echo(Arc::new(TlsAcceptor::new(&alone, None).unwrap())).await;
@@ -166,7 +166,7 @@ async fn a_certificate_is_replaced_while_connections_live() {
 }
 
 #[test]
-fn what_is_no_certificate_says_what_is_missing() {
+fn an_invalid_certificate_error_says_what_is_missing() {
     let chain = include_str!("../../testdata/node.pem");
     let key = include_str!("../../testdata/node.key.pem");
     let why = |chain, key| {

@@ -119,7 +119,7 @@ fn blocks_of_an_unsynced_write_land_in_any_order() {
 }
 
 #[test]
-fn the_call_told_to_fail_fails_and_no_other() {
+fn only_the_selected_call_fails() {
     let faults = Faults::default();
     let memory = MemDisk::new();
     memory.create_dir_all(Path::new("/d")).unwrap();

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_acks_of_the_protocol_are_ours_byte_for_byte() {
+    fn acks_match_the_protocol_examples() {
         let committed = Receipt {
             topic: topic("news"),
             position: Some(Position::new(7, 42)),

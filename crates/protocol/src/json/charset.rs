@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn what_says_utf8_or_nothing_is_text() {
+    fn utf8_or_no_charset_is_text() {
         assert_eq!(utf8(&"text/plain".parse().unwrap(), b"hi"), Some("hi"));
         for charset in [
             "utf-8",
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_utf8_by_chance_are_no_text() {
+    fn another_charset_is_not_text_even_if_its_bytes_are_valid_utf8() {
         let hello_jp = b"\x1b$B$3$s\x1b(B";
         assert_eq!(text("iso-2022-jp", hello_jp), None);
         assert_eq!(text("utf-16le", b"h\0i\0"), None);

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn other_encodings_are_called_by_their_name() {
+    fn other_encodings_are_named_in_the_error() {
         let wide: Vec<u8> = "{\"a\":1}"
             .encode_utf16()
             .flat_map(u16::to_le_bytes)
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn json_has_a_depth() {
+    fn json_depth_is_limited() {
         let nested = |levels: usize| format!("{}1{}", "[".repeat(levels), "]".repeat(levels));
         assert_eq!(fault(nested(JSON_DEPTH).as_bytes()), None);
         assert_eq!(
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_object_is_called_by_its_kind() {
+    fn a_value_that_is_not_an_object_is_named_by_its_type() {
         for (json, detail) in [
             ("[]", "this is a list"),
             ("\"a\"", "this is a string"),
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_line_tells_what_is_not_lines() {
+    fn the_first_line_reveals_input_that_is_not_ndjson() {
         for first in ["[", "[{\"topic\":\"a\"}]", "```json", "```", "{"] {
             assert!(no_lines(first.as_bytes()).is_some(), "{first}");
         }

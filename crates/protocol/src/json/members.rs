@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_taken_by_name_and_the_rest_is_told() {
+    fn members_are_taken_by_name_and_the_rest_are_reported() {
         let mut members = Members::read(br#" {"a":"x\u0041","n":7,"b":true,"z":{ }} "#).unwrap();
         assert_eq!(members.text("a").unwrap().as_deref(), Some("xA"));
         assert_eq!(members.number("n").unwrap(), Some(7));
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn the_beginning_of_an_object_has_its_first_members() {
+    fn a_truncated_object_yields_its_first_members() {
         let (mut begun, whole) = Members::begun(br#"{"type":"publish","id":3,"data":"lon"#);
         assert!(!whole);
         assert_eq!(begun.number("id").unwrap(), Some(3));
@@ -321,13 +321,13 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_no_part_of_an_object() {
+    fn a_byte_order_mark_before_an_object_is_ignored() {
         let mut members = Members::read(b"\xef\xbb\xbf{\"n\":7}").unwrap();
         assert_eq!(members.number("n").unwrap(), Some(7));
     }
 
     #[test]
-    fn a_repeated_member_is_told_by_its_name() {
+    fn a_duplicate_member_is_named() {
         let mut members = Members::read(br#"{"a":1,"\u0061":2}"#).unwrap();
         assert_eq!(members.number("a").unwrap(), Some(1));
         assert_eq!(

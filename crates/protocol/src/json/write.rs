@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn white_space_goes_and_spelling_stays() {
+    fn minifying_removes_white_space_and_keeps_literals() {
         assert_eq!(
             minified(
                 " { \"a\" : [ 1.0e5 , -0 , 1E+2 ],\r\n\t\"b c\" : \"\\u00e9 \\\" x\\\\\" } \n"
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn times_have_milliseconds_and_an_end() {
+    fn times_have_milliseconds_and_an_upper_bound() {
         let time = |ms| {
             let mut out = Vec::new();
             put_time(&mut out, ms);
@@ -314,14 +314,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn strings_are_what_a_json_reader_reads(text in "\\PC*|[\\x00-\\x7f]*") {
+        fn strings_are_valid_json(text in "\\PC*|[\\x00-\\x7f]*") {
             let mut out = Vec::new();
             put_string(&mut out, &text);
             prop_assert_eq!(serde_json::from_slice::<String>(&out).unwrap(), text);
         }
 
         #[test]
-        fn minified_is_the_same_value(text in "\\PC*", number in any::<f64>()) {
+        fn minifying_keeps_the_value(text in "\\PC*", number in any::<f64>()) {
             let value = serde_json::json!({ text.as_str(): [number, text.as_str()], "x": {"y": null} });
             let pretty = serde_json::to_string_pretty(&value).unwrap();
             let small = minified(&pretty);
@@ -330,7 +330,7 @@ mod tests {
         }
 
         #[test]
-        fn base64_comes_back(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn base64_round_trips(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let mut out = Vec::new();
             put_base64(&mut out, &bytes);
             let text = std::str::from_utf8(&out).unwrap();

@@ -38,7 +38,7 @@ fn query(text: &str) -> ReadQuery {
 }
 
 #[test]
-fn the_bodies_of_the_transcript_are_ours_byte_for_byte() {
+fn bodies_match_the_transcript() {
     let at = Position::new(7, 42);
     let recovered = news(Answer::Recovered(Position::new(7, 41)), at);
     let sent = message(at, "application/json", b"{\"n\":42}", None, &[]);
@@ -74,7 +74,7 @@ fn the_bodies_of_the_transcript_are_ours_byte_for_byte() {
 }
 
 #[test]
-fn nothing_new_is_an_empty_list() {
+fn an_empty_poll_is_an_empty_list() {
     let latest = news(Answer::Latest, Position::new(7, 42));
     let odd = Subscribed {
         topic: topic("a\"b"),
@@ -88,7 +88,7 @@ fn nothing_new_is_an_empty_list() {
 }
 
 #[test]
-fn a_tag_stands_for_format_and_cursor() {
+fn an_etag_depends_on_format_and_cursor() {
     let tag = etag(BodyFormat::Json, "AQHOpqnAjq0BJAcqENr2Tw");
     assert_eq!(tag, "W/\"j-b413015db9753c8f\"");
     assert_ne!(tag, etag(BodyFormat::Html, "AQHOpqnAjq0BJAcqENr2Tw"));
@@ -151,7 +151,7 @@ fn the_next_url_is_canonical() {
 
 proptest! {
     #[test]
-    fn the_next_url_asks_for_the_same(names in prop::collection::btree_set("[!-)+-=?-~]{1,8}", 1..5), limit in 1..=1_000_usize, wait in 0..=50_u64) {
+    fn the_next_url_keeps_the_parameters(names in prop::collection::btree_set("[!-)+-=?-~]{1,8}", 1..5), limit in 1..=1_000_usize, wait in 0..=50_u64) {
         let mut asked = query("topic=x");
         asked.topics = names.iter().filter_map(|name| name.parse().ok()).collect();
         prop_assume!(!asked.topics.is_empty());

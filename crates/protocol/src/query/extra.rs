@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_libraries_and_trackers_add_is_known() {
+    fn parameters_added_by_libraries_and_trackers_are_recognized() {
         for pair in [
             "_=1734637414000",
             "_t=1734637414000",

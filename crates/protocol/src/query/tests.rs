@@ -96,7 +96,7 @@ fn topics_are_percent_encoded() {
 }
 
 #[test]
-fn the_hundred_and_first_topic_is_beyond_the_limit() {
+fn more_than_100_topics_are_refused() {
     let topics = |count: usize| {
         let names: Vec<String> = (0..count).map(|n| format!("topic=t{n}")).collect();
         read(ReadRoute::Tail, &names.join("&"))
@@ -176,7 +176,7 @@ fn every_wrong_parameter_is_named() {
 }
 
 #[test]
-fn what_a_polyfill_and_a_cache_buster_add_changes_nothing() {
+fn polyfill_and_cache_buster_parameters_change_nothing() {
     let added = "_=1734637414000&utm_source=caf%E9&evs_buffer_size_limit=262144&_=2";
     for route in [
         ReadRoute::Ws,
@@ -192,7 +192,7 @@ fn what_a_polyfill_and_a_cache_buster_add_changes_nothing() {
 }
 
 #[test]
-fn a_polyfill_goes_on_at_the_id_that_it_puts_into_the_url() {
+fn a_polyfill_resumes_from_the_id_in_its_url() {
     let query = read(
         ReadRoute::Sse,
         &format!("topic=news&from=earliest&cursor=&lastEventId=&lastEventId={C42}&r=5347023947"),
@@ -209,7 +209,7 @@ fn a_polyfill_goes_on_at_the_id_that_it_puts_into_the_url() {
 }
 
 #[test]
-fn each_topic_may_begin_at_a_place_of_its_own() {
+fn each_topic_may_have_its_own_start_position() {
     let starts = |query: &str| {
         let read = |route| read(route, query).unwrap();
         let routes = [ReadRoute::Ws, ReadRoute::Sse, ReadRoute::Tail].map(read);
@@ -258,7 +258,7 @@ fn a_bad_cursor_has_a_code_of_its_own() {
 }
 
 #[test]
-fn only_a_poll_goes_by_accept_and_format_wins() {
+fn only_a_poll_uses_accept_and_format_overrides_it() {
     let format = |route, query: &str| {
         let accept = Some("text/html,*/*;q=0.8");
         ReadQuery::read(route, query, accept, &Limits::default())
@@ -282,7 +282,7 @@ fn only_a_poll_goes_by_accept_and_format_wins() {
 }
 
 #[test]
-fn a_stream_may_carry_a_token_that_nobody_sees() {
+fn a_stream_may_carry_a_token_that_is_never_printed() {
     let query = read(
         ReadRoute::Ws,
         "topic=a&token=eyJ.x&cursors=true&heartbeat=55",
@@ -361,7 +361,7 @@ fn every_wrong_parameter_of_a_publish_is_named() {
 }
 
 #[test]
-fn an_answer_does_not_grow_with_a_made_up_name() {
+fn an_error_does_not_grow_with_an_unknown_parameter_name() {
     let refusal = read(ReadRoute::Poll, &"é".repeat(10_000)).unwrap_err();
     assert!(refusal.field.unwrap().len() <= 128);
 }

@@ -112,7 +112,7 @@ fn own(at: Position) -> String {
 }
 
 #[test]
-fn the_items_of_the_transcript_are_ours_byte_for_byte() {
+fn items_match_the_transcript() {
     let news = texts(&["hi"]);
     let payload = frames(run(one(Carrier::Ws), &news).bytes()).remove(0);
     assert_eq!(
@@ -178,7 +178,7 @@ fn lines_of_one_topic_end_with_their_cursor() {
 }
 
 #[test]
-fn the_sessions_own_cursor_stands_on_the_last_of_a_write() {
+fn the_session_cursor_is_on_the_last_item_of_a_write() {
     let news = texts(&["a", "b", "c"]);
     let text = |format, range| {
         let bytes = run(format, &news).part_with(range, &own);
@@ -236,7 +236,7 @@ fn a_run_that_is_too_large_for_a_frame_takes_several() {
 }
 
 #[test]
-fn each_frame_says_where_a_session_stands_after_it() {
+fn each_frame_carries_the_session_position_after_it() {
     let run = run(many(Carrier::Ws), &texts(&vec!["x"; 300]));
     let marked = frames(&run.part_with(0..300, &own));
     assert!(marked.len() > 1);
@@ -253,7 +253,7 @@ fn each_frame_says_where_a_session_stands_after_it() {
 }
 
 #[test]
-fn outside_of_a_run_is_nothing() {
+fn a_range_outside_the_run_is_empty() {
     for format in formats() {
         let run = run(format, &texts(&["a", "b"]));
         #[expect(
@@ -290,7 +290,7 @@ fn events_or_lines_may_be_a_chunk() {
 proptest! {
     /// A slice of a run equals the encoding of its messages alone.
     #[test]
-    fn a_part_is_the_run_of_its_messages(
+    fn a_slice_equals_a_run_of_its_messages(
         payloads in prop::collection::vec("\\PC{0,30}|[\\x00-\\x1f]{0,5}", 1..12),
         cut in any::<prop::sample::Index>(),
         end in any::<prop::sample::Index>(),

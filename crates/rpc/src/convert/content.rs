@@ -345,7 +345,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_that_is_kept_lets_go_of_the_buffer_it_came_in() {
+    fn a_retained_message_releases_its_receive_buffer() {
         let buffer = Bytes::from(vec![7; 1 << 20]);
         let raw = pb::Message {
             payload: buffer.slice(10..20),

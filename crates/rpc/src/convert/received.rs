@@ -268,7 +268,7 @@ mod tests {
     use crate::convert::refusal::status;
 
     #[test]
-    fn a_refusal_keeps_its_code_and_outcome_and_silence_is_no_refusal() {
+    fn a_refusal_keeps_its_code_and_outcome_and_a_missing_response_is_not_a_refusal() {
         let refusal = Refusal::for_publish(Code::NoQuorum, "no majority").retry_after(200);
         assert_eq!(
             CallError::from(status(&refusal, "r")),
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_of_a_newer_server_keeps_what_it_says_to_do() {
+    fn a_code_of_a_newer_server_keeps_its_advice() {
         let mut details = ErrorDetails::new();
         let metadata = [("outcome", "not_placed"), ("advice", "reroute")];
         let metadata = metadata.map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_with_a_strange_reason_is_still_a_gap() {
+    fn a_gap_with_an_unknown_reason_is_still_a_gap() {
         let gap = |reason, by| pb::Gap {
             topic: "news".to_owned(),
             reason,

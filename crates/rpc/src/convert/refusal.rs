@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_survives_the_way_to_the_client() {
+    fn a_refusal_reaches_the_client_unchanged() {
         for code in Code::ALL {
             for plain in [
                 Refusal::new(*code, "why"),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_of_someone_else_says_nothing_of_the_outcome() {
+    fn a_foreign_status_leaves_the_outcome_unknown() {
         let status = tonic::Status::unavailable("connection reset");
         assert_eq!(
             parse_refusal(&status.get_error_details(), status.message()),

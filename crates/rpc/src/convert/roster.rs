@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_of_sessions_comes_back_as_it_was_sent() {
+    fn a_page_of_sessions_round_trips() {
         let row = SessionRow {
             session: "s-2-1f".to_owned(),
             node: NodeId(2),
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_come_back_as_they_were_sent() {
+    fn clients_round_trip() {
         let mut row = ClientRow::named(Some("::1".parse().unwrap()), None, Some("a".to_owned()));
         row.sessions = 3;
         row.published = Pace {

@@ -55,7 +55,7 @@ fn verified(metadata: &MetadataMap, check: Check) -> Result<NodeId, Reason> {
 }
 
 #[test]
-fn a_call_for_this_node_is_taken() {
+fn a_call_for_this_node_is_accepted() {
     for check in [Check::Exact, Check::Raft] {
         assert_eq!(verified(&call(identity(1, 3), 2, 3), check), Ok(NodeId(1)));
     }
@@ -94,7 +94,7 @@ fn a_sender_that_does_not_match_the_view_is_refused() {
 /// A replica that replays its log from the start passes through views in which the leader has not
 /// joined yet.
 #[test]
-fn raft_calls_of_a_node_that_joined_after_the_view_are_taken() {
+fn raft_calls_of_a_node_that_joined_after_the_view_are_accepted() {
     let call = |from| call(identity(from, 1), 2, 3);
     assert_eq!(verified(&call(8), Check::Raft), Ok(NodeId(8)));
     assert_eq!(verified(&call(8), Check::Exact), Err(Reason::SenderUnknown));
@@ -117,7 +117,7 @@ fn raft_calls_pass_between_nodes_that_have_both_started_again() {
 }
 
 #[test]
-fn a_refusal_names_who_refused() {
+fn a_refusal_names_the_refusing_node() {
     let (_tx, own) = watch::channel(Some(identity(2, 3)));
     let (_tx, views) = watch::channel(Arc::new(view()));
     let local = Local {

@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_takes_no_answer_for_a_minute_is_gone() {
+    async fn a_client_that_reads_no_response_for_a_minute_is_dropped() {
         let (out, mut body) = mpsc::channel(1);
         let stream = PublishStream {
             service: Arc::new(Silent),

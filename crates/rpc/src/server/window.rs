@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_the_clients_own_and_may_be_used_twice() {
+    fn ids_are_chosen_by_the_client_and_may_repeat() {
         let mut window = Window::default();
         let first = window.admit(5, topic("a"), 1);
         let second = window.admit(5, topic("a"), 1);

@@ -89,7 +89,7 @@ fn commands() -> Vec<(&'static str, Command)> {
 }
 
 #[test]
-fn commands_of_the_second_level_and_what_they_do() {
+fn level_2_commands_keep_their_encoding_and_effect() {
     let mut view = View::empty();
     let mut now = Values::new();
     let mut views = Vec::new();

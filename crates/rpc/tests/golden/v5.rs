@@ -22,7 +22,7 @@ fn rules() -> PatternRules {
 }
 
 #[test]
-fn topics_are_forgotten_and_come_back() {
+fn topics_are_forgotten_and_recreated() {
     let mut table = RuleTable::default();
     table.version = 9;
     assert!(table.put("user.*".parse().unwrap(), rules()));

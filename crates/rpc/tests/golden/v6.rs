@@ -13,7 +13,7 @@ fn count(count: u64) -> RuleLayer {
 }
 
 #[test]
-fn the_rules_of_a_topics_own_change() {
+fn the_rules_of_a_single_topic_change() {
     let topic = || "orders".parse().unwrap();
     let set = |own, whole| Command::SetOwn {
         topic: topic(),

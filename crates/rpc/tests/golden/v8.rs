@@ -10,7 +10,7 @@ use crate::v7::{bootstrap, key};
 use crate::values;
 
 #[test]
-fn a_key_allows_presence_from_the_level_on_at_which_every_node_keeps_that() {
+fn a_key_allows_presence_from_the_level_that_stores_it() {
     let grants = Grants {
         presence: vec!["chat.*".parse().unwrap()],
         ..Grants::default()

@@ -125,7 +125,7 @@ fn a_size_is_a_number_of_bytes_or_has_a_unit() {
 }
 
 #[test]
-fn an_election_waits_for_a_few_heartbeats() {
+fn the_election_timeout_covers_several_heartbeats() {
     let with = |election: &str| layers(&format!("{GOOD}\n[raft]\nelection = \"{election}\""));
     for (election, sound) in [("499ms", false), ("2s", true), ("61s", false)] {
         let resolved = with(election).resolve();
@@ -210,7 +210,7 @@ fn secrets_are_distinguished_from_their_files() {
 }
 
 #[test]
-fn every_key_is_on_the_operators_page() {
+fn every_key_is_documented() {
     let page = include_str!("../../../../docs/configuration.md");
     for key in super::layers::all_keys() {
         assert!(
@@ -255,7 +255,7 @@ fn log_settings_are_available_despite_other_problems() {
 }
 
 #[test]
-fn a_node_that_listens_everywhere_is_known_by_one_name() {
+fn a_node_that_listens_on_all_interfaces_advertises_one_name() {
     let listens = "[edge]\nlisten = \"0.0.0.0:8080\"\n[grpc]\nlisten = \"[::]:9090\"\nadvertise = \"push:1\"\n";
     let config = layers(&format!("{GOOD}{listens}")).resolve().unwrap();
     assert_eq!(config.edge.advertise, "n1:8080");

@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_directory_of_dev_is_emptied() {
+    fn only_a_directory_created_by_dev_is_emptied() {
         let dir = tempfile::tempdir().unwrap();
         let foreign = dir.path().join("photos");
         RealDisk.create_dir_all(&foreign.join("2026")).unwrap();

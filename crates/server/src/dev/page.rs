@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn edges_that_listen_everywhere_are_named_as_the_page_was() {
+    fn edges_on_all_interfaces_use_the_host_of_the_page() {
         let policy = policy(&["0.0.0.0:8081".parse().unwrap()], Some("192.0.2.7"));
         assert!(policy.ends_with("'self' http://192.0.2.7:8081 ws://192.0.2.7:8081"));
     }

@@ -65,7 +65,7 @@ fn all_shown(named: &BTreeSet<String>, by: &str) {
 }
 
 #[test]
-fn the_page_names_no_metric_that_a_node_does_not_show() {
+fn the_docs_name_only_existing_metrics() {
     let rows = PAGE.lines().filter(|line| line.starts_with("| `fanfare_"));
     let names: BTreeSet<_> = rows
         .flat_map(|row| named(row).into_iter().take(1))
@@ -75,7 +75,7 @@ fn the_page_names_no_metric_that_a_node_does_not_show() {
 }
 
 #[test]
-fn every_alert_names_metrics_that_are_there_and_a_section_that_says_what_to_do() {
+fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
     let of = |key: &str| {
         let rows = ALERTS.lines().map(str::trim);
         let rows = rows.filter_map(|line| line.trim_start_matches("- ").strip_prefix(key));
@@ -110,7 +110,7 @@ fn every_alert_names_metrics_that_are_there_and_a_section_that_says_what_to_do()
 
 /// `promtool` also checks this, if it is installed.
 #[test]
-fn the_stories_expect_what_the_alerts_say() {
+fn the_alert_tests_expect_the_alert_texts() {
     for key in ["summary: ", "description: ", "do: ", "section: "] {
         let said = |page: &'static str| {
             let lines = page.lines().map(str::trim);
@@ -137,7 +137,7 @@ fn the_stories_expect_what_the_alerts_say() {
 }
 
 #[test]
-fn every_panel_asks_for_metrics_that_are_there() {
+fn every_panel_uses_existing_metrics() {
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
     let mut asked = Vec::new();
     members(&dashboard["panels"], "expr", &mut asked);

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn every_metric_is_on_the_operators_page() {
+fn every_metric_is_documented() {
     let page = include_str!("../../../../docs/metrics.md");
     for row in Metrics::default().rows() {
         let name = match row.value {

@@ -173,7 +173,7 @@ fn one_forbidden_topic_among_many_long_ones_fails_alone() -> Result<()> {
 }
 
 #[test]
-fn more_messages_than_may_wait_are_published_in_one_call() -> Result<()> {
+fn one_call_publishes_more_messages_than_the_queue_holds() -> Result<()> {
     closed(1, async |cluster| {
         let topics: Vec<String> = (0..1_500).map(|n| format!("user.{n}.inbox")).collect();
         let messages = topics.iter().map(|topic| (topic, "hello"));

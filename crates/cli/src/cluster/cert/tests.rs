@@ -56,7 +56,7 @@ fn a_cluster_gets_an_authority_and_its_nodes_certificates_for_their_names() {
 }
 
 #[test]
-fn renewing_in_the_wrong_directory_creates_no_authority() {
+fn renewing_in_the_wrong_directory_creates_no_ca() {
     let dir = TempDir::new().unwrap();
     let Err(Failure::Usage(why)) = made(&dir, "--cluster prod n1 --renew") else {
         panic!("made")

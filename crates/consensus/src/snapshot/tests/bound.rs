@@ -5,7 +5,7 @@ use super::*;
 const BUDGET: u64 = 512 << 10;
 
 #[tokio::test]
-async fn a_follower_whose_answers_do_not_come_holds_the_log_for_a_while_and_then_gets_a_snapshot() {
+async fn an_unresponsive_follower_retains_the_log_for_a_while_and_then_gets_a_snapshot() {
     let cluster = Cluster::sized(3, |options| {
         options.log_budget = BUDGET;
         options.snapshot_after = u64::MAX;

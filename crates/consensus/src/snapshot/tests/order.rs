@@ -42,7 +42,7 @@ async fn one_with_a_tail_of_its_own() -> (Cluster, ReplicaId, ReplicaId) {
 }
 
 #[tokio::test]
-async fn a_snapshot_waits_for_the_log_that_it_stands_on() {
+async fn a_snapshot_waits_for_the_log_entries_that_it_covers() {
     let (mut cluster, leader, away) = one_with_a_tail_of_its_own().await;
     propose(&cluster, leader, 10..15).await;
     cluster.heal();
@@ -106,7 +106,7 @@ async fn a_replica_starts_on_a_snapshot_that_contradicts_its_log() {
 }
 
 #[tokio::test]
-async fn a_follower_answers_for_its_disk_alone_and_passes_for_none_that_forgot() {
+async fn a_follower_acknowledges_only_what_is_on_its_disk_and_is_not_reported_as_rolled_back() {
     let mut cluster = Cluster::lasting(3).await;
     let (leader, _) = cluster.leader(FIRST).await;
     propose(&cluster, leader, 0..10).await;

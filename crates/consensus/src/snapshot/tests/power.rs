@@ -83,7 +83,7 @@ async fn cut_everywhere(
 }
 
 #[tokio::test]
-async fn the_power_may_go_at_any_call_of_a_beginning_and_of_snapshots() {
+async fn the_power_may_go_off_at_any_call_of_bootstrap_and_snapshots() {
     let cluster = Cluster::of(1).await;
     let (id, _) = cluster.leader(FIRST).await;
     let disk = cluster.power(id).journal;
@@ -113,7 +113,7 @@ async fn the_power_may_go_at_any_call_of_a_beginning_and_of_snapshots() {
 }
 
 #[tokio::test]
-async fn the_power_may_go_at_any_call_of_taking_a_snapshot_in() {
+async fn the_power_may_go_off_at_any_call_of_installing_a_snapshot() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.start(away).await;
     cluster.members[&away].holds(&numbers(count)).await;

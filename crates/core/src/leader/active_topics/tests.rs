@@ -43,7 +43,7 @@ fn serve(
 }
 
 #[test]
-fn a_stream_waits_for_its_epoch_and_drafts_behind_those_that_wait() {
+fn a_stream_waits_for_its_epoch_and_later_drafts_queue_behind_it() {
     let mut both = world();
     assert_eq!(
         serve(&mut both, "e.a", Use::Publish, None),
@@ -103,7 +103,7 @@ fn an_idle_stream_resumes_unless_its_topic_was_deleted() {
 }
 
 #[test]
-fn a_stream_ends_when_its_topic_is_made_deleted_or_used_in_another_way() {
+fn a_stream_ends_when_its_topic_is_created_deleted_or_changes_class() {
     let mut both = world();
     for topic in ["e.a", "e.b", "e.c", "d"] {
         serve(&mut both, topic, Use::Listen, Some(7)).unwrap();

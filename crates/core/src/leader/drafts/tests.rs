@@ -126,7 +126,7 @@ fn a_batch_ends_at_its_bytes_or_its_drafts() {
 }
 
 #[test]
-fn answers_keep_the_order_of_the_proposals() {
+fn responses_keep_the_order_of_the_proposals() {
     let mut drafts = drafts([(700 << 10, 9_000), (700 << 10, 9_000), (1, 9_000)]);
     let (first, second) = (close(&mut drafts, MS), close(&mut drafts, MS));
     let (first, second) = (first.unwrap().0, second.unwrap().0);
@@ -178,7 +178,7 @@ fn after_a_batch_without_quorum_the_next_waits_for_those_in_flight() {
 }
 
 #[test]
-fn a_key_is_older_by_the_time_its_draft_was_held() {
+fn the_age_of_a_key_includes_the_time_its_draft_was_held() {
     let (closed, _) = close(&mut drafts([(1, 9_000)]), 40 * MS).unwrap();
     assert_eq!(closed.batch.drafts[0].key_age_ms, 45);
     assert_eq!(closed.within, 8_960 * MS);
@@ -260,7 +260,7 @@ fn a_removed_draft_blocks_no_others() {
 }
 
 #[test]
-fn a_leader_that_cannot_serve_says_why() {
+fn a_leader_that_cannot_serve_reports_the_reason() {
     let world = World::new();
     let refused = |standing: Standing, held: bool| {
         let mut drafts = drafts([]);

@@ -115,7 +115,7 @@ fn new_rules_detach_listeners_only_if_the_policy_changes() {
 }
 
 #[test]
-fn an_ephemeral_topic_has_its_messages_here() {
+fn the_feed_holds_the_messages_of_an_ephemeral_topic() {
     let mut world = World::new();
     world.rules("live", ephemeral());
     let rules = world.shard.rules_of(&name("live"));

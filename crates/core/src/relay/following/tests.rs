@@ -75,7 +75,7 @@ fn a_detached_topic_advances_until_the_leader_sees_the_detach() {
 }
 
 #[test]
-fn a_topic_wanted_again_at_once_is_counted_once_or_twice() {
+fn a_topic_reattached_at_once_is_counted_once_or_twice() {
     let mut edge = following(2);
     edge.let_go(AttachId(1));
     edge.ask(AttachId(9), HOME, 1, 1, second(0));

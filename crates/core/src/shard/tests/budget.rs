@@ -74,7 +74,7 @@ fn crowd(topics: u64) -> World {
 }
 
 #[test]
-fn one_entry_trims_as_many_topics_as_it_takes_and_the_oldest_messages_go() {
+fn one_entry_trims_as_many_topics_as_needed_oldest_messages_first() {
     let mut world = crowd(5_000);
     let one = content("hi").cost();
     let trim = trim(&world.shard, 2_000 * one).unwrap();
@@ -88,7 +88,7 @@ fn one_entry_trims_as_many_topics_as_it_takes_and_the_oldest_messages_go() {
 }
 
 #[test]
-fn what_one_entry_trims_is_bounded_and_the_next_goes_on() {
+fn one_entry_trims_a_bounded_amount_and_the_next_continues() {
     let mut world = crowd(10_000);
     let mut entries = 0;
     while let Some(trim) = trim(&world.shard, 0) {
@@ -116,7 +116,7 @@ fn a_large_topic_is_trimmed_before_a_thousand_small_ones() {
 }
 
 #[test]
-fn a_topic_that_is_published_to_again_is_not_taken_for_its_old_message() {
+fn a_republished_topic_is_not_ordered_by_its_old_message() {
     let mut world = World::new();
     world.create("state", retain(1)).unwrap();
     world.publish("state");

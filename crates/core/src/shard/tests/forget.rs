@@ -80,7 +80,7 @@ fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
 }
 
 #[test]
-fn what_is_kept() {
+fn topics_that_must_be_kept_are_not_forgotten() {
     let mut world = World::new();
     let day = RuleLayer {
         retain_age: Some(Duration::from_secs(86_400)),
@@ -130,7 +130,7 @@ fn no_topic_is_forgotten_if_creation_is_explicit() {
 }
 
 #[test]
-fn a_key_takes_no_second_slot_because_its_topic_was_forgotten() {
+fn a_key_is_still_deduplicated_after_its_topic_was_forgotten() {
     let mut world = World::new();
     world.rules(">", after(1_000));
     let first = world.place(keyed("news", "a", "k"));
@@ -228,7 +228,7 @@ fn topics_that_predate_the_feature_level_are_forgotten_too() {
 }
 
 #[test]
-fn many_are_forgotten_little_by_little() {
+fn many_topics_are_forgotten_incrementally() {
     let mut world = World::new();
     for n in 0..3_000 {
         world.publish(&format!("user.{n}"));

@@ -50,7 +50,7 @@ fn each_message_and_the_last_trimmed_one_record_their_log_index() {
 }
 
 #[test]
-fn what_is_deleted_or_forgotten_leaves_the_entry_of_its_last_message() {
+fn a_deleted_or_forgotten_topic_keeps_the_log_index_of_its_last_message() {
     let mut world = World::new();
     world.publish("news");
     world.publish("chat");
@@ -79,7 +79,7 @@ fn an_accepted_loss_records_its_log_index() {
 }
 
 #[test]
-fn below_the_level_nothing_of_it_is_kept() {
+fn log_indexes_are_not_recorded_below_their_feature_level() {
     let mut shard = Shard::new(SHARDS);
     let signed = |payload: &str| {
         let mut draft = draft("news", payload);

@@ -27,7 +27,7 @@ fn the_level_only_rises() {
 }
 
 #[test]
-fn topics_are_made_once_the_shard_has_begun_and_knows_what_rules_there_are() {
+fn topics_are_created_only_after_the_shard_has_begun_and_has_rules() {
     assert!(!Shard::new(1).accepts_topics(false));
     let mut world = World::new();
     assert!(world.shard.accepts_topics(false) && !world.shard.accepts_topics(true));
@@ -36,7 +36,7 @@ fn topics_are_made_once_the_shard_has_begun_and_knows_what_rules_there_are() {
 }
 
 #[test]
-fn creating_twice_is_one_creation_unless_the_rules_differ() {
+fn creating_twice_is_idempotent_unless_the_rules_differ() {
     let mut world = World::new();
     let made = world.create("news", retain(5)).unwrap();
     assert_eq!(made.head, pos(101, 0));
@@ -51,7 +51,7 @@ fn creating_twice_is_one_creation_unless_the_rules_differ() {
 }
 
 #[test]
-fn a_stream_made_again_has_a_higher_epoch_and_no_keys() {
+fn a_recreated_stream_has_a_higher_epoch_and_no_keys() {
     let mut world = World::new();
     world.place(keyed("news", "a", "k"));
     assert_eq!(world.delete("news"), Ok(Epoch(102)));
@@ -63,7 +63,7 @@ fn a_stream_made_again_has_a_higher_epoch_and_no_keys() {
 }
 
 #[test]
-fn a_stream_that_is_over_is_not_deleted_twice() {
+fn an_ended_stream_is_not_deleted_twice() {
     let mut world = World::new();
     world.publish("news");
     world.delete("news").unwrap();
@@ -94,7 +94,7 @@ fn reserved_epochs_are_not_used_by_other_streams() {
 }
 
 #[test]
-fn what_ends_the_block_of_a_leader() {
+fn some_commands_invalidate_the_epoch_block_of_a_leader() {
     let mut world = World::new();
     world.create("durable", RuleLayer::default()).unwrap();
     assert!(!world.effects.block_ended);
@@ -109,7 +109,7 @@ fn what_ends_the_block_of_a_leader() {
 }
 
 #[test]
-fn an_ephemeral_topic_made_on_use_can_be_ended() {
+fn an_ephemeral_topic_created_on_use_can_be_ended() {
     let mut world = World::new();
     world.rules("live.*", ephemeral());
     assert_eq!(world.delete("live.a"), Ok(Epoch(101)));
@@ -131,7 +131,7 @@ fn rules_never_go_back_and_never_change_a_class() {
 }
 
 #[test]
-fn after_an_accepted_loss_streams_go_on_under_new_epochs() {
+fn after_an_accepted_loss_streams_continue_under_new_epochs() {
     let mut world = World::new();
     let read = world.publish("news");
     world.publish("news");

@@ -55,7 +55,7 @@ fn a_topics_own_rules_change_one_by_one_or_all_at_once() {
 }
 
 #[test]
-fn the_class_of_a_topic_stays() {
+fn the_class_of_a_topic_cannot_change() {
     let mut world = World::new();
     let ephemeral = RuleLayer {
         class: Some(Class::Ephemeral),
@@ -68,7 +68,7 @@ fn the_class_of_a_topic_stays() {
 }
 
 #[test]
-fn what_a_change_would_drop_is_what_it_drops() {
+fn the_predicted_impact_of_a_change_matches_its_effect() {
     let mut world = World::new();
     world.rules("audit.>", retain(100));
     for topic in ["audit.a", "audit.b", "audit.c", "news"] {

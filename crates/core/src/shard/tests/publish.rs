@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_first_draft_makes_the_topic_and_offsets_are_dense() {
+fn the_first_draft_creates_the_topic_and_offsets_are_dense() {
     let mut world = World::new();
     assert_eq!(world.publish("news"), pos(101, 1));
     assert_eq!(world.effects.created, [name("news")]);
@@ -25,7 +25,7 @@ fn the_first_draft_makes_the_topic_and_offsets_are_dense() {
 }
 
 #[test]
-fn a_key_takes_one_slot_and_says_how_long_it_is_known() {
+fn a_key_takes_one_slot_and_reports_its_dedup_window() {
     let mut world = World::new();
     let placed = world.place(keyed("news", "a", "k"));
     let position = pos(101, 1);
@@ -121,7 +121,7 @@ fn the_leader_knows_when_a_key_is_too_old_to_propose() {
 }
 
 #[test]
-fn a_window_made_longer_does_not_forget_that_it_was_shorter() {
+fn a_lengthened_window_remembers_its_earlier_length() {
     let mut world = World::new();
     let window = |secs| RuleLayer {
         dedup_age: Some(Duration::from_secs(secs)),
@@ -138,7 +138,7 @@ fn a_window_made_longer_does_not_forget_that_it_was_shorter() {
 }
 
 #[test]
-fn an_expectation_is_the_head_or_nothing_is_placed() {
+fn a_draft_is_placed_only_if_its_expectation_matches_the_head() {
     let mut world = World::new();
     let expecting = |expect| Draft {
         expect: Some(expect),
@@ -169,7 +169,7 @@ fn an_expectation_is_the_head_or_nothing_is_placed() {
 }
 
 #[test]
-fn none_is_expected_of_a_topic_without_messages_too() {
+fn expecting_none_also_matches_a_topic_without_messages() {
     let mut world = World::new();
     world.create("news", RuleLayer::default()).unwrap();
     for expect in [Position::NONE, pos(101, 0)] {
@@ -218,7 +218,7 @@ fn a_publish_creates_no_topic_if_creation_is_explicit() {
 }
 
 #[test]
-fn the_bound_on_topics_is_this_shards_share() {
+fn the_topic_limit_is_the_share_of_this_shard() {
     let mut world = World::new();
     world.apply(Command::SetRules(at_most(u64::from(SHARDS) * 8)));
     (0..9).for_each(|n| {

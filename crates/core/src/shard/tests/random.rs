@@ -169,7 +169,7 @@ fn honest(shard: &Shard, topic: &str, from: Position, poll: bool) -> Result<(), 
 
 proptest! {
     #[test]
-    fn a_snapshot_anywhere_changes_nothing(log in any_log(), cut in 0_usize..60) {
+    fn a_snapshot_at_any_point_changes_nothing(log in any_log(), cut in 0_usize..60) {
         let cut = cut.min(log.len());
         let mut whole = Shard::new(SHARDS);
         let told = apply(&mut whole, 0, &log);
@@ -190,7 +190,7 @@ proptest! {
     }
 
     #[test]
-    fn a_batch_is_its_drafts_one_after_the_other(log in any_log()) {
+    fn a_batch_equals_its_drafts_applied_in_order(log in any_log()) {
         let mut whole = Shard::new(SHARDS);
         let mut single = Shard::new(SHARDS);
         for (n, entry) in log.iter().enumerate() {
@@ -237,7 +237,7 @@ proptest! {
     }
 
     #[test]
-    fn slots_and_keys_are_as_a_plain_list_says(log in any_log()) {
+    fn slots_and_keys_match_a_simple_model(log in any_log()) {
         let mut shard = Shard::new(SHARDS);
         let mut slots = std::collections::BTreeMap::new();
         // Maps (topic, epoch, key) to its position, its content and the end of its window.

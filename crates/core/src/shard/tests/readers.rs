@@ -4,7 +4,7 @@ use super::*;
 use crate::id::Term;
 
 #[test]
-fn since_says_where_a_subscriber_begins() {
+fn since_selects_where_a_subscriber_starts() {
     let mut world = World::new();
     (0..4).for_each(|_| {
         world.publish("news");
@@ -22,7 +22,7 @@ fn since_says_where_a_subscriber_begins() {
 }
 
 #[test]
-fn a_reader_who_waited_gets_the_topic_from_its_first_message() {
+fn a_waiting_reader_gets_the_topic_from_its_first_message() {
     let mut world = World::new();
     let waiting = world.resume_from("news", Since::Latest);
     assert_eq!(
@@ -44,7 +44,7 @@ fn a_reader_who_waited_gets_the_topic_from_its_first_message() {
 }
 
 #[test]
-fn a_reader_who_waited_too_long_is_told_what_retention_took() {
+fn a_reader_that_waited_too_long_gets_a_retention_gap() {
     let mut world = World::new();
     let waiting = world.resume_from("news", Since::Latest).head;
     world.create("news", retain(2)).unwrap();
@@ -60,7 +60,7 @@ fn a_reader_who_waited_too_long_is_told_what_retention_took() {
 }
 
 #[test]
-fn a_topic_that_came_and_went_is_a_gap() {
+fn a_topic_that_was_created_and_deleted_causes_a_gap() {
     let mut world = World::new();
     let waiting = world.resume_from("news", Since::Latest).head;
     world.publish("news");
@@ -125,7 +125,7 @@ fn a_reader_of_a_deleted_and_recreated_topic_is_told_so() {
 }
 
 #[test]
-fn after_a_day_the_shard_knows_only_that_it_has_forgotten() {
+fn after_a_day_the_shard_no_longer_knows_why_a_topic_ended() {
     let mut world = World::new();
     let waiting = world.resume_from("news", Since::Latest).head;
     world.publish("other");
@@ -193,7 +193,7 @@ fn a_polls_counter_moves_once_an_hour() {
 }
 
 #[test]
-fn a_poll_after_the_end_of_a_topic_is_not_told_of_it_twice() {
+fn a_poll_is_told_about_a_deleted_topic_only_once() {
     let mut world = World::new();
     let old = world.publish("news");
     let ended = world.delete("news").unwrap();
@@ -209,7 +209,7 @@ fn a_poll_after_the_end_of_a_topic_is_not_told_of_it_twice() {
 }
 
 #[test]
-fn a_position_ahead_is_told_at_once() {
+fn a_position_ahead_of_the_head_is_reported_at_once() {
     let mut world = World::new();
     let head = world.publish("news");
     for ahead in [pos(101, 2), pos(102, 0), pos(u64::MAX, u64::MAX)] {
@@ -255,7 +255,7 @@ fn pages_are_bounded_by_messages_and_by_bytes() {
 }
 
 #[test]
-fn what_is_ephemeral_is_read_elsewhere() {
+fn ephemeral_topics_are_not_read_from_the_shard() {
     let mut world = World::new();
     world.rules("live.*", ephemeral());
     world.create("ticker", ephemeral()).unwrap();

@@ -12,7 +12,7 @@ fn trimmed(by: TrimmedBy, from: Position, to: Position) -> Gap {
 }
 
 #[test]
-fn beyond_the_count_the_oldest_go() {
+fn the_oldest_messages_are_dropped_above_the_count_limit() {
     let mut world = World::new();
     world.create("news", retain(3)).unwrap();
     (0..5).for_each(|_| {
@@ -26,7 +26,7 @@ fn beyond_the_count_the_oldest_go() {
 }
 
 #[test]
-fn beyond_the_bytes_the_oldest_go() {
+fn the_oldest_messages_are_dropped_above_the_byte_limit() {
     let mut world = World::new();
     let own = RuleLayer {
         retain_bytes: Some(2 * content("hi").cost()),
@@ -42,7 +42,7 @@ fn beyond_the_bytes_the_oldest_go() {
 }
 
 #[test]
-fn age_is_running_time_and_a_tick_lets_it_act() {
+fn age_uses_running_time_and_is_applied_on_a_tick() {
     let mut world = World::new();
     world.publish("news");
     world.later(HOUR - 1);
@@ -74,7 +74,7 @@ fn running_time_never_goes_back() {
 }
 
 #[test]
-fn a_night_without_a_leader_costs_no_history() {
+fn time_without_a_leader_expires_no_history() {
     let mut world = World::new();
     world.publish("news");
     // Only running time counts, and it did not advance.
@@ -84,7 +84,7 @@ fn a_night_without_a_leader_costs_no_history() {
 }
 
 #[test]
-fn new_rules_bind_topics_that_nobody_publishes_to() {
+fn new_rules_apply_to_idle_topics() {
     let mut world = World::new();
     for _ in 0..3 {
         world.publish("news");
@@ -100,7 +100,7 @@ fn new_rules_bind_topics_that_nobody_publishes_to() {
 }
 
 #[test]
-fn a_shorter_age_is_noticed_by_the_clock() {
+fn a_shorter_age_limit_takes_effect_on_the_next_tick() {
     let mut world = World::new();
     world.publish("news");
     let own = RuleLayer {
@@ -113,7 +113,7 @@ fn a_shorter_age_is_noticed_by_the_clock() {
 }
 
 #[test]
-fn new_rules_reach_many_topics_little_by_little() {
+fn new_rules_are_applied_to_many_topics_incrementally() {
     let mut world = World::new();
     let topics = 2_500;
     for n in 0..topics {
@@ -198,7 +198,7 @@ fn the_budget_trims_the_largest_topic_and_is_named() {
 }
 
 #[test]
-fn a_trim_of_a_stream_that_is_over_does_nothing() {
+fn trimming_an_ended_stream_does_nothing() {
     let mut world = World::new();
     world.publish("news");
     world.delete("news").unwrap();

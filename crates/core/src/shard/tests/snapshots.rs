@@ -51,7 +51,7 @@ fn a_restored_shard_is_equal_and_applies_entries_identically() {
 }
 
 #[test]
-fn a_frozen_shard_does_not_see_what_comes_after() {
+fn a_frozen_shard_does_not_see_later_changes() {
     let mut world = full();
     let frozen = world.shard.freeze();
     let before = world.blocks();
@@ -165,7 +165,7 @@ fn a_changed_row_is_noticed() {
 }
 
 #[test]
-fn the_dump_tells_what_the_contract_asks_for() {
+fn the_dump_contains_what_the_contract_requires() {
     let world = full();
     let frozen = world.shard.freeze();
     let dump: Vec<_> = frozen.dump().collect();

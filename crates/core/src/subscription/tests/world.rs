@@ -272,7 +272,7 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(600))]
     #[test]
-    fn whatever_happens_nothing_is_skipped_or_repeated_in_silence(
+    fn nothing_is_silently_skipped_or_repeated_in_any_order_of_events(
         steps in steps(),
         conflating in any::<bool>(),
     ) {

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_known_again_by_its_text_alone() {
+    fn a_key_is_recognized_by_its_text_alone() {
         let (text, digest) = new_key(&SystemRng);
         assert_eq!((text.len(), key_digest(&text)), (47, Some(digest)));
         assert_ne!(new_key(&SystemRng).0, text);

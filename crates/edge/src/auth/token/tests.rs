@@ -104,7 +104,7 @@ fn an_issuers_token_opens_the_topics_of_its_subject() {
 }
 
 #[test]
-fn an_issuer_must_say_who_it_is() {
+fn a_token_of_an_issuer_must_name_the_issuer() {
     let [(algorithm, private, _, public), ..] = issuer();
     let keys = Keys::public(public).unwrap();
     let mut nameless = claims();
@@ -119,7 +119,7 @@ fn an_issuer_must_say_who_it_is() {
 
 /// A token that uses the public key as an HMAC secret is a forgery.
 #[test]
-fn a_public_key_is_no_secret() {
+fn a_public_key_is_not_accepted_as_a_secret() {
     let [(.., public), ..] = issuer();
     let forger = EncodingKey::from_secret(public.as_bytes()).unwrap();
     let forged = token(Algorithm::HS256, &forger, None, &claims());
@@ -156,7 +156,7 @@ fn an_invalid_public_key_is_described_in_the_error() {
 }
 
 #[test]
-fn an_issued_token_is_read_as_it_was_meant() {
+fn an_issued_token_round_trips() {
     let secret = "s".repeat(32);
     let both = format!("{secret}\nan-older-secret-that-is-still-good-for-a-while\n");
     let claims = Claims {
@@ -183,7 +183,7 @@ fn an_issued_token_is_read_as_it_was_meant() {
 }
 
 #[test]
-fn the_longest_token_is_good_at_a_node_whose_clock_is_behind() {
+fn a_token_with_the_longest_lifetime_is_valid_on_a_node_with_a_slow_clock() {
     let [(algorithm, private, _, public), ..] = issuer();
     let keys = Keys::public(public).unwrap();
     let mut longest = claims();
@@ -196,7 +196,7 @@ fn the_longest_token_is_good_at_a_node_whose_clock_is_behind() {
 }
 
 #[test]
-fn a_token_is_no_older_than_a_revocation_is_remembered() {
+fn a_token_cannot_outlive_the_retention_of_revocations() {
     let [(algorithm, private, _, public), ..] = issuer();
     let keys = Keys::public(public).unwrap();
     let mut old = claims();

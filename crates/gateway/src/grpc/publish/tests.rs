@@ -44,7 +44,7 @@ async fn say(client: &mpsc::Sender<StreamDraft>, seq: u64, draft: Draft) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_is_answered_in_order_and_the_end_after_all_is_answered() {
+async fn responses_keep_topic_order_and_the_stream_ends_after_the_last() {
     let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let (client, mut answers) = opened(&edge).await;
     for seq in 0..40 {
@@ -72,7 +72,7 @@ async fn a_topic_is_answered_in_order_and_the_end_after_all_is_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_draft_spoils_itself_alone_and_keeps_its_turn() {
+async fn a_refused_draft_fails_alone_and_keeps_its_order() {
     let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let (client, mut answers) = opened(&edge).await;
     let mut bad = draft("news", "{oops");

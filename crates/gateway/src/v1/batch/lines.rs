@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_the_same_however_they_come() {
+    fn lines_are_the_same_for_any_chunking() {
         for pieces in 1..20 {
             assert_eq!(
                 read("one\n\ntwo\nthree", pieces, 9),
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_too_long_is_given_once_and_the_next_is_whole() {
+    fn an_overlong_line_is_reported_once_and_the_next_is_intact() {
         for pieces in 1..20 {
             let lines = read("one\nmuch too long\ntwo\nmuch too long again", pieces, 5);
             assert_eq!(lines.len(), 4, "{lines:?}");
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_in_tiny_pieces_costs_what_it_has_bytes() {
+    fn a_long_line_in_tiny_pieces_takes_linear_time() {
         let mut lines = Lines::new(1 << 20);
         for count in 1..=100_000 {
             lines.push(b"x");

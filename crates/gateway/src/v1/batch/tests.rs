@@ -23,7 +23,7 @@ fn batch() -> Builder {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bad_line_of_a_batch_spoils_itself_alone() {
+async fn a_bad_line_of_a_batch_fails_alone() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let long = format!(r#"{{"topic":"news","data":"{}"}}"#, "x".repeat(130 << 10));
     let body = [
@@ -127,7 +127,7 @@ async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_is_cut_publishes_no_half_line() {
+async fn a_truncated_batch_publishes_no_partial_line() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let cut = [
         Ok(

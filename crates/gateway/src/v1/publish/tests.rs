@@ -14,7 +14,7 @@ use fanfare_edge::config::EdgeConfig;
 const NEWS: &str = "/v1/publish?topic=news";
 
 #[tokio::test(start_paused = true)]
-async fn bodies_that_do_not_come_keep_no_room_from_others() {
+async fn stalled_bodies_reserve_no_budget() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let mut idle = Vec::new();
     for n in 0..1_100 {
@@ -38,7 +38,7 @@ async fn bodies_that_do_not_come_keep_no_room_from_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_body_in_pieces_is_one_payload_and_takes_room_piece_by_piece() {
+async fn a_body_in_pieces_is_one_payload_and_reserves_budget_incrementally() {
     let mut config = EdgeConfig::default();
     config.publish.bytes = 4_000;
     let fixture = Fixture::open(config).await;

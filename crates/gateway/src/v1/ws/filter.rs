@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_above_the_limit_comes_as_its_beginning_and_the_next_one_whole() {
+    fn an_oversized_message_is_truncated_and_the_next_is_intact() {
         let large = "é".repeat(LIMIT);
         let sent = [text("a"), text(&large), text("b")].concat();
         for piece in [1, 3, 7, 1_000] {
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn binary_is_told_from_text() {
+    fn binary_is_distinguished_from_text() {
         let sent = [
             frame(Data::Binary, b"\xff\xff", false),
             frame(Data::Continue, b"\xff", true),
@@ -247,7 +247,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_fits_comes_as_it_was_sent(
+        fn a_message_within_the_limit_passes_unchanged(
             payloads in prop::collection::vec("\\PC{0,60}", 0..10),
             piece in 1..100_usize,
         ) {

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_changes_all_its_topics_at_once_is_heard() {
+    fn a_page_may_change_all_its_topics_at_once() {
         let mut pace = Pace::default();
         for _ in 0..2_000 {
             assert_eq!(pace.count(at(500), 1), PaceVerdict::Fine);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_ends_the_session_and_somebody_who_slows_down_stays() {
+    fn a_flood_ends_the_session_but_a_client_that_slows_down_stays() {
         let mut flood = Pace::default();
         let heard: Vec<_> = (0..100_000).map(|_| flood.count(at(70_000), 1)).collect();
         let last = heard.iter().position(|heard| *heard == PaceVerdict::Over);

@@ -74,7 +74,7 @@ async fn greeted(stream: io::Result<Stream>) -> io::Result<u8> {
 }
 
 #[tokio::test]
-async fn who_has_a_certificate_of_the_authority_for_the_common_name_is_taken() {
+async fn a_certificate_from_the_ca_with_the_common_name_is_accepted() {
     let kin = Authority::new();
     let address =
         greeter(TlsAcceptor::mutual(&kin.credentials("n2.prod.example"), None).unwrap()).await;
@@ -86,7 +86,7 @@ async fn who_has_a_certificate_of_the_authority_for_the_common_name_is_taken() {
 }
 
 #[tokio::test]
-async fn nobody_else_is() {
+async fn other_certificates_are_rejected() {
     let kin = Authority::new();
     let address =
         greeter(TlsAcceptor::mutual(&kin.credentials("n1.prod.example"), None).unwrap()).await;
@@ -130,7 +130,7 @@ async fn nobody_else_is() {
 }
 
 #[tokio::test]
-async fn while_a_cluster_moves_both_ways_are_open() {
+async fn tls_and_plaintext_are_both_accepted_during_a_migration() {
     let kin = Authority::new();
     let own = kin.credentials("n1.prod.example");
     let connector = MutualConnector::new(Arc::new(TcpConnector), &own, true).unwrap();
@@ -156,7 +156,7 @@ async fn while_a_cluster_moves_both_ways_are_open() {
 }
 
 #[test]
-fn credentials_that_others_would_refuse_are_refused_at_home() {
+fn credentials_that_peers_would_refuse_are_refused_locally() {
     let kin = Authority::new();
     let why = |certificate, pem: &str| {
         let made = Credentials::new(certificate, pem, (ALL, "n1.prod.example"), clock());
@@ -192,7 +192,7 @@ impl Clock for Turned {
 }
 
 #[tokio::test]
-async fn a_certificate_ends_by_the_clock_of_who_judges_it() {
+async fn certificate_expiry_uses_the_clock_of_the_verifier() {
     let kin = Authority::new();
     let names = [ALL, "n1.prod.example"];
     let certificate = kin.sign(&names, &BOTH, 2040);

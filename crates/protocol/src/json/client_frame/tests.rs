@@ -57,7 +57,7 @@ fn an_unknown_member_is_named_as_in_the_transcript() {
 }
 
 #[test]
-fn each_type_of_frame_refuses_what_is_not_its_own() {
+fn each_frame_type_refuses_fields_of_other_types() {
     let stories = [
         (r#"{"type":"hello","topic":"news"}"#, "topic", None),
         (r#"{"type":"hello","id":0}"#, "id", None),
@@ -142,7 +142,7 @@ fn bad_topics_and_cursors_have_codes_of_their_own() {
 }
 
 #[test]
-fn what_is_no_object_ends_the_session() {
+fn a_frame_that_is_not_an_object_ends_the_session() {
     for bad in [
         "",
         "[]",
@@ -182,7 +182,7 @@ fn a_frame_above_the_limit_is_refused_by_its_id() {
 }
 
 #[test]
-fn frames_are_read_as_they_are_written() {
+fn frames_round_trip() {
     let cursor: Cursor = "AQHOpqnAjq0BJAcqENr2Tw".parse().unwrap();
     let topic: TopicName = "a\"b\\c".parse().unwrap();
     let draft = draft::of_line(

@@ -32,7 +32,7 @@ fn stored(draft: &Draft) -> (&str, &[u8]) {
 }
 
 #[test]
-fn the_draft_of_the_protocol_is_read_whole() {
+fn the_draft_in_the_protocol_example_is_parsed() {
     let draft = line(
         r#"{"topic":"news","data":{"n": 1},"content_type":"application/json","event":"e","tags":{"lang":"en"},"key":"k1","key_age_ms":3,"ack":"none","expect":"7-41"}"#,
     )
@@ -53,7 +53,7 @@ fn the_draft_of_the_protocol_is_read_whole() {
 }
 
 #[test]
-fn a_line_without_a_content_type_has_one_of_its_data() {
+fn a_missing_content_type_is_inferred_from_the_data() {
     let of = |json: &str| {
         let draft = line(json).unwrap();
         let (content_type, payload) = stored(&draft);
@@ -160,7 +160,7 @@ fn a_bad_member_is_named_and_nothing_is_placed() {
 }
 
 #[test]
-fn nobody_publishes_to_what_is_no_topic_or_the_systems() {
+fn invalid_and_system_topics_are_refused() {
     for topic in ["", "a..b", "a b", "a.*", "$sys.probe", &"t".repeat(256)] {
         let refusal = line(&format!(r#"{{"topic":"{topic}","data":1}}"#)).unwrap_err();
         assert_eq!(refusal.code, Code::InvalidTopic, "{topic}");
@@ -195,14 +195,14 @@ fn payloads_and_lines_beyond_the_limit_are_too_large() {
 }
 
 #[test]
-fn what_is_no_object_is_refused() {
+fn a_draft_that_is_not_an_object_is_refused() {
     for bad in ["", "[]", "1", "{", "{} x"] {
         assert_eq!(line(bad).unwrap_err().code, Code::InvalidArgument, "{bad}");
     }
 }
 
 #[test]
-fn a_body_is_stored_as_it_is_and_typed_if_it_names_no_type() {
+fn a_body_is_stored_unchanged_and_gets_a_default_type() {
     let form = named("application/x-www-form-urlencoded");
     for headers in [DraftHeaders::default(), form] {
         let draft = request("topic=t", headers, b"{ } ").unwrap();
@@ -284,7 +284,7 @@ fn the_largest_payload_fits_into_a_frame_whatever_it_is_made_of() {
 
 proptest! {
     #[test]
-    fn a_draft_comes_back_from_its_line(
+    fn a_draft_round_trips_through_its_line(
         payload in prop::collection::vec(any::<u8>(), 0..100),
         content_type in "text/plain|image/png|application/octet-stream",
         event in prop::option::of("[a-z]{1,4}x"),
@@ -318,7 +318,7 @@ proptest! {
 }
 
 #[test]
-fn a_message_that_was_read_out_is_a_draft() {
+fn a_delivered_message_is_a_valid_draft() {
     let read = r#"{"type":"message","topic":"bill.1","position":"7-42","time":"2026-01-02T03:04:05.678Z","event":"made","tags":{"lang":"en"},"content_type":"application/json","data":{"sum":10},"cursor":"x"}"#;
     let draft = of_line(read.as_bytes(), &Limits::default()).unwrap();
     let same = r#"{"topic":"bill.1","event":"made","tags":{"lang":"en"},"content_type":"application/json","data":{"sum":10}}"#;

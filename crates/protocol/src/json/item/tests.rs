@@ -14,7 +14,7 @@ fn read(json: &str) -> Received {
 }
 
 #[test]
-fn the_message_of_the_protocol_is_ours_byte_for_byte() {
+fn a_message_matches_the_protocol_example() {
     let score = message(
         Position::new(7, 42),
         "application/json",
@@ -73,7 +73,7 @@ fn payloads_are_shown_by_their_type() {
 }
 
 #[test]
-fn the_gaps_of_the_protocol_are_ours_byte_for_byte() {
+fn gaps_match_the_protocol_examples() {
     let shown = |gap| {
         let mut out = Vec::new();
         ReceivedGap::new(topic("news"), &gap).put(&mut out, None);
@@ -115,7 +115,7 @@ fn the_gaps_of_the_protocol_are_ours_byte_for_byte() {
 }
 
 #[test]
-fn messages_are_read_as_they_are_written() {
+fn messages_round_trip() {
     for sent in [
         text_message(Position::new(7, 1), "über\r\n\u{0}"),
         message(Position::new(7, 2), "application/json", b"null", None, &[]),
@@ -145,7 +145,7 @@ fn readers_learn_who_published_a_message() {
 }
 
 #[test]
-fn what_a_newer_server_adds_is_passed_over() {
+fn fields_from_a_newer_server_are_ignored() {
     let gap = read(
         r#"{"type":"gap","topic":"t","reason":"eclipse","by":"moon","from":"1-1","to":"1-2","missed":null,"more":[]}"#,
     );

@@ -32,7 +32,7 @@ fn resumed(answer: Answer, head: Position) -> Resumed {
 }
 
 #[test]
-fn welcome_tells_the_limits() {
+fn welcome_reports_the_limits() {
     let welcome = Welcome {
         id: Some(1),
         session: "s-9f".to_owned(),
@@ -54,7 +54,7 @@ fn welcome_tells_the_limits() {
 }
 
 #[test]
-fn subscribed_tells_answer_from_head_and_cursor() {
+fn subscribed_reports_answer_from_head_and_cursor() {
     let recovered = resumed(
         Answer::Recovered(Position::new(7, 41)),
         Position::new(7, 42),
@@ -89,7 +89,7 @@ fn subscribed_tells_answer_from_head_and_cursor() {
 }
 
 #[test]
-fn the_end_of_the_transcript_is_ours_byte_for_byte() {
+fn the_end_of_the_transcript_matches_exactly() {
     let refusal = Refusal::new(Code::Draining, "this node is leaving").retry_after(400);
     let disconnect = Disconnect::new(&refusal, Some("C43".to_owned()));
     let json = shown(&ServerFrame::Disconnect(disconnect.clone()));
@@ -121,7 +121,7 @@ fn an_ack_is_the_receipt_with_its_id() {
 }
 
 #[test]
-fn small_frames_are_read_as_they_are_written() {
+fn small_frames_round_trip() {
     let lost = Unsubscribed {
         id: None,
         topic: topic("news"),
@@ -167,7 +167,7 @@ fn small_frames_are_read_as_they_are_written() {
 }
 
 #[test]
-fn a_client_passes_over_what_a_newer_server_says() {
+fn a_client_ignores_frames_of_a_newer_server() {
     assert_eq!(
         read(r#"{"type":"hint","id":"x"}"#),
         ServerFrame::Other("hint".to_owned())
@@ -193,7 +193,7 @@ fn a_client_passes_over_what_a_newer_server_says() {
 }
 
 #[test]
-fn what_is_not_of_the_protocol_is_malformed() {
+fn frames_outside_the_protocol_are_malformed() {
     assert_eq!(ServerFrame::read(b"[]"), Err(Malformed::NotAnObject));
     for bad in [
         r#"{}"#,

@@ -123,7 +123,7 @@ fn echo(pb::raft_calls::Numbered { number, call }: pb::raft_calls::Numbered) -> 
 }
 
 #[tokio::test]
-async fn heartbeats_sent_at_once_are_one_message_and_each_finds_its_answer() {
+async fn concurrent_heartbeats_share_one_message_and_each_gets_its_response() {
     let (clients, at, mut sent, _served) = scripted().await;
     for _ in 0..3 {
         let heartbeats = (0..50).map(|replica| heartbeat(&clients, &at, replica));
@@ -148,7 +148,7 @@ async fn heartbeats_sent_at_once_are_one_message_and_each_finds_its_answer() {
 }
 
 #[tokio::test]
-async fn a_heartbeat_without_an_answer_holds_no_other() {
+async fn an_unanswered_heartbeat_blocks_no_other() {
     let (clients, at, mut sent, _served) = scripted().await;
     let silent = heartbeat(&clients, &at, 7);
     let others = join_all((10..20).map(|replica| heartbeat(&clients, &at, replica)));
@@ -234,7 +234,7 @@ async fn a_closed_stream_fails_and_the_next_heartbeat_opens_another() {
 }
 
 #[tokio::test]
-async fn a_stream_that_fell_silent_is_left_for_another() {
+async fn a_silent_stream_is_replaced() {
     let (_, _, mut sent, served) = scripted().await;
     let (clients, at) =
         connected_with_timeout(served.address.to_string(), Duration::from_millis(100));
@@ -287,7 +287,7 @@ async fn a_node_without_the_stream_is_probed_once_and_then_gets_single_calls() {
 }
 
 #[tokio::test]
-async fn replicas_of_a_node_answer_or_are_not_here_and_one_that_hangs_holds_none() {
+async fn each_replica_responds_or_is_reported_absent_and_a_hung_one_blocks_none() {
     let pair = pair().await;
     let at = pair.at(2);
     let hangs = heartbeat(&pair.clients, &at, 98);
@@ -312,7 +312,7 @@ async fn replicas_of_a_node_answer_or_are_not_here_and_one_that_hangs_holds_none
 }
 
 #[tokio::test]
-async fn an_open_stream_is_refused_once_the_node_is_another() {
+async fn an_open_stream_is_refused_once_the_node_identity_changes() {
     let pair = pair().await;
     let at = pair.at(2);
     assert!(heartbeat(&pair.clients, &at, 7).await.is_ok());

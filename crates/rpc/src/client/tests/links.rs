@@ -5,7 +5,7 @@ use fanfare_host::{Listener as _, TcpListener};
 use super::*;
 
 #[tokio::test]
-async fn a_publish_link_keeps_its_order_and_answers_after_the_half_close() {
+async fn a_publish_link_keeps_its_order_and_responds_after_the_half_close() {
     let pair = pair().await;
     let peer = pair.clients.peer(NodeId(2)).unwrap();
     let (drafts, rx) = mpsc::channel(16);
@@ -34,7 +34,7 @@ async fn a_publish_link_keeps_its_order_and_answers_after_the_half_close() {
 }
 
 #[tokio::test]
-async fn redirects_and_refusals_come_back_as_they_were_said() {
+async fn redirects_and_refusals_arrive_unchanged() {
     let pair = pair().await;
     let (drafts, rx) = mpsc::channel(16);
     let mut answers = pair.clients.peer(NodeId(2)).unwrap().publish(rx);
@@ -56,7 +56,7 @@ async fn redirects_and_refusals_come_back_as_they_were_said() {
 }
 
 #[tokio::test]
-async fn drafts_that_never_left_are_known_not_to_be_placed() {
+async fn unsent_drafts_are_reported_as_not_placed() {
     let pair = pair().await;
     let (drafts, rx) = mpsc::channel(16);
     for seq in 0..3 {
@@ -71,7 +71,7 @@ async fn drafts_that_never_left_are_known_not_to_be_placed() {
 }
 
 #[tokio::test]
-async fn a_draft_that_left_and_was_not_answered_is_unknown_when_the_link_ends() {
+async fn a_sent_draft_without_a_response_is_unknown_when_the_link_ends() {
     let pair = pair().await;
     let (drafts, rx) = mpsc::channel(16);
     let mut answers = pair.clients.peer(NodeId(2)).unwrap().publish(rx);
@@ -111,7 +111,7 @@ async fn a_delivery_link_carries_runs_and_names_the_edge() {
 }
 
 #[tokio::test]
-async fn reads_are_answered_one_result_a_request() {
+async fn reads_return_one_result_per_request() {
     let pair = pair().await;
     let peer = pair.clients.peer(NodeId(2)).unwrap();
     let request = ResumeRequest {
@@ -148,7 +148,7 @@ async fn reads_are_answered_one_result_a_request() {
 }
 
 #[tokio::test]
-async fn a_node_that_hangs_is_given_up_at_the_deadline() {
+async fn a_call_to_a_hung_node_times_out_at_the_deadline() {
     let pair = pair().await;
     let peer = pair.clients.peer(NodeId(2)).unwrap();
     let request = ResumeRequest {
@@ -170,7 +170,7 @@ async fn a_node_that_hangs_is_given_up_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn the_local_peer_is_called_without_a_connection_and_gone_nodes_are_none() {
+async fn the_local_peer_needs_no_connection_and_removed_nodes_have_no_peer() {
     let pair = pair().await;
     assert_eq!(
         pair.clients

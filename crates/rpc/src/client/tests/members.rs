@@ -12,7 +12,7 @@ fn envelope(to: u64) -> Envelope {
 }
 
 #[tokio::test]
-async fn members_answer_over_the_wire_as_they_do_here() {
+async fn remote_members_respond_like_local_ones() {
     let pair = pair().await;
     let members = pair.clients.members(&pair.served.address.to_string());
     assert_eq!(members.identify("n1".to_owned()).await, Ok(info()));
@@ -87,7 +87,7 @@ async fn members_answer_over_the_wire_as_they_do_here() {
 }
 
 #[tokio::test]
-async fn a_proposal_that_was_sent_is_unknown_and_one_that_was_not_is_not() {
+async fn a_proposal_is_unknown_only_if_it_was_sent() {
     let pair = pair().await;
     let remove = Command::RemoveNode { node: NodeId(4) };
     let within = Duration::from_millis(50);

@@ -55,7 +55,7 @@ async fn a_generation_newer_than_the_view_is_called_once_the_node_reports_it() {
 }
 
 #[tokio::test]
-async fn a_pipeline_whose_user_left_is_not_opened_any_more() {
+async fn an_abandoned_pipeline_is_not_opened() {
     // This listener accepts connections but never reads from them.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let pair = pair().await;
@@ -104,7 +104,7 @@ pub(super) fn route(to: u64) -> RaftRoute {
 }
 
 #[tokio::test]
-async fn raft_calls_are_answered_refused_or_given_up() {
+async fn raft_calls_succeed_are_refused_or_time_out() {
     let pair = pair().await;
     let call = |to, bulk| RaftCall {
         route: route(to),
@@ -139,7 +139,7 @@ async fn raft_calls_are_answered_refused_or_given_up() {
 }
 
 #[tokio::test]
-async fn a_pipeline_answers_in_the_order_of_its_bodies() {
+async fn a_pipeline_responds_in_request_order() {
     let pair = pair().await;
     let (bodies, rx) = mpsc::channel(4);
     let mut answers = pair.clients.raft_pipeline(&pair.at(2), route(7), false, rx);

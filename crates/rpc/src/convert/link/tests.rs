@@ -138,7 +138,7 @@ fn topic_info() -> impl Strategy<Value = TopicRow> {
 
 proptest! {
     #[test]
-    fn drafts(
+    fn drafts_round_trip(
         n in any::<[u64; 2]>(), run in any::<u32>(), shard in any::<u32>(),
         timeout_ms in any::<u32>(), draft in any_of::draft(), in_order in any::<bool>(),
     ) {
@@ -151,7 +151,7 @@ proptest! {
     }
 
     #[test]
-    fn verdicts(seq in any::<u64>(), verdict in prop_oneof![
+    fn verdicts_round_trip(seq in any::<u64>(), verdict in prop_oneof![
         any_of::receipt().prop_map(Verdict::Placed),
         any_of::refusal().prop_map(Verdict::Refused),
         any_of::redirect().prop_map(Verdict::Reroute),
@@ -184,25 +184,25 @@ proptest! {
     }
 
     #[test]
-    fn answers(sent in proptest::result::maybe_ok(any_of::resumed(), read_error())) {
+    fn answers_round_trip(sent in proptest::result::maybe_ok(any_of::resumed(), read_error())) {
         let raw: pb::StandResult = over_the_wire(&sent.clone().into());
         prop_assert_eq!(raw.try_into(), Ok(sent));
     }
 
     #[test]
-    fn pages(sent in proptest::result::maybe_ok(any_of::page(), read_error())) {
+    fn pages_round_trip(sent in proptest::result::maybe_ok(any_of::page(), read_error())) {
         let raw: pb::PageAnswer = over_the_wire(&sent.clone().into());
         prop_assert_eq!(raw.try_into(), Ok(sent));
     }
 
     #[test]
-    fn commands_to_topics(shard in any::<u32>(), sent in topic_command()) {
+    fn topic_commands_round_trip(shard in any::<u32>(), sent in topic_command()) {
         let raw = over_the_wire(&pb::TopicsRequest::from((ShardId(shard), sent.clone())));
         prop_assert_eq!(raw.try_into(), Ok((ShardId(shard), sent)));
     }
 
     #[test]
-    fn topics(sent in proptest::result::maybe_ok(vec(topic_info(), 0..3), read_error())) {
+    fn topics_round_trip(sent in proptest::result::maybe_ok(vec(topic_info(), 0..3), read_error())) {
         let raw: pb::TopicsAnswer = over_the_wire(&sent.clone().into());
         prop_assert_eq!(raw.try_into(), Ok(sent));
     }

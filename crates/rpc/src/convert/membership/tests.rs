@@ -64,7 +64,7 @@ fn refusals() -> Vec<Refusal> {
 }
 
 #[test]
-fn outcomes_of_proposals() {
+fn proposal_outcomes_round_trip() {
     let mut results: Vec<_> = refusals()
         .into_iter()
         .map(|r| Ok(Outcome::Refused(r)))
@@ -92,7 +92,7 @@ fn outcomes_of_proposals() {
 }
 
 #[test]
-fn outcomes_of_adoptions_and_calls() {
+fn adoption_and_call_outcomes_round_trip() {
     let calls = [
         CallError::NotForMe {
             cluster: None,
@@ -128,7 +128,7 @@ fn outcomes_of_adoptions_and_calls() {
 }
 
 #[test]
-fn cards_of_empty_nodes_and_of_members() {
+fn cards_of_empty_nodes_and_members_round_trip() {
     let known = Known {
         node: NodeId(2),
         generation: Generation(3),
@@ -159,7 +159,7 @@ fn cards_of_empty_nodes_and_of_members() {
 }
 
 #[test]
-fn heartbeats_say_all_of_each_replica_and_have_a_bound() {
+fn heartbeats_carry_every_replica_field_and_are_bounded() {
     let status = ReplicaStatus {
         shard: ShardId(1),
         replica: ReplicaId(2),
@@ -208,7 +208,7 @@ fn heartbeats_say_all_of_each_replica_and_have_a_bound() {
 
 proptest! {
     #[test]
-    fn proposals(
+    fn proposals_round_trip(
         n in any::<[u64; 3]>(), cluster in any::<u128>(), command in any_of::view_command(),
         within in 0..100_000_u64,
     ) {
@@ -224,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn adoptions(ids in any::<[u128; 2]>(), node in any::<u64>(), view in any_of::view()) {
+    fn adoptions_round_trip(ids in any::<[u128; 2]>(), node in any::<u64>(), view in any_of::view()) {
         let sent = Adopt {
             cluster: ClusterId(ids[0]),
             node: NodeId(node),
@@ -237,7 +237,7 @@ proptest! {
 }
 
 #[test]
-fn a_view_from_before_the_bootstrap_is_one() {
+fn a_view_from_before_the_bootstrap_is_valid() {
     let raw: crate::pb::stored::View = over_the_wire(&(&View::empty()).into());
     assert_eq!(View::try_from(raw), Ok(View::empty()));
 }

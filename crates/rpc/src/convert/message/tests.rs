@@ -21,19 +21,19 @@ fn over_the_wire<T: prost::Message + Default>(message: &T) -> T {
 
 proptest! {
     #[test]
-    fn drafts(sent in any_of::draft()) {
+    fn drafts_round_trip(sent in any_of::draft()) {
         let raw = over_the_wire(&pb::Draft::from(sent.clone()));
         prop_assert_eq!(draft(raw, 1_000), Ok(sent));
     }
 
     #[test]
-    fn receipts(sent in any_of::receipt()) {
+    fn receipts_round_trip(sent in any_of::receipt()) {
         let raw: pb::Receipt = over_the_wire(&sent.clone().into());
         prop_assert_eq!(raw.try_into(), Ok(sent));
     }
 
     #[test]
-    fn messages(topic in any_of::topic(), sent in any_of::message()) {
+    fn messages_round_trip(topic in any_of::topic(), sent in any_of::message()) {
         let raw = over_the_wire(&message_to_pb(&topic, &sent));
         let (of, read) = message_from_pb(raw).unwrap();
         // Message equality ignores the author, so compare it separately.
@@ -42,7 +42,7 @@ proptest! {
     }
 
     #[test]
-    fn gaps(topic in any_of::topic(), sent in any_of::gap()) {
+    fn gaps_round_trip(topic in any_of::topic(), sent in any_of::gap()) {
         let raw = over_the_wire(&gap_to_pb(&topic, &sent));
         let Gap { reason, from, to, missed } = sent;
         let reason = GrpcReason::Known(reason);
@@ -50,7 +50,7 @@ proptest! {
     }
 
     #[test]
-    fn rules(sent in any_of::layer()) {
+    fn rules_round_trip(sent in any_of::layer()) {
         let raw: pb::Rules = over_the_wire(&sent.clone().into());
         prop_assert_eq!(RuleLayer::try_from(raw), Ok(sent));
     }

@@ -8,24 +8,24 @@ use crate::convert::testing;
 
 proptest! {
     #[test]
-    fn entries_are_read_as_they_were_stored(entry in testing::entry()) {
+    fn entries_round_trip(entry in testing::entry()) {
         prop_assert_eq!(decode_entry(&encode_entry(&entry)), Ok(entry));
     }
 
     #[test]
-    fn blocks_are_read_as_they_were_stored(block in testing::block()) {
+    fn blocks_round_trip(block in testing::block()) {
         prop_assert_eq!(decode_block(&encode_block(&block)), Ok(block));
     }
 
     #[test]
-    fn commands_of_the_metadata_are_read_as_they_were_stored(
+    fn metadata_commands_round_trip(
         command in testing::view_command(),
     ) {
         prop_assert_eq!(decode_view_command(&encode_view_command(&command)), Ok(command));
     }
 
     #[test]
-    fn views_are_read_as_they_were_stored(view in testing::view()) {
+    fn views_round_trip(view in testing::view()) {
         prop_assert_eq!(decode_view(&encode_view(&view)), Ok(view));
     }
 
@@ -39,7 +39,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_entry_is_no_other_entry(entry in testing::entry(), cut in 0.0..1.0_f64) {
+    fn a_truncated_entry_does_not_decode_as_another_entry(entry in testing::entry(), cut in 0.0..1.0_f64) {
         let stored = encode_entry(&entry);
         let len = (stored.len() as f64 * cut) as usize;
         prop_assert_ne!(decode_entry(&stored.slice(..len)), Ok(entry));

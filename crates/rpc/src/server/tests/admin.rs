@@ -10,7 +10,7 @@ use tonic_reflection::pb::{v1, v1alpha};
 use super::*;
 
 #[tokio::test]
-async fn topics_are_made_described_listed_and_deleted() {
+async fn topics_are_created_described_listed_and_deleted() {
     let public = public().await;
     let mut admin = TopicAdminClient::new(public.channel.clone());
     let rules = pb::Rules {
@@ -150,7 +150,7 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
 }
 
 #[tokio::test]
-async fn the_view_says_who_leads_and_who_is_behind() {
+async fn the_view_reports_leaders_and_lagging_replicas() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
     let view = admin
@@ -324,7 +324,7 @@ async fn reflection_lists_the_services_in_both_versions() {
 }
 
 #[tokio::test]
-async fn health_says_what_the_node_says() {
+async fn health_reports_the_node_status() {
     let public = public().await;
     let mut client = HealthClient::new(public.channel.clone());
     let mut check = async |service: &str| {
@@ -346,7 +346,7 @@ async fn health_says_what_the_node_says() {
 }
 
 #[tokio::test]
-async fn a_node_does_not_serve_until_it_says_so() {
+async fn a_node_is_not_serving_until_it_reports_ready() {
     let public = public().await;
     let mut client = HealthClient::new(public.channel.clone());
     let request = HealthCheckRequest {
@@ -381,7 +381,7 @@ async fn an_upgrade_reports_the_new_level() {
 }
 
 #[tokio::test]
-async fn a_change_of_rules_is_weighed_as_it_was_asked_for() {
+async fn a_rule_change_preview_reaches_the_service_intact() {
     use pb::weigh_rules_request::Change;
     let public = public().await;
     let mut admin = TopicAdminClient::new(public.channel.clone());

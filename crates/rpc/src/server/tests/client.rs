@@ -45,7 +45,7 @@ fn request(to: &str) -> SubscribeRequest {
 }
 
 #[tokio::test]
-async fn a_draft_is_acked_or_refused_with_all_that_was_said() {
+async fn a_draft_is_acked_or_refused_with_all_details() {
     let public = public().await;
     let client = client(&public._served.address.to_string())
         .authorized("Bearer x")
@@ -63,7 +63,7 @@ async fn a_draft_is_acked_or_refused_with_all_that_was_said() {
 }
 
 #[tokio::test]
-async fn where_nobody_listens_nothing_was_sent() {
+async fn a_refused_connection_means_nothing_was_sent() {
     let client = client(&nowhere().await);
     let failed = client
         .publish(draft("news"), Duration::from_secs(2))

@@ -23,7 +23,7 @@ async fn publish(public: &Public, draft: pb::Draft) -> Result<pb::Receipt, tonic
 }
 
 #[tokio::test]
-async fn a_draft_is_placed_and_its_receipt_says_so() {
+async fn a_placed_draft_gets_a_receipt() {
     let public = public().await;
     let keyed = pb::Draft {
         key: Bytes::from_static(b"b8"),
@@ -67,7 +67,7 @@ async fn the_service_receives_the_caller_and_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_its_code_outcome_advice_and_when_to_come_back() {
+async fn a_refusal_has_its_code_outcome_advice_and_retry_delay() {
     let public = public().await;
     let status = publish(&public, draft("full")).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::ResourceExhausted);
@@ -188,7 +188,7 @@ async fn open(
 }
 
 #[tokio::test]
-async fn a_stream_answers_in_order_and_after_the_half_close() {
+async fn a_stream_responds_in_order_and_after_the_half_close() {
     let public = public().await;
     let (drafts, rx) = mpsc::channel(4);
     let mut answers = open(&public, rx).await.unwrap();

@@ -207,7 +207,7 @@ async fn a_refused_session_says_which_topic() {
 }
 
 #[tokio::test]
-async fn a_page_has_its_gap_first_and_says_where_to_go_on() {
+async fn a_page_has_its_gap_first_and_a_cursor_to_continue_from() {
     let public = public().await;
     let mut client = HistoryClient::new(public.channel.clone());
     let request = pb::PageRequest {

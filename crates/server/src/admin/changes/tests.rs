@@ -273,7 +273,7 @@ fn a_second_node_is_not_drained_before_the_first_one_is_started_again() {
 }
 
 #[test]
-fn a_node_stays_in_service_while_the_place_for_its_replicas_is_on_a_dead_one() {
+fn a_node_stays_in_service_while_its_replicas_could_only_move_to_a_dead_node() {
     let mut view = cluster(4);
     let (some, all) = (reachable(&[1, 2, 3]), reachable(&[1, 2, 3, 4]));
     let why = blocked_reason(check(&view, &some, &remove("n1")));
@@ -310,7 +310,7 @@ async fn a_recorded_change_succeeds_even_if_the_view_never_arrives() {
 }
 
 #[test]
-fn before_the_upgrade_an_api_key_waits_for_it() {
+fn an_api_key_is_refused_until_the_upgrade() {
     let mut view = cluster(1);
     view.level = 6;
     let name = "billing".to_owned();

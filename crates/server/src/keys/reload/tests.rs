@@ -329,7 +329,7 @@ async fn rereading_continues_after_a_failure() {
 }
 
 #[tokio::test]
-async fn the_last_secret_is_taken_out_like_any_other() {
+async fn the_last_secret_can_be_removed_like_any_other() {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("secrets");
     let write = |text: &str| {
