@@ -384,7 +384,7 @@ impl Cluster {
             self.nodes
                 .iter()
                 .position(|n| n.grpc == *grpc)
-                .context("a strange node")
+                .context("an unknown node")
         })
         .await
     }

@@ -158,7 +158,7 @@ impl Process {
 
     /// Starts the process. Its log is appended to `NAME.log`, next to its data directory.
     pub fn start(&mut self) -> Result<()> {
-        ensure!(self.child.is_none(), "{} runs already", self.name);
+        ensure!(self.child.is_none(), "{} is already running", self.name);
         fs::create_dir_all(&self.dir)?;
         let log = match self.logs_to.take() {
             Some(there) => there,
@@ -366,7 +366,7 @@ impl Processes {
         let ops = &self.nodes[0].ops;
         let path = format!("/cluster/init?shards={shards}");
         // The request is rejected while a seed is still starting, and it is safe to retry.
-        let made = wait::until("the cluster to be made", SOON, || async {
+        let made = wait::until("the cluster to be created", SOON, || async {
             let made = http::post(ops, &path, "text/plain", "").await?;
             // A member returns its cluster's name. Up to feature level 6 it is only in the error
             // text.
@@ -392,7 +392,7 @@ impl Processes {
             let leader = view.shards.get(shard as usize).and_then(|row| row.leader);
             let leader = view.nodes.iter().find(|node| Some(node.id) == leader);
             let is_it = |one: &Process| leader.is_some_and(|leader| leader.name == one.name);
-            self.nodes.iter().position(is_it).context("nobody leads")
+            self.nodes.iter().position(is_it).context("no leader")
         })
         .await
     }

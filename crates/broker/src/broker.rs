@@ -24,7 +24,7 @@ use crate::successors;
 /// An error that prevents the broker from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    #[error("a part of the shards failed to start")]
+    #[error("a shard component failed to start")]
     Supervisor(#[source] ractor::SpawnErr),
 }
 
@@ -228,7 +228,7 @@ impl Broker {
         grown.sort_by_key(|(_, local)| std::cmp::Reverse(local.group.logged()));
         for (shard, local) in grown {
             if let Err(error) = local.group.snapshot_for_shutdown().await {
-                tracing::warn!(%shard, replica = %local.id, %error, "no snapshot of a shard was written");
+                tracing::warn!(%shard, replica = %local.id, %error, "failed to write a shard snapshot");
             }
         }
     }

@@ -136,7 +136,7 @@ impl DeliveryLink {
         } in &requests
         {
             if attachments.rows.contains_key(id) {
-                tracing::warn!(edge = %self.edge, id = id.0, "an attachment's number was used twice");
+                tracing::warn!(edge = %self.edge, id = id.0, "an attachment ID was used twice");
                 return None;
             }
             if attachments.rows.len() >= MAX_ATTACHMENTS {
@@ -306,7 +306,10 @@ mod tests {
             }
         };
         let heard = tokio::time::timeout(Duration::from_secs(10), heard).await;
-        assert!(heard.is_ok(), "it waits behind wishes");
+        assert!(
+            heard.is_ok(),
+            "the message is blocked by pending attach requests"
+        );
         assert_eq!(shards.requests.lock().len(), MAX_REQUESTS);
         closed.cancel();
     }

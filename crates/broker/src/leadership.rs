@@ -235,7 +235,15 @@ mod tests {
         assert_eq!(time.at(secs(102), false), 6_000);
         assert_eq!(time.at(secs(103), true), 7_000);
         assert_eq!(time.at(secs(1_000), true), 9_000);
-        assert_eq!(time.at(secs(999), true), 9_000, "who comes late");
-        assert_eq!(time.at(secs(1_000), true), 9_000, "no second counts twice");
+        assert_eq!(
+            time.at(secs(999), true),
+            9_000,
+            "a caller that arrives late"
+        );
+        assert_eq!(
+            time.at(secs(1_000), true),
+            9_000,
+            "no second is counted twice"
+        );
     }
 }

@@ -136,7 +136,11 @@ mod tests {
         let step = next_step(&row, &all, ReplicaId(1));
         assert_eq!(step, Some(Step::HandOver(ReplicaId(2))));
         all.exclude_unready(|_| false);
-        assert_eq!(next_step(&row, &all, ReplicaId(1)), None, "nobody answers");
+        assert_eq!(
+            next_step(&row, &all, ReplicaId(1)),
+            None,
+            "no replica responds"
+        );
     }
 
     #[test]
@@ -179,7 +183,7 @@ mod tests {
         };
         assert_eq!(behind(Some(4_990))[1].1, 10);
         assert_eq!(behind(Some(4_991))[1].1, u64::MAX);
-        assert_eq!(behind(None)[1].1, u64::MAX, "not looked at before");
+        assert_eq!(behind(None)[1].1, u64::MAX, "not checked before");
         assert_eq!(behind(None)[0].1, 900, "it votes already");
     }
 
@@ -210,7 +214,7 @@ mod tests {
         assert!(!has_left(&status(&[1, 2, 3], &[], &[]), ReplicaId(1)));
         assert!(
             !has_left(&status(&[], &[], &[]), ReplicaId(1)),
-            "it was never told of a group"
+            "it has never seen a membership"
         );
     }
 }

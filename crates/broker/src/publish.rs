@@ -328,7 +328,7 @@ mod tests {
         runs.close(ShardId(1), 7, 1);
         assert!(
             runs.is_closed(ShardId(1), 7, 3),
-            "a late answer of an old run opens nothing"
+            "a late response from an old run reopens nothing"
         );
     }
 

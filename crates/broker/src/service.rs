@@ -329,7 +329,7 @@ async fn ask<T>(
 fn read_timed_out() -> ReadError {
     ReadError::Refused(Refusal::new(
         Code::NotReady,
-        "the topic did not answer in time",
+        "the topic did not respond in time",
     ))
 }
 
@@ -438,7 +438,7 @@ async fn change(leader: &LeaderHandle, command: Command) -> Result<Outcome, Read
     match lead.group.propose(lead.term, entry, CHANGE_TIMEOUT).await {
         Ok((at, outcome)) if at.term == lead.term => Ok(outcome),
         Ok(_) | Err(ProposeError::Unknown) => {
-            let why = "it is not known whether this was done: look at the topic to see";
+            let why = "the outcome is unknown: check the topic";
             let unknown = Refusal::new(Code::OutcomeUnknown, why).as_publish();
             Err(ReadError::Refused(unknown))
         }

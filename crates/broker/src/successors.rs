@@ -142,7 +142,7 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(successor(1), Some(ReplicaId(12)));
         }
-        assert_eq!(successor(1), Some(ReplicaId(12)), "of equals the first");
+        assert_eq!(successor(1), Some(ReplicaId(12)), "ties go to the first");
         assert_eq!(successor(1), Some(ReplicaId(13)));
     }
 

@@ -269,7 +269,11 @@ mod tests {
     fn epochs_come_from_the_block_of_this_leadership_until_it_ends() {
         let (watched, _) = watched();
         watched.note(Term(2), &reserved(1, 9));
-        assert_eq!(watched.next_epoch(), None, "another reign's block");
+        assert_eq!(
+            watched.next_epoch(),
+            None,
+            "the block belongs to another leadership"
+        );
         watched.note(Term(3), &reserved(10, 11));
         assert_eq!(watched.next_epoch(), Some(Epoch(10)));
         assert_eq!(watched.next_epoch(), Some(Epoch(11)));
@@ -324,7 +328,11 @@ mod tests {
             ..Effects::default()
         };
         watched.note(Term(3), &created);
-        assert_eq!(wakeups.load(Ordering::Relaxed), 0, "nobody attends it");
+        assert_eq!(
+            wakeups.load(Ordering::Relaxed),
+            0,
+            "the topic is not watched"
+        );
         watched.watch(news.clone(), None);
         watched.note(Term(3), &created);
         watched.note(Term(3), &created);

@@ -119,7 +119,8 @@ impl Delivery {
         {
             report.give(Verdict::StaleHead, topic, || {
                 format!(
-                    "session {session} is told latest {head}, {acked} was acked before it asked"
+                    "session {session} got latest {head}, but {acked} was acked before its \
+                     request"
                 )
             });
         }

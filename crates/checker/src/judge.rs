@@ -253,7 +253,8 @@ impl Judge {
             {
                 report.give(Verdict::NotLive, name, || {
                     format!(
-                        "what was sent at {sent} ended with {why}, and nothing after it was acked"
+                        "the message sent at {sent} ended with {why}, and nothing after it was \
+                         acked"
                     )
                 });
             }

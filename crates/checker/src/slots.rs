@@ -94,13 +94,16 @@ impl Slots {
             match draft {
                 None if shown => report.give(Verdict::Phantom, name, || {
                     format!(
-                        "slot {at} has draft {}, which nobody published",
+                        "slot {at} has draft {}, which was never published",
                         drafts.name(slot.draft)
                     )
                 }),
                 Some(draft) if shown && draft.is_refused() => {
                     report.give(Verdict::AbortedRead, name, || {
-                        format!("slot {at} has draft {}, refused for good", draft.name)
+                        format!(
+                            "slot {at} has draft {}, which was permanently refused",
+                            draft.name
+                        )
                     });
                 }
                 Some(draft) if draft.topic != id => report.give(Verdict::WrongTopic, name, || {
@@ -114,7 +117,10 @@ impl Slots {
             // C19 also applies to epochs that appear only in acks.
             if let Some(before) = epoch.filter(|before| *before != at.epoch && !loss_allowed) {
                 report.give(Verdict::EpochBroken, name, || {
-                    format!("slot {at} comes after epoch {before}, and nobody deleted the topic or accepted a loss")
+                    format!(
+                        "slot {at} comes after epoch {before}, but the topic was not deleted and \
+                         no loss was accepted"
+                    )
                 });
             }
             epoch = Some(at.epoch);

@@ -213,7 +213,7 @@ mod tests {
             (&["--url=n1"], ""),
         ] {
             let Err(Failure::Usage(text)) = planned(line) else {
-                panic!("{line:?} was taken")
+                panic!("{line:?} was accepted")
             };
             assert!(text.starts_with(flag), "{text}");
         }
@@ -235,7 +235,7 @@ mod tests {
             .insert(fanfare_checker::Verdict::Lost, 1);
         assert!(
             matches!(verdict(&outcome), Err(Failure::No(_))),
-            "a broken promise wins"
+            "a broken guarantee takes precedence"
         );
     }
 }

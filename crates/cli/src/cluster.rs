@@ -111,7 +111,8 @@ fn init_failure(error: AdminError, ops: &str) -> Failure {
         }
         AdminError::Unreachable(why) => connection::unreachable("--ops", &[ops.to_owned()], &why),
         AdminError::NoAnswer(why) => Failure::Unreachable(format!(
-            "{ops} did not answer: {why}\nThe cluster may or may not have been created: check with `fanfare cluster status`"
+            "{ops} did not respond: {why}\nThe cluster may or may not have been created: check \
+             with `fanfare cluster status`"
         )),
     }
 }

@@ -63,7 +63,9 @@ pub async fn wait(machine: &Machine, admin: &Admin, limit: Duration) -> Result<S
 /// Warns that a two-node cluster cannot lose a node, even when it is healthy.
 fn warn_if_two_nodes(overview: &Overview) {
     if current_nodes(overview).count() == 2 {
-        output::note("all is well, but a cluster of two needs both nodes: do not stop either");
+        output::note(
+            "all nodes are healthy, but a cluster of two needs both nodes: do not stop either",
+        );
     }
 }
 
@@ -102,7 +104,7 @@ fn node_problem(survey: &Survey, node: &NodeOverview) -> Option<String> {
             "is draining: restart it to serve clients again".to_owned()
         }
         // With TLS, the cause may be a certificate that lacks this name, so the address is shown.
-        _ if view.is_none() => format!("does not answer at {}", node.addresses.grpc),
+        _ if view.is_none() => format!("does not respond at {}", node.addresses.grpc),
         _ if reports_draining(survey, node) => "takes no clients until it is restarted".to_owned(),
         _ if node.full => "has a full disk".to_owned(),
         _ if view < Some(&survey.overview.version) => {

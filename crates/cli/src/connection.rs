@@ -297,7 +297,7 @@ pub fn node_error(node: &str, why: &AdminError) -> String {
     match why {
         AdminError::Refused(told) => format!("{node} refused: {told}"),
         AdminError::Unreachable(_) | AdminError::NoAnswer(_) => {
-            format!("no answer from {node}: {why}")
+            format!("no response from {node}: {why}")
         }
     }
 }

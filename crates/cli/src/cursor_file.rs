@@ -200,7 +200,7 @@ mod tests {
         let only = left.next_entry().await.unwrap().unwrap();
         assert_eq!(only.path(), path);
         let more = left.next_entry().await.unwrap();
-        assert!(more.is_none(), "nothing is left beside it");
+        assert!(more.is_none(), "no temporary file is left");
         for spoilt in ["", "\n", "latest news\n", "C42\nnews\n"] {
             tokio::fs::write(&path, spoilt).await.unwrap();
             let loaded = CursorFile::at(Some(path.clone())).load().await;

@@ -80,8 +80,9 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
     output::line(&welcome(&plan, in_container())).ok();
     if !args.listen.is_loopback() {
         output::note(&format!(
-            "warning: the nodes listen on {} without authentication. Everybody who can reach these ports can read, \
-             publish and delete, so do not expose them to a network that you do not trust",
+            "warning: the nodes listen on {} without authentication. Anyone who can reach these \
+             ports can read, publish and delete, so do not expose them to a network that you do \
+             not trust",
             args.listen
         ));
     }

@@ -88,7 +88,7 @@ fn find(query: &str) -> Result<Vec<Code>, Failure> {
 fn explain_foreign_status(number: u16) -> &'static str {
     match number {
         502 | 504 => {
-            "Proxies answer this when they cannot reach the node: try `fanfare doctor URL`"
+            "Proxies return this when they cannot reach the node: try `fanfare doctor URL`"
         }
         1006 => {
             "The connection was cut without a close frame, by a crash, the network or a proxy: reconnect"
@@ -166,7 +166,7 @@ fn text(code: Code, paint: Painter) -> String {
 
 fn placed(outcome: Outcome) -> &'static str {
     match outcome {
-        Outcome::None => "Never answered with this code.",
+        Outcome::None => "Never returned with this code.",
         Outcome::NotPlaced => "The message was not saved, and never will be (not_placed).",
         Outcome::Unknown => "The message may have been saved, or may still be (unknown).",
     }

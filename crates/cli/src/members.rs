@@ -22,7 +22,7 @@ pub fn run(args: &Members) -> Result<(), Failure> {
         typed("--member", id.parse::<MemberId>())?;
     }
     if args.members.len() > MemberQuery::MAX_MEMBERS {
-        let why = "--member: at most 100; run the command again for more";
+        let why = "--member: at most 100; split the members across several commands";
         return Err(Failure::Usage(why.to_owned()));
     }
     let connection = &args.common.connection;
@@ -98,7 +98,7 @@ async fn fetch_among(
         }
         if !std::mem::replace(&mut is_noted, true) {
             output::note(
-                "the list is settling: waiting up to 15 s for members who are on their way back",
+                "the list is settling: waiting up to 15 s for members that are reconnecting",
             );
         }
         clock.sleep(Duration::from_millis(500)).await;
@@ -129,7 +129,7 @@ fn print(topic: &TopicName, mut page: MemberPage, args: &Members) -> Result<(), 
     match args.members.len() {
         1.. if page.members.is_empty() && page.partial => Err(Failure::Refused {
             code: "overloaded".to_owned(),
-            detail: "the leader has left members out, so it cannot say who is not here".to_owned(),
+            detail: "the leader has omitted members, so it cannot tell which are absent".to_owned(),
         }),
         1 if page.members.is_empty() => Err(Failure::No("this member is not in the list".into())),
         2.. if page.members.is_empty() => Err(Failure::No("none of them is in the list".into())),

@@ -107,11 +107,7 @@ mod tests {
         assert_eq!(Port::identify(200, "ok"), Some(Port::Admin));
         let problem = r#"{"status":404,"code":"no_route"}"#;
         assert_eq!(Port::identify(404, problem), Some(Port::Http));
-        assert_eq!(
-            Port::identify(404, "<html>"),
-            None,
-            "somebody else's server"
-        );
+        assert_eq!(Port::identify(404, "<html>"), None, "an unrelated server");
         let text = Port::Grpc.instead_of(Port::Http, "http://n1:8080");
         assert!(
             text.contains("--grpc needs its gRPC address (port 9090"),

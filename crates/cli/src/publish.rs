@@ -202,8 +202,8 @@ impl Run {
         match publisher.overtaken() {
             0 => {}
             some => output::note(&format!(
-                "{some} messages are out of order: the node runs an older release, which does not keep the order \
-                 when it refuses a message for a moment"
+                "{some} messages are out of order: the node runs an older release, which does not \
+                 keep the order when it temporarily refuses a message"
             )),
         }
         self.end()
@@ -251,7 +251,7 @@ impl Run {
         }
         let why = publisher
             .trouble()
-            .unwrap_or_else(|| "no node has answered yet".to_owned());
+            .unwrap_or_else(|| "no node has responded yet".to_owned());
         let noted = self.last_stall_note.as_ref().is_some_and(|(at, before)| {
             let since = now.saturating_sub(*at);
             since < STALL_THRESHOLD || (*before == why && since < STALL_NOTE_INTERVAL)
@@ -382,7 +382,8 @@ impl Run {
         match self.unknown {
             0 => Ok(()),
             unknown => Err(Failure::No(format!(
-                "{unknown} of {} messages may or may not have been saved: no node answered in time",
+                "{unknown} of {} messages may or may not have been saved: no node responded in \
+                 time",
                 self.sent
             ))),
         }

@@ -170,7 +170,7 @@ impl Run<'_> {
                 match existing.find(|(have, _)| **have == pattern) {
                     Some((_, have)) if have == rules => return Ok(()),
                     Some((_, have)) => {
-                        let text = format!("{pattern}: keeps its present rules: {have}");
+                        let text = format!("{pattern}: keeps its current rules: {have}");
                         output::note(&text);
                         return Ok(());
                     }
@@ -212,7 +212,7 @@ impl Run<'_> {
                     Err(AdminError::Refused(told))
                         if told.problem.code.known() == Some(Code::TopicExists) =>
                     {
-                        output::note(&format!("{name}: keeps its present rules: {told}"));
+                        output::note(&format!("{name}: keeps its current rules: {told}"));
                     }
                     // Under different rules, the topic might not retain the same messages.
                     Err(AdminError::Refused(told)) => {
@@ -284,7 +284,7 @@ impl Run<'_> {
                 () = self.clock.sleep(STALL_NOTE_INTERVAL) => {
                     quiet += STALL_NOTE_INTERVAL.as_secs();
                     let why = self.publisher.trouble();
-                    let why = why.unwrap_or_else(|| "no node has answered yet".to_owned());
+                    let why = why.unwrap_or_else(|| "no node has responded yet".to_owned());
                     output::note(&format!("still waiting after {quiet} s: {why}"));
                 }
             }

@@ -72,7 +72,7 @@ fn reject_empty(typed: &args::SessionFilter) -> Result<(), Failure> {
     };
     match flags.iter().find(empty) {
         Some((flag, _)) => Err(Failure::Usage(format!(
-            "--{flag} is empty: name whose sessions to close"
+            "--{flag} is empty: specify which sessions to close"
         ))),
         None => Ok(()),
     }

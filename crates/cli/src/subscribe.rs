@@ -96,7 +96,7 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
         topics.push(topic);
     }
     if topics.len() > MAX_TOPICS {
-        return wrong("TOPIC: at most 1000 topics; run the command again for more");
+        return wrong("TOPIC: at most 1000 topics; split them across several commands");
     }
     let transports = args.transport.iter().map(|name| name.parse());
     let transports: Vec<Transport> = typed("--transport", transports.collect::<Result<_, _>>())?;
@@ -170,7 +170,9 @@ async fn print(
                 let after = after.as_secs_f64();
                 let why = why.to_string();
                 let why = match why.strip_prefix("http_") {
-                    Some(status) => format!("not an answer from fanfare (HTTP {status})"),
+                    Some(status) => {
+                        format!("HTTP {status} from a proxy or another server, not from fanfare")
+                    }
                     None => why,
                 };
                 output::note(&format!("{why}; reconnecting in {after:.1} s"));
@@ -270,7 +272,8 @@ fn refused(args: &Subscribe, end: TopicEnd) -> Failure {
     };
     if code.known() == Some(Code::LimitExceeded) && args.topics.len() > DEFAULT_MAX_TOPICS {
         return Failure::Usage(format!(
-            "TOPIC: {detail}; run the command again for more, or raise `edge.max_topics`"
+            "TOPIC: {detail}; split the topics across several commands, or raise \
+             `edge.max_topics`"
         ));
     }
     Failure::Refused {
@@ -284,7 +287,7 @@ fn stopped(args: &Subscribe, why: Stopped) -> Failure {
         Stopped::Told(told) => connection::refused(&told),
         Stopped::NoTopics => Failure::No("all topics have ended".to_owned()),
         Stopped::NoAddress(Transport::Grpc) => {
-            Failure::Usage("--grpc: the transport grpc needs an address".to_owned())
+            Failure::Usage("--transport grpc requires --grpc with an address".to_owned())
         }
         Stopped::NoAddress(_) => Failure::Usage("--url: an address is needed".to_owned()),
         Stopped::Unreachable(why) => match is_all_grpc(args) {

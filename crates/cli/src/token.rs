@@ -136,7 +136,8 @@ fn patterns(flag: &str, raw: &[String]) -> Result<Vec<TopicPattern>, Failure> {
         }
         if let Some(joined) = raw.trim().strip_prefix("$members.") {
             output::note(&format!(
-                "{flag} `{raw}` allows nothing: `--presence '{joined}'` allows to join, and to read who has"
+                "{flag} `{raw}` allows nothing: `--presence '{joined}'` allows joining and \
+                 listing the members"
             ));
         }
         let pattern = raw.trim().parse();
@@ -161,7 +162,7 @@ fn auth(config: Option<&Path>, not_for_dev: Option<String>) -> Result<Auth, Fail
     }
     if is_dev_secret {
         output::note(
-            "using the public secret of `fanfare dev`, which everybody knows; for your own nodes, set \
+            "using the public secret of `fanfare dev`; for your own nodes, set \
              FANFARE_AUTH__SECRET or --config",
         );
     }
@@ -332,7 +333,7 @@ mod tests {
         assert_eq!(read("news,user.7.>,").unwrap().len(), 2);
         assert!(read("").is_err());
         let Err(Failure::Usage(why)) = read("user.{sub}.>") else {
-            panic!("taken for a topic")
+            panic!("mistaken for a topic")
         };
         assert!(why.contains("write the ID itself"), "{why}");
     }

@@ -23,7 +23,8 @@ pub fn run(args: &Verify) -> Result<(), Failure> {
     let seen = report.presence;
     if seen.visits > 0 && seen.lists + seen.answers == 0 {
         let dir = args.dir.display();
-        let text = format!("people joined in {dir}, but nobody saw a list or asked who is here");
+        let text =
+            format!("clients joined in {dir}, but none received a list or queried the members");
         return Err(Failure::No(text));
     }
     Ok(())

@@ -15,9 +15,9 @@ impl Shared {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         (!names.is_empty()).then(|| {
             format!(
-                "accepts other clients than {}: a secret, another key of `auth`, or `insecure_open` differs. \
-                 Make them the same on all nodes: key files are read again every minute, the rest needs a \
-                 restart",
+                "accepts different clients than {}: a secret, another key of `auth`, or \
+                 `insecure_open` differs. Make them the same on all nodes: key files are read \
+                 again every minute, the rest needs a restart",
                 list(&names)
             )
         })

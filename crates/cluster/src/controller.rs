@@ -110,7 +110,7 @@ fn write_snapshot(shared: &Shared, group: &Group<MetaMachine>) -> Option<JoinHan
     let group = group.clone();
     Some(shared.deps.groups.tasks.spawn(async move {
         if let Err(error) = group.snapshot(why).await {
-            tracing::warn!(%error, ?why, "no snapshot of the metadata was written");
+            tracing::warn!(%error, ?why, "failed to write a metadata snapshot");
         }
     }))
 }
@@ -150,7 +150,7 @@ impl Shared {
                 node = %lost.node, replica = %lost.id,
                 "a metadata replica whose disk lost data is replaced by a new copy"
             ),
-            Err(error) => tracing::debug!(%error, "it was not replaced yet"),
+            Err(error) => tracing::debug!(%error, "the metadata replica was not replaced yet"),
         }
     }
 
@@ -184,8 +184,8 @@ impl Shared {
                     barriers.pass(Barrier::Placed, Some(shard)).await;
                 }
             }
-            Ok(Outcome::Refused(refusal)) => tracing::debug!(%refusal, "not placed"),
-            Err(error) => tracing::debug!(%error, "not placed"),
+            Ok(Outcome::Refused(refusal)) => tracing::debug!(%refusal, "failed to place shards"),
+            Err(error) => tracing::debug!(%error, "failed to place shards"),
         }
     }
 
@@ -257,8 +257,10 @@ impl Shared {
                 Ok(Outcome::Done { .. } | Outcome::Added { .. }) => {
                     tracing::info!(%node, "a node that was leaving is now removed");
                 }
-                Ok(Outcome::Refused(refusal)) => tracing::warn!(%node, %refusal, "not removed"),
-                Err(error) => tracing::debug!(%node, %error, "not removed"),
+                Ok(Outcome::Refused(refusal)) => {
+                    tracing::warn!(%node, %refusal, "failed to remove a leaving node")
+                }
+                Err(error) => tracing::debug!(%node, %error, "failed to remove a leaving node"),
             }
         }
     }

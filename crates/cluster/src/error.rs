@@ -169,7 +169,7 @@ pub enum ProposeFailed {
     #[error("no leader of the metadata group can be reached")]
     NoLeader,
     /// The command may be committed, now or later. Read the view before retrying.
-    #[error("sent, but the result is not known")]
+    #[error("sent, but the outcome is unknown")]
     Unknown,
     /// The command was not proposed.
     #[error("the node is stopping")]

@@ -80,7 +80,7 @@ async fn call(shared: Arc<Shared>, node: NodeId) -> NodeId {
         // node.
         Ok(_) => {}
         Err(CallError::OldGeneration { known }) => {
-            tracing::warn!(%node, %known, "a later start of this node is known: was its data copied?");
+            tracing::warn!(%node, %known, "the cluster knows a later start of this node: was its data directory copied?");
         }
         Err(CallError::NotForMe { .. } | CallError::Unreachable(_) | CallError::NoAnswer) => {
             tracing::debug!(%node, "no heartbeat")

@@ -252,7 +252,7 @@ mod tests {
             }
             reports = settled(&view);
         }
-        assert!(rounds >= 6, "12 seats in {rounds} rounds");
+        assert!(rounds >= 6, "12 replicas moved in {rounds} rounds");
         assert_eq!(placement::plan(&view, &NONE), vec![]);
     }
 

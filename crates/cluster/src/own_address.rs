@@ -52,7 +52,7 @@ impl Shared {
         let address = &self.config.addresses.peer;
         let who = match self.identify_anonymously(address).await {
             Ok(info) if self.is_mine(&info) => return Ok(()),
-            Ok(NodeInfo { name, .. }) => format!("another node, {name}, answers"),
+            Ok(NodeInfo { name, .. }) => format!("another node, {name}, responds"),
             Err(_) => "nobody answers".to_owned(),
         };
         Err(format!(

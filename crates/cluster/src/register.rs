@@ -36,7 +36,7 @@ pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut heard: bool)
         if !counted && (heard || shared.leads()) {
             let written = shared.count(me.before()).await;
             let written =
-                written.inspect_err(|why| tracing::error!(%why, "this start could not be counted"));
+                written.inspect_err(|why| tracing::error!(%why, "failed to record this start"));
             counted = written.is_ok();
         }
         let proposed = match counted {
@@ -96,7 +96,7 @@ impl Shared {
     async fn refuse(&self, me: Identity, refused: Registration) {
         let copied = matches!(refused, Registration::Copied(_));
         if copied && let Err(error) = self.revert_generation(me.before()).await {
-            tracing::warn!(%error, "this start could not be uncounted");
+            tracing::warn!(%error, "failed to roll back the start counter");
         }
         self.registration.send_replace(refused);
     }

@@ -38,7 +38,7 @@ pub(crate) async fn renew(shared: Arc<Shared>, me: Identity) {
                     renewals.count.store(next.count, Release);
                     renewals.news.notify_one();
                 }
-                Err(error) => tracing::debug!(%error, "the data directory was not renewed"),
+                Err(error) => tracing::debug!(%error, "failed to renew the data directory"),
             }
         }
         tokio::select! {

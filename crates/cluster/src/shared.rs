@@ -267,7 +267,7 @@ impl Shared {
             let started = marker.next_generation(disk, &dir)?;
             // This makes copies detectable from now on, but the node can run without it.
             if let Err(error) = Renewed::begin(started).write(disk, &dir) {
-                tracing::debug!(%error, "the data directory was not renewed");
+                tracing::debug!(%error, "failed to renew the data directory");
             }
             Ok(started)
         })

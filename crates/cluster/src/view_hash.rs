@@ -39,8 +39,8 @@ impl Shared {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         (!names.is_empty()).then(|| {
             format!(
-                "has other metadata than {} at the same version. Replace the node that differs from the majority \
-                 (`fanfare cluster replace`), and report this as a bug",
+                "has different metadata than {} at the same version. Replace the node that \
+                 differs from the majority (`fanfare cluster replace`), and report this as a bug",
                 list(&names)
             )
         })

@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn a_follower_that_lacks_acknowledged_entries_has_rolled_back() {
         let acked = Acked::default();
-        assert!(!acked.lacks(PEER, 3, 9), "it has said nothing yet");
+        assert!(!acked.lacks(PEER, 3, 9), "it has acknowledged nothing yet");
         acked.stored(PEER, 3, 7);
         assert!(!acked.lacks(PEER, 3, 8), "a follower that is behind");
         assert_eq!(acked.regressed(), []);
@@ -89,9 +89,12 @@ mod tests {
         acked.stored(PEER, 3, 7);
         assert!(!acked.lacks(PEER, 4, 5));
         acked.stored(PEER, 4, 2);
-        assert!(!acked.lacks(PEER, 4, 5), "the acks of term 3 are over");
+        assert!(
+            !acked.lacks(PEER, 4, 5),
+            "the acks of term 3 no longer count"
+        );
         acked.stored(PEER, 3, 90);
-        assert!(!acked.lacks(PEER, 4, 5), "and come late");
+        assert!(!acked.lacks(PEER, 4, 5), "late acks do not count either");
     }
 
     #[test]

@@ -13,9 +13,9 @@ use fanfare_host::Disk;
 use crate::{Identity, IdentityError, Store};
 
 /// The advice for a directory that is permanently lost.
-const REPLACE_ADVICE: &str = "If it is lost for good, replace the node, because it no longer knows what it \
-                    acknowledged: start an empty one under another name, and once it has joined run `fanfare \
-                    cluster replace`";
+const REPLACE_ADVICE: &str = "If it is permanently lost, replace the node, because it no longer \
+                              knows what it acknowledged: start an empty one under another name, \
+                              and once it has joined run `fanfare cluster replace`";
 
 /// The reason why a store is not the one that its node last used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]

@@ -456,7 +456,7 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
 
     fn handle_response(&mut self, body: Bytes) -> Rpc<M, (StreamAppendResult<Types<M>>, bool)> {
         let Some(in_flight) = self.in_flight.pop_front() else {
-            return Err(unreachable::<M>("an answer without a request"));
+            return Err(unreachable::<M>("a response without a request"));
         };
         let response = format::read_append_response::<M>(body).map_err(unreachable::<M>)?;
         if response.is_conflict() && in_flight.previous.is_none() {

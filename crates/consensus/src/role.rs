@@ -74,7 +74,7 @@ pub enum ProposeError {
     Stopped,
     /// Leadership was lost, the deadline passed, or the group stopped. The command may still be
     /// committed, now or later.
-    #[error("sent, but the result is not known")]
+    #[error("sent, but the outcome is unknown")]
     Unknown,
 }
 

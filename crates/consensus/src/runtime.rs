@@ -233,7 +233,7 @@ mod tests {
     async fn a_panic_in_any_task_fails_the_replica() {
         let timer = || Timer::new(Pace::default(), ReplicaId(1), Duration::from_millis(150));
         let (broken, other) = (CancellationToken::new(), CancellationToken::new());
-        let fails = || async { panic!("as the test wants it") };
+        let fails = || async { panic!("failure injected by a test") };
         let begins = move || async move { Runtime::spawn(fails()).await };
         with_timer(
             Arc::new(timer()),

@@ -50,7 +50,7 @@ fn publish_many(cache_bytes: usize) -> u64 {
             assert_eq!(applied.len(), 1_000);
         }
     });
-    u64::try_from(taken.bytes_current).expect("more than none")
+    u64::try_from(taken.bytes_current).expect("not zero")
 }
 
 #[test]

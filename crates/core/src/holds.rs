@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(holds.admit(&"chat", next(3)), Ok(()), "another topic");
         assert_eq!(holds.admit(&"news", first(4)), Ok(()), "from the first on");
         assert_eq!(holds.admit(&"news", next(5)), Ok(()));
-        assert!(holds.admit(&"news", next(2)).is_err(), "judged once more");
+        assert!(holds.admit(&"news", next(2)).is_err(), "checked again");
         holds.note(&"news", next(5), &refusal(Code::RateLimited));
         assert!(holds.admit(&"news", next(6)).is_err());
     }

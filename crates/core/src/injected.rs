@@ -5,7 +5,7 @@
 #[cfg(feature = "injected-bugs")]
 #[expect(
     clippy::disallowed_methods,
-    reason = "no setting: only `.ci/mutants` plants bugs"
+    reason = "not a setting: only `.ci/mutants` injects bugs"
 )]
 pub fn bug(name: &str) -> bool {
     use std::sync::LazyLock;

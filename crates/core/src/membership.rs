@@ -119,7 +119,7 @@ mod tests {
             let all = members.voters.union(&members.learners);
             members.behind = all.map(|id| (*id, 0)).collect();
             steps.push(step);
-            assert!(steps.len() < 20, "it never ends: {steps:?}");
+            assert!(steps.len() < 20, "the change never ends: {steps:?}");
         }
         steps
     }
@@ -149,7 +149,7 @@ mod tests {
             ..Members::default()
         };
         let step = |members: &Members| next_step(members, &wanted, ReplicaId(1));
-        assert_eq!(step(&members), None, "nobody knows how far it is");
+        assert_eq!(step(&members), None, "its progress is unknown");
         members.behind.insert(ReplicaId(2), CAUGHT_UP);
         assert_eq!(step(&members), None);
         members.behind.insert(ReplicaId(2), CAUGHT_UP - 1);

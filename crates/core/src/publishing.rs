@@ -151,7 +151,7 @@ impl Publishing {
             if let Err(refusal) = lane.holds.admit(&flight.draft.topic, turn) {
                 self.finish(ticket, shard, stream, |flight| {
                     Err(match flight.maybe_stored {
-                        true => unknown("an earlier attempt got no answer"),
+                        true => unknown("an earlier attempt got no response"),
                         false => refusal,
                     })
                 });
@@ -221,9 +221,9 @@ impl Publishing {
                 row.failures = if current { 0 } else { row.failures };
                 self.finish(ticket, shard, stream, |flight| {
                     Err(match (flight.maybe_stored, refusal.outcome) {
-                        (true, _) => {
-                            unknown("an earlier attempt got no answer, and a later one was refused")
-                        }
+                        (true, _) => unknown(
+                            "an earlier attempt got no response, and a later one was refused",
+                        ),
                         (false, Outcome::None) => refusal.as_publish(),
                         (false, Outcome::NotPlaced | Outcome::Unknown) => refusal,
                     })
@@ -285,9 +285,12 @@ impl Publishing {
         while let Some(&(_, ticket, shard, stream)) = self.deadlines.first() {
             self.finish(ticket, shard, stream, |flight| {
                 Err(if flight.maybe_proposed() {
-                    unknown("the node stopped before the answer came")
+                    unknown("the node stopped before the response arrived")
                 } else {
-                    Refusal::for_publish(Code::Draining, "the node stopped before it was sent")
+                    Refusal::for_publish(
+                        Code::Draining,
+                        "the node stopped before sending the message",
+                    )
                 })
             });
         }
@@ -360,7 +363,7 @@ impl Publishing {
         let led = matches!(row.leader_state, LeaderState::Known(_));
         self.finish(ticket, shard, stream, |flight| {
             Err(if flight.maybe_proposed() {
-                unknown("no answer came in time")
+                unknown("timed out waiting for a response")
             } else if led {
                 Refusal::for_publish(Code::DeadlineExceeded, "timed out before it was sent")
             } else {

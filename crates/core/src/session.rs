@@ -156,7 +156,7 @@ impl Session {
         }
         if !self.unanswered.insert(id) {
             return Err(invalid(
-                "another request with this id has not been answered yet",
+                "another request with this id is still pending",
                 "id",
             ));
         }

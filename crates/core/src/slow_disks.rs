@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(
             rounds(&mut disks, 100..900, &better),
             [(100, vec![3])],
-            "not well yet"
+            "not recovered yet"
         );
         let well = [Some(1), Some(1), Some(1)];
         assert_eq!(
@@ -178,7 +178,7 @@ mod tests {
         assert_eq!(
             told(None, None, true),
             None,
-            "a slow disk at rest is still slow"
+            "an idle slow disk is still slow"
         );
         assert_eq!(
             told(None, Some(0), false),
@@ -234,7 +234,7 @@ mod tests {
         let found = (0..200).map(|now| disks.round(Duration::from_secs(now), &quick));
         assert!(
             found.into_iter().all(|slow| slow.is_empty()),
-            "quick all the same"
+            "still considered fast"
         );
         let two_of_five = [Some(1), Some(1), Some(1), Some(50), Some(90)];
         assert_eq!(

@@ -60,7 +60,7 @@ const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// An error that prevents the edge, and with it the node, from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    #[error("a part of the edge failed to start")]
+    #[error("an edge component failed to start")]
     Actor(#[from] ractor::SpawnErr),
 }
 

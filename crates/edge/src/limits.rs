@@ -74,8 +74,9 @@ impl Limiter {
                 tracing::warn!(
                     %address,
                     most = rate.per_second,
-                    "an address sends more requests per second than it may, and the rest are refused: if it \
-                     is a proxy, add it to `edge.trusted_proxies`, otherwise see `edge.per_ip.requests`"
+                    "an address exceeds its request rate limit, and further requests are refused: \
+                     if it is a proxy, add it to `edge.trusted_proxies`, otherwise see \
+                     `edge.per_ip.requests`"
                 );
             }
             let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);
@@ -179,7 +180,7 @@ mod tests {
         assert_eq!(
             client(&[], "10.0.0.1"),
             None,
-            "maybe a proxy that nobody named"
+            "possibly a proxy that is not configured"
         );
         assert_eq!(client(&["10.0.0.0/8"], "10.0.0.1"), Some(ip("203.0.113.7")));
         assert_eq!(client(&["10.0.0.0/8"], "192.0.2.1"), Some(ip("192.0.2.1")));

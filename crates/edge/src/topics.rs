@@ -219,8 +219,8 @@ fn no_leader() -> Refusal {
 fn unanswered(command: &TopicCommand) -> Refusal {
     match command {
         TopicCommand::Create { .. } | TopicCommand::SetOwn { .. } | TopicCommand::Delete { .. } => {
-            let why = "the shard's leader did not answer in time: look at the topic to see whether this was \
-                       done";
+            let why = "the shard's leader did not respond in time: check the topic to see whether \
+                       this was done";
             Refusal::new(Code::OutcomeUnknown, why).as_publish()
         }
         TopicCommand::Get { .. } | TopicCommand::List { .. } => no_leader(),

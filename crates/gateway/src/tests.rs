@@ -1,9 +1,6 @@
 //! Tests of the gateway over each transport, against a fake cluster.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "a test panics at whatever it does not expect"
-)]
+#![expect(clippy::wildcard_enum_match_arm, reason = "tests fail by panicking")]
 
 mod again;
 mod burst;

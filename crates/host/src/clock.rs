@@ -45,7 +45,10 @@ pub struct RealClock {
 
 impl RealClock {
     /// Creates a clock whose monotonic time starts now.
-    #[expect(clippy::disallowed_methods, reason = "this is the clock")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "this type wraps the system clock"
+    )]
     #[expect(clippy::new_without_default, reason = "reads the machine's clock")]
     pub fn new() -> Self {
         Self {
@@ -55,12 +58,18 @@ impl RealClock {
 }
 
 impl Clock for RealClock {
-    #[expect(clippy::disallowed_methods, reason = "this is the clock")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "this type wraps the system clock"
+    )]
     fn now(&self) -> Duration {
         tokio::time::Instant::now().saturating_duration_since(self.origin)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the clock")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "this type wraps the system clock"
+    )]
     fn wall_ms(&self) -> u64 {
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         since.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX))

@@ -119,7 +119,7 @@ pub fn begin<T: Send + 'static>(
     begin_after(disk.lag(), work)
 }
 
-#[expect(clippy::disallowed_methods, reason = "this is where what blocks may")]
+#[expect(clippy::disallowed_methods, reason = "blocking calls are allowed here")]
 fn begin_after<T: Send + 'static>(
     lag: Option<Duration>,
     work: impl FnOnce() -> T + Send + 'static,

@@ -276,7 +276,10 @@ impl Listener for TcpListener {
 pub struct TcpConnector;
 
 impl Connector for TcpConnector {
-    #[expect(clippy::disallowed_methods, reason = "this is the real connector")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "this type wraps the system's sockets"
+    )]
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Stream>> {
         let address = address.to_owned();
         async move { tcp(tokio::net::TcpStream::connect(address).await?) }.boxed()
@@ -367,7 +370,7 @@ mod tests {
                 Err(error) => return Err(error),
             }
         }
-        assert!(taken < 192 * KIB, "{taken} B were taken");
+        assert!(taken < 192 * KIB, "{taken} B were accepted");
         Ok(())
     }
 }

@@ -25,7 +25,10 @@ pub trait Rng: Send + Sync + 'static {
 pub struct SystemRng;
 
 impl Rng for SystemRng {
-    #[expect(clippy::disallowed_methods, reason = "this is the node's Rng")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "this type wraps the system's random source"
+    )]
     fn next_u64(&self) -> u64 {
         rand::rng().random()
     }

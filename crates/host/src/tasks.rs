@@ -231,7 +231,7 @@ impl FailPoints {
 
     fn here(&self, at: &'static Location<'static>) {
         if self.0.as_ref().is_some_and(|fails| fails(at)) {
-            panic!("as a test wants it");
+            panic!("failure injected by a test");
         }
     }
 
@@ -267,7 +267,10 @@ mod tests {
     use super::*;
 
     fn heard() -> (Tasks, mpsc::UnboundedReceiver<Panicked>) {
-        #[expect(clippy::disallowed_methods, reason = "a test hears a few")]
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "a test reports only a few failures"
+        )]
         let (report, told) = mpsc::unbounded_channel();
         let tasks = Tasks::new(FailPoints::default(), move |why| drop(report.send(why)));
         (tasks, told)

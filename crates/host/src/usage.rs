@@ -10,7 +10,10 @@ pub struct MemoryUse {
     pub most: u64,
 }
 
-#[expect(clippy::disallowed_methods, reason = "this is the machine")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "this module reads the system's resource usage"
+)]
 fn read(path: &Path) -> Option<String> {
     std::fs::read_to_string(path).ok()
 }

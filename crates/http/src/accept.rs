@@ -49,13 +49,13 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
             Ok(accepted) => accepted,
             Err(e) => {
                 // The usual cause is a lack of file descriptors, so an immediate retry would fail.
-                warn!(door = name, error = %e, "cannot accept");
+                warn!(listener = name, error = %e, "failed to accept a connection");
                 context.clock.sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
         let Ok(permit) = permits.clone().try_acquire_owned() else {
-            debug!(door = name, %from, "too many connections: this one is closed");
+            debug!(listener = name, %from, "too many connections: this one is closed");
             continue;
         };
         let stream = match limits.write_timeout {
@@ -132,10 +132,10 @@ fn serve<S: HttpService, P: PollShortcut>(
     };
     async move {
         tokio::select! { biased;
-            () = abort.cancelled() => debug!(door = name, %from, "connection closed"),
+            () = abort.cancelled() => debug!(listener = name, %from, "connection closed"),
             // Polled before the timeout, because a request may be waiting unread in the socket.
             takeover = requests => return takeover,
-            () = header_timeout => debug!(door = name, %from, "connection closed: no request came"),
+            () = header_timeout => debug!(listener = name, %from, "connection closed: no request arrived"),
         }
         None
     }

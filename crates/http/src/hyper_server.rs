@@ -68,8 +68,8 @@ pub(crate) async fn serve(
         // An operator may be waiting for this node to join, and needs to know why it cannot.
         let rejected_peer = limits.warn_of_invalid_data && is_invalid_data(&**e);
         match rejected_peer && warnings.is_due(context.clock.now()) {
-            true => warn!(door = name, %from, error = %e, "not accepted as a node"),
-            false => debug!(door = name, %from, error = %e, "connection ended"),
+            true => warn!(listener = name, %from, error = %e, "not accepted as a node"),
+            false => debug!(listener = name, %from, error = %e, "connection ended"),
         }
     }
     // The usual error is a malformed head, and the client may still be sending the rest of it.

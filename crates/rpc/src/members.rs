@@ -201,7 +201,7 @@ pub struct ReplicaStatus {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// A different node, or a member of another cluster, responded at that address.
-    #[error("another node answered than the one that was called")]
+    #[error("a different node responded than the one that was called")]
     NotForMe {
         cluster: Option<ClusterId>,
         node: Option<NodeId>,
@@ -213,7 +213,7 @@ pub enum CallError {
     #[error("cannot reach the node: {0}")]
     Unreachable(String),
     /// The call was sent but got no response, so it may have taken effect.
-    #[error("no answer from the node")]
+    #[error("no response from the node")]
     NoAnswer,
 }
 
@@ -259,12 +259,12 @@ pub enum ProposeError {
     #[error("the metadata group has no leader with a majority")]
     NoQuorum,
     /// The command was not proposed, because the call was for another node or generation.
-    #[error("another node answered than the one that was called")]
+    #[error("a different node responded than the one that was called")]
     NotForMe,
     /// The call was not sent.
     #[error("cannot reach the node: {0}")]
     Unreachable(String),
     /// The command may have been committed, or may be committed later.
-    #[error("sent, but the result is not known")]
+    #[error("sent, but the outcome is unknown")]
     Unknown,
 }

@@ -169,7 +169,7 @@ async fn a_call_without_a_response_stays_open() -> Result<()> {
     let at = proxy.address();
     let message = of(Some(3));
     let mut asked = std::pin::pin!(call(at, "Call", &message));
-    let carried_out = crate::wait::until("the answer to be lost", SOON, || async {
+    let carried_out = crate::wait::until("the response to be lost", SOON, || async {
         ensure!(proxy.met() == 1, "{}", proxy.met());
         Ok(())
     });

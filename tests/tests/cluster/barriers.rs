@@ -45,7 +45,7 @@ struct Death {
 impl Death {
     fn of(barrier: Barrier, victim: Victim) -> Result<Self> {
         let chosen = match std::env::var("FANFARE_SEED") {
-            Ok(text) => text.parse().context("FANFARE_SEED is no number")?,
+            Ok(text) => text.parse().context("FANFARE_SEED is not a number")?,
             Err(_) => 0_u64,
         };
         let seed = chosen * 1_000 + barrier as u64 * 10 + victim as u64;

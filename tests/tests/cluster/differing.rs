@@ -33,7 +33,7 @@ fn a_diverged_replica_is_detected_through_heartbeats() -> Result<()> {
     Cluster::run_with(setup, async |cluster| {
         cluster.publish(0, "news", 1..=50).await?;
         until(
-            "somebody to tell of it",
+            "a node to report the divergence",
             Duration::from_secs(60),
             || async {
                 let mut found = 0.0;
@@ -44,7 +44,7 @@ fn a_diverged_replica_is_detected_through_heartbeats() -> Result<()> {
                         .get("fanfare_replicas_diverged_total")
                         .unwrap_or(&0.0);
                 }
-                ensure!(found > 0.0, "nobody does");
+                ensure!(found > 0.0, "no node reports it");
                 Ok(())
             },
         )

@@ -68,7 +68,7 @@ fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_sp
         traffic.fault("full disk", "leader");
         faults[leader].set_space(full());
         cluster.new_leader_of("load.0", leader).await?;
-        until("the node to be told as full", SOON, || async {
+        until("the node to be reported as full", SOON, || async {
             let count = full_nodes(cluster).await?;
             ensure!(count == 1, "{count} are full");
             let ready = http::get(cluster.ops(leader), "/readyz").await?;
@@ -79,7 +79,7 @@ fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_sp
         // The others go on.
         traffic.acks(200, SOON).await?;
         faults[leader].set_space(None);
-        until("room again", SOON, || async {
+        until("free space again", SOON, || async {
             let ready = http::get(cluster.ops(leader), "/readyz").await?;
             ensure!(ready.status.is_success(), "{}", ready.text());
             Ok(())
@@ -93,7 +93,7 @@ fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_sp
 }
 
 async fn refused_for_certain(cluster: &Cluster, at: usize) -> Result<()> {
-    until("a refusal for certain", SOON, || async {
+    until("a definite refusal", SOON, || async {
         let answer = publish(cluster, at, "news").await?;
         let (status, text) = (answer.status, answer.text());
         let full = status.as_u16() == 507 && text.contains("storage_full");
@@ -130,7 +130,7 @@ fn with_three_full_disks_every_publish_fails_definitely_until_space_is_freed() -
         for disk in faults {
             disk.set_space(None);
         }
-        until("publishing to heal", SOON, || async {
+        until("publishing to recover", SOON, || async {
             let answer = publish(cluster, 2, "news").await?;
             ensure!(answer.status.is_success(), "{}", answer.text());
             Ok(())
@@ -218,7 +218,7 @@ fn corruption_loses_one_replica_which_is_rebuilt_under_a_new_id() -> Result<()> 
             ensure!(row.replicas.iter().all(|r| r.id != old), "{row:?}");
             for other in 0..u32::try_from(view.shards.len())? {
                 let same = replica_of(&view, other, node)? == replica_of(&before, other, node)?;
-                ensure!(same || other == shard, "shard {other} was made anew, too");
+                ensure!(same || other == shard, "shard {other} was rebuilt too");
             }
             Ok(())
         })
@@ -275,7 +275,7 @@ fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
         })
         .await?;
         let after = replica_of(&cluster.view().await?, shard, node)?;
-        ensure!(after == old, "replica {old} was given up for {after}");
+        ensure!(after == old, "replica {old} was replaced by {after}");
         for at in 0..3 {
             cluster.head(at, "rot", 4).await?;
         }
@@ -315,7 +315,7 @@ fn a_truncated_log_refuses_to_start_and_nothing_is_touched() -> Result<()> {
             why.contains("cluster replace") && why.contains("doctor"),
             "{why}"
         );
-        ensure!(listing(&data)? == before, "files came or went");
+        ensure!(listing(&data)? == before, "files were created or deleted");
         // The others serve.
         cluster.publish(0, "news", 21..=30).await?;
         cluster.head(1, "news", 30).await

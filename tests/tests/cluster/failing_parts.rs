@@ -62,7 +62,7 @@ impl Sniper {
         self.aimed.send_replace(Some(part));
         let hit = aimed.wait_for(Option::is_none);
         match tokio::time::timeout(SEEN_AGAIN, hit).await {
-            Ok(hit) => hit.map(|_| true).context("nobody aims"),
+            Ok(hit) => hit.map(|_| true).context("no failure is armed"),
             Err(_) => Ok(self.aimed.send_replace(None).is_none()),
         }
     }
@@ -93,7 +93,7 @@ async fn all_is_well(cluster: &Cluster) -> Result<Vec<String>> {
         let ways = (0..3).flat_map(|at| topics.iter().map(move |topic| (at, topic)));
         try_join_all(ways.map(|(at, topic)| is_well(cluster, at, topic))).await
     };
-    wait::until("every shard to be well", SOON, is_well).await?;
+    wait::until("every shard to be healthy", SOON, is_well).await?;
     Ok(reasons.into_inner())
 }
 
@@ -157,7 +157,7 @@ fn every_shard_survives_the_failure_of_any_node_component() -> Result<()> {
             let later = all_is_well(cluster).await.with_context(named)?;
             reasons.extend(later);
             for why in &reasons {
-                ensure!(why.contains("a part of the node failed"), "{why}");
+                ensure!(why.contains("a component of the node failed"), "{why}");
             }
         }
         ensure!(hits > 15, "{hits} of {} parts failed", tried.len());

@@ -40,7 +40,7 @@ async fn fill(cluster: &Cluster, disks: &[&Faults], full: bool, count: usize) ->
             total: 1 << 40,
         }));
     }
-    until("the disks to be known as they are", SOON, || async {
+    until("the state of the disks to be reported", SOON, || async {
         let view = cluster.view().await?;
         let known = view.nodes.iter().filter(|node| node.full).count();
         ensure!(known == count, "{known} are full");
@@ -130,7 +130,7 @@ fn a_follower_with_a_full_disk_is_bypassed_and_catches_up_with_free_space() -> R
             if !has(&cluster.data(2), &body)? {
                 break body;
             }
-            ensure!(n < 100, "the full disk takes everything");
+            ensure!(n < 100, "the full disk accepts everything");
         };
         for n in n..n + 5 {
             let at = usize::try_from(n % 3)?;
@@ -138,7 +138,7 @@ fn a_follower_with_a_full_disk_is_bypassed_and_catches_up_with_free_space() -> R
         }
         ensure!(
             !has(&cluster.data(2), &missing)?,
-            "a full disk took {missing}"
+            "a full disk accepted {missing}"
         );
         fill(cluster, &[&faults[2]], false, 0).await?;
         until("the follower to catch up", SOON, || async {
@@ -164,7 +164,7 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> R
         }
         let followers = [&faults[1], &faults[2]];
         fill(cluster, &followers, true, 2).await?;
-        until("refusals for certain at every node", SOON, || async {
+        until("definite refusals at every node", SOON, || async {
             for at in 0..3 {
                 let plain = publish(cluster, at, "unsure").await?;
                 let keyed = publish_keyed(cluster, at, "unsure-keyed").await?;

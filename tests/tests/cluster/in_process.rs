@@ -30,7 +30,7 @@ fn story(hurt: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<()>
         ensure!(outcome.is_clean(), "{outcome}");
         ensure!(
             outcome.report.gaps == 0,
-            "nothing was trimmed, and yet: {outcome}"
+            "nothing was trimmed, but got: {outcome}"
         );
         Ok(())
     })

@@ -52,7 +52,7 @@ pub fn holds(shard: &pb::Shard, node: u64) -> bool {
 /// Retries a removal until it is accepted. It is rejected during an election, which might need the
 /// node.
 async fn removed(cluster: &Cluster, at: usize, change: &pb::RemoveNodeRequest) -> Result<()> {
-    wait::until("the removal to be taken up", SOON, || async {
+    wait::until("the removal to be accepted", SOON, || async {
         let mut admin = admin(cluster, at).await?;
         admin.remove_node(change.clone()).await?;
         Ok::<_, anyhow::Error>(())
@@ -220,7 +220,7 @@ fn unsafe_changes_are_refused_with_a_reason() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let refused = async |change: pb::RemoveNodeRequest| -> Result<String> {
             let answer = admin(cluster, 0).await?.remove_node(change).await;
-            let status = answer.err().context("it was done")?;
+            let status = answer.err().context("the change was accepted")?;
             Ok(status.message().to_owned())
         };
         let remove = |node: &str| pb::RemoveNodeRequest {
@@ -235,7 +235,7 @@ fn unsafe_changes_are_refused_with_a_reason() -> Result<()> {
         cluster.kill(2).await?;
         until(cluster, 0, "the loss to be noticed", |view| {
             let alive = view.nodes.iter().filter(|node| node.alive).count();
-            ensure!(alive == 2, "{alive} are heard");
+            ensure!(alive == 2, "{alive} are alive");
             Ok(())
         })
         .await?;
@@ -250,7 +250,10 @@ fn unsafe_changes_are_refused_with_a_reason() -> Result<()> {
             node: "n2".to_owned(),
         };
         let drained = admin(cluster, 0).await?.drain_node(drain).await;
-        ensure!(drained.is_err(), "a drain that would end in a closed shard");
+        ensure!(
+            drained.is_err(),
+            "a drain that would make a shard unavailable"
+        );
 
         // The dead node can be removed, because the others are a majority.
         let dead = pb::RemoveNodeRequest {

@@ -103,7 +103,7 @@ pub fn view(cluster: &Cluster, at: usize) -> Result<Arc<View>> {
 
 /// Returns the metadata leader once all of these nodes agree on it.
 pub async fn planner(cluster: &Cluster, of: &[usize]) -> Result<usize> {
-    wait::until("a leader of the metadata that all know", SOON, || async {
+    wait::until("a metadata leader that all nodes know", SOON, || async {
         let view = view(cluster, of[0])?;
         let leader = cluster.inner().metadata_leader(of[0])?;
         for at in of {
@@ -185,7 +185,7 @@ impl Ring<'_> {
                 let known = *self.given.entry(id).or_insert((row.id, node));
                 ensure!(
                     known == (row.id, node),
-                    "replica {id} was given twice: {known:?}, and for {} on {node}",
+                    "replica {id} was assigned twice: {known:?}, and for {} on {node}",
                     row.id
                 );
             }
@@ -214,7 +214,7 @@ impl Ring<'_> {
     /// Waits until a node pauses at the armed barrier. Returns `None` if the move completed without
     /// that, which can happen after an unexpected leader change.
     pub async fn stopped(&self, of: Move) -> Result<Option<Stop>> {
-        wait::until("somebody to be stopped", SOON, || async {
+        wait::until("a node to reach the barrier", SOON, || async {
             if let Some(stop) = self.stage.now() {
                 return Ok(Some(stop));
             }
@@ -223,7 +223,7 @@ impl Ring<'_> {
             let gone = row
                 .present()
                 .all(|r| Some(r.node) != node_at(&view, of.source).ok());
-            ensure!(gone, "nobody stopped, and {row:?}");
+            ensure!(gone, "no node reached the barrier: {row:?}");
             // The barriers after the view change may still be ahead.
             let stored = stored(&self.cluster.data(of.source))?;
             ensure!(

@@ -71,7 +71,7 @@ fn commands_show_the_other_nodes_while_one_hangs() -> Result<()> {
         // The sessions of the hung node cannot be listed, but those of the others are.
         let said = ask(&["sessions"], nodes).await?;
         ensure!(
-            said.code == Some(1) && said.stderr.contains("no answer from n1"),
+            said.code == Some(1) && said.stderr.contains("no response from n1"),
             "{said}"
         );
         nodes[0].signal("CONT")
@@ -133,7 +133,7 @@ fn a_node_without_a_cluster_says_what_to_do() -> Result<()> {
     block_on(async {
         let dir = tempfile::tempdir()?;
         let cluster = Processes::unmade(2, dir.path(), None)?;
-        until("the words", SOON, || async {
+        until("the expected output", SOON, || async {
             let said = ask(&["cluster", "status"], &cluster.nodes).await?;
             ensure!(said.stderr.contains("fanfare cluster init"), "{said}");
             ensure!(!said.stderr.contains("Is it running?"), "{said}");

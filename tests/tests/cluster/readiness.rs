@@ -44,7 +44,7 @@ async fn not_ready(node: &Process, why: &str) -> Result<()> {
     })
     .await?;
     let lives = http::get(&node.ops, "/healthz").await?;
-    ensure!(lives.status == 200, "a restart would help nobody");
+    ensure!(lives.status == 200, "a restart would not help");
     let ops = format!("http://{}", node.ops);
     let said = fanfare(&["health", "--ops", &ops], &[], SOON).await?;
     ensure!(

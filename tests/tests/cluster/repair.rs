@@ -53,7 +53,7 @@ async fn repair_all(cluster: &Cluster) -> Result<()> {
     let told = told.into_inner();
     ensure!(told.done, "{told:?}");
     for shard in 0..SHARDS {
-        until("the metadata leader to take a repair", SOON, || async {
+        until("the metadata leader to accept a repair", SOON, || async {
             let asked = pb::RepairShardRequest {
                 shard,
                 accept_data_loss: true,
@@ -89,7 +89,7 @@ async fn gap(cluster: &Cluster, topic: &str, begin: Begin) -> Result<(Session, S
         match soon("the gap", SOON, session.next()).await?? {
             Some(Seen::Gap(gap)) => return Ok((session, gap.reason)),
             Some(Seen::Attached(_)) => {}
-            other => anyhow::bail!("no gap but {other:?}"),
+            other => anyhow::bail!("expected a gap, got {other:?}"),
         }
     }
 }

@@ -129,7 +129,7 @@ fn a_rule_too_large_for_any_shard_is_refused_with_the_limit() -> Result<()> {
                 rules: Some(rules(SHARE + 1)),
             };
             let status = admin.put_rule(request).await;
-            let status = status.err().context("the rule was taken")?;
+            let status = status.err().context("the rule was accepted")?;
             let named = status.message().contains("retain_bytes");
             let fits = status.message().contains("at most 64 KiB");
             ensure!(named && fits, "{}", status.message());

@@ -100,6 +100,6 @@ impl Stage {
         let mut stops = self.stop.subscribe();
         let stopped = stops.wait_for(Option::is_some);
         let stop = *wait::soon("somebody to be stopped", SOON, stopped).await??;
-        stop.context("nobody stopped")
+        stop.context("no node reached the barrier")
     }
 }

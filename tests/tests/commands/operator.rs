@@ -140,7 +140,7 @@ fn the_busiest_topic_is_listed_first() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         done(node, &["pub", "quiet", "one"]).await?;
-        until("the loud topic is listed alone", SOON, || async {
+        until("only the busy topic is listed", SOON, || async {
             let (listed, _) = tokio::try_join!(
                 done(node, &["topic", "list", "--rates=1s", "--json"]),
                 done(node, &["pub", "loud", "hello", "--count", "100"]),

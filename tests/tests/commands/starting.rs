@@ -21,7 +21,10 @@ fn a_change_and_a_message_wait_for_a_node_that_is_starting() -> Result<()> {
         let dir = tempfile::tempdir()?;
         let cluster = Processes::unmade(1, dir.path(), None)?;
         let node = &cluster.nodes[0].node;
-        wait::until("somebody at the door", SOON, || http::get(&node.edge, "/")).await?;
+        wait::until("a connection to the port", SOON, || {
+            http::get(&node.edge, "/")
+        })
+        .await?;
         let set = fanfare(node, &["topic", "set", "prices.>", "--retain-count=5"])?;
         let (set, terminal) = Running::in_terminal(set)?;
         let publish = fanfare(node, &["pub", "prices.eur", "1.08"])?;

@@ -126,7 +126,7 @@ fn a_killed_subscriber_misses_nothing_and_repeats_little() -> Result<()> {
                 .iter()
                 .copied()
                 .eq(first..first + offsets.len() as u64);
-            ensure!(whole, "not one after the other: {offsets:?}");
+            ensure!(whole, "not consecutive: {offsets:?}");
             had = first + offsets.len() as u64 - 1;
         }
         ensure!(had == last, "{had} of {last}");

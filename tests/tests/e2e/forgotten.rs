@@ -88,7 +88,9 @@ fn a_reader_of_a_forgotten_topic_gets_a_correct_result_and_later_messages() -> R
             let next = next(&mut all).await.with_context(of)?;
             ensure!(next == ("4".to_owned(), 4), "{transport}: {next:?}");
         }
-        let next = next(&mut stays).await.context("who stayed")?;
+        let next = next(&mut stays)
+            .await
+            .context("the subscriber that stayed")?;
         ensure!(next == ("4".to_owned(), 4), "{next:?}");
         Ok(())
     })

@@ -66,7 +66,7 @@ fn a_permanent_refusal_ends_polling() -> Result<()> {
         let edge = &cluster.node(0).edge;
         let path = "/v1/poll?topic=news&format=html&follow=5&cursor=AQHOpqnA";
         let answer = get(edge, path).await?;
-        assert_eq!(answer.status, 200, "htmx swaps only what is fine");
+        assert_eq!(answer.status, 200, "htmx swaps only successful responses");
         let text = answer.text();
         assert!(
             text.contains("<aside class=\"fanfare-error\" data-code=\"bad_cursor\""),

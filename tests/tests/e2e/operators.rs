@@ -68,7 +68,7 @@ fn counts_have_the_names_of_the_metrics() -> Result<()> {
                     code != "_total" && (code.is_empty() || code.starts_with('_'))
                 }),
             };
-            ensure!(names.iter().any(of), "no metric is called so: {value}");
+            ensure!(names.iter().any(of), "no metric has this name: {value}");
         }
         Ok(())
     })
@@ -80,7 +80,10 @@ fn every_metric_is_documented() -> Result<()> {
         let text = http::get(cluster.ops(0), "/metrics").await?.text();
         let page = include_str!("../../../docs/metrics.md");
         for line in text.lines().filter_map(|line| line.strip_prefix("# HELP ")) {
-            let name = line.split(' ').next().context("a help without a name")?;
+            let name = line
+                .split(' ')
+                .next()
+                .context("a HELP line without a name")?;
             assert!(
                 page.contains(&format!("`{name}")),
                 "docs/metrics.md lacks {name}"

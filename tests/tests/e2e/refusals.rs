@@ -118,7 +118,7 @@ fn publishing_refuses_what_it_cannot_place() -> Result<()> {
         }
         assert!(
             !cluster.topic_exists("a").await?,
-            "nothing refused makes a topic"
+            "a refused publish creates no topic"
         );
         let missing = http::get(edge, "/v1/nowhere").await?;
         assert_eq!(

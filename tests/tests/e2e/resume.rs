@@ -183,7 +183,7 @@ fn a_reader_of_an_absent_topic_gets_its_first_message_and_writes_nothing() -> Re
             );
             assert!(
                 !cluster.topic_exists(&topic).await?,
-                "{transport} made a topic"
+                "{transport} created a topic"
             );
             cluster.publish(1, &topic, 1..=3).await?;
             read(&mut session, 1, 3)

@@ -99,7 +99,7 @@ fn a_slow_reader_of_a_conflating_topic_gets_the_newest() -> Result<()> {
         let text = http::get(cluster.ops(0), "/metrics").await?.text();
         let metrics = http::metrics(&text);
         let gaps = metrics.get("fanfare_gaps_total").context("no gaps")?;
-        ensure!(*gaps > 0.0, "it was told of nothing that it was spared");
+        ensure!(*gaps > 0.0, "no gap reported the skipped messages");
         Ok(())
     })
 }

@@ -40,7 +40,7 @@ fn hello_subscribe_unsubscribe_ping() -> Result<()> {
         assert_eq!(
             ws.frame().await?["type"],
             "pong",
-            "nothing of the topic comes any more"
+            "the topic delivers nothing more"
         );
         ws.close().await
     })
@@ -96,7 +96,7 @@ async fn ending(ws: &mut Ws) -> Result<(String, u16)> {
                 return Ok((code, close));
             }
             WsEvent::Frame(_) | WsEvent::Ping => {}
-            WsEvent::Cut => bail!("cut without a word"),
+            WsEvent::Cut => bail!("closed without a close frame"),
         }
     }
 }

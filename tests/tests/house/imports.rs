@@ -147,7 +147,7 @@ fn files_of_a_crate_import_each_other_one_way() {
             told.push_str(&line);
         }
     }
-    assert!(told.is_empty(), "in a circle:\n{told}");
+    assert!(told.is_empty(), "import cycle:\n{told}");
 }
 
 #[test]

@@ -211,7 +211,10 @@ fn the_code_walkthroughs_name_existing_functions() {
             path.len() > 1 && LAYERS.iter().any(|(krate, _)| *krate == path[0])
         })
         .collect();
-    assert!(paths.len() > 20, "is it still read as it is written?");
+    assert!(
+        paths.len() > 20,
+        "too few matches: has the format of the page changed?"
+    );
     for path in paths {
         let mut files = Vec::new();
         walk(&root().join("crates").join(path[0]).join("src"), &mut files);
@@ -278,7 +281,7 @@ fn injected_bugs_are_off_by_default() {
         if path.extension().is_none_or(|end| end != "rs") && !path.ends_with(".ci/mutants") {
             let all = text.contains(concat!("--all", "-features"));
             let some = text.lines().any(|line| asks(&line));
-            assert!(!all && !some, "{shown} builds with planted bugs");
+            assert!(!all && !some, "{shown} builds with injected bugs");
         }
     }
 }

@@ -38,7 +38,7 @@ fn page_holds() -> Result<()> {
     let shown = page.steps.len();
     ensure!(
         shown >= BLOCKS,
-        "{shown} blocks: is the page still read as it is written?"
+        "{shown} blocks: has the format of the page changed?"
     );
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

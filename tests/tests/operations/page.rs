@@ -62,7 +62,7 @@ impl Page {
                     config: Some(block.join("\n")),
                     ..Step::default()
                 }),
-                other => anyhow::bail!("line {}: nobody knows a block of `{other}`", at + 1),
+                other => anyhow::bail!("line {}: unknown block type `{other}`", at + 1),
             }
         }
         Ok(page)
@@ -73,7 +73,7 @@ impl Page {
         let step = step.with_context(|| format!("line {line}: seen after no command"))?;
         ensure!(
             step.seen.is_empty(),
-            "line {line}: two answers to one command"
+            "line {line}: two outputs for one command"
         );
         let mut block = block.to_vec();
         if let Some(code) = block.last().and_then(|l| l.strip_prefix("exit code ")) {

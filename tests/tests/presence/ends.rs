@@ -109,7 +109,7 @@ fn a_silent_member_is_removed_in_time_and_one_that_polls_once_a_minute_stays() -
             let silent = Instant::now();
             let is_alone = |seen: &Seen| seen.count() == Some(1);
             let seen = follower
-                .until("the silent to be gone", SOON * 3, is_alone)
+                .until("the silent member to be removed", SOON * 3, is_alone)
                 .await?;
             ensure!(
                 seen.gone() == ["once", "websocket", "sse"] && seen.came.is_empty(),

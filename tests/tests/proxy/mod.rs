@@ -160,7 +160,7 @@ fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
             let metrics = http::get(&node.ops, "/metrics").await?;
             let served = http::metrics(&metrics.text());
             let sessions = served.get("fanfare_sessions").copied().unwrap_or_default();
-            ensure!(sessions > 0.0, "the proxy sent nobody to {}", node.name);
+            ensure!(sessions > 0.0, "the proxy sent no client to {}", node.name);
         }
         let victim = cluster.nodes.last_mut().context("no node")?;
         traffic.fault("kill", &victim.name);
@@ -195,7 +195,7 @@ fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
         );
         ensure!(
             resumed > 0,
-            "nobody had to resume: was the node behind the proxy?"
+            "no client had to resume: was the node behind the proxy?"
         );
         Ok(())
     })
@@ -222,11 +222,11 @@ fn a_graceful_stop_behind_the_proxy_fails_no_poll() -> Result<()> {
             }
         };
         let code = tokio::select! { biased;
-            failed = polled => { let failed: Result<()> = failed; failed?; bail!("polled for ever") }
+            failed = polled => { let failed: Result<()> = failed; failed?; bail!("polling never ended") }
             code = stopping.exited(SOON) => code?,
         };
         ensure!(code == Some(0), "exit code {code:?}");
-        ensure!(polls > 0, "it was gone before anybody polled");
+        ensure!(polls > 0, "the node stopped before the first poll");
 
         // Clients of that node are told to reconnect, and continue through the proxy.
         http::publish(&nginx.endpoint.edge, "news", "after").await?;
@@ -281,7 +281,10 @@ fn a_proxy_misconfiguration_is_found_and_its_directive_named() -> Result<()> {
             let found = found.with_context(|| format!("no {fault} in {said}"))?;
             let advice = found["do"].to_string();
             ensure!(advice.contains(directive), "{fault}: {advice}");
-            ensure!(!advice.contains("Caddy"), "nginx said its name: {advice}");
+            ensure!(
+                !advice.contains("Caddy"),
+                "nginx identified itself: {advice}"
+            );
         }
         Ok(())
     })

@@ -28,7 +28,7 @@ pub struct Nginx {
 impl Nginx {
     /// Starts nginx in front of `nodes` with the shipped configuration, changed by `edit`.
     pub async fn start(nodes: &[Node], edit: impl Fn(String) -> String) -> Result<Self> {
-        let binary = found("nginx").context("there is no nginx: `found` was to be asked before")?;
+        let binary = found("nginx").context("nginx is not installed: call `found` first")?;
         let dir = tempfile::tempdir()?;
         certificate(dir.path())?;
         let local = || Ok::<_, anyhow::Error>(format!("127.0.0.1:{}", free_port()?));
@@ -56,7 +56,7 @@ impl Nginx {
 
     async fn ready(&mut self) -> Result<()> {
         let edge = self.endpoint.edge.clone();
-        let answers = wait::until("nginx to answer", READY, || async {
+        let answers = wait::until("nginx to respond", READY, || async {
             let answer = http::get(&edge, "/v1/poll?topic=proxy.ready").await?;
             ensure!(answer.status.is_success(), "{}", answer.status);
             Ok(())

@@ -79,7 +79,7 @@ impl Running {
         command.stdin(Stdio::null()).stdout(log.try_clone()?);
         let child = command.stderr(log).spawn().context("starting a proxy")?;
         let running = Self { edge, dir, child };
-        let answers = wait::until("the proxy to answer", READY, || async {
+        let answers = wait::until("the proxy to respond", READY, || async {
             let answer = http::get(&running.edge, "/v1/poll?topic=proxy.ready").await?;
             ensure!(answer.status.is_success(), "{}", answer.status);
             Ok(())

@@ -31,7 +31,7 @@ async fn story() -> Result<()> {
     let starting = Processes::unmade(1, of_other.path(), None)?;
     let behind = [&cluster.nodes[1], &cluster.nodes[2], &starting.nodes[0]];
     let behind = behind.map(|node| node.node.clone());
-    wait::until("somebody at its door", SOON, || {
+    wait::until("a connection to its port", SOON, || {
         http::get(&behind[2].edge, "/v1/ready")
     })
     .await?;

@@ -50,7 +50,7 @@ async fn survive(cluster: &mut Processes, edge: &str) -> Result<()> {
         wrong = async { tokio::try_join!(photos(edge, true), waits(edge, &never, true), cuts(edge)) } => {
             wrong?;
         }
-        served = others(edge, ROUNDS) => served.context("while all nodes live")?,
+        served = others(edge, ROUNDS) => served.context("while all nodes are up")?,
     }
     cluster.nodes.last_mut().context("no node")?.kill()?;
     tokio::select! { biased;
@@ -137,7 +137,7 @@ async fn others(edge: &str, rounds: usize) -> Result<()> {
 /// proxy.
 fn of_a_node(answer: &Answer) -> Result<()> {
     if answer.header("fanfare-request-id").is_empty() {
-        bail!("the proxy answered {}: {}", answer.status, answer.text());
+        bail!("the proxy returned {}: {}", answer.status, answer.text());
     }
     Ok(())
 }

@@ -135,9 +135,9 @@ fn s50_drafts_for_a_shard_without_a_majority_leave_capacity_for_others() -> Resu
                 let answered = answers.lock().len();
                 ensure!(
                     waits + answered == DRAFTS,
-                    "{waits} wait, {answered} do not"
+                    "{waits} are pending, {answered} are not"
                 );
-                ensure!(waits > 0, "none waits");
+                ensure!(waits > 0, "no draft is pending");
                 Ok(())
             })
             .await?;
@@ -204,7 +204,7 @@ fn s51_topic_creation_is_limited_and_reading_creates_none() -> Result<()> {
                 break name;
             }
             made.push(name);
-            ensure!(made.len() < MANY, "there is no end");
+            ensure!(made.len() < MANY, "the limit was never reached");
         };
         ensure!(!cluster.topic_exists(&refused).await?);
         http::publish(edge, "known", "2").await?;

@@ -229,7 +229,7 @@ fn s40_malicious_json_is_refused_with_its_cause() -> Result<()> {
             );
             ensure!(
                 error.to_string().len() < 1_000,
-                "an answer does not grow: {error}"
+                "the error must not grow with the input: {error}"
             );
         }
         // The node must not process all members just to name the wrong one.

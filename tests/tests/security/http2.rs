@@ -150,9 +150,9 @@ fn s33_streams_that_are_opened_and_reset_leak_nothing() -> Result<()> {
             served?;
             let heard = heard?;
             let ended = heard.of(GOAWAY).count() + heard.of(HEADERS).count();
-            ensure!(ended > 0, "{path}: neither an answer nor a GOAWAY");
+            ensure!(ended > 0, "{path}: neither a response nor a GOAWAY");
         }
-        until("nobody is left", SOON, || async {
+        until("no session is left", SOON, || async {
             let text = http::get(cluster.ops(0), "/metrics").await?.text();
             let sessions = http::metrics(&text).get("fanfare_sessions").copied();
             ensure!(sessions.context("no such metric")? == 0.0, "{sessions:?}");
@@ -199,7 +199,7 @@ fn s34_endless_headers_are_rejected() -> Result<()> {
             // Its first field is the status; 0x88 is 200.
             ensure!(
                 !answers.into_iter().any(|first| first == Some(0x88)),
-                "it was taken"
+                "it was accepted"
             );
             Ok(())
         })

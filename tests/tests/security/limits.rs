@@ -98,7 +98,7 @@ fn s46_sessions_are_limited_and_a_freed_slot_is_reused() -> Result<()> {
         let _fifth = open("192.0.2.5", None).await?;
         let refused = stream(cluster, "192.0.2.6", None).await?.err();
         ensure!(refused.as_deref() == Some("overloaded"), "{refused:?}");
-        until("an answer to the operator", SOON, || async {
+        until("a response to the operator", SOON, || async {
             ensure!(http::get(cluster.ops(0), "/readyz").await?.status == 200);
             Ok(())
         })
@@ -141,7 +141,7 @@ fn s46_the_subject_limit_applies_to_hello_and_refresh() -> Result<()> {
         third.send(&refresh).await?;
         ensure!(third.frame().await?["code"] == "rate_limited");
         first.close().await?;
-        until("her place", SOON, || async {
+        until("her session slot", SOON, || async {
             let mut next = Ws::open(edge, "").await?;
             next.send(&json!({ "type": "hello", "token": anna }))
                 .await?;
@@ -152,7 +152,7 @@ fn s46_the_subject_limit_applies_to_hello_and_refresh() -> Result<()> {
         .await?;
         // The session continued anonymously, and may now authenticate as her.
         let third = Mutex::new(third);
-        until("her place again", SOON, || async {
+        until("her session slot again", SOON, || async {
             let mut third = third.lock().await;
             third.send(&refresh).await?;
             let said = third.frame().await?;
@@ -177,7 +177,7 @@ async fn until_refused(cluster: &Cluster, address: impl Fn(u64) -> String) -> Re
         }
         ensure!(answer.status == 200, "{}", answer.text());
     }
-    anyhow::bail!("{MANY} requests, and none was too many")
+    anyhow::bail!("none of {MANY} requests was rate limited")
 }
 
 #[test]
@@ -226,8 +226,8 @@ fn s46_connections_per_address_are_limited() -> Result<()> {
         for _ in 0..3 {
             held.push(until("a connection", SOON, open).await?);
         }
-        ensure!(open().await.is_err(), "one more than may be");
-        until("an answer to the operator", SOON, || async {
+        ensure!(open().await.is_err(), "one above the limit");
+        until("a response to the operator", SOON, || async {
             ensure!(http::get(cluster.ops(0), "/readyz").await?.status == 200);
             Ok(())
         })
@@ -257,7 +257,7 @@ fn s49_what_a_subject_publishes_too_fast_is_refused_and_never_delivered() -> Res
                 200 => acked += 1,
                 _ => break answer,
             }
-            ensure!(acked < MANY, "none was too many");
+            ensure!(acked < MANY, "none was rate limited");
         };
         ensure!(code(&refused)? == "rate_limited", "{}", refused.text());
         ensure!(refused.json()?["outcome"] == "not_placed");
@@ -426,6 +426,6 @@ fn s07_token_guessing_is_rate_limited_and_others_are_served() -> Result<()> {
             }
             ensure!(answer.status == 401, "{}", answer.text());
         }
-        anyhow::bail!("{MANY} tokens, and none was too many")
+        anyhow::bail!("none of {MANY} tokens was rate limited")
     })
 }

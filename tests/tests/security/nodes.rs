@@ -106,7 +106,7 @@ fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> R
 
 /// Waits until a node reports that it finds no cluster, and returns its log.
 async fn alone(node: &Process) -> Result<String> {
-    until("a word of it", SOON, || async {
+    until("a log line about it", SOON, || async {
         let answer = http::get(&node.ops, "/readyz").await?;
         ensure!(answer.status == 503, "{}", answer.text());
         let log = std::fs::read_to_string(node.log())?;
@@ -171,7 +171,7 @@ fn s64_peer_calls_are_served_only_to_nodes() -> Result<()> {
         let identify = "/fanfare.peer.v1.Members/Identify";
         ensure!(
             plainly(&node.peer, identify, b"").await? == "0",
-            "nodes are answered"
+            "nodes get a response"
         );
         for path in [
             identify,
@@ -263,10 +263,11 @@ fn a_node_with_another_secret_is_named() -> Result<()> {
             command.env("FANFARE_GRPC", &endpoint);
             say(command, "fanfare cluster status", SOON).await
         };
-        until("what is remarked", SOON, || async {
+        until("the warning", SOON, || async {
             let said = status().await?;
             ensure!(
-                said.stdout.contains("n1: accepts other clients than n2"),
+                said.stdout
+                    .contains("n1: accepts different clients than n2"),
                 "{said}"
             );
             Ok(())
@@ -276,9 +277,9 @@ fn a_node_with_another_secret_is_named() -> Result<()> {
         cluster.nodes[1].env("FANFARE_AUTH__SECRET", SECRET.as_ref());
         cluster.nodes[1].start()?;
         cluster.ready().await?;
-        until("nothing to remark", SOON, || async {
+        until("no warning", SOON, || async {
             let said = status().await?;
-            ensure!(!said.stdout.contains("other clients"), "{said}");
+            ensure!(!said.stdout.contains("different clients"), "{said}");
             Ok(())
         })
         .await

@@ -341,7 +341,7 @@ fn s45_a_malformed_grpc_message_gets_a_status() -> Result<()> {
             for (method, name, body) in &cases {
                 let status = call(grpc, method, body.clone()).await;
                 let status = status.with_context(|| format!("{method}: {name}"))?;
-                ensure!(status != 0, "{method}: {name} was taken");
+                ensure!(status != 0, "{method}: {name} was accepted");
             }
             Ok(())
         })

@@ -149,7 +149,7 @@ fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
         .await?;
         ensure!(
             log.contains("TRACE") || log.contains("DEBUG"),
-            "it says little: {log}"
+            "the log is too short: {log}"
         );
         let sign = good.rsplit('.').next().context("a signature")?;
         let places: [(&str, &str); 5] = [
@@ -230,7 +230,7 @@ fn s69_clients_cannot_inject_log_lines() -> Result<()> {
         .await?;
         ensure!(
             !log.contains('\u{1b}') && !log.contains('\r'),
-            "a terminal obeys it"
+            "the log contains a control character"
         );
         let forged = log.lines().find(|line| line.starts_with("1999"));
         ensure!(forged.is_none(), "{forged:?}");

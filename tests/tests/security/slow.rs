@@ -443,7 +443,7 @@ fn s59_a_disconnect_during_an_upgrade_leaks_nothing() -> Result<()> {
             let some = (0..AT_ONCE).map(|_| Ws::open(edge, ""));
             try_join_all(some).await
         };
-        until("as many connections as may be", SOON, all).await?;
+        until("the maximum number of connections", SOON, all).await?;
         Ok(())
     })
 }

@@ -241,7 +241,7 @@ fn s66_certificates_are_renewed_by_their_files_and_broken_ones_change_nothing() 
             believes(&new, &node.node.edge)
         })
         .await?;
-        until("a word of the broken one", MINUTE, || async {
+        until("a warning about the broken certificate", MINUTE, || async {
             let log = fs::read_to_string(node.log())?;
             ensure!(
                 log.contains("`grpc.tls`") && log.contains("the old one stays"),

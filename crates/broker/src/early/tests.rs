@@ -81,7 +81,7 @@ async fn a_draft_that_does_not_fit_is_returned_with_the_rest_of_its_run() {
     };
     large.ticket.reroute(Redirect::default());
     let Some(small) = early.draft(work(&link, 3, 1)) else {
-        panic!("one before it was sent back");
+        panic!("an earlier draft was redirected");
     };
     small.ticket.reroute(Redirect::default());
     early.clear(Redirect::default());

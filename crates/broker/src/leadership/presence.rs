@@ -126,7 +126,8 @@ impl Leadership {
         }
         self.deps.metrics.members_left_out.add(left_out);
         if self.may_log() {
-            tracing::warn!(shard = %self.shard, "members are left out of lists for want of memory: raise `presence.bytes`");
+            tracing::warn!(shard = %self.shard, "members are omitted from lists because memory is exhausted: raise \
+                 `presence.bytes`");
         }
     }
 

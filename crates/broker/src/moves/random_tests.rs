@@ -198,7 +198,7 @@ impl World {
             }
             Step::Vote(voters) => {
                 let stranger = voters.iter().find(|id| !self.full.contains(*id));
-                assert_eq!(stranger, None, "who lacks entries votes");
+                assert_eq!(stranger, None, "a replica that lacks entries is a voter");
                 next.learners.retain(|id| !voters.contains(id));
                 if next.next.is_none() && next.voters != voters {
                     next.next = Some(voters.clone());
@@ -216,7 +216,10 @@ impl World {
                 self.change(next, !dies);
             }
             Step::HandOver(successor) => {
-                assert!(self.full.contains(&successor), "the heir lacks entries");
+                assert!(
+                    self.full.contains(&successor),
+                    "the successor lacks entries"
+                );
                 self.leader = successor;
             }
         }
@@ -302,7 +305,11 @@ impl World {
                 return;
             }
         }
-        panic!("it never ends: {:?} for {:?}", self.members, self.row());
+        panic!(
+            "the move never ends: {:?} for {:?}",
+            self.members,
+            self.row()
+        );
     }
 }
 

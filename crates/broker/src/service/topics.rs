@@ -80,7 +80,7 @@ pub(super) async fn execute(
         | Outcome::Trimmed(_)
         | Outcome::Placed(_)
         | Outcome::Reserved(_)) => {
-            let why = "apply gave the outcome of another command";
+            let why = "apply returned the outcome of another command";
             tracing::error!(?outcome, "{why}");
             Err(ReadError::Refused(Refusal::new(Code::Internal, why)))
         }

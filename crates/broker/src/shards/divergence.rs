@@ -151,7 +151,7 @@ impl State {
         }
         tracing::error!(
             %shard, replica = %id, topic = topic.map(TopicName::as_str),
-            "the memory of a message was damaged: the replica restarts from its disk"
+            "a message was corrupted in memory: the replica restarts from its disk"
         );
         self.shared.deps.metrics.damaged.inc();
         self.on_ended(shard, id, me);

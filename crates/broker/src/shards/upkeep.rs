@@ -58,7 +58,7 @@ impl State {
                 let failed = |why| Err(SnapshotError::Disk(io::Error::other(why)));
                 let written = written.unwrap_or_else(failed);
                 if let Err(error) = &written {
-                    tracing::warn!(%shard, %replica, ?why, %error, "no snapshot of a shard was written");
+                    tracing::warn!(%shard, %replica, ?why, %error, "failed to write a shard snapshot");
                 }
                 if matches!(written, Err(SnapshotError::Unsound)) {
                     // Send this first, because another snapshot would be corrupt too.

@@ -94,7 +94,7 @@ async fn a_lagging_attachment_is_caught_up_or_told_to_read_pages() {
     }
     let mut edge = Edge::of(&world.node(1).peer);
     let Live::Yes(run) = edge.attach("news", Some(first)).await.live else {
-        panic!("ten messages behind is near enough");
+        panic!("ten messages behind is close enough to catch up");
     };
     assert_eq!((run.after, texts(&run).len()), (first, 10));
     for n in 0..300 {
@@ -116,7 +116,7 @@ async fn a_waiting_edge_gets_a_new_topic_from_its_first_message() {
     assert_eq!(
         world.node(1).broker.metrics().topics.get(),
         0,
-        "waiting makes no actor"
+        "waiting starts no actor"
     );
     let mut alice = Publisher::of(&world.node(1).peer);
     for text in ["first", "second"] {
@@ -235,7 +235,7 @@ async fn the_actor_of_an_unused_topic_stops_and_restarts() {
     let metrics = world.node(1).broker.metrics();
     let mut alice = Publisher::of(&world.node(1).peer);
     let head = alice.place(draft("news", "a")).await.position.unwrap();
-    assert_eq!(metrics.topics.get(), 0, "publishing makes no actor");
+    assert_eq!(metrics.topics.get(), 0, "publishing starts no actor");
     for text in ["b", "c"] {
         let mut edge = Edge::of(&world.node(1).peer);
         let attached = edge.attach("news", None).await;

@@ -109,7 +109,7 @@ async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
     assert!(why.detail.contains("differ"), "{}", why.detail);
     let before = Position::new(last.position.unwrap().epoch.0, 0);
     for node in &all {
-        eventually("nobody reads one of two truths", || {
+        eventually("diverged replicas must not serve reads", || {
             world.tell();
             let all = world.reports.borrow().unlike.len();
             all == 2
@@ -124,7 +124,7 @@ async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
     }
     assert!(
         world.view.borrow().given_up.is_empty(),
-        "nobody knows who is right"
+        "no majority agrees"
     );
 
     world.change(|view| {
@@ -151,7 +151,7 @@ async fn replicas_of_different_releases_may_differ_and_lose_nothing() {
     world.corrupt(odd[0], differ);
     let mut alice = Publisher::of(&world.nodes[&all[0]].peer);
     placed(alice.publish(draft("news", "b")).await);
-    eventually("the difference is told", || {
+    eventually("the divergence is reported", || {
         world.tell();
         status(&world, all[0]).unwrap().checksums.unlike == odd[..1]
     })

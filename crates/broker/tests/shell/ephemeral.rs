@@ -200,7 +200,7 @@ async fn a_late_edge_catches_up_from_the_streams_beginning() {
     let mut edge = Edge::of(&world.node(1).peer);
     let begin = Position::new(first.epoch.0, 0);
     let Live::Yes(run) = edge.attach("live.a", Some(begin)).await.live else {
-        panic!("two messages are near enough");
+        panic!("two messages are close enough to catch up");
     };
     assert_eq!(texts(&run), ["a", "b"]);
 }
@@ -262,11 +262,11 @@ async fn an_idle_topic_uses_no_resources_and_its_stream_continues() {
     assert_eq!(metrics.topics.get(), 1);
     edge.message(EdgeMessage::Detach(vec![attached.id])).await;
     let quiet = || metrics.topics.get() == 0;
-    eventually("nobody holds the stream", quiet).await;
+    eventually("the stream is idle", quiet).await;
     // An infrequent poll learns either that it is up to date or what it has missed.
     let told = async |after| {
         let answer = resume_from(peer, request("live.a", Since::After(after)), 0).await;
-        eventually("nobody holds the stream again", quiet).await;
+        eventually("the stream is idle again", quiet).await;
         answer.unwrap().answer
     };
     assert_eq!(told(last).await, Answer::Recovered(last));
@@ -290,7 +290,7 @@ async fn a_stream_that_was_ended_while_idle_does_not_resume() {
     let head = resume_from(peer, request("live.a", Since::Latest), 0).await;
     let head = head.unwrap().head;
     let metrics = world.node(1).broker.metrics();
-    eventually("nobody holds the stream", || metrics.topics.get() == 0).await;
+    eventually("the stream is idle", || metrics.topics.get() == 0).await;
     let delete = TopicCommand::Delete {
         name: "live.a".parse().unwrap(),
         epoch: None,
@@ -309,7 +309,7 @@ async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
     let place = |topic: &str| peer.place(SHARD, &draft(topic, "at once"));
-    assert_eq!(place("live.a"), None, "nobody uses the topic");
+    assert_eq!(place("live.a"), None, "the topic is idle");
     let mut edge = Edge::of(peer);
     let attached = edge.attach("live.a", None).await;
     let mut alice = Publisher::of(peer);
@@ -353,7 +353,7 @@ async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
     }
     drop(edge);
     let metrics = world.node(1).broker.metrics();
-    eventually("nobody holds the stream", || metrics.topics.get() == 0).await;
+    eventually("the stream is idle", || metrics.topics.get() == 0).await;
 }
 
 /// Starts a node whose ephemeral topics keep messages for `retain_age`, and stay for `linger` when

@@ -37,7 +37,10 @@ async fn a_leader_without_a_majority_places_nothing() {
         world.net.cut(*node);
     }
     let broker = &world.nodes[&leader].broker;
-    eventually("the majority is missed", || !broker.status()[0].leads).await;
+    eventually("the loss of the majority is noticed", || {
+        !broker.status()[0].leads
+    })
+    .await;
     assert_eq!(place(&world, leader), None);
 }
 

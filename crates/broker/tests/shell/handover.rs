@@ -55,9 +55,9 @@ async fn publishers_and_edges_of_the_old_leader_are_told_the_new_one_and_its_ter
     let (id, why) = edge.ended().await;
     assert_eq!(id, attached.id);
     let Ended::NotLeader(to) = why else {
-        panic!("sent away for another reason: {why:?}");
+        panic!("redirected for another reason: {why:?}");
     };
-    assert_eq!(to.leader, Some(new), "nobody is sent away without a name");
+    assert_eq!(to.leader, Some(new), "every redirect names the new leader");
     assert!(to.term > before);
     let Verdict::Reroute(to) = alice.publish(draft("news", "b")).await else {
         panic!("the old leader places nothing");
@@ -90,7 +90,7 @@ async fn a_handover_to_a_partitioned_successor_loses_nothing() {
             return;
         }
     }
-    assert_eq!(term(&world, leader), before, "it leads on");
+    assert_eq!(term(&world, leader), before, "it is still the leader");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -121,5 +121,5 @@ async fn a_leaving_node_hands_over_and_does_not_wait_for_other_leaving_nodes() {
     })
     .await;
     world.nodes[&new].broker.hand_all_over().await;
-    assert!(world.leads(new), "there is nobody to take over");
+    assert!(world.leads(new), "there is no successor");
 }

@@ -1,7 +1,7 @@
 //! Tests the broker over real consensus, with one replica on a temporary disk or three brokers in
 //! one process.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod attach;
 mod budget;

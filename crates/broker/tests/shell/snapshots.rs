@@ -70,7 +70,10 @@ async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions()
     })
     .await;
     let status = world.nodes[&away].broker.status();
-    assert!(status[0].group.purged > had, "not by its own log");
+    assert!(
+        status[0].group.purged > had,
+        "it did not recover from its own log"
+    );
 
     // It can lead, and serve data that it never received as log entries.
     let to = status[0].replica;
@@ -121,6 +124,6 @@ async fn a_full_disk_reclaims_messages_that_are_not_retained() {
     let free = RealDisk.space(&world.disk(NodeId(1))).unwrap().free;
     world.reserve = free / 2 * 3;
     world.start(NodeId(1)).await;
-    eventually("the log is let go", || purged(&world) > 0).await;
+    eventually("the log is purged", || purged(&world) > 0).await;
     world.stop(NodeId(1)).await;
 }

@@ -37,11 +37,11 @@ async fn a_replica_that_keeps_failing_to_start_is_replaced_without_loss() {
         let dump = world.nodes[&node].broker.dump(SHARD)?;
         Some((dump.applied, dump.chain))
     };
-    eventually("it has all", || {
+    eventually("it has all entries", || {
         chain(away).is_some() && chain(away) == chain(leader)
     })
     .await;
-    eventually("it votes in the place of the other", || {
+    eventually("it replaces the other as a voter", || {
         let status = world.nodes[&leader].broker.status();
         let new = world.nodes[&away].broker.status()[0].replica;
         let voters = &status[0].group.voters;
@@ -69,5 +69,5 @@ async fn a_lost_replica_keeps_its_files_until_its_successor_votes() {
     .await;
     assert!(RealDisk.list(&files).is_ok(), "they are gone");
     world.net.heal(away);
-    eventually("it is let go", || RealDisk.list(&files).is_err()).await;
+    eventually("the replica is released", || RealDisk.list(&files).is_err()).await;
 }

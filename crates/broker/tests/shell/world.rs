@@ -43,7 +43,7 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 /// Awaits a future, and panics after 30 seconds.
 pub(crate) async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -> T {
     let done = tokio::time::timeout(Duration::from_secs(30), work).await;
-    done.unwrap_or_else(|_| panic!("not in time: {what}"))
+    done.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
 }
 
 struct Entries;
@@ -379,7 +379,7 @@ impl World {
                 } else if let Command::ReplicasLost { replicas, .. } = command {
                     succeed(view, &replicas);
                 } else {
-                    panic!("a broker proposes no {command:?}");
+                    panic!("a broker must not propose {command:?}");
                 }
             });
         };

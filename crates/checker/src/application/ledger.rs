@@ -48,7 +48,7 @@ impl Ledger {
     /// Records the offset of a message, which must agree with all earlier observations.
     pub(super) fn placed(&mut self, id: &str, offset: u64, now: Duration, report: &mut Report) {
         let Some(entry) = self.entries.get_mut(id) else {
-            return report.give(Verdict::Phantom, id, "nobody published it");
+            return report.give(Verdict::Phantom, id, "it was never published");
         };
         entry.known.get_or_insert(now);
         let first = *entry.offset.get_or_insert(offset);
@@ -97,7 +97,7 @@ impl Ledger {
             report.give(
                 Verdict::WrongAuthor,
                 id,
-                format!("its author is {by:?}, who did not publish it"),
+                format!("its author is {by:?}, which did not publish it"),
             );
         }
     }

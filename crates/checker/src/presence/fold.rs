@@ -89,7 +89,7 @@ impl Fold {
             let listed = Self::of(list).members;
             return match self.members.keys().find(|id| !listed.contains_key(id)) {
                 Some(id) => wrong("lacks what no change has removed:", Some(*id)),
-                None => wrong("names somebody twice", None),
+                None => wrong("names a member twice", None),
             };
         }
         match (list.count, list.guests) == (self.count, self.guests) {
@@ -108,10 +108,10 @@ impl Fold {
             return None;
         }
         if let Some(id) = change.joined.iter().map(|(id, _)| *id).find(is_known) {
-            return wrong("adds somebody who is there:", Some(id));
+            return wrong("adds a member that is already present:", Some(id));
         }
         let updated = change.updated.iter().map(|(id, _)| id);
         let unknown = updated.chain(&change.left).find(|id| !is_known(id))?;
-        wrong("changes somebody who is not there:", Some(*unknown))
+        wrong("changes a member that is not present:", Some(*unknown))
     }
 }

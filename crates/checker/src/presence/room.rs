@@ -226,7 +226,7 @@ impl RoomChecker<'_> {
             if let Some(data) = data.filter(|data| !was_set(*data)) {
                 self.give(Verdict::Stranger, claim, |room| {
                     let (id, data) = (room.ids.text(id), room.data.text(data));
-                    format!("has {id} with {data}, which it has not said")
+                    format!("has {id} with {data}, which it never sent")
                 });
             } else {
                 self.may_be_here(id, statement.count, claim);
@@ -242,10 +242,10 @@ impl RoomChecker<'_> {
         let last = may.until(claim.during.to).next();
         match last {
             Some(Span { to, .. }) => self.give(Verdict::Ghost, claim, |room| {
-                format!("has {}, who had to be gone at {to}", room.ids.text(id))
+                format!("has {}, which should have left by {to}", room.ids.text(id))
             }),
             None => self.give(Verdict::Stranger, claim, |room| {
-                format!("has {}, who has not joined", room.ids.text(id))
+                format!("has {}, which has not joined", room.ids.text(id))
             }),
         }
     }
@@ -267,7 +267,7 @@ impl RoomChecker<'_> {
             if let Some(since) = self.due_since(id, statement.count, claim) {
                 self.give(Verdict::Flapped, claim, |room| {
                     let id = room.ids.text(id);
-                    format!("says that {id} has {word}, who has had to be here since {since}")
+                    format!("says that {id} has {word}, but it should be present since {since}")
                 });
             }
         }
@@ -315,7 +315,7 @@ impl RoomChecker<'_> {
             if let Some(since) = due.filter(|_| !has(id)) {
                 self.give(Verdict::Absent, claim, |room| {
                     let id = room.ids.text(id);
-                    format!("lacks {id}, who has had to be here since {since}")
+                    format!("lacks {id}, which should be present since {since}")
                 });
             }
         }
@@ -337,7 +337,7 @@ impl RoomChecker<'_> {
         } else if lacks {
             // Test runs never run out of memory, and an unexplained `partial` would excuse every
             // absence.
-            let what = "is partial, and no sample";
+            let what = "is partial, but is not a sample";
             return self.give(Verdict::Miscounted, claim, |_| what.to_owned());
         }
         let members = count.checked_sub(guests);

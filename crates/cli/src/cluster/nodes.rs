@@ -46,7 +46,8 @@ pub fn drain(args: &Drain) -> Result<(), Failure> {
             text: format!("{name} leads {led} shards"),
             done: led == 0,
             result: format!(
-                "{name} leads no shards and takes no new clients, the last ones are moving: it can be stopped"
+                "{name} leads no shards and takes no new clients, its remaining clients are \
+                 moving: it can be stopped"
             ),
         }
     })
@@ -57,10 +58,10 @@ pub fn remove(args: &Remove) -> Result<(), Failure> {
     let (change_to, act) = if args.stay {
         (ClusterChange::Stay { node }, None)
     } else if args.fewer_replicas {
-        let act = "it is removed for good, now: its shards have one replica fewer";
+        let act = "this permanently removes it now, and leaves its shards with one replica fewer";
         (ClusterChange::RemoveNow { node }, Some(act))
     } else {
-        let act = "it is removed for good, once its replicas have moved";
+        let act = "this permanently removes it after its replicas have moved";
         (ClusterChange::Remove { node }, Some(act))
     };
     let question = act.filter(|_| !args.yes).map(|act| (name.as_str(), act));
@@ -88,7 +89,7 @@ pub fn replace(args: &Replace) -> Result<(), Failure> {
         old: old.clone(),
         new: new.clone(),
     };
-    let act = "it is removed for good, once the new node has taken over";
+    let act = "this permanently removes it after the new node has taken over";
     let question = (!yes).then_some((old.as_str(), act));
     change(wait, &change_to, question, |view, node| {
         let mut progress = leaving(view, node, old);
@@ -130,9 +131,9 @@ pub fn transfer(args: &Transfer) -> Result<(), Failure> {
             }
             if machine.clock.now().saturating_sub(began) >= wait.timeout {
                 let now = leader.map_or_else(|| "nobody".to_owned(), |id| name_of(&view, id));
-                let why = "is it running, and up to date? See `fanfare cluster shards`";
+                let why = "check that it is running and up to date with `fanfare cluster shards`";
                 return Err(Failure::No(format!(
-                    "{now} leads shard {shard}, not {node}: {why}"
+                    "shard {shard} is still led by {now}. {node} did not take over: {why}"
                 )));
             }
             machine.clock.sleep(POLL_INTERVAL / 5).await;
@@ -214,7 +215,8 @@ fn change(
                 // is stopping.
                 Err(AdminError::Unreachable(why) | AdminError::NoAnswer(why)) => {
                     let text = format!(
-                        "no answer ({why}). If that was the node that is leaving, give the address of another one with --grpc"
+                        "no response ({why}). If that was the node that is leaving, give the \
+                         address of another one with --grpc"
                     );
                     if text != last {
                         output::note(&text);
@@ -225,8 +227,8 @@ fn change(
             }
             if machine.clock.now().saturating_sub(began) >= wait.timeout {
                 let text = format!(
-                    "not finished in time, but it continues: {last}\nCheck with `fanfare cluster status`, or run \
-                     this again to keep waiting"
+                    "timed out, but the change continues in the background: {last}\nCheck with \
+                     `fanfare cluster status`, or run this again to keep waiting"
                 );
                 return Err(Failure::No(text));
             }
@@ -365,7 +367,7 @@ mod tests {
         assert_eq!(
             non_voting_replicas(&view, "n5"),
             0,
-            "an older node does not tell"
+            "older nodes do not report `votes`"
         );
         view.shards[0].replicas[1].votes = Some(false);
         assert_eq!(non_voting_replicas(&view, "n5"), 1);

@@ -162,8 +162,8 @@ fn report_text(overview: &Overview, report: &Report, shard: Option<ShardId>) -> 
             format!("It continues from the copy on {node}; subscribers are told of the loss.")
         }
         (Verdict::Ready { node, .. }, false) => format!(
-            "It can continue from the copy on {}. Messages that only the lost replicas had are lost for good, \
-             and subscribers are told so. To do this: --accept-data-loss",
+            "It can continue from the copy on {}. Messages that only the lost replicas had are \
+             permanently lost, and subscribers are notified. To do this: --accept-data-loss",
             name(node)
         ),
         (Verdict::MayComeBack, _) => format!(
@@ -172,7 +172,7 @@ fn report_text(overview: &Overview, report: &Report, shard: Option<ShardId>) -> 
              --accept-data-loss",
             silent.join(",")
         ),
-        (Verdict::NoCopy, _) => "No node that answered has a copy.".to_owned(),
+        (Verdict::NoCopy, _) => "No node that responded has a copy.".to_owned(),
         (Verdict::Majority { .. } | Verdict::Serves { .. }, _) => "Wait for it.".to_owned(),
     });
     lines.join("\n")

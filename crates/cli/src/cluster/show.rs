@@ -313,7 +313,7 @@ SHARD  LEADER  TERM  REPLICAS (entries behind)
         assert_eq!(
             reported(1),
             (&Value::Null, &Value::Null),
-            "it did not answer"
+            "it did not respond"
         );
         assert_eq!(json["nodes"][0]["name"], "alpha");
         assert_eq!(json["shards"][0]["replicas"][1]["behind"], 7);

@@ -103,7 +103,7 @@ fn a_node_that_could_not_take_over_is_waited_for() {
     let why = problem_after(|survey| n3(survey).departing = true);
     assert_eq!(why, "n3 is leaving");
     let why = problem_after(|survey| survey.views.retain(|node, _| *node != NodeId(3)));
-    assert!(why.starts_with("n3 does not answer at "), "{why}");
+    assert!(why.starts_with("n3 does not respond at "), "{why}");
     let why = problem_after(|survey| survey.views.extend([(NodeId(3), 6)]));
     assert_eq!(why, "n3 has not received the latest cluster state");
     let not_ready = |why: &str| {

@@ -46,10 +46,10 @@ impl Fault {
     /// Describes the effect on users.
     pub(super) fn means(self) -> &'static str {
         match self {
-            Self::Unreachable => "no node answers here: clients cannot connect",
-            Self::Refused => "the node answers, but refuses",
+            Self::Unreachable => "no node responds here: clients cannot connect",
+            Self::Refused => "the node responds, but refuses the request",
             Self::NoUpgrade => "WebSocket clients cannot connect",
-            Self::Buffering => "something holds messages back: they arrive late or never",
+            Self::Buffering => "messages are buffered on the way: they arrive late or never",
             Self::SlowFirstByte => "streams start late: pages look dead at first",
             Self::Slow => "the node is slow: messages arrive late",
             Self::IdleCut => "idle connections are cut: clients reconnect again and again",
@@ -62,7 +62,7 @@ impl Fault {
             Self::Unreachable => "\
 edge: is it running, and listening on more than loopback (`edge.listen`)?
 nginx: `proxy_pass http://EDGE:8080;` in the location of these paths
-nginx: if it answers 502 now and then: no `http_503` in `proxy_next_upstream`, which treats healthy nodes as \
+nginx: if it returns 502 now and then: no `http_503` in `proxy_next_upstream`, which treats healthy nodes as \
   failed
 HAProxy: `server edge1 EDGE:8080 check` in the backend of these paths
 Caddy: `reverse_proxy EDGE:8080` for these paths, with `health_uri` instead of `fail_duration`, which counts \

@@ -69,7 +69,7 @@ fn replica(facts: &ReplicaReport) -> String {
         .map_or_else(|| "-".to_owned(), |at| at.to_string());
     let snapshot = facts.snapshot.map_or_else(
         || "no snapshot".to_owned(),
-        |(last, bytes)| format!("snapshot to {} of {bytes} B, sound", at(last)),
+        |(last, bytes)| format!("snapshot to {} of {bytes} B, intact", at(last)),
     );
     let lost = if facts.lost {
         ", LOST: the cluster will create another"

@@ -190,7 +190,7 @@ fn check_edge_response(response: &Answered, within: Duration, section: &mut Sect
         (true, _) if status == 200 => {
             section.time("answer", response.whole);
             if response.head > within {
-                let what = format!("the first byte of an answer took {}", shown(response.head));
+                let what = format!("the first byte of a response took {}", shown(response.head));
                 section.find(Fault::SlowFirstByte, EDGE, what);
             }
         }
@@ -198,7 +198,7 @@ fn check_edge_response(response: &Answered, within: Duration, section: &mut Sect
             section.find(Fault::Refused, EDGE, format!("{code}: {detail}"));
         }
         (false, _) if matches!(status, 502..=504) => {
-            let what = format!("a proxy answers {status}: it cannot reach the node");
+            let what = format!("a proxy returns {status}: it cannot reach the node");
             section.find(Fault::Unreachable, EDGE, what);
         }
         (_, _) if asks_for_tls(response) => {
@@ -210,7 +210,7 @@ fn check_edge_response(response: &Answered, within: Duration, section: &mut Sect
                     "this is the gRPC address of a node: use its HTTP address".to_owned()
                 }
                 Some(Port::Http | Port::Admin) | None => {
-                    format!("a server answers, but it is not fanfare (HTTP {status})")
+                    format!("a server responds, but it is not fanfare (HTTP {status})")
                 }
             };
             section.find(Fault::Unreachable, EDGE, what);
@@ -273,8 +273,8 @@ async fn short_poll(
             section.time("answer", response.whole);
             let wanted = mark.unwrap_or(kind);
             if !text.contains(wanted) && (mark.is_some() || !text.is_empty()) {
-                let what = "the answer lacks the message that was just acknowledged: does a cache hold an old \
-                            answer?";
+                let what = "the response lacks the message that was just acknowledged: does a \
+                            cache hold a stale response?";
                 section.find(Fault::Buffering, name, what);
             }
         }
@@ -284,13 +284,13 @@ async fn short_poll(
         // An HTML error response has no error code.
         (status @ (401 | 403), None) => {
             let what =
-                format!("answered with HTTP {status}: set a token (FANFARE_TOKEN, --token-file)");
+                format!("responded with HTTP {status}: set a token (FANFARE_TOKEN, --token-file)");
             section.find(Fault::Refused, name, what);
         }
         (status, None) => section.find(
             Fault::Unreachable,
             name,
-            format!("answered with HTTP {status}"),
+            format!("responded with HTTP {status}"),
         ),
     }
     section
@@ -301,7 +301,7 @@ async fn long_poll(context: &CheckContext) -> Section {
     let mut section = Section::default();
     let name = "longpoll";
     if let Some(why) = &context.publish_error {
-        let text = format!("whether it answers at once, because publishing is refused ({why})");
+        let text = format!("whether it responds at once, because publishing is refused ({why})");
         section.skipped_checks.push(text);
         return section;
     }
@@ -319,7 +319,7 @@ async fn long_poll(context: &CheckContext) -> Section {
         section.find(
             Fault::Unreachable,
             name,
-            "the answer to a poll has no cursor",
+            "the response to a poll has no cursor",
         );
         return section;
     };
@@ -336,14 +336,14 @@ async fn long_poll(context: &CheckContext) -> Section {
     match (response, acked) {
         (_, Err(why)) => section
             .skipped_checks
-            .push(format!("whether it answers at once ({why})")),
+            .push(format!("whether it responds at once ({why})")),
         (Ok(response), Ok(acked)) if response.status == 200 => {
             let came = began.saturating_add(response.whole);
             let late = came.saturating_sub(acked);
             section.time("message", late);
             if late > context.within {
                 let what = format!(
-                    "the answer came {} after the message was acknowledged",
+                    "the response came {} after the message was acknowledged",
                     shown(late)
                 );
                 section.find(Fault::Buffering, name, what);
@@ -353,7 +353,7 @@ async fn long_poll(context: &CheckContext) -> Section {
             Some((code, detail)) => section.find(Fault::Refused, name, format!("{code}: {detail}")),
             None => {
                 let what = format!(
-                    "answered with HTTP {} after {}",
+                    "responded with HTTP {} after {}",
                     response.status,
                     shown(response.whole)
                 );
@@ -364,7 +364,7 @@ async fn long_poll(context: &CheckContext) -> Section {
             section.find(
                 Fault::Buffering,
                 name,
-                "no answer came, although a message was acknowledged",
+                "no response arrived, although a message was acknowledged",
             );
         }
         (Err(silence), Ok(_)) => section.find(Fault::IdleCut, name, silence.to_string()),

@@ -109,7 +109,7 @@ fn check_close(shut: Shut) -> Result<(), String> {
         Shut::Told(_) => Ok(()),
         Shut::Cut(how) => Err(how),
         Shut::Silence(silence) => Err(silence.to_string()),
-        Shut::Answered(response) => Err(format!("answered with HTTP {}", response.status)),
+        Shut::Answered(response) => Err(format!("responded with HTTP {}", response.status)),
     }
 }
 

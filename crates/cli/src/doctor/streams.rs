@@ -93,7 +93,7 @@ async fn live_check(context: &CheckContext, flow: Flow, live: &mut Live, section
     if let Some(why) = &context.publish_error {
         if first == Waited::Late {
             let what = format!(
-                "no part of the answer arrived within {}",
+                "no part of the response arrived within {}",
                 shown(context.within * 3)
             );
             section.find(Fault::Buffering, name, what);
@@ -206,15 +206,15 @@ fn record_close(
                 }
                 (_, _, false) if matches!(status, 502..=504) => (
                     Fault::Unreachable,
-                    format!("a proxy answers {status}: it cannot reach the node"),
+                    format!("a proxy returns {status}: it cannot reach the node"),
                 ),
                 (Flow::Ws, _, _) => (
                     Fault::NoUpgrade,
-                    format!("the handshake was answered with HTTP {status}, not 101"),
+                    format!("the handshake got HTTP {status}, not 101"),
                 ),
                 (Flow::Sse | Flow::Tail, _, _) => (
                     Fault::Unreachable,
-                    format!("a server answers, but it is not fanfare (HTTP {status})"),
+                    format!("a server responds, but it is not fanfare (HTTP {status})"),
                 ),
             };
             section.find(fault, name, what);

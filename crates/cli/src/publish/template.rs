@@ -191,7 +191,10 @@ mod tests {
         );
         assert_eq!(keys(&["news", "-", "--key", "goal"]), ["goal-1", "goal-2"]);
         assert_eq!(keys(&["news", "x", "--key", "goal"]), ["goal", "goal"]);
-        assert!(keys(&["news", "x"]).is_empty(), "the publisher draws one");
+        assert!(
+            keys(&["news", "x"]).is_empty(),
+            "the publisher generates a key"
+        );
     }
 
     #[test]

@@ -151,6 +151,6 @@ fn a_node_stops_on_request_even_if_it_cannot_read_its_log() {
     let hangs = move || faults.count(Operation::Create) > 0;
     let node = Process::start(dir.path(), Arc::new(disk), hangs);
     node.end().unwrap();
-    assert!(is_locked(dir.path()), "its last write may still come");
+    assert!(is_locked(dir.path()), "its last write may still complete");
     drop(hung);
 }

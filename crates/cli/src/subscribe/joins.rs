@@ -30,7 +30,7 @@ impl JoinRequest {
             topics.push(topic);
         }
         if topics.len() > MAX_JOINS {
-            let why = "--join: at most 100 topics; run the command again for more";
+            let why = "--join: at most 100 topics; split them across several commands";
             return Err(Failure::Usage(why.to_owned()));
         }
         let member = args.member.as_deref().map(str::parse).transpose();

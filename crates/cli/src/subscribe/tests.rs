@@ -103,7 +103,7 @@ fn wrong_usage_names_the_flag() {
     }
     let line = ["news", "--transport", "ws,sse", "--from", "7-42"];
     let (good, starts) = options(&args(&line)).unwrap();
-    assert!(starts.is_empty(), "one is for all");
+    assert!(starts.is_empty(), "one value applies to all topics");
     assert_eq!(good.transports, [Transport::Ws, Transport::Sse]);
     assert_eq!(good.from, Since::After(Position::new(7, 42)));
 }

@@ -67,7 +67,8 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
                     && admin.keys().await?.iter().any(|key| key.name == name)
                 {
                     let act = format!(
-                        "this revokes the API key {name} for good: its clients are disconnected"
+                        "this permanently revokes the API key {name}: its clients are \
+                         disconnected"
                     );
                     ask::confirm(&act, yes).await?;
                 }

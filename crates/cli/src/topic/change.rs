@@ -153,7 +153,7 @@ async fn confirm_drop(impact: Option<Toll>, yes: bool) -> Result<(), Failure> {
     match impact {
         Some(impact) if impact.messages == 0 => Ok(()),
         Some(impact) => confirm(&format!("this drops {}", describe_dropped(impact)), yes).await,
-        None => confirm("no node can say how many messages this drops", yes).await,
+        None => confirm("no node can report how many messages this drops", yes).await,
     }
 }
 
@@ -173,7 +173,7 @@ fn dropped(impact: Toll) -> Value {
 /// Prints the new rules and the impact of the change.
 fn print_result(impact: Option<Toll>, line: &str, json: bool) -> Result<(), Failure> {
     let Some(impact) = impact else {
-        output::note("no node could say how many topics and messages this affects");
+        output::note("no node could report how many topics and messages this affects");
         return output::line(line);
     };
     if json {

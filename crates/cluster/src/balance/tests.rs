@@ -129,7 +129,7 @@ fn a_stable_cluster_moves_back_one_leadership_per_second_until_balanced() {
     assert_eq!(
         story.rounds(100, 300),
         [(130, 0), (131, 1), (132, 2)],
-        "its own moves are no unrest"
+        "its own moves do not count as instability"
     );
 }
 
@@ -188,7 +188,7 @@ fn a_leadership_that_does_not_stick_is_not_moved_repeatedly() {
             story.stray(0);
         }
     }
-    assert_eq!(moves, 0, "elections every ten seconds are no calm");
+    assert_eq!(moves, 0, "elections every ten seconds are not stable");
     // A leader that ignores the request is asked again after the cooldown.
     let mut story = Story::of(1);
     story.stray(0);
@@ -250,6 +250,6 @@ fn a_moving_shard_pauses_balancing() {
     if let Some((leader, _)) = story.led.get_mut(&ShardId(1)) {
         *leader = row.replicas[1].id;
     }
-    assert_eq!(story.rounds(20, 50), [], "its replicas are others");
+    assert_eq!(story.rounds(20, 50), [], "it has different replicas");
     assert_eq!(story.rounds(50, 52), [(50, 0), (51, 1)]);
 }

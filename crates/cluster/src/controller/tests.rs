@@ -188,7 +188,7 @@ fn the_vote_of_an_absent_node_moves_to_a_live_one_and_returns_with_it() {
     assert_eq!(step(&[3], &[]), None, "it may be back in a moment");
     assert_eq!(step(&[3], &[3]), Some(Step::Vote(ids(&[1, 2, 4]))));
     assert_eq!(step(&[3, 4], &[3]), Some(Step::Vote(ids(&[1, 2, 5]))));
-    assert_eq!(step(&[3, 4, 5], &[3]), None, "nobody could take it");
+    assert_eq!(step(&[3, 4, 5], &[3]), None, "no node could take it");
     let back = status(&[1, 2, 4], &[3, 5], &[(3, 0), (5, 0)]);
     let step = next_step(&view, &back, ReplicaId(1));
     assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 3]))));

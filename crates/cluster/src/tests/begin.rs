@@ -62,7 +62,7 @@ async fn of_five_nodes_three_vote_and_all_hold_the_view() {
     let (_, last) = &nodes[4];
     assert_eq!(last.status().voters.len(), 3);
     let Ok(Outcome::Done { version }) = last.propose(&policy(5)).await else {
-        panic!("a node that only learns must be able to propose");
+        panic!("a learner must be able to propose");
     };
     for (_, handle) in &nodes {
         until(handle, |view| view.version >= version).await;

@@ -76,7 +76,7 @@ async fn a_leader_partitioned_only_from_the_other_voters_looks_up_the_new_leader
     reached(|| others[0].1.leader().is_some_and(|now| now != old)).await;
     let group = handle.shared().group().unwrap();
     reached(|| !group.has_quorum_contact()).await;
-    assert_eq!(handle.leader(), Some(old), "it was not told");
+    assert_eq!(handle.leader(), Some(old), "it was not notified");
     let done = handle.propose(&policy(6)).await;
     assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
     until(&others[0].1, |view| view.rules.max_topics == 6).await;
@@ -216,7 +216,7 @@ async fn a_replacement_under_the_same_name_is_another_node() {
         assert_eq!(
             first.admit("n2:7070").await.unwrap(),
             admitted,
-            "said again"
+            "repeating it changes nothing"
         );
         admitted
     };
@@ -370,7 +370,7 @@ async fn an_admitted_node_gets_shards_once_they_have_leaders() {
     let view = handle.view().borrow().clone();
     assert!(
         view.shards.iter().all(|row| row.on(admitted).is_none()),
-        "nobody leads them"
+        "they have no leader"
     );
     // Report each shard as led by its first replica, with the others as followers.
     for (node, handle) in &nodes {

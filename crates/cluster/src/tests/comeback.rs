@@ -110,7 +110,7 @@ async fn a_node_reports_that_its_advertised_address_is_wrong() {
     let again = world.boot_told("n3", "n2:7070");
     let handle = again.start().await.unwrap();
     let said = || again.cluster.address_warning().unwrap_or_default();
-    reached(|| said().starts_with("another node, n2, answers at n2:7070, ")).await;
+    reached(|| said().starts_with("another node, n2, responds at n2:7070, ")).await;
     again.kill(Some(handle)).await;
     assert!(
         nodes
@@ -248,7 +248,7 @@ async fn a_node_with_the_disk_of_another_node_does_not_start() {
     let asked = |name| check_data(&RealDisk, &world.dir("n3"), &Stored, "", name);
     assert!(
         matches!(asked("n2"), Err(StartError::AnotherNode { found, .. }) if found == "n3"),
-        "the disk of n3 passes for one of n2"
+        "the disk of n3 was accepted for n2"
     );
     asked("n3").unwrap();
     let swapped = world.boot_on("n2", "n3");

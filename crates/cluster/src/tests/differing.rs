@@ -28,7 +28,7 @@ async fn nodes_name_the_one_whose_metadata_differs() {
     };
     shared(2).views.send_modify(spoil);
     *shared(2).view_hash.lock() = crate::shared::CachedHash::default();
-    reached(|| remarks(0).contains("has other metadata than n3 at")).await;
+    reached(|| remarks(0).contains("has different metadata than n3 at")).await;
     reached(|| remarks(2).contains("n1") && remarks(2).contains("n2")).await;
 }
 

@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "what an operator's hand or a mount does to a directory"
+    reason = "simulates manual changes and missing mounts"
 )]
 
 use std::io::ErrorKind;
@@ -65,7 +65,7 @@ pub(super) async fn refused(node: Node) -> StartError {
         }
     };
     node.kill(handle).await;
-    refused.expect_err("it started")
+    refused.expect_err("the node should have been refused")
 }
 
 #[tokio::test]
@@ -175,7 +175,7 @@ async fn a_copy_is_refused_while_its_original_runs() {
     let view = nodes[0].1.view().borrow().clone();
     assert_eq!(view.node_named("n2").unwrap().generation, Generation(1));
     reached(|| nodes[1].1.namesakes() > 0).await;
-    assert_eq!(nodes[0].1.namesakes(), 0, "nobody has its name");
+    assert_eq!(nodes[0].1.namesakes(), 0, "no other node has its name");
 }
 
 /// Returns the lowest renewal count that the other nodes know for `start`.

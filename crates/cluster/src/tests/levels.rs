@@ -12,7 +12,7 @@ use fanfare_rpc::members::ReplicaStatus;
 #[tokio::test]
 #[expect(
     clippy::disallowed_methods,
-    reason = "what lies on a disk is changed from outside"
+    reason = "the test edits a node's files directly"
 )]
 async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     let mut world = World::of(&THREE, 21);

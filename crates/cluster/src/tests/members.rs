@@ -158,7 +158,7 @@ async fn a_departing_node_gives_up_all_replicas_and_is_removed() {
             let kept = old.on(replica.node) == Some(replica.id);
             assert!(
                 kept || replica.id.0 >= before.next_replica,
-                "{replica:?} has an id that was given before"
+                "{replica:?} reuses an id"
             );
         }
     }

@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, mpsc};
 /// Asserts that the node exits with `why`, and is refused for the same reason after a restart.
 async fn is_sent_away(world: &World, (node, handle): (Node, ClusterHandle), why: &Refusal) {
     let ended = tokio::time::timeout(SOON, handle.failed()).await;
-    let ended = ended.unwrap_or_else(|_| panic!("{} goes on", node.name));
+    let ended = ended.unwrap_or_else(|_| panic!("{} is still running", node.name));
     assert!(
         matches!(&ended, StartError::Refused(told) if told == why),
         "{ended:?}"

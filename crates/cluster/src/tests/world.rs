@@ -301,7 +301,7 @@ impl Node {
 /// Waits until the node is registered.
 pub(super) async fn ready(handle: &ClusterHandle) -> Result<Arc<View>, StartError> {
     let ready = tokio::time::timeout(SOON, handle.ready()).await;
-    ready.unwrap_or_else(|_| panic!("node {} is not let in", handle.identity().node))
+    ready.unwrap_or_else(|_| panic!("node {} was not admitted", handle.identity().node))
 }
 
 /// Waits until the node has applied a view that satisfies `like`.

@@ -35,7 +35,7 @@ pub enum ChangeError {
     #[error("the group is not running here")]
     Stopped,
     /// Leadership was lost or the request timed out. Read the membership again to find the outcome.
-    #[error("sent, but the result is not known")]
+    #[error("sent, but the outcome is unknown")]
     Unknown,
 }
 

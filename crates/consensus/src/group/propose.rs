@@ -19,7 +19,7 @@ use crate::raft_types::{CommittedLeaderId, Encoded, Types, position};
 use crate::{ConfirmError, LogPosition, ProposeError, StateMachine};
 
 /// A submitted command whose outcome is pending. Dropping this does not cancel the command.
-#[must_use = "only the outcome says whether the command was placed"]
+#[must_use = "only the outcome says whether the command was committed"]
 pub struct Proposal<M: StateMachine> {
     response: tokio::sync::oneshot::Receiver<ClientWriteResult<Types<M>>>,
     clock: Arc<dyn Clock>,

@@ -35,7 +35,7 @@ async fn every_replica_applies_what_the_leader_commits() {
         }
     };
     let heard = tokio::time::timeout(SOON, heard).await;
-    assert!(heard.is_ok(), "a leader that hears nobody");
+    assert!(heard.is_ok(), "a leader that receives no responses");
     assert!(!leader.group.is_empty());
     let status = leader.group.status();
     assert_eq!(status.voters, [1, 2, 3].map(ReplicaId));
@@ -352,7 +352,7 @@ async fn a_follower_that_lost_acknowledged_entries_is_reported_and_the_leader_co
         let named = tokio::time::timeout(SOON, named).await;
         assert!(named.is_ok(), "{:?}", group.regressed());
         let (at, count) = group.propose(term, 3, SOON).await.unwrap();
-        assert_eq!((at.term, count), (term, 3), "the same reign");
+        assert_eq!((at.term, count), (term, 3), "the same leadership");
     }
 }
 
@@ -414,5 +414,5 @@ async fn a_replica_stops_when_its_state_machine_panics_without_further_commands(
     let outcome = group.propose(term, PANIC, SOON).await;
     assert_eq!(outcome, Err(ProposeError::Unknown));
     let ended = tokio::time::timeout(SOON, group.ended()).await;
-    assert!(ended.is_ok(), "it passes for one that runs");
+    assert!(ended.is_ok(), "it is still reported as running");
 }

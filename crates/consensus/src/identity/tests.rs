@@ -65,7 +65,7 @@ fn a_flipped_or_truncated_marker_is_reported_as_corrupt_not_missing() {
         bad[bit / 8] ^= 1 << (bit % 8);
         file.write_all_at(&bad, 0).unwrap();
         let refused = Identity::read(&disk, dir());
-        let refused = refused.expect_err("a flipped bit passed");
+        let refused = refused.expect_err("a flipped bit was not detected");
         let known = matches!(
             refused,
             IdentityError::Corrupt { .. } | IdentityError::Newer { .. }

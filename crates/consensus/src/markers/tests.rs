@@ -101,7 +101,10 @@ async fn a_missing_log_is_detected_and_accepted_once_restored() {
     for _ in 0..2 {
         let gone = start(&disk).await.unwrap_err();
         assert!(matches!(gone, StoreMismatch::LogGone { .. }), "{gone}");
-        assert!(disk.list(&dir("log")).is_err(), "something was made there");
+        assert!(
+            disk.list(&dir("log")).is_err(),
+            "something was created there"
+        );
     }
     // This is what a mount point looks like without the right volume.
     disk.create_dir_all(&dir("log")).unwrap();
@@ -172,7 +175,11 @@ async fn missing_replica_directories_are_reported_if_the_log_needs_them() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     remove(&disk, "replicas");
-    assert_eq!(start(&disk).await.unwrap(), at(0), "the log has all");
+    assert_eq!(
+        start(&disk).await.unwrap(),
+        at(0),
+        "the log has all entries"
+    );
     let (store, _) = open(&disk, disk.clone()).unwrap();
     let purge = Record::new(RecordKind::Purge, 1, 0);
     let job = Job::new(REPLICA.0, vec![purge]);

@@ -129,7 +129,7 @@ async fn a_replica_that_is_a_little_behind_needs_no_snapshot() {
     group.snapshot(Due::Grown(0)).await.unwrap();
     cluster.start(away).await;
     cluster.members[&away].holds(&numbers(20)).await;
-    assert_eq!(purged(&cluster, leader), None, "a last stretch stays");
+    assert_eq!(purged(&cluster, leader), None, "a tail of the log is kept");
     assert_eq!(cluster.files(away), Vec::<String>::new());
 }
 
@@ -442,7 +442,10 @@ async fn a_sender_may_leave_while_its_snapshot_is_installed() {
     }
     drop((bodies, said));
     let left = tokio::time::timeout(Duration::from_millis(500), &mut serving).await;
-    assert!(left.is_err(), "it was given up while raft installed it");
+    assert!(
+        left.is_err(),
+        "the snapshot was abandoned while raft installed it"
+    );
     drop(held);
     serving.await;
     let member = &cluster.members[&away];
@@ -471,7 +474,10 @@ async fn removing_a_replica_while_its_snapshot_is_written_does_not_stop_the_node
     let store = cluster.members[&id].store.clone();
     let mut removing = std::pin::pin!(store.remove(GROUP, id));
     let early = tokio::time::timeout(Duration::from_millis(500), &mut removing).await;
-    assert!(early.is_err(), "its directory went from under the snapshot");
+    assert!(
+        early.is_err(),
+        "its directory was deleted while the snapshot was written"
+    );
     drop(held);
     removing.await.unwrap();
     // The snapshot was written, but Raft had stopped before it could be registered.

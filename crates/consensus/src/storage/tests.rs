@@ -254,7 +254,7 @@ async fn a_leader_whose_disk_reads_hang_keeps_serving_while_a_follower_lags() {
     answer.send(()).ok();
     assert!(
         waiting.join().unwrap(),
-        "nothing went on before the disk did"
+        "nothing proceeded before the disk did"
     );
     cluster.members[&away]
         .holds(&[all, vec![1_000]].concat())

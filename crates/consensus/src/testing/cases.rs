@@ -6,7 +6,7 @@ use fanfare_host::{Rng as _, SeededRng};
 /// Reads a number from the environment variable `name`, or returns `default`.
 #[expect(
     clippy::disallowed_methods,
-    reason = "how many cases are tried is not a matter of the product"
+    reason = "the number of test cases is not a product setting"
 )]
 pub(crate) fn setting(name: &str, default: u64) -> u64 {
     let set = std::env::var(name).ok();

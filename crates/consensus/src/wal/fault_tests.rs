@@ -121,7 +121,9 @@ fn a_cut_or_a_flipped_bit_in_the_last_records_is_torn_or_refused() {
                         let (wal, _) = told.find(disk.clone(), &wanted, &when);
                         goes_on(&disk, wal, &when);
                     }
-                    Ok(_) => panic!("seed {seed}, byte {at}: durable, bad, and not seen"),
+                    Ok(_) => panic!(
+                        "seed {seed}, byte {at}: corruption of durable data was not detected"
+                    ),
                     Err(error) => panic!("seed {seed}, byte {at}: {error}"),
                 }
             }

@@ -323,7 +323,10 @@ impl Log {
 
 /// Runs the writer on a task instead of a thread, sleeping for the disk's simulated latency before
 /// each step.
-#[expect(clippy::disallowed_methods, reason = "in the place of a thread")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "runs as a task instead of a thread"
+)]
 fn start_task(mut writer: Writer, disk: Arc<dyn Disk>, end: watch::Sender<bool>) {
     let watch = PanicGuard::over(&writer);
     tokio::spawn(async move {

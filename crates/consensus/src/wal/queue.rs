@@ -262,12 +262,15 @@ mod tests {
     #[test]
     fn the_writer_is_woken_once_and_only_when_it_has_work() {
         let mut waiting = Waiting::default();
-        assert!(!waiting.push(job(true)), "it is at work");
+        assert!(!waiting.push(job(true)), "the writer is busy");
         waiting.asleep = Asleep::UntilUrgent;
-        assert!(!waiting.push(job(false)), "it will look soon");
+        assert!(!waiting.push(job(false)), "the writer will check soon");
         assert!(waiting.push(job(true)));
-        assert!(!waiting.push(job(true)), "it is on its way");
+        assert!(!waiting.push(job(true)), "the writer is already woken");
         waiting.asleep = Asleep::UntilAny;
-        assert!(waiting.push(job(false)), "nobody else would write it");
+        assert!(
+            waiting.push(job(false)),
+            "nothing else would trigger the write"
+        );
     }
 }

@@ -133,7 +133,7 @@ pub(super) fn read(
             let Some((head, mended)) =
                 correct_header(found).filter(|(head, _)| head.number == number)
             else {
-                return Ok(Err("bad head".to_owned()));
+                return Ok(Err("bad header".to_owned()));
             };
             bytes[..HEAD].copy_from_slice(&mended);
             flaw = Some("one byte of the header is damaged".to_owned());
@@ -217,7 +217,7 @@ pub(super) fn open(disk: &dyn Disk, path: &Path, number: u64) -> Result<Segment,
     }
     let mut head = [0; HEAD];
     file.read_exact_at(&mut head, 0).map_err(failed)?;
-    let head = Head::read(&head).ok_or_else(|| corrupt("bad head"))?;
+    let head = Head::read(&head).ok_or_else(|| corrupt("bad header"))?;
     if head.format != FORMAT {
         return Err(OpenError::Newer {
             path: path.to_path_buf(),

@@ -71,7 +71,9 @@ fn segment_path(number: u64) -> PathBuf {
 fn salvage(disk: &MemDisk) -> BTreeSet<u64> {
     let survey = survey(disk, Path::new(DIR), &BTreeSet::new()).unwrap();
     assert!(!survey.bad.is_empty());
-    let suspects = survey.suspects.expect("it can be told");
+    let suspects = survey
+        .suspects
+        .expect("the survey identifies the affected replicas");
     let aside = set_aside(disk, Path::new(DIR), Path::new(ASIDE), &survey.bad).unwrap();
     assert!(!aside.is_empty());
     suspects

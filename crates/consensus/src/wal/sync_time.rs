@@ -111,7 +111,7 @@ mod tests {
         (0..50).for_each(|_| assert!(sync(1) < Duration::from_millis(101)));
         assert!(sync(1) < Duration::from_millis(2));
         hand.pass(Duration::from_secs(61));
-        assert_eq!(time.average(), None, "the disk has rested");
+        assert_eq!(time.average(), None, "the disk was idle");
     }
 
     #[test]
@@ -119,14 +119,18 @@ mod tests {
         let hand = Arc::new(ManualClock::default());
         let time = SyncTime::by(hand.clone());
         hand.pass(MAX_AGE);
-        assert_eq!(time.work_elapsed(), Duration::ZERO, "it rests");
+        assert_eq!(time.work_elapsed(), Duration::ZERO, "the disk is idle");
         for _ in 0..2 {
             time.begin();
             hand.pass(Duration::from_secs(7));
             time.begin();
             time.end();
             hand.pass(Duration::from_secs(1));
-            assert_eq!(time.work_elapsed(), Duration::from_secs(8), "it tidies up");
+            assert_eq!(
+                time.work_elapsed(),
+                Duration::from_secs(8),
+                "the log is cleaning up"
+            );
             time.done();
             assert_eq!(time.work_elapsed(), Duration::ZERO);
         }

@@ -131,7 +131,7 @@ fn a_listener_of_a_missing_topic_gets_its_first_message() {
     assert_eq!(
         notices,
         [Notice::Ended(alice(), Ended::Lagging)],
-        "a stream opens but once"
+        "a stream opens only once"
     );
 }
 
@@ -185,7 +185,7 @@ fn responses_overtake_runs_that_have_no_credit() {
     ));
     assert!(
         matches!(outbox.next_message(), Some(LeaderMessage::Run(..))),
-        "the last one overdraws"
+        "the last one exceeds the credit"
     );
     assert_eq!(outbox.run(AttachId(1), big(3), NOW), Pushed::Queued);
     assert_eq!(outbox.next_message(), None);

@@ -49,7 +49,11 @@ fn tell(view: &mut View, node: u64, history: u64) -> Outcome {
 #[test]
 fn a_shards_share_is_the_smallest_over_its_nodes() {
     let mut view = cluster(3, 4);
-    assert_eq!(share(&view, ShardId(0), 40), 10, "nobody has told a budget");
+    assert_eq!(
+        share(&view, ShardId(0), 40),
+        10,
+        "no node has reported a budget"
+    );
     for (node, budget) in [(1, 4_000), (2, 2_000), (3, 8_000)] {
         assert!(matches!(
             tell(&mut view, node, budget),

@@ -28,12 +28,12 @@ impl Code {
             }
             (Advice::GiveUp, _) => "Nobody: the same request would be refused again.",
             (Advice::RetryLater, _) => {
-                "Anybody, after a back-off, and not before `retry_after_ms` if it is given."
+                "Any client, after a back-off, and not before `retry_after_ms` if it is given."
             }
             (Advice::Reroute, _) => {
-                "Anybody, at once, at another node; the cursor works there too."
+                "Any client, at once, at another node; the cursor works there too."
             }
-            (Advice::Reauthenticate, _) => "Anybody who has a new token, once.",
+            (Advice::Reauthenticate, _) => "Any client that has a new token, once.",
             (Advice::RetrySameKey, _) => "A publisher, with the same message and the same key.",
         }
     }
@@ -78,7 +78,8 @@ impl Code {
                  (`fanfare topic set 'user.*' --forget-after 1d`), or delete some.",
             ),
             Self::ExpectationFailed => (
-                "`expect` was not the topic's head: somebody else published first. `head` is the current one.",
+                "`expect` was not the topic's head: another client published first. `head` is the \
+                 current one.",
                 "Read up to `head`, decide again, and publish with the new expectation.",
             ),
             Self::IdempotencyMismatch => (
@@ -103,7 +104,7 @@ impl Code {
             ),
             Self::Forbidden => (
                 "The credentials are valid, but their grants do not cover this topic or action.",
-                "Ask whoever issues the tokens for the grant, or use a topic that it covers.",
+                "Ask the token issuer for the grant, or use a topic that it covers.",
             ),
             Self::OriginNotAllowed => (
                 "The page's origin, or the host name of the request, is not one that the node accepts.",
@@ -168,7 +169,7 @@ impl Code {
             Self::OutcomeUnknown => (
                 "The message was sent to the log, but the result is not known, for example because the leader \
                  failed. It may be stored, now or later.",
-                "Send the same message with the same key and its age until there is an answer.",
+                "Send the same message with the same key and its age until there is a response.",
             ),
             Self::Internal => (
                 "The node has a bug. Its log has the details under the `request_id`.",
@@ -212,7 +213,7 @@ mod tests {
                 assert!(text.ends_with('.') && text.len() > 20, "{code}: {text}");
                 assert!(
                     seen.insert(text),
-                    "{code} says what another code says: {text}"
+                    "{code} has the same text as another code: {text}"
                 );
             }
         }

@@ -198,7 +198,7 @@ fn messages_and_keys_expire_by_running_time() {
     stream.tick(60_000);
     assert!(stream.history().is_empty());
     assert!(stream.keys.is_empty());
-    assert_eq!(stream.history().head(), at(1), "the stream goes on");
+    assert_eq!(stream.history().head(), at(1), "the stream continues");
 }
 
 #[test]

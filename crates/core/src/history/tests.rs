@@ -191,7 +191,10 @@ fn a_retained_payload_does_not_keep_its_frame_alive() {
     let message = history.append(&sliced, 0, 0);
     drop(sliced);
     assert_eq!(message.content.payload, [7; 10].as_slice());
-    assert!(frame.try_into_mut().is_ok(), "nobody else holds the frame");
+    assert!(
+        frame.try_into_mut().is_ok(),
+        "the frame has no other reference"
+    );
 }
 
 #[test]

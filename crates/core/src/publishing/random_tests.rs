@@ -217,7 +217,7 @@ impl World {
                         .map_err(|refusal| refusal.outcome);
                     assert!(
                         self.ends.insert(ticket.0, end).is_none(),
-                        "one end for each"
+                        "exactly one result per draft"
                     );
                 }
             }
@@ -259,10 +259,10 @@ proptest! {
         }
         for ticket in &world.submitted[first..] {
             let end = world.ends.get(&ticket.0);
-            prop_assert!(matches!(end, Some(Ok(_))), "{:?} in a world that is well", end);
+            prop_assert!(matches!(end, Some(Ok(_))), "{:?} without any fault", end);
         }
         world.step(&Step::Wait(6_000));
-        prop_assert_eq!(world.ends.len(), world.submitted.len(), "all are answered in time");
+        prop_assert_eq!(world.ends.len(), world.submitted.len(), "all drafts complete in time");
         for node in 1..=3 {
             world.serve(node, usize::MAX, true, false);
         }

@@ -81,7 +81,7 @@ impl Publishing {
         for ticket in gone {
             self.finish(ticket, shard, stream, |_| {
                 Err(unknown(
-                    "the connection to the leader was lost before the answer came",
+                    "the connection to the leader was lost before the response arrived",
                 ))
             });
         }

@@ -138,7 +138,7 @@ fn a_redirect_sends_the_rest_of_the_run_again_in_order() {
     publishing.verdict(ms(2), rerouted(&sent[2], Some(B), 2));
     assert!(
         take_all(&mut publishing, ms(2), B).is_empty(),
-        "its refusal was foreseen"
+        "its refusal was expected"
     );
     publishing.verdict(ms(3), placed(&again[0], 2));
     publishing.verdict(ms(3), placed(&again[1], 3));
@@ -229,7 +229,7 @@ fn a_redirect_loop_backs_off() {
     let again = take_all(&mut publishing, ms(1), B);
     publishing.verdict(ms(2), rerouted(&again[0], Some(A), 1));
     assert!(take_all(&mut publishing, ms(2), A).is_empty());
-    assert_eq!(publishing.effects().count(), 0, "it rests first");
+    assert_eq!(publishing.effects().count(), 0, "it backs off first");
     let wake = publishing.next_wake().unwrap();
     assert!(wake > ms(2) && wake < ms(50), "{wake:?}");
     publishing.tick(wake);
@@ -283,7 +283,7 @@ fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
         if seeks.count() > 0 {
             break now;
         }
-        assert!(now < ms(3_000), "nobody asks");
+        assert!(now < ms(3_000), "no lookup is needed");
     };
     assert!(asked >= Publishing::SILENCE, "{asked:?}");
     // Once the leader responds again, there is no lookup for the next second.
@@ -330,7 +330,7 @@ fn a_leader_learned_without_a_lookup_gets_the_unsent_drafts() {
     publishing.submit(ms(10), 7, SHARD, draft(2, "news", false), ms(5_000));
     assert!(
         take_all(&mut publishing, ms(10), B).is_empty(),
-        "A still owes an answer"
+        "A still has a response pending"
     );
     publishing.verdict(ms(11), placed(&sent[0], 1));
     assert_eq!(ids(&take_all(&mut publishing, ms(11), B)), [2]);

@@ -105,7 +105,11 @@ fn a_starting_node_reports_a_problem_once_it_has_persisted() {
         ..shared(0)
     };
     let told = Some(Reason::StoreGone);
-    assert_eq!(starts(&gone, 1), (told, told), "that is no matter of time");
+    assert_eq!(
+        starts(&gone, 1),
+        (told, told),
+        "waiting does not change this"
+    );
 }
 
 #[test]

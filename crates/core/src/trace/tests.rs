@@ -27,7 +27,7 @@ fn a_trace_is_found_only_with_its_name_and_secret() {
     let before = traces.clone();
     assert_eq!(traces.take(&SECRET, &name(1)), Some(trace(5, 9)));
     assert!(traces.is_empty());
-    assert_eq!(before.len(), 1, "who has a clone sees no change");
+    assert_eq!(before.len(), 1, "a clone sees no change");
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn a_moved_replica_is_reachable_until_its_group_has_removed_it() {
     };
     let before = view.clone();
     done(&mut view, &others);
-    assert_eq!(view, before, "who is planned does not leave");
+    assert_eq!(view, before, "a planned replica does not leave");
     let left = Command::Left {
         shard: row.id,
         replicas: vec![from.id],
@@ -89,7 +89,7 @@ fn a_moved_replica_is_reachable_until_its_group_has_removed_it() {
     assert!(view.has_left(row.id, from.id));
     assert_eq!(view.node_of(from.id), None);
     let never = ReplicaId(view.next_replica);
-    assert!(!view.has_left(row.id, never), "it was never given");
+    assert!(!view.has_left(row.id, never), "the id was never assigned");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_node_departs_and_is_removed_when_it_holds_nothing() {
     done(&mut view, &started(1, 1));
     assert!(
         view.departing.contains_key(&NodeId(1)),
-        "a restart takes no removal back"
+        "a restart does not cancel a removal"
     );
     for to in [4, 2, 3] {
         move_all(&mut view, 1, to);

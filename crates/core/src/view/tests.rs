@@ -150,7 +150,7 @@ fn a_start_is_recorded_once_and_an_older_one_is_refused() {
     assert_eq!(
         done(&mut view, &started(2, 1)),
         2,
-        "said again it changes nothing"
+        "repeating it changes nothing"
     );
     assert_eq!(done(&mut view, &started(2, 5)), 3);
     let old = refused(&mut view, &started(2, 4));
@@ -312,7 +312,7 @@ fn a_leaving_replica_can_be_reinstated_but_gets_a_new_id_once_it_has_left() {
     assert_eq!(
         view.shards[0].replicas[..2],
         before[..2],
-        "who stays keeps its replica"
+        "a node that stays keeps its replica"
     );
     let copy = view.shards[0].replicas[2];
     let back = to(&view, home.clone());
@@ -324,7 +324,7 @@ fn a_leaving_replica_can_be_reinstated_but_gets_a_new_id_once_it_has_left() {
         replicas: vec![before[2].id],
     };
     let version = view.version;
-    assert_eq!(done(&mut view, &late), version, "who is planned stays");
+    assert_eq!(done(&mut view, &late), version, "a planned replica stays");
     done(
         &mut view,
         &Command::Left {

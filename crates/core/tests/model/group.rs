@@ -352,5 +352,7 @@ fn without_keys(shards: u32, blocks: &[Block]) -> Shard {
             assert!(matches!(block, Block::End(_)), "{error}");
         }
     }
-    restore.finish().expect("all is there but the keys")
+    restore
+        .finish()
+        .expect("everything is restored except the keys")
 }

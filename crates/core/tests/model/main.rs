@@ -32,7 +32,7 @@ use sabotage::Sabotage;
 /// Reads a number that an environment variable may override.
 #[expect(
     clippy::disallowed_methods,
-    reason = "how many seeds is not a matter of the product"
+    reason = "the number of seeds is not a product setting"
 )]
 fn setting(name: &str, default: u64) -> u64 {
     let set = std::env::var(name).ok();

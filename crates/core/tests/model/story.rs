@@ -83,13 +83,13 @@ pub(crate) fn report(plan: &Plan, sabotage: Option<Sabotage>, broken: &Violation
         plan.steps.len()
     );
     for line in tell(&short, sabotage) {
-        writeln!(text, "{line}").expect("a text takes all");
+        writeln!(text, "{line}").expect("writing to a string cannot fail");
     }
     writeln!(
         text,
         "repeat: FANFARE_MODEL_FIRST={} FANFARE_MODEL_SEEDS=1 cargo test -p fanfare-core --test model",
         plan.seed
     )
-    .expect("a text takes all");
+    .expect("writing to a string cannot fail");
     text
 }

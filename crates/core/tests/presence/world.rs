@@ -280,7 +280,7 @@ impl Subscriber {
         let goes_on =
             |last: &Value| last["settling"].is_null() && last["partial"] == said["partial"];
         if is_list && self.last.as_ref().is_some_and(goes_on) {
-            assert_eq!(self.here, before, "a list says something new");
+            assert_eq!(self.here, before, "a list must contain something new");
         }
         self.received.push((message.wall_ms, said.clone()));
         self.last = Some(said);

@@ -25,7 +25,7 @@ async fn the_leader_with_the_newest_term_is_used() {
     assert!(directory.learn(SHARD, leads(NODES[1], 3)));
     assert!(
         !directory.learn(SHARD, leads(NODES[2], 2)),
-        "an older term is no news"
+        "an older term is ignored"
     );
     assert!(!directory.learn(SHARD, leads(NODES[1], 3)));
     assert_eq!(directory.belief(SHARD), leads(NODES[1], 3));

@@ -80,8 +80,9 @@ impl SessionCounts {
                 tracing::warn!(
                     %address,
                     most = count,
-                    "an address has as many sessions as it may, and new ones are refused: if it is a proxy, \
-                     add it to `edge.trusted_proxies`, otherwise see `edge.per_ip.sessions`"
+                    "an address has reached its session limit, and new ones are refused: if it is \
+                     a proxy, add it to `edge.trusted_proxies`, otherwise see \
+                     `edge.per_ip.sessions`"
                 );
             }
             too_many("address", count)
@@ -98,7 +99,7 @@ impl SessionCounts {
                 tracing::warn!(
                     %subject,
                     most = count,
-                    "a subject has as many sessions as it may, and new ones are refused: see \
+                    "a subject has reached its session limit, and new ones are refused: see \
                      `edge.per_subject.sessions`"
                 );
             }

@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(take(100), Ok(()));
         assert!(take(100).is_err());
         for _ in 0..3 {
-            assert_eq!(take(5_000), Ok(()), "a rest fills it");
+            assert_eq!(take(5_000), Ok(()), "the bucket refills while idle");
         }
         assert!(take(5_000).is_err());
     }

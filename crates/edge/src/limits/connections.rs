@@ -51,8 +51,9 @@ impl Connections {
                     tracing::warn!(
                         address = %peer,
                         count,
-                        "an address has as many connections as it may, and new ones are closed: if it is a \
-                         proxy, add it to `edge.trusted_proxies`, otherwise see `edge.per_ip.connections`"
+                        "an address has reached its connection limit, and new ones are closed: if \
+                         it is a proxy, add it to `edge.trusted_proxies`, otherwise see \
+                         `edge.per_ip.connections`"
                     );
                 }
                 None

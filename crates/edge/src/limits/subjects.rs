@@ -75,7 +75,7 @@ impl Subjects {
         });
         taken.map_err(|wait| {
             let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);
-            let why = "this subject publishes more messages per second than it may";
+            let why = "this subject exceeds its limit of messages per second";
             Refusal::for_publish(Code::RateLimited, why).retry_after(ms)
         })
     }

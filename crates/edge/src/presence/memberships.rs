@@ -68,8 +68,8 @@ impl Memberships {
                 return Err(invalid("join", "this topic is given twice", &join.topic));
             }
             if stay.is_some() && allowed.visit.who == Who::Guest {
-                let why = "a poll cannot join as a guest, who would count once for each poll: send a token, or name \
-                           `member` on an open node or with an API key";
+                let why = "a poll cannot join as a guest, which would count once for each poll: \
+                           send a token, or name `member` on an open node or with an API key";
                 return Err(invalid("member", why, &join.topic));
             }
         }

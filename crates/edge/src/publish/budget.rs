@@ -167,7 +167,7 @@ mod tests {
         assert_eq!(flood(4).len(), 4);
         drop(stuck);
         assert_eq!(budget.taken(), 0);
-        assert_eq!(flood(1).len(), 30, "what waited is over");
+        assert_eq!(flood(1).len(), 30, "the waiting draft has completed");
     }
 
     #[tokio::test]

@@ -110,7 +110,7 @@ async fn a_moved_leader_is_followed_in_order() {
     assert_eq!(
         edge.directory().leader(shard),
         Some(NODES[2]),
-        "and remembered"
+        "and the leader is cached"
     );
 }
 
@@ -127,7 +127,7 @@ async fn a_broken_link_resends_only_keyed_drafts() {
     cluster.cut();
     let receipt = keyed.await.unwrap();
     assert_eq!(receipt.position, Some(Position::new(101, 1)));
-    assert!(receipt.duplicate, "the first sending was placed");
+    assert!(receipt.duplicate, "the first attempt was placed");
     assert_eq!(code(plain.await), (Code::OutcomeUnknown, Outcome::Unknown));
     assert_eq!(
         cluster.placed("news"),
@@ -458,7 +458,7 @@ async fn the_fast_path_overtakes_nothing() {
         ..draft(text, None)
     };
     assert_eq!(offset(submit(&stream, live("1")).await), 1);
-    assert_eq!(cluster.received(), 0, "over no link");
+    assert_eq!(cluster.received(), 0, "no link was used");
     cluster.elect(Some(NODES[1]));
     let second = submit(&stream, live("2"));
     // This node now leads again, and could append the next draft before the previous one.

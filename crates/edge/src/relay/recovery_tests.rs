@@ -85,7 +85,7 @@ struct Bomb;
 
 impl LiveReader for Bomb {
     fn offer(&self, _sub: u64, blocks: &[Block], _moved: bool) {
-        assert!(blocks.is_empty(), "as the test wants it");
+        assert!(blocks.is_empty(), "failure injected by a test");
     }
 
     fn rule(&self, _sub: u64, _policy: Policy) {}

@@ -28,7 +28,10 @@ struct Listener {
 
 impl LiveReader for Listener {
     fn offer(&self, _: u64, blocks: &[Block], moved: bool) {
-        assert!(!self.fails || blocks.is_empty(), "as the test wants it");
+        assert!(
+            !self.fails || blocks.is_empty(),
+            "failure injected by a test"
+        );
         let mut at = self.at.lock();
         for block in blocks {
             assert!(at.0.is_none_or(|at| at == block.after()), "{at:?}");
@@ -90,13 +93,13 @@ async fn a_large_audience_does_not_block_the_other_topics_of_its_worker() {
     let before = all.load(Ordering::Relaxed);
     fixture.cluster.publish(quiet.topic().as_str(), "to one");
     fixture
-        .until("all are told", || all.load(Ordering::Relaxed) == 5_001)
+        .until("all are notified", || all.load(Ordering::Relaxed) == 5_001)
         .await;
     let waited = one[0].at.lock().1 - before;
     // Each worker runs once or twice before the message has reached the relay.
     let most = 4 * ROUND * relays.workers.len();
-    assert!(before <= most, "{before} were told in one go");
-    assert!(waited <= most, "{waited} others were told first");
+    assert!(before <= most, "{before} were notified in one batch");
+    assert!(waited <= most, "{waited} others were notified first");
     drop((many, one, large, quiet));
     fixture.close().await;
 }
@@ -115,7 +118,7 @@ async fn fan_out_over_several_workers_keeps_the_order() {
     }
     let at_end = |one: &Arc<Listener>| one.at.lock().0 == Some(last);
     fixture
-        .until("all have all", || many.iter().all(at_end))
+        .until("all have received everything", || many.iter().all(at_end))
         .await;
     fixture.deps.stop.cancel();
 }
@@ -137,7 +140,9 @@ async fn subscribers_of_a_failed_worker_check_again() {
     fixture.cluster.publish("crowd", "news");
     let told = |one: &Arc<Listener>| one.at.lock().1 > 0;
     fixture
-        .until("all have it, or look for it", || many.iter().all(told))
+        .until("all have received it or are checking", || {
+            many.iter().all(told)
+        })
         .await;
     drop((many, bomb, reader, relay));
     fixture.close().await;
@@ -231,7 +236,7 @@ async fn a_delivery_is_counted_once_per_audience_and_not_without_subscribers() {
     let many = crowd(&relay, &all, 500);
     fixture.cluster.publish("crowd", "to all");
     fixture
-        .until("all are told", || all.load(Ordering::Relaxed) == 500)
+        .until("all are notified", || all.load(Ordering::Relaxed) == 500)
         .await;
     fixture.until("it is counted", || counted() > 0).await;
     assert_eq!(counted(), 1);

@@ -94,7 +94,7 @@ impl Fixture {
             }
             self.deps.clock.sleep(Duration::from_millis(10)).await;
         }
-        panic!("never came: {what}");
+        panic!("timed out waiting for: {what}");
     }
 
     /// Stops the edge, and asserts that no session, relay, attachment or task is left.

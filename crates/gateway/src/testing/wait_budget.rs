@@ -46,7 +46,7 @@ impl WaitBudget {
         let begin = self.clock.now();
         let left = self.waits.lock().left;
         let Ok(value) = tokio::time::timeout(left, future).await else {
-            panic!("only the clock could have brought it: {what}")
+            panic!("completed only by a timer: {what}")
         };
         let mut waits = self.waits.lock();
         let now = self.clock.now();

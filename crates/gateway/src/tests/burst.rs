@@ -133,7 +133,7 @@ async fn a_busy_topic_does_not_keep_another_from_its_pages() {
             next = next.next();
         } else {
             others += 1;
-            assert!(others < 10 * BURST, "{next} waits behind what is busy");
+            assert!(others < 10 * BURST, "{next} is blocked by the busy topic");
         }
         // The busy topic has a new message each time it is checked.
         fixture.cluster.publish("news", "again");

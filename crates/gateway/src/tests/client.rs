@@ -135,7 +135,7 @@ impl Events {
                 SseItem::Retry(_) | SseItem::Comment => {}
             }
         }
-        panic!("the stream beats and says nothing")
+        panic!("the stream sends only heartbeats")
     }
 
     /// The next event, read as JSON.
@@ -207,7 +207,7 @@ impl Socket {
     /// Returns the next protocol frame, skipping pings.
     pub(super) async fn frame(&mut self) -> ServerFrame {
         loop {
-            match self.next().await.expect("the connection lives") {
+            match self.next().await.expect("the connection is open") {
                 Message::Text(text) => return ServerFrame::read(text.as_bytes()).unwrap(),
                 Message::Ping(_) | Message::Pong(_) => {}
                 other => panic!("not a frame of the protocol: {other:?}"),
@@ -261,7 +261,7 @@ impl Socket {
                 other => panic!("not items: {other:?}"),
             }
         }
-        panic!("the session beats and says nothing")
+        panic!("the session sends only heartbeats")
     }
 
     /// Returns the next frame that is not a heartbeat.
@@ -272,7 +272,7 @@ impl Socket {
                 frame => return frame,
             }
         }
-        panic!("the session beats and says nothing")
+        panic!("the session sends only heartbeats")
     }
 
     /// Sends a Ping of 100 bytes. Returns false if the socket buffer is full.
@@ -339,6 +339,6 @@ pub(super) fn subscribed(frame: ServerFrame) -> (String, Option<Position>, Posit
         ServerFrame::Subscribed(answer) => {
             (answer.answer.as_str().to_owned(), answer.from, answer.head)
         }
-        other => panic!("not an answer: {other:?}"),
+        other => panic!("not a response: {other:?}"),
     }
 }

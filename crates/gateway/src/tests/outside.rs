@@ -47,7 +47,7 @@ async fn a_public_poll_is_the_same_for_every_client() {
         assert_eq!(
             first.header("vary"),
             "",
-            "many caches keep nothing that varies"
+            "many caches do not store responses with Vary"
         );
         assert_eq!(first.header("access-control-allow-origin"), allowed);
         for headers in [
@@ -131,7 +131,7 @@ async fn an_oversized_frame_is_refused_and_the_session_continues() {
     };
     socket.say(&publish(3, &paste)).await;
     let ServerFrame::Error { id, problem } = socket.frame().await else {
-        panic!("the paste was taken")
+        panic!("the oversized frame was accepted")
     };
     assert_eq!((id, problem.code.as_str()), (Some(3), "payload_too_large"));
     assert_eq!(problem.publish_outcome(), Outcome::NotPlaced);

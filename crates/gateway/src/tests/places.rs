@@ -101,7 +101,11 @@ async fn a_single_topic_session_gets_cursors_after_a_refusal() {
     };
     // The relay reconnects to the leader.
     fixture.allow_waiting(30);
-    assert_eq!(told(&mut socket).await, 2, "the other one has its place");
+    assert_eq!(
+        told(&mut socket).await,
+        2,
+        "the other topic keeps its position"
+    );
     socket
         .say(r#"{"type":"unsubscribe","id":4,"topic":"chat"}"#)
         .await;

@@ -378,7 +378,7 @@ async fn a_page_that_waits_long_for_a_topic_gets_a_fresh_cursor() {
         "<div class=\"fanfare-poller\" hx-get=\"{}\" hx-trigger=\"every 5s\" hx-swap=\"outerHTML\"></div>",
         young.replace('&', "&amp;")
     );
-    assert_eq!(moved.body, poller, "nothing that is seen is drawn again");
+    assert_eq!(moved.body, poller, "nothing visible is redrawn");
     assert_eq!(get(&fixture, &young, &[]).await.status, 204);
     fixture.cluster.publish("later", "born");
     let born = get(&fixture, &young, &[]).await;
@@ -460,6 +460,6 @@ async fn one_refused_topic_refuses_the_whole_poll() {
         answer.body.contains("\"advice\":\"give_up\""),
         "no credentials help"
     );
-    assert_eq!(fixture.cluster.reads(), (0, 0), "nobody was asked");
+    assert_eq!(fixture.cluster.reads(), (0, 0), "no request was sent");
     fixture.close().await;
 }

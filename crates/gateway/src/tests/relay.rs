@@ -307,7 +307,7 @@ async fn a_relay_outlives_its_sessions_for_a_while() {
     let mut back = Events::open(&fixture, "/v1/sse?topic=news", &[("last-event-id", &id)]).await;
     assert_eq!(subscribed(back.frame().await).0, "recovered");
     assert_eq!(one(back.frame().await), format!("{missed} 2"));
-    assert_eq!(fixture.cluster.reads(), reads, "the tail answered");
+    assert_eq!(fixture.cluster.reads(), reads, "the tail served the read");
     drop(back);
     fixture.close().await;
 }

@@ -362,7 +362,7 @@ async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) ->
     let begin = fixture.deps.clock.now();
     then.await;
     fixture
-        .until("the stream is cut", || token.is_cancelled())
+        .until("the stream is closed", || token.is_cancelled())
         .await;
     let lived = fixture.deps.clock.now() - begin;
     // hyper does the same once the stream's task has ended.

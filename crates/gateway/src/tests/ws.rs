@@ -387,7 +387,7 @@ async fn a_client_that_sends_without_reading_gets_backpressure() {
     // The server stops reading, so the socket buffer fills and the server's memory stays bounded.
     while socket.ping_soon().await {
         asked += 1;
-        assert!(asked < 100_000, "answers pile up without bound");
+        assert!(asked < 100_000, "responses pile up without bound");
     }
     assert!(asked > 100, "{asked}");
     let mut answered = 0;

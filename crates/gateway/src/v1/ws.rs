@@ -112,7 +112,7 @@ async fn open_upgraded(accepted: Accepted, upgrade: OnUpgrade) -> Option<Box<Con
     let Ok(auto::upgrade::Parts { io, read_buf, .. }) =
         auto::upgrade::downcast::<TokioIo<Stream>>(upgraded)
     else {
-        tracing::error!("a WebSocket came over a stream that is not the accept loop's");
+        tracing::error!("a WebSocket arrived on a stream that the accept loop did not create");
         return None;
     };
     // The bytes are copied, or else hyper's whole buffer would live as long as the session.

@@ -27,7 +27,7 @@ impl Disk for RealDisk {
         Ok(Box::new(RealFile(file)))
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn read_configured(&self, path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
         /// The contents of pipes that were already read. The cache is global because several nodes
         /// in one process share the same pipes.
@@ -45,12 +45,12 @@ impl Disk for RealDisk {
         Ok(bytes)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
     }
@@ -59,12 +59,12 @@ impl Disk for RealDisk {
         fs::remove_dir(path)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         fs::create_dir_all(path)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         fs::File::open(path)?.sync_all()
     }
@@ -100,7 +100,7 @@ impl Disk for RealDisk {
         }
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn hold(&self, dir: &Path) -> io::Result<Option<HeldDir>> {
         Ok(Some(HeldDir {
             dir: fs::File::open(dir)?,

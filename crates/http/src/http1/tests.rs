@@ -194,7 +194,7 @@ async fn a_pending_request_is_dropped_when_its_client_disconnects() {
     let mut client = endpoint.connect().await;
     client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
     drop(client);
-    dropped.recv().await.expect("the service is let go");
+    dropped.recv().await.expect("the service is dropped");
 }
 
 #[tokio::test]

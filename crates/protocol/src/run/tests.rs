@@ -64,7 +64,7 @@ fn frames(mut bytes: &[u8]) -> Vec<Vec<u8>> {
         payloads.push(rest[..len].to_vec());
         bytes = &rest[len..];
     }
-    assert!(bytes.is_empty(), "what follows is no text frame");
+    assert!(bytes.is_empty(), "what follows is not a text frame");
     payloads
 }
 

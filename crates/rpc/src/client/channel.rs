@@ -119,7 +119,7 @@ impl Dialer {
                 match tokio::time::timeout(timeout, connecting).await {
                     Ok(Ok(stream)) => Ok::<TokioIo<Stream>, NotConnected>(TokioIo::new(stream)),
                     Ok(Err(error)) => Err(NotConnected(error.to_string())),
-                    Err(_) => Err(NotConnected("no connection in time".to_owned())),
+                    Err(_) => Err(NotConnected("the connection timed out".to_owned())),
                 }
             }
         });

@@ -224,5 +224,5 @@ fn ended() -> RaftError {
 }
 
 fn too_many() -> RaftError {
-    RaftError::Unreachable("too many heartbeats were not answered".to_owned())
+    RaftError::Unreachable("too many heartbeats are pending".to_owned())
 }

@@ -47,7 +47,7 @@ impl Remote {
     }
 
     fn log(&self, what: &'static str, failure: &Failure) {
-        tracing::debug!(node = %self.node, what, %failure, "a node did not answer");
+        tracing::debug!(node = %self.node, what, %failure, "a node did not respond");
     }
 }
 
@@ -181,7 +181,7 @@ impl Peer for Remote {
                 Err(match changes && !failure.is_definite() {
                     true => ReadError::Refused(Refusal {
                         outcome: Outcome::Unknown,
-                        ..Refusal::new(Code::OutcomeUnknown, "the shard's leader did not answer")
+                        ..Refusal::new(Code::OutcomeUnknown, "the shard's leader did not respond")
                     }),
                     false => no_known_leader(),
                 })

@@ -96,7 +96,7 @@ impl PeerClients {
             if let Err(error) = ended
                 && answers.send(Err(error)).await.is_err()
             {
-                tracing::trace!("a pipeline's user left before its end");
+                tracing::trace!("a pipeline was dropped before it ended");
             }
         });
         rx

@@ -54,7 +54,7 @@ fn speaks_http(status: &tonic::Status) -> bool {
 
 impl From<Malformed> for CallError {
     fn from(bad: Malformed) -> Self {
-        Self::NoAnswer(format!("the answer is not valid: {bad}"))
+        Self::NoAnswer(format!("the response is not valid: {bad}"))
     }
 }
 

@@ -94,7 +94,12 @@ impl TryFrom<pb::DisconnectRequest> for Target {
 
     fn try_from(pb::DisconnectRequest { whom }: pb::DisconnectRequest) -> Result<Self, Malformed> {
         use pb::disconnect_request::Whom as Raw;
-        let nobody = || Malformed::new("whom", "needs a session, or whose sessions to end");
+        let nobody = || {
+            Malformed::new(
+                "whom",
+                "needs a session, or a filter that selects the sessions to end",
+            )
+        };
         let all = match whom {
             Some(Raw::Session(session)) if !session.is_empty() => {
                 return Ok(Self::Session(session));

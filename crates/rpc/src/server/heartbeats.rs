@@ -108,7 +108,7 @@ impl HeartbeatStream {
                 }
             };
             if !self.busy.insert(route) {
-                let text = "the previous heartbeat was not answered yet";
+                let text = "the previous heartbeat is still pending";
                 self.respond(number, Err(RaftError::Failed(text.to_owned())));
                 continue;
             }

@@ -237,12 +237,10 @@ impl PublishStream {
     /// Ends the stream after the edge has stopped responding.
     async fn end(self, open: bool) {
         if open || !self.window.is_empty() {
-            let status = Status::unavailable(
-                "the stream ended; it is not known what became of unanswered \
-                                              messages",
-            );
+            let status =
+                Status::unavailable("the stream ended; the outcome of pending messages is unknown");
             if self.send(Err(status)).await.is_err() {
-                tracing::trace!("the client left before its stream's end");
+                tracing::trace!("the client disconnected before its stream ended");
             }
         }
     }

@@ -120,7 +120,10 @@ impl Publisher for Arc<Script> {
                         continue;
                     }
                     let more = tokio::time::timeout(Duration::from_millis(200), drafts.recv());
-                    assert!(more.await.is_err(), "more is read than may be unanswered");
+                    assert!(
+                        more.await.is_err(),
+                        "more drafts were read than the window allows"
+                    );
                     for seq in hoard.drain(..) {
                         let result = place(&draft);
                         answers

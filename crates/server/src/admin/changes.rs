@@ -307,8 +307,9 @@ fn refused(view: &View, why: &view::Refusal) -> Refusal {
     }
     if let view::Refusal::LevelBelow { .. } = why {
         let text = format!(
-            "{why}: `fanfare cluster upgrade` raises it once every node runs the new version. If a node is \
-             gone for good, remove it first with `fanfare cluster remove NODE --fewer-replicas`"
+            "{why}: `fanfare cluster upgrade` raises it once every node runs the new version. If \
+             a node is permanently gone, remove it first with `fanfare cluster remove NODE \
+             --fewer-replicas`"
         );
         return refusal(Code::InvalidArgument, text);
     }

@@ -24,9 +24,9 @@ impl Admin {
         let level = view.level + 1;
         if let Some(below) = below(&view, level) {
             let why = format!(
-                "level {level} needs a newer version on: {below}. Upgrade and restart these nodes, one at a \
-                 time. If a node is gone for good, remove it with `fanfare cluster remove NODE \
-                 --fewer-replicas`, and add a new one after the upgrade"
+                "level {level} needs a newer version on: {below}. Upgrade and restart these \
+                 nodes, one at a time. If a node is permanently gone, remove it with `fanfare \
+                 cluster remove NODE --fewer-replicas`, and add a new one after the upgrade"
             );
             return Err(Refusal::new(Code::NotReady, why));
         }

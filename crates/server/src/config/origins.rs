@@ -26,7 +26,7 @@ pub(crate) fn origin(entry: &str) -> Result<String, &'static str> {
         check_name(name)?;
     }
     if name.strip_prefix("*.").is_some_and(is_top_level) {
-        return Err("a wildcard for a whole top-level domain would allow anybody's pages");
+        return Err("a wildcard for a whole top-level domain would allow pages of any site");
     }
     Ok(match port.filter(|port| Some(*port) != default_port) {
         Some(port) => format!("{scheme}://{name}:{port}"),

@@ -262,7 +262,7 @@ fn a_node_that_listens_on_all_interfaces_advertises_one_name() {
     assert_eq!(config.grpc.advertise, "push:1");
     assert_eq!(
         config.ops.advertise, "",
-        "on loopback nobody else reaches it"
+        "only local clients reach a loopback port"
     );
     // The peer address may be an IP address instead of a name.
     let peer = GOOD.replace("0.0.0.0:7070", "10.0.0.5:7070");

@@ -181,7 +181,7 @@ mod tests {
             let head = file.text.lines().take(3).collect::<String>();
             assert!(
                 head.contains("/*") || head.contains("//") || head.contains("<!--"),
-                "{} does not say what is in it",
+                "{} has no header comment",
                 file.name
             );
         }

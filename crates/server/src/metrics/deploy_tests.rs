@@ -60,7 +60,7 @@ fn all_shown(named: &BTreeSet<String>, by: &str) {
     let strange: Vec<_> = named.difference(&shown).collect();
     assert!(
         strange.is_empty(),
-        "{by} names what no node shows: {strange:?}"
+        "{by} names metrics that do not exist: {strange:?}"
     );
 }
 
@@ -70,7 +70,10 @@ fn the_docs_name_only_existing_metrics() {
     let names: BTreeSet<_> = rows
         .flat_map(|row| named(row).into_iter().take(1))
         .collect();
-    assert!(names.len() > 40, "is the page still read as it is written?");
+    assert!(
+        names.len() > 40,
+        "too few matches: has the format of the page changed?"
+    );
     all_shown(&names, "docs/metrics.md");
 }
 
@@ -90,7 +93,7 @@ fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
     assert_eq!(of("do:").len(), alerts.len(), "each alert says what to do");
     assert!(
         alerts.len() > 15,
-        "are the alerts still read as they are written?"
+        "too few matches: has the format of the alerts changed?"
     );
     assert_eq!(alerts.len(), rules.len());
     for (alert, rule) in alerts.iter().zip(rules) {
@@ -98,7 +101,7 @@ fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
         let known = !named(rule).is_empty() || records.iter().any(|name| rule.contains(name));
         assert!(known, "{alert}");
         let fires = format!("alertname: {alert}\n        exp_alerts:\n");
-        assert!(STORIES.contains(&fires), "no story of {alert}");
+        assert!(STORIES.contains(&fires), "no test for {alert}");
     }
     let sections = of("section:");
     assert_eq!(sections.len(), alerts.len());
@@ -144,7 +147,7 @@ fn every_panel_uses_existing_metrics() {
     members(&dashboard["templating"], "query", &mut asked);
     assert!(
         asked.len() > 30,
-        "is the dashboard still read as it is written?"
+        "too few matches: has the format of the dashboard changed?"
     );
     let mut names = BTreeSet::new();
     for text in asked {

@@ -76,8 +76,8 @@ impl Base {
 /// Returns the fatal error for a panic in a part that cannot be restarted.
 fn failed(why: Panicked) -> anyhow::Error {
     anyhow::Error::new(why).context(
-        "a part of the node failed and cannot continue. This is a bug: please report it with the log. The \
-         node stops, so that others take over; you can start it again",
+        "a component of the node failed and cannot continue. This is a bug: please report it with \
+         the log. The node stops, so that others take over; you can start it again",
     )
 }
 

@@ -25,8 +25,8 @@ pub struct Removed;
 /// The node stops because an operator declared its data lost, and the cluster continued without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "an operator gave up this node's data, and the cluster continued without it; to use the machine again, \
-     start it with an empty data directory and another name"
+    "an operator declared this node's data lost, and the cluster continued without it; to use the \
+     machine again, start it with an empty data directory and another name"
 )]
 pub(crate) struct DataGivenUp;
 

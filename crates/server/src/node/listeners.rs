@@ -92,7 +92,8 @@ async fn verify_peer(
             call_check.metrics.impostors.inc();
             tracing::warn!(
                 node,
-                "a request claimed to come from a node, but its certificate belongs to another one"
+                "a request claimed to come from a node, but its certificate belongs to another \
+                 node"
             );
         }
         matches

@@ -302,7 +302,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
                 }
                 (_, Ok(_)) => {}
                 // The broker retries.
-                (_, Err(why)) => tracing::debug!(?command, %why, "not in the view yet"),
+                (_, Err(why)) => tracing::debug!(?command, %why, "not in the cluster view yet"),
             }
         });
     });

@@ -45,7 +45,7 @@ fn a_cluster_gets_an_authority_and_its_nodes_certificates_for_their_names() {
     assert!(credentials(&dir, &ca, "prod", "n1").is_ok());
     assert!(
         credentials(&dir, &ca, "PROD", "n2").is_ok(),
-        "names have no case"
+        "names are case-insensitive"
     );
     let refused = credentials(&dir, &ca, "staging", "n1").unwrap_err();
     assert!(refused.contains("refuse"), "{refused}");
@@ -71,7 +71,7 @@ fn a_new_certificate_is_for_the_old_key() {
     made(&dir, "--cluster prod n1").unwrap();
     let (cert, key) = (text_of(&dir, "n1.pem"), text_of(&dir, "n1.key"));
     let Err(Failure::Usage(why)) = made(&dir, "--cluster prod n1") else {
-        panic!("replaced without a word")
+        panic!("the file was silently replaced")
     };
     assert!(why.contains("--renew"), "{why}");
     made(&dir, "--cluster prod n1 --renew --host push.example").unwrap();

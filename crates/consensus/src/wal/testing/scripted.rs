@@ -98,12 +98,15 @@ impl ScriptedRun {
             });
             if let Err(error) = wal.commit(&jobs) {
                 let calls = self.disk.calls();
-                assert!(wal.commit(&jobs).is_err(), "a log that failed takes more");
+                assert!(
+                    wal.commit(&jobs).is_err(),
+                    "a failed log accepted more records"
+                );
                 assert!(
                     wal.mark_durable().is_err(),
-                    "a log that failed vouches for more"
+                    "a failed log marked more records as durable"
                 );
-                assert_eq!(self.disk.calls(), calls, "a log that failed writes more");
+                assert_eq!(self.disk.calls(), calls, "a failed log wrote more records");
                 return Err(error);
             }
             self.steps[nth].acked = Some(self.disk.calls());

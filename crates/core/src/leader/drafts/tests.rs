@@ -118,7 +118,7 @@ fn a_batch_ends_at_its_bytes_or_its_drafts() {
     let mut large = drafts([(700 << 10, 9_000), (700 << 10, 9_000), (3 << 20, 9_000)]);
     assert_eq!(close(&mut large, MS).unwrap().0.batch.drafts.len(), 1);
     assert_eq!(close(&mut large, MS).unwrap().0.batch.drafts.len(), 1);
-    assert!(close(&mut large, MS).is_none(), "two are out");
+    assert!(close(&mut large, MS).is_none(), "two are in flight");
     let mut small = drafts((0..100).map(|_| (10 << 10, 9_000)));
     small.max_batch_bytes = Drafts::<Nth>::new(TERM, 256 << 10).max_batch_bytes;
     let fits = close(&mut small, MS).unwrap().0.batch.drafts.len();
@@ -132,7 +132,10 @@ fn responses_keep_the_order_of_the_proposals() {
     let (first, second) = (first.unwrap().0, second.unwrap().0);
     assert!(first.is_alone && !second.is_alone);
     drafts.record_end(second.id, placed(2));
-    assert!(drafts.next_answers(&GOOD).is_none(), "the first is out");
+    assert!(
+        drafts.next_answers(&GOOD).is_none(),
+        "the first is in flight"
+    );
     drafts.record_end(first.id, placed(1));
     assert_eq!(told(drafts.next_answers(&GOOD).unwrap()), [(0, None)]);
     let second = told(drafts.next_answers(&GOOD).unwrap());
@@ -193,7 +196,7 @@ fn a_timeout_is_definite_before_the_proposal_and_unknown_after() {
     assert_eq!(told(drafts.expire(200 * MS)), [(1, unsure)]);
     drafts.record_end(closed.id, placed(2));
     let rest = told(drafts.next_answers(&GOOD).unwrap());
-    assert_eq!(rest, [(2, None)], "one was answered meanwhile");
+    assert_eq!(rest, [(2, None)], "one completed meanwhile");
 }
 
 #[test]
@@ -205,7 +208,7 @@ fn drafts_queued_before_the_shard_is_ready_are_admitted_again() {
     let waited = drafts.on_shard_ready();
     assert_eq!(waited.len(), 1);
     assert!(drafts.on_shard_ready().is_empty() && drafts.is_ready());
-    assert!(!drafts.may_propose(), "it is the shell's to bring it again");
+    assert!(!drafts.may_propose(), "the caller must submit it again");
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn the_feed_holds_the_messages_of_an_ephemeral_topic() {
     let (appended, notices) = feed.publish(&draft("live", "x"), 0, 0).unwrap();
     assert_eq!(appended.message.unwrap().position, Position::new(9, 1));
     assert_eq!(notices.len(), 1);
-    assert!(feed.unused(0).is_none(), "somebody listens");
+    assert!(feed.unused(0).is_none(), "the topic has a listener");
     let mut durable = follow(&world, "news");
     assert!(durable.publish(&draft("news", "x"), 0, 0).is_none());
 }

@@ -47,7 +47,7 @@ fn a_new_shard_is_set_up_step_by_step_and_a_failure_waits_for_a_tick() {
     assert_eq!(
         next(&mut maintenance, &wanted, 0, &fresh),
         None,
-        "one is out"
+        "one is in flight"
     );
     maintenance.on_ended(true);
     assert_eq!(

@@ -63,7 +63,7 @@ fn a_detached_topic_advances_until_the_leader_sees_the_detach() {
     assert_eq!(
         edge.moved(AttachId(2), at(11), second(1)),
         None,
-        "nobody wants it"
+        "it has no subscriber"
     );
     assert!(!hears(&mut edge, &[(2, 11), (3, 10)], 1));
     assert_eq!(edge.moved(AttachId(2), at(12), second(2)), None);

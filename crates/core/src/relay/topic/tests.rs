@@ -121,7 +121,7 @@ fn runs_are_offered_once_and_a_hole_reattaches_at_the_last_position() {
     assert_eq!(hole, [Effect::Detach(1), Effect::Attach]);
     assert_eq!(came(run(&all, 5, 9)), [], "that attachment is over");
     assert_eq!(followed.resume(), Some(all[3].position));
-    assert_eq!(followed.policy(), None, "nobody tells of new rules");
+    assert_eq!(followed.policy(), None, "no update of the rules arrives");
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn a_refused_topic_is_attached_again_for_the_next_subscriber() {
     assert!(followed.revive() && !followed.revive());
     assert!(followed.attach(2));
     assert_eq!(followed.forget(), Some(2));
-    assert!(!followed.attach(3), "it is let go for good");
+    assert!(!followed.attach(3), "it is released permanently");
 }
 
 #[test]

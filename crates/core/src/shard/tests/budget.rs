@@ -93,7 +93,7 @@ fn one_entry_trims_a_bounded_amount_and_the_next_continues() {
     let mut entries = 0;
     while let Some(trim) = trim(&world.shard, 0) {
         let Outcome::Trimmed(dropped) = world.apply(trim) else {
-            panic!("a trim tells what it dropped");
+            panic!("a trim reports what it dropped");
         };
         assert!(dropped <= 4_096);
         entries += 1;

@@ -186,7 +186,7 @@ fn an_expectation_holds_for_a_forgotten_topic() {
         ..draft("lock", "mine")
     };
     let DraftOutcome::Refused(refusal) = world.place(expecting(Position::NONE)) else {
-        panic!("somebody was here before");
+        panic!("the topic existed before");
     };
     assert_eq!(refusal.head, Some(head));
     assert!(matches!(

@@ -67,7 +67,7 @@ impl World {
 
     pub(crate) fn place(&mut self, draft: Draft) -> DraftOutcome {
         let Outcome::Placed(mut outcomes) = self.apply(place(vec![draft])) else {
-            panic!("drafts have fates");
+            panic!("drafts have results");
         };
         outcomes.pop().unwrap()
     }

@@ -45,7 +45,11 @@ fn a_topics_own_rules_change_one_by_one_or_all_at_once() {
         world.publish("own.x");
     });
     let info = own(&mut world, "own.x", retain(20), false).unwrap();
-    assert_eq!(info.retained(), 20, "they bind what is there at once");
+    assert_eq!(
+        info.retained(),
+        20,
+        "they apply to retained messages at once"
+    );
     assert!(world.effects.rules_changed);
     world.rules(">", retain(7));
     let info = own(&mut world, "own.x", RuleLayer::default(), true).unwrap();

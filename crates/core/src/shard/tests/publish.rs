@@ -154,7 +154,7 @@ fn a_draft_is_placed_only_if_its_expectation_matches_the_head() {
     assert_eq!(
         world.shard.topic_count(),
         0,
-        "a refused draft makes no topic"
+        "a refused draft creates no topic"
     );
     assert!(matches!(
         world.place(expecting(Position::NONE)),

@@ -154,7 +154,7 @@ impl Peer for FakeNode {
         });
         if crashes {
             let soon = tokio::time::sleep(Duration::from_millis(100));
-            return soon.map(|()| panic!("as the test wants it")).boxed();
+            return soon.map(|()| panic!("failure injected by a test")).boxed();
         }
         let answers = self.cluster.with(|inner| {
             inner.resumes += requests.len();

@@ -323,7 +323,7 @@ impl Connection {
 }
 
 fn too_many() -> Refusal {
-    let why = "more frames per second than a session may send, not counting publishes";
+    let why = "the session exceeds its limit of frames per second, not counting publishes";
     Refusal::new(Code::RateLimited, why).retry_after(1_000)
 }
 

@@ -322,7 +322,7 @@ async fn an_open_stream_is_refused_once_the_node_identity_changes() {
     };
     pair.callee.identity.send(Some(again)).unwrap();
     let Err(RaftError::Misdirected(refused)) = heartbeat(&pair.clients, &at, 7).await else {
-        panic!("taken by another node");
+        panic!("accepted by another node");
     };
     assert_eq!(
         (refused.reason, refused.node),

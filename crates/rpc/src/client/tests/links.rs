@@ -164,7 +164,7 @@ async fn a_call_to_a_hung_node_times_out_at_the_deadline() {
         epoch: None,
     };
     let Err(ReadError::Refused(refusal)) = peer.topics(ShardId(99), delete).await else {
-        panic!("a change without answer must not look undone");
+        panic!("a change without a response must not be reported as failed");
     };
     assert_eq!(refusal.code, Code::OutcomeUnknown);
 }

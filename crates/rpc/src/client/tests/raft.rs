@@ -86,7 +86,7 @@ async fn another_node_at_the_address_is_refused_and_named() {
         .raft(&pair.at(3), call, Duration::from_secs(5))
         .await;
     let Err(RaftError::Misdirected(refused)) = answer else {
-        panic!("taken by the wrong node: {answer:?}");
+        panic!("accepted by the wrong node: {answer:?}");
     };
     assert_eq!(
         (refused.reason, refused.node),

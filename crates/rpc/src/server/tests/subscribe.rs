@@ -47,7 +47,7 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
     let mut heard = subscribe(&public, request).await.unwrap();
     let mut next = async || heard.message().await.map(|answer| answer.unwrap().event);
     let Some(Event::Subscribed(subscribed)) = next().await.unwrap() else {
-        panic!("the answer comes first");
+        panic!("the subscribe result comes first");
     };
     assert_eq!(subscribed.answer(), pb::Answer::Gap);
     assert_eq!(
@@ -94,7 +94,7 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
         Some(Event::Heartbeat(pb::Heartbeat {}))
     );
     let Some(Event::Disconnect(end)) = next().await.unwrap() else {
-        panic!("no word at the end");
+        panic!("the stream ended without a disconnect event");
     };
     assert_eq!(
         (end.code.as_str(), end.advice.as_str()),

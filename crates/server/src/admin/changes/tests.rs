@@ -249,7 +249,7 @@ fn a_node_is_not_drained_while_the_copies_of_its_shards_do_not_vote() {
     let mut shards = led(&view, &all);
     assert!(may(&shards).is_ok());
     shards[1].voters = None;
-    assert!(may(&shards).is_ok(), "an older binary does not tell");
+    assert!(may(&shards).is_ok(), "an older binary does not report it");
     // At first it votes while the others have only caught up. Then the voters are changing.
     shards[1].voters = view.shards[1].on(NodeId(1)).map(|own| vec![own]);
     let why = blocked_reason(may(&shards));
@@ -281,7 +281,7 @@ fn a_node_stays_in_service_while_its_replicas_could_only_move_to_a_dead_node() {
     let (_, command) = check(&view, &all, &remove("n1")).ok().unwrap();
     done(&mut view, &command);
     let again = check(&view, &some, &remove("n1"));
-    assert!(again.is_ok(), "it is under way, and said again to wait on");
+    assert!(again.is_ok(), "repeating a change in progress waits for it");
 }
 
 #[test]

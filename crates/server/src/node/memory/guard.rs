@@ -133,7 +133,7 @@ mod tests {
         let mut budget = |second, mib| at(&mut guard, second, mib).history_budget / MIB;
         assert_eq!(budget(0, 350), 300);
         assert_eq!(budget(1, 370), 200);
-        assert_eq!(budget(2, 370), 200, "the trim has not had its time");
+        assert_eq!(budget(2, 370), 200, "the trim has not taken effect yet");
         assert_eq!([3, 5, 7, 9].map(|s| budget(s, 370)), [150, 112, 100, 100]);
         assert_eq!(budget(100, 300), 100);
         assert_eq!(budget(101, 200), 112);

@@ -39,7 +39,11 @@ async fn s20_a_new_key_is_fetched_at_once_for_the_first_token_that_names_it() {
     let keys = node.tokens.keys.borrow().clone();
     assert!(keys.is_same(&Keys::set(&new).unwrap().0));
     assert_eq!(issuer.times(), 2);
-    assert_eq!(node.issuer().retry_after("old"), None, "it was withdrawn");
+    assert_eq!(
+        node.issuer().retry_after("old"),
+        None,
+        "a withdrawn key is rejected without a retry hint"
+    );
 }
 
 #[tokio::test]
