@@ -1,37 +1,38 @@
-# Three nodes on one machine, for trying things out and as the pattern for more. Read by
-# docker-compose 1.29 and by Compose v2. The image: cargo build --release && deploy/image
+# Three nodes on one machine, for evaluation and as a template for larger setups. Works with docker-compose 1.29 and
+# Compose v2. Build the image with: cargo build --release && deploy/image
 #
 #   docker-compose -f deploy/compose.yaml up -d
 #   curl 'http://127.0.0.1:8080/v1/publish?topic=news' -d hello
 #   curl 'http://127.0.0.1:8081/v1/poll?topic=news'
 #
-# Node i: clients on 127.0.0.1:8079+i, gRPC on 127.0.0.1:9089+i. They are open to anyone who reaches
-# them. Closed, for clients with a token of this secret (docs/security.md):
+# Node i serves HTTP on 127.0.0.1:8079+i and gRPC on 127.0.0.1:9089+i, without authentication. To require tokens
+# (docs/security.md):
 #
 #   export FANFARE_OPEN=false FANFARE_SECRET=$(openssl rand -hex 32)
 #   docker-compose -f deploy/compose.yaml up -d
 #   curl -H "Authorization: Bearer $(FANFARE_AUTH__SECRET=$FANFARE_SECRET fanfare token issue me --subscribe '>')" 'http://127.0.0.1:8081/v1/poll?topic=news'
 #
-# Never publish the peers' port (7070): here nodes trust their own network.
-# `down` keeps the data, `down -v` deletes it.
+# Never publish the peer port (7070): in this setup, nodes trust everything on their network.
+# `down` keeps the data; `down -v` deletes it.
 
 x-node: &node
   image: ${FANFARE_IMAGE:-fanfare:local}
   restart: unless-stopped
-  # The deadlines of a clean stop add up to less.
+  # Longer than the sum of the timeouts of a graceful shutdown.
   stop_grace_period: 60s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   pids_limit: 512
   mem_limit: ${FANFARE_MEMORY:-2g}
-  # A session is a descriptor: raise both together (docs/deploy.md), as far as the daemon's own limit.
+  # Each session uses a file descriptor. Raise this together with the session limit (docs/deploy.md), up to the Docker
+  # daemon's own limit.
   ulimits:
     nofile: ${FANFARE_NOFILE:-16384}
     core: 0
-  # A node that serves is healthy: what needs the cluster may wait for that (`condition: service_healthy`), a node never.
-  # Alone it serves nothing, so nodes that wait for each other never start. Compose restarts no unhealthy container;
-  # where something does (Swarm, autoheal), add "--live".
+  # A node is healthy when it is ready. Other services may wait for that (`condition: service_healthy`), but nodes
+  # must not: a node is not ready without the others, so they would never start. Compose does not restart unhealthy
+  # containers; if your platform does (Swarm, autoheal), add "--live".
   healthcheck:
     test: ["CMD", "/usr/bin/fanfare", "health"]
     interval: 5s
@@ -46,7 +47,7 @@ x-environment: &environment
   FANFARE_AUTH__SECRET: ${FANFARE_SECRET:-}
   FANFARE_PEER__CLEARTEXT: "true"
   FANFARE_EDGE__MAX_SESSIONS: ${FANFARE_MAX_SESSIONS:-15000}
-  # A quarter of the memory; the same on all nodes.
+  # A quarter of the memory limit. Use the same value on all nodes.
   FANFARE_HISTORY__BUDGET: ${FANFARE_HISTORY_BUDGET:-536870912}
 
 services:
@@ -83,8 +84,8 @@ services:
     ports: ["127.0.0.1:8082:8080", "127.0.0.1:9092:9090"]
     volumes: ["n3:/var/lib/fanfare"]
 
-  # Creates the cluster once; at every later `up` it finds that it exists and exits with 0. It shares n1's
-  # network, since the operator's endpoint answers on loopback only.
+  # Creates the cluster. On every later `up`, it finds that the cluster exists and exits with 0. It shares n1's
+  # network, because the ops endpoint listens on loopback only.
   init:
     image: ${FANFARE_IMAGE:-fanfare:local}
     command: ["cluster", "init", "--shards", "16", "--wait", "2m"]

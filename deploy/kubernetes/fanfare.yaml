@@ -4,12 +4,13 @@
 #   kubectl apply -f deploy/kubernetes/fanfare.yaml
 #   kubectl exec fanfare-0 -- /usr/bin/fanfare cluster init --shards 16 --wait 2m      # only once
 #
-# Clients need a token: `fanfare token issue` makes one with FANFARE_AUTH__SECRET, as does your application
-# (docs/security.md). Ports speak cleartext: let an ingress terminate TLS, or mount certificates and name them in
-# FANFARE_EDGE__TLS__CERT and FANFARE_EDGE__TLS__KEY. Without `peer.tls` anyone who reaches port 7070 may join, so the
-# policy below admits only nodes there.
+# Clients need a token, which your application or `fanfare token issue` signs with FANFARE_AUTH__SECRET
+# (docs/security.md). The ports do not use TLS: let an ingress terminate it, or mount certificates and set
+# FANFARE_EDGE__TLS__CERT and FANFARE_EDGE__TLS__KEY. Without `peer.tls`, anyone who can reach port 7070 may join the
+# cluster, so the network policy below admits only nodes to it.
 
-# Names of the nodes, for each other. Alone no node is ready, so they must find each other before that.
+# DNS names for traffic between nodes. They include unready nodes, because no node is ready until it has found the
+# others.
 apiVersion: v1
 kind: Service
 metadata:
@@ -24,7 +25,7 @@ spec:
     - {name: grpc, port: 9090}
     - {name: edge, port: 8080}
 ---
-# For clients and backends: nodes that are ready.
+# The service for clients and backends. It includes only ready nodes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,11 +45,11 @@ metadata:
 spec:
   serviceName: fanfare-nodes
   replicas: 3
-  # All start at once. In sequence, the first would wait for a majority, and the second for the first.
+  # Start all pods at once. In sequence, the first would wait for a majority, and the second for the first.
   podManagementPolicy: Parallel
-  # An update still takes one node at a time, and continues a minute after that node serves: by then it has caught up,
-  # unless it missed a lot. To check yourself: `updateStrategy: {type: OnDelete}`, and `fanfare cluster status
-  # --wait 10m` before you delete the next pod.
+  # An update still restarts one node at a time, and continues a minute after that node is ready. By then it has
+  # caught up, unless it was far behind. For manual control, set `updateStrategy: {type: OnDelete}`, and run `fanfare
+  # cluster status --wait 10m` before you delete the next pod.
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 60
   selector:
@@ -57,7 +58,7 @@ spec:
     metadata:
       labels: {app: fanfare}
     spec:
-      # The deadlines of a clean stop add up to less.
+      # Longer than the sum of the timeouts of a graceful shutdown.
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -103,14 +104,14 @@ spec:
             - {name: edge, containerPort: 8080}
             - {name: grpc, containerPort: 9090}
             - {name: peer, containerPort: 7070}
-          # Whether clients should be sent there. It fails on all nodes once the majority is lost.
+          # Readiness fails on all nodes if the majority is lost.
           readinessProbe:
             httpGet: {path: /v1/ready, port: edge}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
-          # Only whether the process lives: a restart restores no majority, and reads no log sooner. The
-          # operator's endpoint answers only inside the pod.
+          # This checks liveness only, because a restart neither restores a majority nor speeds up log recovery. The
+          # ops endpoint is reachable only inside the pod.
           livenessProbe:
             exec: {command: [/usr/bin/fanfare, health, --live]}
             periodSeconds: 10
@@ -135,7 +136,7 @@ spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 20Gi}}
 ---
-# Maintenance takes one machine at a time.
+# Allow maintenance to evict only one node at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,6 +1,6 @@
-# Stories of the alerts, for `promtool test rules deploy/prometheus/alerts_test.yml`: each fires when it
-# should, and is silent before. Each is told twice, of nodes that are scraped every 15 s and every minute.
-# Rules are never looked at just when nodes are scraped: .ci/deploy tries other intervals, too.
+# Tests for `promtool test rules deploy/prometheus/alerts_test.yml`: each alert fires when it should, and not before.
+# Each test runs twice, with scrape intervals of 15 s and one minute. In practice, rules are not evaluated exactly
+# when nodes are scraped, so .ci/deploy also tries other evaluation intervals.
 rule_files: [alerts.yml]
 evaluation_interval: 45s
 tests:
@@ -16,9 +16,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n3}
             exp_annotations:
-              summary: "n3 does not answer"
-              description: "Two of three nodes serve everything; a second one down stops durable topics."
-              do: "Start it, if you can: `systemctl start fanfare`. If its process is there and hangs, end that first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, `fanfare cluster repair` comes first. If `fanfare cluster status` does not name it, it was removed: take it off the scrape list, and see that all others are on it."
+              summary: "n3 does not respond"
+              description: "Two of three nodes can serve everything. If a second one goes down, durable topics stop."
+              do: "Start it, if you can: `systemctl start fanfare`. If its process hangs, kill it first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, run `fanfare cluster repair` first. If `fanfare cluster status` does not list it, it was removed: take it off the scrape list, and check that all other nodes are on the list."
               section: "A node is dead"
   - name: a node does not answer, scraped every 1m
     interval: 1m
@@ -60,18 +60,18 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, cluster: prod, instance: n3}
             exp_annotations:
-              summary: "n3 does not answer"
-              description: "Two of three nodes serve everything; a second one down stops durable topics."
-              do: "Start it, if you can: `systemctl start fanfare`. If its process is there and hangs, end that first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, `fanfare cluster repair` comes first. If `fanfare cluster status` does not name it, it was removed: take it off the scrape list, and see that all others are on it."
+              summary: "n3 does not respond"
+              description: "Two of three nodes can serve everything. If a second one goes down, durable topics stop."
+              do: "Start it, if you can: `systemctl start fanfare`. If its process hangs, kill it first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, run `fanfare cluster repair` first. If `fanfare cluster status` does not list it, it was removed: take it off the scrape list, and check that all other nodes are on the list."
               section: "A node is dead"
       - eval_time: 13m
         alertname: FanfareShardWithoutLeader
         exp_alerts:
           - exp_labels: {severity: page, cluster: prod}
             exp_annotations:
-              summary: "16 shards are known, fewer have a leader"
-              description: "Topics of a shard without a leader take no messages: two of its replicas are down, or cannot reach each other."
-              do: "`fanfare cluster status` names the shards and their nodes: start those that are down. Restart no other node before. If the disks of two of its replicas are lost for ever: `fanfare cluster repair`."
+              summary: "not all of the 16 shards have a leader"
+              description: "Topics of a shard without a leader accept no messages: two of its replicas are down, or cannot reach each other."
+              do: "`fanfare cluster status` lists the shards and their nodes: start those that are down, before you restart any other node. If the disks of two replicas are permanently lost, run `fanfare cluster repair`."
               section: "A node is dead"
       - {eval_time: 80m, alertname: FanfareVersionsDiffer, exp_alerts: []}
   - name: "a node of one cluster is dead, and another cluster is well, scraped every 1m"
@@ -117,9 +117,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "n1 runs and is not ready"
-              description: "Its /readyz says why, and so does `fanfare cluster status`: no majority, cut off, or a disk that is full, hangs or is gone."
-              do: "Ask it why: `fanfare health` on the node, or `fanfare cluster status`. Do what the section says of that reason; do not restart it."
+              summary: "n1 is running but not ready"
+              description: "Its /readyz and `fanfare cluster status` give the reason: no majority, a network partition, or a disk that is full, hung or missing."
+              do: "Get the reason with `fanfare health` on the node, or `fanfare cluster status`. Follow the runbook section for that reason; do not restart the node."
               section: "A node is not ready"
   - name: a node is not ready, scraped every 1m
     interval: 1m
@@ -142,8 +142,8 @@ tests:
           - exp_labels: {severity: info, job: fanfare, instance: n1}
             exp_annotations:
               summary: "n1 has been drained for half a day"
-              description: "It leads nothing and has no clients. Its replicas still count, so nothing is in danger."
-              do: "If its work is done, start it again: `systemctl restart fanfare`."
+              description: "It leads no shards and has no clients. Its replicas still count, so no data is at risk."
+              do: "If the maintenance is done, restart it: `systemctl restart fanfare`."
               section: "Draining a node"
   - name: "a node is drained on purpose, and forgotten, scraped every 1m"
     interval: 1m
@@ -164,9 +164,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: "no node reaches a leader of the metadata"
-              description: "Shards that have a leader go on. No node can start, join or leave, and no rule can be set, until a majority of the metadata's voters is back."
-              do: "Start the nodes that are down, or mend the network between them. If the disks of most are lost for ever: `fanfare cluster repair metadata`."
+              summary: "no node can reach a metadata leader"
+              description: "Shards that have a leader keep working. No node can start, join or leave, and no rule can be set, until a majority of the metadata voters is back."
+              do: "Start the nodes that are down, or fix the network between them. If most of their disks are permanently lost, run `fanfare cluster repair metadata`."
               section: "A node is dead"
   - name: the metadata elects, then has no leader, scraped every 1m
     interval: 1m
@@ -182,7 +182,7 @@ tests:
       - {series: 'fanfare_shards_led{job="fanfare",instance="n1"}', values: '8x15 7x63'}
       - {series: 'fanfare_shards_led{job="fanfare",instance="n2"}', values: '8x19 9x19 8x39'}
     alert_rule_test: &shard_without_leader
-      # The old leader has told that it leads no more, the new one not yet that it does.
+      # The old leader has reported that it stepped down, and the new one has not reported its leadership yet.
       - {eval_time: 4m45s, alertname: FanfareShardWithoutLeader, exp_alerts: []}
       - {eval_time: 8m, alertname: FanfareShardWithoutLeader, exp_alerts: []}
       - eval_time: 15m
@@ -190,9 +190,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: "16 shards are known, fewer have a leader"
-              description: "Topics of a shard without a leader take no messages: two of its replicas are down, or cannot reach each other."
-              do: "`fanfare cluster status` names the shards and their nodes: start those that are down. Restart no other node before. If the disks of two of its replicas are lost for ever: `fanfare cluster repair`."
+              summary: "not all of the 16 shards have a leader"
+              description: "Topics of a shard without a leader accept no messages: two of its replicas are down, or cannot reach each other."
+              do: "`fanfare cluster status` lists the shards and their nodes: start those that are down, before you restart any other node. If the disks of two replicas are permanently lost, run `fanfare cluster repair`."
               section: "A node is dead"
   - name: a shard goes from one node to the other, then one has no leader, scraped every 1m
     interval: 1m
@@ -216,9 +216,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "publishers of n1 wait and nothing is acked"
-              description: "Drafts are on their way for minutes without one ack: no leader, a disk that hangs, or a network that is cut."
-              do: "`fanfare cluster status`: a shard without a leader, or a node that is not `active`, is the cause."
+              summary: "publishes on n1 are pending and none is acknowledged"
+              description: "Messages have been in flight for minutes without an ack: there is no leader, a disk hangs, or the network is partitioned."
+              do: "Look in `fanfare cluster status` for a shard without a leader, or a node that is not `active`."
               section: "Health checks"
   - name: "publishers wait and nothing is acked; nobody publishes to the other node, scraped every 1m"
     interval: 1m
@@ -240,9 +240,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
             exp_annotations:
-              summary: "n1 refuses 2 drafts a second, more than one of twenty"
-              description: "A publisher that asks for the impossible, or want of room: look at the other publish_* metrics."
-              do: "Compare `fanfare_publish_refused_total`, `_overloaded_total` and `_storage_full_total`, and ask who publishes there."
+              summary: "n1 refuses 2 messages per second, more than 5 %"
+              description: "A publisher sends invalid requests, or the node is out of capacity: check the other publish_* metrics."
+              do: "Compare `fanfare_publish_refused_total`, `_overloaded_total` and `_storage_full_total`, and find out which clients publish to this node."
               section: "Metrics to watch"
   - name: drafts are refused, scraped every 1m
     interval: 1m
@@ -262,9 +262,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "n1 is given more than it takes"
-              description: "Publishers are told `overloaded`. More nodes, faster disks, or slower publishers."
-              do: "Look with `fanfare top` whether one node is slower than the others. If none is, add a node, or slow publishers down."
+              summary: "n1 receives more messages than it can handle"
+              description: "Publishers get `overloaded`. The cluster needs more nodes, faster disks, or slower publishers."
+              do: "Check with `fanfare top` whether one node is slower than the others. If none is, add a node, or slow publishers down."
               section: "Metrics to watch"
   - name: more is published than a node takes, scraped every 1m
     interval: 1m
@@ -284,8 +284,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "results are not learned on n1"
-              description: "Publishers ask again with their keys. Elections, a slow disk or a slow network."
+              summary: "publishes on n1 end with an unknown outcome"
+              description: "Publishers retry with their idempotency keys. The usual causes are elections, a slow disk or a slow network."
               do: "`fanfare top` shows a slow node, `fanfare cluster status` a shard without a leader."
               section: "Metrics to watch"
   - name: results are not learned, scraped every 1m
@@ -309,7 +309,7 @@ tests:
             exp_annotations:
               summary: "n1 has 476.8MiB free"
               description: "Messages are refused below log.reserve."
-              do: "Find out what fills the volume, and make room or enlarge it."
+              do: "Find out what fills the volume, then free space or enlarge it."
               section: "A disk is full"
       - {eval_time: 12m, alertname: FanfareDiskFull, exp_alerts: []}
       - {eval_time: 18m, alertname: FanfareDiskNearlyFull, exp_alerts: []}
@@ -319,8 +319,8 @@ tests:
           - exp_labels: {severity: page, job: fanfare, instance: n1}
             exp_annotations:
               summary: "the disk of n1 is full"
-              description: "Below the reserve nothing is taken. Nothing that was acked is touched."
-              do: "Make room on the volume. Delete nothing in the data directory."
+              description: "While free space is below the reserve, no messages are accepted. Acknowledged messages are not affected."
+              do: "Free space on the volume. Do not delete anything in the data directory."
               section: "A disk is full"
   - name: a disk fills up, scraped every 1m
     interval: 1m
@@ -341,8 +341,8 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
               summary: "a replica lacks 20k entries of a shard that n1 leads"
-              description: "Until it catches up the shard stands on two disks. A node that is down, or a slow disk."
-              do: "`fanfare cluster status` shows whose replica it is. Start that node, or look for what slows it: `fanfare top`."
+              description: "Until it catches up, the shard has only two current copies. A node is down, or a disk is slow."
+              do: "`fanfare cluster status` shows which node has the replica. Start that node, or find out with `fanfare top` why it is slow."
               section: "Health checks"
   - name: a replica lags for longer than a restart, scraped every 1m
     interval: 1m
@@ -361,9 +361,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: "leaders are lost again and again: 10 in 5 minutes"
-              description: "Nobody handed these shards over, as restarts, drains and moves do: a node that stands still, a slow disk, a slow network."
-              do: "Look in the logs for nodes that `lead a shard no more`, and at their pauses, syncs and network."
+              summary: "leaders are lost repeatedly: 10 in 5 minutes"
+              description: "These shards had elections without a handover, so restarts, drains and moves are not the cause. Look for a paused node, a slow disk or a slow network."
+              do: "Search the logs for `no longer leads the shard`, and check the pauses, disk syncs and network of those nodes."
               section: "Metrics to watch"
   - name: "leaders are lost again and again, scraped every 1m"
     interval: 1m
@@ -384,7 +384,7 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
               summary: "n1 has 95k sessions, near its limit"
-              description: "At edge.max_sessions new ones are told `overloaded`. Keep room for those of a node that dies."
+              description: "At edge.max_sessions, new sessions get `overloaded`. Keep spare capacity for the sessions of a node that fails."
               do: "Add a node, or raise `edge.max_sessions` where descriptors and memory allow it."
               section: "Adding a node"
   - name: the sessions of a node that died fill another, scraped every 1m
@@ -405,8 +405,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "n1 takes 1.8GiB of memory, near all that it may"
-              description: "Above 90 % it refuses new sessions and publishes, so that the system does not end it."
+              summary: "n1 uses 1.8GiB of memory, near its limit"
+              description: "Above 90 % it refuses new sessions and publishes, so that the system does not kill it."
               do: "Lower `history.budget` and the budgets of `edge`, or give the node more memory."
               section: "Metrics to watch"
   - name: a node is about to run out of memory, scraped every 1m
@@ -427,15 +427,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "a client of n1 has seen what the cluster does not have"
-              description: "Data was lost, a copy of a data directory was started, or a client made its cursor up. Before anything else, find out who started what."
-              do: "Find out who started what before anything else, and restart nothing."
+              summary: "a client of n1 has seen messages that the cluster does not have"
+              description: "Data was lost, a node was started from a copy of a data directory, or a client forged its cursor."
+              do: "First find out which nodes were started, by whom and with which data. Do not restart anything."
               section: "Metrics to watch"
           - exp_labels: {severity: page, job: fanfare, instance: n2}
             exp_annotations:
-              summary: "a client of n2 has seen what the cluster does not have"
-              description: "Data was lost, a copy of a data directory was started, or a client made its cursor up. Before anything else, find out who started what."
-              do: "Find out who started what before anything else, and restart nothing."
+              summary: "a client of n2 has seen messages that the cluster does not have"
+              description: "Data was lost, a node was started from a copy of a data directory, or a client forged its cursor."
+              do: "First find out which nodes were started, by whom and with which data. Do not restart anything."
               section: "Metrics to watch"
       - {eval_time: 25m, alertname: FanfarePositionsAhead, exp_alerts: []}
   - name: "a client has seen what the cluster does not have; of n2 before it was scraped, scraped every 1m"
@@ -457,8 +457,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "2 replicas on n1 have bad data and are made anew"
-              description: "The cluster has other copies. If it does not end, or comes back, the disk is failing."
+              summary: "2 replicas on n1 have corrupt data and are being rebuilt"
+              description: "The cluster has other copies. If this does not end, or happens again, the disk is failing."
               do: "Wait until `fanfare cluster status` shows all replicas again. If that takes long, or it happens twice, replace the node."
               section: "Checking a data directory"
       - eval_time: 9m
@@ -466,8 +466,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "n1 set 1 bad files aside since its start"
-              description: "They are in the quarantine of its data directory. A disk that does it twice is failing."
+              summary: "n1 has quarantined 1 corrupt files since it started"
+              description: "They are in the quarantine of its data directory. If this happens twice, the disk is failing."
               do: "Check the disk. If it happens again, replace the node."
               section: "Checking a data directory"
   - name: bad bytes are found, scraped every 1m
@@ -488,8 +488,8 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
               summary: "history is trimmed early on n1"
-              description: "history.budget is used up, so that topics keep less than their rules say: a larger budget on all nodes, or tighter rules."
-              do: "Raise `history.budget` on all nodes, add a node, or have topics keep less: `fanfare topic rules`."
+              description: "history.budget is used up, so topics retain less than their rules say."
+              do: "Raise `history.budget` on all nodes, add a node, or reduce retention: `fanfare topic rules`."
               section: "Metrics to watch"
   - name: history is trimmed early, once and then for long, scraped every 1m
     interval: 1m
@@ -508,9 +508,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: "one of five subscribers that come back is told a gap"
-              description: "They come back after more than is retained: longer retention, or expected."
-              do: "Keep messages for longer (`--retain-age`), if subscribers should be able to stay away for so long."
+              summary: "one in five resuming subscribers gets a gap"
+              description: "They resume after their messages have left the history. This may be expected."
+              do: "If subscribers should be able to stay offline for that long, retain messages for longer (`--retain-age`)."
               section: "Metrics to watch"
   - name: subscribers come back too late, scraped every 1m
     interval: 1m
@@ -529,9 +529,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "links between n1 and leaders fall silent"
-              description: "Shards are attached again; nothing is lost. A network that drops, or nodes without CPU."
-              do: "Look at the network between the nodes, and in `fanfare top` for one that is slow."
+              summary: "links between n1 and shard leaders are stalling"
+              description: "The node resubscribes, and nothing is lost. The network drops packets, or nodes lack CPU time."
+              do: "Check the network between the nodes, and look for a slow node in `fanfare top`."
               section: "Metrics to watch"
   - name: links fall silent, scraped every 1m
     interval: 1m
@@ -550,8 +550,8 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
               summary: "snapshots fail on n1"
-              description: "Until one succeeds the log grows. A snapshot wants room on the volume."
-              do: "Its log says why. Make room on the volume."
+              description: "The log grows until a snapshot succeeds. A snapshot needs free space on the volume."
+              do: "The node's log gives the reason. Free space on the volume."
               section: "A disk is full"
   - name: snapshots fail, scraped every 1m
     interval: 1m
@@ -570,15 +570,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "a part of n1 failed and was replaced"
-              description: "A bug: please report what its log says."
-              do: "Report what its log says."
+              summary: "a component of n1 failed and was restarted"
+              description: "This is a bug."
+              do: "Report it with the node's log."
               section: "Metrics to watch"
           - exp_labels: {severity: ticket, job: fanfare, instance: n2}
             exp_annotations:
-              summary: "a part of n2 failed and was replaced"
-              description: "A bug: please report what its log says."
-              do: "Report what its log says."
+              summary: "a component of n2 failed and was restarted"
+              description: "This is a bug."
+              do: "Report it with the node's log."
               section: "Metrics to watch"
       - {eval_time: 80m, alertname: FanfareActorRestarts, exp_alerts: []}
   - name: "an actor fails; on n2 before it was scraped, scraped every 1m"
@@ -598,9 +598,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "nobody reads the log of n1"
-              description: "The node serves, but what it says is lost: the reader of its stderr has ended or stands still, or its disk is full."
-              do: "Make room where the log is written. If its reader has ended, restart the node."
+              summary: "n1 is losing log lines"
+              description: "The node still serves. The reader of its stderr has exited or stalled, or the disk for its log is full."
+              do: "Free space where the log is written. If its reader has exited, restart the node."
               section: "Metrics to watch"
   - name: nobody reads a log, scraped every 1m
     interval: 1m
@@ -624,9 +624,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n3}
             exp_annotations:
-              summary: "n3 does not answer"
-              description: "Two of three nodes serve everything; a second one down stops durable topics."
-              do: "Start it, if you can: `systemctl start fanfare`. If its process is there and hangs, end that first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, `fanfare cluster repair` comes first. If `fanfare cluster status` does not name it, it was removed: take it off the scrape list, and see that all others are on it."
+              summary: "n3 does not respond"
+              description: "Two of three nodes can serve everything. If a second one goes down, durable topics stop."
+              do: "Start it, if you can: `systemctl start fanfare`. If its process hangs, kill it first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, run `fanfare cluster repair` first. If `fanfare cluster status` does not list it, it was removed: take it off the scrape list, and check that all other nodes are on the list."
               section: "A node is dead"
       - {eval_time: 13m, alertname: FanfareScrapedInVain, exp_alerts: []}
       - {eval_time: 20m, alertname: FanfareNodeDown, exp_alerts: []}
@@ -636,8 +636,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n3}
             exp_annotations:
-              summary: "n3 does not answer, and belongs to the cluster no more"
-              description: "It was removed or replaced: all nodes that the cluster has were up without it."
+              summary: "n3 does not respond and is no longer in the cluster"
+              description: "It was removed or replaced: all nodes of the cluster were up without it."
               do: "Take it off the scrape list of Prometheus, and out of the balancer and the other nodes' `seeds`."
               section: "Removing a node"
   - name: "a dead node is replaced, and stays on the scrape list, scraped every 1m"
@@ -670,17 +670,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n3}
             exp_annotations:
-              summary: "n3 does not answer"
-              description: "Two of three nodes serve everything; a second one down stops durable topics."
-              do: "Start it, if you can: `systemctl start fanfare`. If its process is there and hangs, end that first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, `fanfare cluster repair` comes first. If `fanfare cluster status` does not name it, it was removed: take it off the scrape list, and see that all others are on it."
+              summary: "n3 does not respond"
+              description: "Two of three nodes can serve everything. If a second one goes down, durable topics stop."
+              do: "Start it, if you can: `systemctl start fanfare`. If its process hangs, kill it first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, run `fanfare cluster repair` first. If `fanfare cluster status` does not list it, it was removed: take it off the scrape list, and check that all other nodes are on the list."
               section: "A node is dead"
       - eval_time: 45m
         alertname: FanfareScrapedInVain
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n4}
             exp_annotations:
-              summary: "n4 does not answer, and belongs to the cluster no more"
-              description: "It was removed or replaced: all nodes that the cluster has were up without it."
+              summary: "n4 does not respond and is no longer in the cluster"
+              description: "It was removed or replaced: all nodes of the cluster were up without it."
               do: "Take it off the scrape list of Prometheus, and out of the balancer and the other nodes' `seeds`."
               section: "Removing a node"
       - {eval_time: 58m, alertname: FanfareNodeDown, exp_alerts: []}
@@ -710,15 +710,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "n1 does not answer"
-              description: "Two of three nodes serve everything; a second one down stops durable topics."
-              do: "Start it, if you can: `systemctl start fanfare`. If its process is there and hangs, end that first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, `fanfare cluster repair` comes first. If `fanfare cluster status` does not name it, it was removed: take it off the scrape list, and see that all others are on it."
+              summary: "n1 does not respond"
+              description: "Two of three nodes can serve everything. If a second one goes down, durable topics stop."
+              do: "Start it, if you can: `systemctl start fanfare`. If its process hangs, kill it first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, run `fanfare cluster repair` first. If `fanfare cluster status` does not list it, it was removed: take it off the scrape list, and check that all other nodes are on the list."
               section: "A node is dead"
           - exp_labels: {severity: page, job: fanfare, instance: n2}
             exp_annotations:
-              summary: "n2 does not answer"
-              description: "Two of three nodes serve everything; a second one down stops durable topics."
-              do: "Start it, if you can: `systemctl start fanfare`. If its process is there and hangs, end that first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, `fanfare cluster repair` comes first. If `fanfare cluster status` does not name it, it was removed: take it off the scrape list, and see that all others are on it."
+              summary: "n2 does not respond"
+              description: "Two of three nodes can serve everything. If a second one goes down, durable topics stop."
+              do: "Start it, if you can: `systemctl start fanfare`. If its process hangs, kill it first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, run `fanfare cluster repair` first. If `fanfare cluster status` does not list it, it was removed: take it off the scrape list, and check that all other nodes are on the list."
               section: "A node is dead"
   - name: "all nodes die, scraped every 1m"
     interval: 1m
@@ -740,9 +740,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "n1 stood still for 2m 30s of the last 5 minutes"
-              description: "Its process was stopped, its machine was paused, or it gets too little CPU time. Its shards go to other nodes, its clients wait."
-              do: "Look for what else runs on the machine, at the CPU limit of its container, and at the host of a virtual machine. If it goes on, drain the node: `fanfare cluster drain`."
+              summary: "n1 was paused for 2m 30s of the last 5 minutes"
+              description: "Its process was stopped, its machine was paused, or it gets too little CPU time. Its shards move to other nodes, and its clients wait."
+              do: "Check what else runs on the machine, the CPU limit of its container, and the host of a virtual machine. If this continues, drain the node: `fanfare cluster drain`."
               section: "A node is slow"
   - name: "a node stands still for moments, then for half of its time, scraped every 1m"
     interval: 1m
@@ -788,7 +788,7 @@ tests:
           - exp_labels: {severity: ticket, instance: n3, what: acks}
             exp_annotations:
               summary: "n3 is ten times slower than the others: acks take up to 460ms"
-              description: "One of a hundred takes as long. A slow disk or network, or too little CPU time."
+              description: "This is the 99th percentile. The usual causes are a slow disk or network, or too little CPU time."
               do: "Compare the nodes with `fanfare top`. If it does not get better, drain the node: `fanfare cluster drain`."
               section: "A node is slow"
   - name: "one of ten acks of a node takes long, scraped every 1m"
@@ -908,8 +908,8 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
               summary: "n1 syncs much more slowly than the other nodes"
-              description: "The node leads nothing that another one can, until it was as quick as the others for a while."
-              do: "If FanfareNodeStandsStill says that its process does not run when it should, begin there. Else look for what else uses the volume, and at the disk itself. If it stays so, replace the node."
+              description: "Other nodes lead its shards where possible, until it has been as fast as they are for a while."
+              do: "If FanfareNodeStandsStill is also firing, start there. Otherwise check what else uses the volume, and the disk itself. If it stays slow, replace the node."
               section: "A node is slow"
   - name: "a disk is slow, scraped every 1m"
     interval: 1m
@@ -930,8 +930,8 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: "there are 6.2k sessions, more than three times as many as in the hour before"
-              description: "A client that opens new ones without closing the old, or many that came at once."
-              do: "`fanfare clients --sort sessions` shows who they are; `fanfare disconnect` ends their sessions."
+              description: "A client opens new sessions without closing old ones, or many clients connected at once."
+              do: "`fanfare clients --sort sessions` shows the clients; `fanfare disconnect` ends their sessions."
               section: "A client sends too much traffic"
   - name: "sessions move from one node to the others, then a client opens thousands, scraped every 1m"
     interval: 1m
@@ -952,9 +952,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "a shard of n1 retains 15MiB, nine tenths of what it may"
-              description: "Beyond its share of history.budget its messages go earlier than their rules say."
-              do: "Raise `history.budget` on all nodes, add a node, or have topics keep less: `fanfare topic rules`."
+              summary: "a shard of n1 retains 15MiB, 90 % of its limit"
+              description: "Beyond its share of history.budget, its messages are dropped earlier than their rules say."
+              do: "Raise `history.budget` on all nodes, add a node, or reduce retention: `fanfare topic rules`."
               section: "Metrics to watch"
       - {eval_time: 30m, alertname: FanfareHistoryNearlyFull, exp_alerts: []}
   - name: "a shard fills its share of history, then drops messages, scraped every 1m"
@@ -976,9 +976,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "120MiB wait for slow subscribers of n1"
-              description: "At edge.waiting_bytes each slow one takes its messages a few at a time. Who is behind for longer than messages are kept is told a gap."
-              do: "`fanfare sessions` shows who is behind."
+              summary: "120MiB are queued for slow subscribers of n1"
+              description: "At edge.waiting_bytes, each slow subscriber gets a few messages at a time. One that falls behind the retained history gets a gap."
+              do: "`fanfare sessions` shows which sessions are behind."
               section: "Metrics to watch"
   - name: "much waits for slow subscribers, scraped every 1m"
     interval: 1m
@@ -999,8 +999,8 @@ tests:
           - exp_labels: {severity: info}
             exp_annotations:
               summary: "topics were deleted, with all their messages"
-              description: "Their subscribers are told a gap, `epoch_changed`. A topic that is published to again is there again, without its past."
-              do: "If nobody you know did it: the log of the nodes says who asked."
+              description: "Their subscribers get a gap with the reason `epoch_changed`. A new message recreates a topic, without its history."
+              do: "If this was unexpected, the logs of the nodes show who requested it."
               section: "Audit log"
       - {eval_time: 30m, alertname: FanfareTopicDeleted, exp_alerts: []}
   - name: "a topic is deleted, scraped every 1m"
@@ -1022,13 +1022,13 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
               summary: "another process runs under the name of n1, and is refused"
-              description: "It stands on a copy of the node's data directory, or its file has the wrong name. It must not take the node's place."
+              description: "It runs on a copy of the node's data directory, or its configuration has the wrong name. It must not replace the node."
               do: "Find and stop it: a backup drill, a cloned machine, a second unit. Leave n1 as it is."
               section: "Metrics to watch"
           - exp_labels: {severity: ticket, job: fanfare, instance: n2}
             exp_annotations:
               summary: "another process runs under the name of n2, and is refused"
-              description: "It stands on a copy of the node's data directory, or its file has the wrong name. It must not take the node's place."
+              description: "It runs on a copy of the node's data directory, or its configuration has the wrong name. It must not replace the node."
               do: "Find and stop it: a backup drill, a cloned machine, a second unit. Leave n2 as it is."
               section: "Metrics to watch"
       - {eval_time: 35m, alertname: FanfareNodeCopied, exp_alerts: []}
@@ -1051,8 +1051,8 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n2}
             exp_annotations:
               summary: "the clock of n2 is 259.2M ms from those of the other nodes"
-              description: "Messages of the shards that it leads are dated wrong, and it takes good tokens for too young or too old. Order and retention do not go by it."
-              do: "See that `chronyd`, `systemd-timesyncd` or `ntpd` runs on the machine and reaches its servers."
+              description: "Messages of the shards that it leads get wrong timestamps, and it may reject valid tokens as expired or not yet valid. Ordering and retention do not depend on the clock."
+              do: "Check that `chronyd`, `systemd-timesyncd` or `ntpd` runs on the machine and reaches its servers."
               section: "Clock skew"
   - name: "a clock is three days ahead, scraped every 1m"
     interval: 1m
@@ -1073,9 +1073,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: "nodes run 2 versions of fanfare for an hour"
-              description: "An upgrade has stopped half way. What the new version brings waits until all nodes run it."
-              do: "`fanfare cluster status` shows which version runs where: upgrade the others, or put the old binary back."
+              summary: "nodes have run 2 versions of fanfare for an hour"
+              description: "An upgrade is incomplete. Features of the new version are unavailable until all nodes run it."
+              do: "`fanfare cluster status` shows the version of each node: upgrade the others, or roll back to the old binary."
               section: "Upgrading"
   - name: "an upgrade stops half way, scraped every 1m"
     interval: 1m
@@ -1221,9 +1221,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "a replica had another state than it should, by n1"
-              description: "It is made anew by itself, but for while nodes run different releases: then stop the upgrade. Twice on one node is a bad machine, on several nodes a bug."
-              do: "During an upgrade put the old binary back. Else look at the memory of the machine that the log names."
+              summary: "n1 reports a replica whose state has diverged"
+              description: "It is rebuilt automatically, unless nodes run different releases: in that case, stop the upgrade. Twice on one node suggests faulty hardware; on several nodes, a bug."
+              do: "During an upgrade, roll back to the old binary. Otherwise test the memory of the machine that the log names."
               section: "Replicas differ"
       - {eval_time: 8m, alertname: FanfareShardHalted, exp_alerts: []}
       - eval_time: 12m
@@ -1231,8 +1231,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "2 shards of n1 stand still: their replicas differ"
-              description: "No majority has the same state, so nobody knows what is right. An operator must choose."
+              summary: "2 shards of n1 have halted because their replicas differ"
+              description: "No majority has the same state, so the correct state is unknown. An operator must choose."
               do: "`fanfare cluster status` shows the replicas that differ: choose the node that you trust least, and replace it."
               section: "Replicas differ"
 
@@ -1269,8 +1269,8 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1, port: edge}
             exp_annotations:
               summary: "the certificate of n1 for edge expires in 10d 0h 0m 0s"
-              description: "Then whoever checks it refuses the node: clients, and for `peer` all other nodes."
-              do: "Put a new one in its place: `fanfare cluster cert --cluster CLUSTER NODE --renew --dir DIR`, with the directory that has `ca.key`, makes it, if that made the old one. Nodes read it within a minute."
+              description: "After that, clients that verify it refuse the node. For `peer`, so do all other nodes."
+              do: "Replace it. If `fanfare cluster cert` created it, run `fanfare cluster cert --cluster CLUSTER NODE --renew --dir DIR` with the directory that has `ca.key`. Nodes reload it within a minute."
               section: "Renewing certificates"
       - {eval_time: 70m, alertname: FanfareCertificateExpires, exp_alerts: []}
   - name: a fourth node is not scraped, scraped every 15s
@@ -1288,9 +1288,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: "the cluster has 4 nodes, and fewer are scraped"
-              description: "What happens on the others is in no alert and in no panel; nor is a shard without a leader."
-              do: "See in `fanfare cluster status` that all nodes live, and have Prometheus scrape every one."
+              summary: "the cluster has 4 nodes, but fewer are scraped"
+              description: "Alerts and panels do not cover the missing nodes, and a shard without a leader is not detected."
+              do: "Check in `fanfare cluster status` that all nodes are up, and make Prometheus scrape every one."
               section: "Adding a node"
       - {eval_time: 50m, alertname: FanfareNodeNotScraped, exp_alerts: []}
   - name: a fourth node is not scraped, scraped every 1m
@@ -1315,9 +1315,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "n1 has noticed something that you should look at"
-              description: "Certificates that others refuse, files that cannot be used, seeds of another cluster, other clients let in than elsewhere, a process that stands still: it serves, and may not after a restart."
-              do: "`fanfare cluster status` says what it is, on a line that begins with the node's name."
+              summary: "n1 reports a problem that needs attention"
+              description: "For example: a certificate that other nodes refuse, unusable files, seeds of another cluster, authentication settings that differ between nodes, or process pauses. The node still serves, but may not after a restart."
+              do: "`fanfare cluster status` shows the problem, on a line that begins with the node's name."
               section: "Health checks"
       - {eval_time: 50m, alertname: FanfareNodeRemarks, exp_alerts: []}
   - name: a node has a remark, scraped every 1m

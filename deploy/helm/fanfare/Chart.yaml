@@ -5,5 +5,5 @@ type: application
 # `just release` sets both versions to that of the release.
 version: 0.1.0
 appVersion: 0.1.0
-# A node is asked to stop only after balancers had time to forget it: `preStop.sleep`.
+# Required for `preStop.sleep`, which gives load balancers time to remove a node before it stops.
 kubeVersion: ">=1.30.0-0"

@@ -1,46 +1,50 @@
-# Every value of the chart, with its default. `helm install fanfare fanfare-chart-VERSION.tgz` starts three nodes, closed:
-# clients need a token.
+# All values of the chart, with their defaults. `helm install fanfare fanfare-chart-VERSION.tgz` starts three nodes
+# that require a token from clients.
 
-# Name of the cluster: it can never be changed.
+# The name of the cluster. It cannot be changed later.
 cluster: kubernetes
-# Nodes: 1, 3 or more. More may be added at any time. To go from 4 to 3, remove the last one from the cluster first:
+# The number of nodes: 1, 3 or more. You can add nodes at any time. To go from 4 to 3, first remove the last one from
+# the cluster:
 # `fanfare cluster remove fanfare-3`.
 nodes: 3
-# Into how many parts the topics are divided, which can never be changed either: 16 suit a small cluster, 64 one that will
-# have dozens of nodes.
+# The number of shards that topics are spread over. It cannot be changed later. Use 16 for a small cluster, or 64 for
+# one that will have dozens of nodes.
 shards: 16
 
 image:
   repository: fanfare
-  # The version of the chart, if it is empty.
+  # Defaults to the version of the chart.
   tag: ""
   pullPolicy: IfNotPresent
-  # Names of secrets: [registry]
+  # Names of image pull secrets, such as [registry].
   pullSecrets: []
 
-# A secret with `secret`, which signs tokens, and `ops-token`, for the operator's endpoint: 32 bytes or more each. If it is
-# empty, the chart makes one of random ones and keeps it. Name your own wherever something renders the chart without asking
-# the cluster, as Argo CD does: it would make new ones each time. Nodes follow changes of `secret`, which may have several
-# lines, so it can be rotated without a restart (docs/deploy.md).
+# The name of a Secret with the keys `secret`, which signs tokens, and `ops-token`, which protects the ops endpoint.
+# Each needs at least 32 bytes. If this is empty, the chart generates a Secret and keeps it. Provide your own if the
+# chart is rendered without access to the cluster, as by Argo CD, which would generate new values each time. Nodes
+# reload `secret`, and it may have several lines, so you can rotate it without a restart (docs/deploy.md).
 secret: ""
 
 tls:
-  # A secret with the files of `fanfare cluster cert`: nodes prove who they are, and all ports speak TLS. Without it
-  # they speak cleartext, and only the network policy keeps others from joining. With NAMESPACE put in:
+  # The name of a Secret with the files from `fanfare cluster cert`. Nodes then authenticate each other, and all ports
+  # use TLS. Without it, traffic is unencrypted, and only the network policy keeps others from joining. Replace
+  # NAMESPACE:
   #   fanfare cluster cert --cluster kubernetes fanfare-0 fanfare-1 fanfare-2 --dir certs \
   #     --host '*.fanfare-nodes.NAMESPACE.svc,fanfare,fanfare.NAMESPACE.svc'
-  #   mv certs/ca.key .      # it makes nodes: keep it elsewhere
+  #   mv certs/ca.key .      # this key can add nodes: keep it elsewhere
   #   kubectl create secret generic fanfare-tls --from-file certs
   nodes: ""
   # True if that secret has `tls.crt`, `tls.key` and `ca.crt` instead, as cert-manager writes them. All nodes then share
   # one certificate, with the usages `server auth` and `client auth`, and these names (CLUSTER is `cluster`):
   #   CLUSTER.fanfare.internal, *.CLUSTER.fanfare.internal, *.fanfare-nodes.NAMESPACE.svc, fanfare, fanfare.NAMESPACE.svc
   certManager: false
-  # A secret of the type `kubernetes.io/tls`, such as cert-manager makes, with a certificate that browsers trust: for the
-  # edge. Without it the edge shows that of `nodes`. Leave both out if an ingress terminates TLS.
+  # The name of a Secret of type `kubernetes.io/tls`, such as one from cert-manager, with a certificate for the HTTP
+  # port that browsers trust. Without it, that port uses the certificate from `nodes`. Omit both if an ingress
+  # terminates TLS.
   edge: ""
 
-# Keys of docs/configuration.md, the same on all nodes; lists are separated by commas. They win over what the chart sets.
+# Settings from docs/configuration.md, applied to all nodes. Separate list items with commas. They override the
+# chart's own settings.
 settings: {}
   # edge.allowed_origins: https://app.example
   # auth.user.subscribe: "user.{sub}.>"
@@ -57,10 +61,10 @@ resources:
 # and so on), run `kubectl delete statefulset fanfare --cascade=orphan`, and upgrade with the new size.
 storage:
   size: 20Gi
-  # The cluster's default, if it is empty. A real disk: an ack waits for two of three.
+  # Defaults to the cluster's default storage class. Use fast, durable disks: an ack waits for two of three.
   class: ""
 
-# Time over which a node that stops closes its sessions, in seconds.
+# The number of seconds over which a stopping node closes its sessions.
 grace: 10
 
 # The service for clients and backends.
@@ -72,15 +76,16 @@ service:
 # evenly where possible. Set `ScheduleAnyway` if there are fewer machines, as in kind and minikube.
 spread: DoNotSchedule
 
-# Only nodes may reach the port of nodes. It needs a network that enforces policies.
+# Allow only nodes to reach the peer port. This needs a network plugin that enforces policies.
 networkPolicy: true
 
-# Whatever else a pod's `spec` should have, such as {nodeSelector: {disk: ssd}, priorityClassName: high}. Lists are added
-# to the chart's, and a spread constraint replaces the chart's one with the same `topologyKey`. `securityContext` is
-# merged key by key; `securityContext: {}` leaves the user and the group to the cluster, as OpenShift needs.
+# Extra fields for the pod's `spec`, such as {nodeSelector: {disk: ssd}, priorityClassName: high}. Lists are appended
+# to the chart's, and a spread constraint replaces the chart's constraint with the same `topologyKey`.
+# `securityContext` is merged key by key; `securityContext: {}` lets the cluster choose the user and the group, as
+# OpenShift requires.
 pod: {}
 
-# More for the nodes' container. For a token issuer with a private authority, for example:
+# Extra variables and volumes for the node container. For example, for a token issuer with a private CA:
 #   extraVolumes: [{name: issuer-ca, configMap: {name: issuer-ca}}]
 #   extraVolumeMounts: [{name: issuer-ca, mountPath: /etc/issuer, readOnly: true}]
 #   extraEnv: [{name: SSL_CERT_FILE, value: /etc/issuer/ca.crt}]

@@ -1,4 +1,4 @@
-{{/* What several templates write: names, labels, the image, and where its secrets are. */}}
+{{/* Shared definitions: names, labels, the image, and the name of the Secret. */}}
 
 {{/* A StatefulSet's name may have 52 characters, because a label of its pods appends a hash to it. */}}
 {{- define "fanfare.name" -}}
@@ -25,12 +25,12 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{ .Values.secret | default (include "fanfare.name" .) }}
 {{- end }}
 
-{{/* Where nodes find each other, followed by the port. */}}
+{{/* The DNS domain of the nodes. */}}
 {{- define "fanfare.domain" -}}
 {{ include "fanfare.name" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{/* No right, and no way to get one. */}}
+{{/* Drops all privileges and prevents gaining new ones. */}}
 {{- define "fanfare.confined" -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true

@@ -104,7 +104,7 @@ edge.tls.key: /etc/fanfare/edge/tls.key
 
 {{/*
 Prints "true" if an installation without `minDomains` already has two of its first three nodes on one machine. With
-`minDomains`, an upgrade would leave one of them pending for good.
+`minDomains`, an upgrade would leave one of them permanently pending.
 */}}
 {{- define "fanfare.crowded" -}}
 {{- $name := include "fanfare.name" . }}

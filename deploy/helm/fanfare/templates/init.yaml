@@ -29,8 +29,8 @@ metadata:
 {{- $pod := omit (.Values.pod | default dict) "containers" }}
 spec: {{- include "fanfare.merge" (dict "spec" (include "fanfare.initSpec" . | fromYaml) "pod" $pod) | nindent 2 }}
 {{- end }}
-# Creates the cluster, once; later it finds that it is there. No hook: those wait until the nodes are ready, which they
-# are only after this. A job cannot be changed, so one that does something else has another name.
+# Creates the cluster, and does nothing if it exists. This is not a Helm hook, because hooks wait for the nodes to be
+# ready, which needs this job. A Job is immutable, so its name changes whenever its spec does.
 apiVersion: batch/v1
 kind: Job
 metadata:

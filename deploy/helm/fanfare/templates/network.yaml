@@ -1,5 +1,6 @@
 {{- $name := include "fanfare.name" . }}
-# Names of the nodes, for each other. Alone no node is ready, so they must find each other before that.
+# DNS names for traffic between nodes. They include unready nodes, because no node is ready until it has found the
+# others.
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,7 +17,7 @@ spec:
     - {name: edge, port: 8080}
     - {name: ops, port: 9100}
 ---
-# For clients and backends: nodes that are ready.
+# The service for clients and backends. It includes only ready nodes.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,5 +1,5 @@
 {{- define "fanfare.node" -}}
-# Below, and the deadlines of a clean stop, which add up to 41 s and the grace.
+# Covers the preStop delay below, the timeouts of a graceful shutdown (41 s), and the grace period.
 terminationGracePeriodSeconds: {{ add 55 (include "fanfare.grace" .) }}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -21,7 +21,7 @@ topologySpreadConstraints:
       matchLabels: {{- include "fanfare.select" . | nindent 8 }}
         app.kubernetes.io/component: node
   {{- if eq .Values.spread "DoNotSchedule" }}
-  # Not next to another soft constraint: the scheduler would ignore both for machines that have no zone.
+  # Not combined with another soft constraint: the scheduler would ignore both for machines that have no zone.
   - maxSkew: 1
     topologyKey: topology.kubernetes.io/zone
     whenUnsatisfiable: ScheduleAnyway
@@ -39,20 +39,20 @@ containers:
       - {name: grpc, containerPort: 9090}
       - {name: peer, containerPort: 7070}
       - {name: ops, containerPort: 9100}
-    # Whether clients should be sent there. It fails on all nodes once the majority is lost.
+    # Readiness fails on all nodes if the majority is lost.
     readinessProbe:
       httpGet: {path: /readyz, port: ops}
       periodSeconds: 2
       timeoutSeconds: 2
       failureThreshold: 2
-    # Only whether the process lives: a restart restores no majority, and reads no log sooner.
+    # This checks liveness only, because a restart neither restores a majority nor speeds up log recovery.
     livenessProbe:
       httpGet: {path: /healthz, port: ops}
       periodSeconds: 10
       timeoutSeconds: 10
       failureThreshold: 6
-    # First nobody sends it clients any more. Then it is told to stop: it drains, which hands over what it leads and
-    # sends its sessions to other nodes, and ends.
+    # The delay lets load balancers stop sending clients here. Then the node gets SIGTERM: it hands over its shards,
+    # moves its sessions to other nodes, and exits.
     lifecycle:
       preStop: {sleep: {seconds: 4}}
     resources: {{- toYaml .Values.resources | nindent 6 }}
@@ -96,10 +96,10 @@ metadata:
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.nodes }}
-  # All start at once. In sequence, the first would wait for a majority, and the second for the first.
+  # Start all pods at once. In sequence, the first would wait for a majority, and the second for the first.
   podManagementPolicy: Parallel
-  # An update still takes one node at a time, and goes on a minute after that node serves: by then it has caught up,
-  # unless it missed a lot.
+  # An update still restarts one node at a time, and continues a minute after that node is ready. By then it has
+  # caught up, unless it was far behind.
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 60
   selector:
@@ -119,7 +119,7 @@ spec:
         {{- end }}
         resources: {requests: {storage: {{ .Values.storage.size }}}}
 ---
-# Maintenance takes one machine at a time.
+# Allow maintenance to evict only one node at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,7 +1,7 @@
 {{- if not .Values.secret }}
 {{- $name := include "fanfare.name" . }}
 {{- $old := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
-# Random the first time, and kept from then on, by an uninstall, too: tokens of clients are signed with it.
+# Generated on the first install and then kept, even after an uninstall, because client tokens are signed with it.
 apiVersion: v1
 kind: Secret
 metadata:
