@@ -8,7 +8,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .collect::<Result<Vec<_>, std::io::Error>>()?;
     println!("cargo:rerun-if-changed=../proto/fanfare/v1");
     let fds = protox::compile(&files, [root])?;
-    // Every method by its path: stories that ask them all miss none.
+    // List the path of every method, so that tests which call them all cannot miss one.
     let mut methods = Vec::new();
     for file in &fds.file {
         for service in &file.service {

@@ -20,7 +20,8 @@ pub(crate) struct Fanout {
     /// Use directly only for calls that produce no notices for listeners.
     pub(crate) feed: Feed,
     lead: Arc<Leadership>,
-    /// Receives the new messages of a durable topic, which may retain fewer than were appended.
+    /// Buffers a durable topic's new messages, because retention may trim them before they are
+    /// sent.
     pub(crate) reader: Arc<Reader>,
     /// The listeners' links, without duplicates.
     links: Vec<Arc<DeliveryLink>>,

@@ -1,5 +1,5 @@
-//! Derives a shard group's desired membership from the view, and judges how far its followers have
-//! caught up. `core::membership` chooses the steps.
+//! Derives a shard group's desired membership from the view, and determines how far its followers
+//! have caught up. `core::membership` chooses the steps.
 
 use std::collections::BTreeSet;
 

@@ -342,8 +342,8 @@ fn in_shard(topic: &TopicName) -> Result<(), Unreadable> {
     }
 }
 
-/// Reads a page from the local replica. Only the leader can judge a position that the replica has
-/// not reached.
+/// Reads a page from the local replica. Only the leader can tell whether a position that the
+/// replica has not reached exists.
 async fn page(
     local: &LocalReplica,
     serving: Option<LeaderHandle>,

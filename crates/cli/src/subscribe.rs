@@ -152,8 +152,8 @@ async fn print(
                 cursor_file.attached();
                 continue;
             }
-            // A topic that fails before it is attached is an error in the command. One that ends
-            // later is not.
+            // Fail if a topic ends before it is attached. If it ends later, print a note and
+            // continue.
             Event::TopicEnded(end) if !begun.contains(&end.topic) => {
                 return Err(refused(args, end));
             }

@@ -2,6 +2,9 @@
 //!
 //! It decides which draft goes to which leader in which run, what is resent after a redirect or a
 //! broken link, and when an outcome is unknown. The caller owns the links and looks up leaders.
+//!
+//! A draft is a message that has no position yet. A lane holds one publish stream's drafts for one
+//! shard. A run is the part of a lane that is sent to one leader, until a redirect.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -40,8 +43,8 @@ pub enum Effect {
 
 /// All drafts of an edge that are in flight.
 ///
-/// Each draft gets exactly one result. A draft that may have been proposed never fails definitely,
-/// and is resent only if it has an idempotency key.
+/// Each draft gets exactly one result. A draft that may have been proposed is never reported as
+/// [`Outcome::NotPlaced`], and is resent only if it has an idempotency key.
 #[derive(Debug, Default)]
 pub struct Publishing {
     shards: BTreeMap<ShardId, Shard>,
@@ -72,7 +75,8 @@ impl Publishing {
     /// would block all shards that the node leads.
     pub const WINDOW: usize = 2_048;
 
-    /// Submits a draft. Drafts of one stream and topic are stored in the order of these calls (C3).
+    /// Submits a draft. Drafts of one stream and topic are stored in the order of these calls (C3
+    /// in docs/contract.md).
     ///
     /// The draft gets its result no later than the first [`tick`](Self::tick) at or after
     /// `deadline`. If `in_order` is set, it is refused when the previous draft of its topic is

@@ -31,7 +31,9 @@ pub(crate) fn gateway(
     let deps = GatewayDeps {
         rng: Arc::new(SeededRng::new(7)),
         ready: Box::new(ready),
-        starting: Box::new(|| Refusal::new(Code::NotReady, "it starts").retry_after(1_000)),
+        starting: Box::new(|| {
+            Refusal::new(Code::NotReady, "the node is starting").retry_after(1_000)
+        }),
     };
     Gateway::new(config, edge_config, deps)
 }

@@ -68,7 +68,7 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
         let (tracker, abort) = (context.tracker.clone(), context.abort.clone());
         context.tracker.spawn(async move {
             if let Some(takeover) = served.await {
-                // A new task frees the memory of this one, which is much larger.
+                // Move the connection to a new task, so that this much larger one can be freed.
                 tracker.spawn(async move {
                     let _permit = permit;
                     abort.run_until_cancelled_owned(takeover).await;

@@ -2,7 +2,7 @@
 //!
 //! A request is simple if it arrives complete in one read and needs nothing but a response or a
 //! WebSocket upgrade. Most polls and subscriptions are. At the first other request, the connection
-//! moves to hyper for good, along with the bytes that were read.
+//! moves to hyper permanently, along with the bytes that were read.
 
 mod cached_poll;
 mod next_poll;

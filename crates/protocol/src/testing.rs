@@ -1,4 +1,4 @@
-//! Values that the stories of this crate's tests are told with.
+//! Sample values for this crate's tests.
 
 use std::sync::Arc;
 

@@ -76,7 +76,7 @@ fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_sp
             Ok(())
         })
         .await?;
-        // The others go on.
+        // The other nodes keep accepting messages.
         traffic.acks(200, SOON).await?;
         faults[leader].set_space(None);
         until("free space again", SOON, || async {
@@ -316,7 +316,7 @@ fn a_truncated_log_refuses_to_start_and_nothing_is_touched() -> Result<()> {
             "{why}"
         );
         ensure!(listing(&data)? == before, "files were created or deleted");
-        // The others serve.
+        // The other nodes keep serving.
         cluster.publish(0, "news", 21..=30).await?;
         cluster.head(1, "news", 30).await
     })

@@ -35,7 +35,7 @@ async fn a_leader_that_is_cut_off_under_load_loses_nothing() -> Result<()> {
     let before = traffic.book().acked("load.0").context("nothing is acked")?;
     until("acks of a new leader", SOON, || async {
         let acked = traffic.book().acked("load.0").context("nothing is acked")?;
-        // No more than a full window of acks can have been on their way from the old leader.
+        // At most one full window of acks can have been in flight from the old leader.
         ensure!(acked.offset.0 > before.offset.0 + u64::try_from(plan.in_flight)?);
         Ok(())
     })

@@ -75,7 +75,7 @@ fn successor_of(view: &View, shard: ShardId) -> Result<usize> {
     bail!("all have it: {row:?}")
 }
 
-/// Kills the victim of a stop, lets the others go on until `next`, and starts it again.
+/// Kills the victim at a barrier, lets the other nodes continue until `next`, and restarts it.
 async fn kill(ring: &Ring<'_>, stop: Stop, victim: Victim, next: Option<Barrier>) -> Result<()> {
     let at = match (victim, stop.shard) {
         (Leaver, _) => LEAVER,

@@ -103,7 +103,7 @@ fn on_a_terminal_progress_is_shown_and_the_table_follows() -> Result<()> {
         let (terminal, theirs) = pty::open()?;
         let mut command = of(cluster, &SHORT)?;
         let running = Running::start(command.stderr(Stdio::from(theirs)))?;
-        // It holds the other side of the terminal.
+        // The command holds the other end of the terminal.
         drop(command);
         let output = running.output().await?;
         ensure!(output.status.code() == Some(0), "{output:?}");

@@ -78,7 +78,7 @@ fn every_publish_and_subscribe_transport_is_measured_and_verified() -> Result<()
         let all = ["ws", "sse", "longpoll", "poll", "tail", "grpc"];
         assert_eq!(ways(&delivered.by_way), all);
         ensure!(published.acked.count == published.sent, "{outcome}");
-        // Two subscribers a topic.
+        // Each topic has two subscribers.
         assert_eq!(delivered.all.count, published.acked.count * 2);
         for rate in published.by_way.iter().chain(&delivered.by_way) {
             ensure!(rate.latency.count > 0 && rate.latency.p50 > 0, "{outcome}");

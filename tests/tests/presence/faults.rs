@@ -48,7 +48,7 @@ fn losing_the_leader_and_a_third_of_the_connections_removes_only_absent_members(
         let leader = cluster.leader_of(shard.0).await?;
         cluster.nodes[leader].kill()?;
         let killed = Instant::now();
-        // Ten of its people do not come back.
+        // Ten of its members do not reconnect.
         let away: Vec<usize> = (leader..300).step_by(3).take(10).collect();
         for n in away.iter().rev() {
             people.remove(*n);

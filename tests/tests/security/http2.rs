@@ -60,7 +60,7 @@ impl Frames {
 /// The bytes that a client sends.
 struct Speech<'a> {
     begin: &'a [u8],
-    /// What it repeats, and how often.
+    /// The bytes to repeat, and the number of repetitions.
     again: &'a [u8],
     times: usize,
     end: &'a [u8],

@@ -313,7 +313,7 @@ async fn all_end(
         Ok(())
     };
     let held = async {
-        // Two streams and a waiting poll of each node.
+        // Each node has two streams and a waiting poll.
         for at in 0..3 {
             cluster.sessions(at, 3).await?;
         }

@@ -93,7 +93,7 @@ fn s54_a_silent_connection_is_closed_unless_it_is_http2() -> Result<()> {
         patient.write_all(&hello).await?;
         // The second round shows that the first one released its slots.
         for _ in 0..2 {
-            // `\x16` begins a handshake of TLS.
+            // `\x16` is the first byte of a TLS handshake.
             let says = [
                 (false, ""),
                 (false, "G"),

@@ -44,7 +44,7 @@ pub(super) struct DivergenceTracker {
 }
 
 impl DivergenceTracker {
-    /// Returns `false` if another replica of the shard was given up recently.
+    /// Returns `false` if another replica of the shard was marked as lost recently.
     fn may_give_up(&mut self, shard: ShardId, replica: ReplicaId, now: Duration) -> bool {
         self.given_up
             .retain(|_, (_, since)| now.saturating_sub(*since) < REBUILD_COOLDOWN);

@@ -153,7 +153,7 @@ impl State {
     }
 
     /// Handles a replica that ended without being stopped, which means that its log is corrupt. The
-    /// replica is given up, and the metadata group replaces it once the loss is reported.
+    /// replica is marked as lost, and the metadata group replaces it once the loss is reported.
     pub(super) fn on_ended(&mut self, shard: ShardId, id: ReplicaId, me: &ShardsRef) {
         let local = self.shared.directory.get(shard);
         let Some(local) = local.filter(|local| local.id == id && !self.stopping) else {

@@ -179,7 +179,7 @@ fn change(
         let mut waits = false;
         let changed = loop {
             let changed = admin.change(change).await;
-            // A shard that has just been repaired briefly has no majority.
+            // After a repair, a shard has no majority for a short time.
             if let (ClusterChange::Replace { .. }, Err(AdminError::Refused(told))) =
                 (change, &changed)
                 && told.problem.code.known() == Some(Code::NoQuorum)

@@ -106,7 +106,7 @@ async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
     let raise = Command::SetLevel { level: 2 };
     let said = nodes[0].1.propose(&raise).await.unwrap();
     assert!(matches!(said, Outcome::Done { .. }), "{said:?}");
-    // The nodes now report the budgets that required this level.
+    // Budgets need level 2, so the nodes report them only now.
     for (_, handle) in &nodes {
         until(handle, |view| {
             view.nodes.values().all(|node| node.history_budget == 7_000)
@@ -152,7 +152,7 @@ async fn raising_to_level_2_is_refused_while_a_replica_moves() {
         checksums: StateChecksums::default(),
         voters: None,
     };
-    // The shard's group still has a replica that no row lists.
+    // The shard's group still has a replica that is not in the view's shard table.
     node.replicas
         .send_replace(vec![leads(vec![(ReplicaId(9), 0)])]);
     let raise = Command::SetLevel { level: 2 };

@@ -252,7 +252,7 @@ fn affected_replicas_are_unknown_without_a_roster() {
     let bad = damaged(&disk, &segment_path(1), |bytes| bytes[600] ^= 1);
     let found = survey(&bad, Path::new(DIR), &BTreeSet::new()).unwrap();
     assert_eq!((found.bad.len(), found.suspects), (1, None));
-    // With all its marks truncated away, the log looks like a new one.
+    // Truncation removes all marks, but the segment must still be reported as corrupt.
     let cut = damaged(&disk, &segment_path(1), |bytes| bytes.truncate(100));
     let found = survey(&cut, Path::new(DIR), &BTreeSet::new()).unwrap();
     assert_eq!((found.bad.len(), found.suspects), (1, None));

@@ -14,7 +14,7 @@ const FIRST_LIST_MS: u64 = 1_000;
 pub(super) enum Phase {
     /// Nothing yet.
     Asking,
-    /// Who is present, but not who is absent.
+    /// The leader knows which members are present, but not yet which are absent.
     Settling,
     Settled,
 }

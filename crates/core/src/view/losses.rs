@@ -1,5 +1,5 @@
-//! Data loss in the view: disks that go missing, are given up or return, and lost replicas. It also
-//! checks that the remaining replicas keep their majority.
+//! Data loss in the view: disks that go missing, are declared lost or return, and lost replicas. It
+//! also checks that the remaining replicas keep their majority.
 
 use crate::id::{NodeId, ReplicaId};
 use crate::level;

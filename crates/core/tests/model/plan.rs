@@ -36,8 +36,8 @@ pub(crate) enum Kind {
     /// Advances time by this many milliseconds.
     Wait(u64),
     Publish,
-    /// A keyed draft is resent: one with an unknown outcome, one acked long ago, or with another
-    /// payload.
+    /// An idempotency key is resent: after an unknown outcome, long after its ack, or with a
+    /// different payload.
     Again,
     /// A publisher's connection breaks.
     Hangup,

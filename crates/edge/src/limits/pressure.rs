@@ -40,8 +40,8 @@ impl Pressure {
         self.allowance.store(bytes, Ordering::Relaxed);
     }
 
-    /// Takes a message's bytes from the allowance, or returns false if it is used up. The last message may exceed
-    /// what is left, so that large messages are not refused for good.
+    /// Takes a message's bytes from the allowance, or returns false if it is used up. The last
+    /// message may exceed what is left, so that large messages are not starved.
     pub(crate) fn admit(&self, bytes: u64) -> bool {
         let take = |left: u64| (left != UNLIMITED && left > 0).then(|| left.saturating_sub(bytes));
         let order = Ordering::Relaxed;

@@ -84,7 +84,7 @@ mod tests {
             status == 200 && body.contains("not_ready"),
             "{status} {body}"
         );
-        // A page that polls polls on.
+        // A page that is polling keeps polling.
         let page = "/v1/poll?topic=news&format=html&follow=5";
         let (status, _, body) = asked("GET", page).await;
         assert!(status == 200 && body.contains("hx-get"), "{status} {body}");

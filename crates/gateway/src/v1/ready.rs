@@ -55,7 +55,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn readiness_checks_are_not_rate_limited() {
         let http = GatewayConfig {
-            // Whatever name or address it uses.
+            // A health check may use any host name or address.
             hosts: Hosts::Listed(vec!["push.example".to_owned()]),
             ..GatewayConfig::default()
         };
@@ -77,7 +77,7 @@ mod tests {
         assert_eq!(answer.status, 503);
         assert_eq!(answer.header("cache-control"), "no-store");
         assert_eq!(answer.body, format!("not ready: {}\n", Reason::CutOff));
-        // Who comes all the same is served as far as that goes.
+        // A client that connects anyway is still served where possible.
         assert_eq!(fixture.send(Request::get("/"), "").await.status, 200);
     }
 }

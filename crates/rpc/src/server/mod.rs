@@ -96,6 +96,7 @@ pub struct PublicServices {
     pub presence: Arc<dyn Presence>,
     pub topics: Arc<dyn TopicAdmin>,
     pub cluster: Arc<dyn ClusterAdmin>,
+    /// Checks the caller of a malformed request, so that a missing credential is reported first.
     pub gate: Gate,
     /// Generates the request ID of each call, for logs and errors.
     pub request_ids: Arc<dyn Fn() -> String + Send + Sync>,

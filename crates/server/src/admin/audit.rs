@@ -30,7 +30,7 @@ pub(super) fn describe_change(
             ("node replaced", format!("{old} by {new}"), replicas(old))
         }
         ClusterChange::Transfer { shard, node } => {
-            let touched = "1 leadership".to_owned();
+            let touched = "the leader of 1 shard".to_owned();
             ("shard handed over", format!("{shard} to {node}"), touched)
         }
     }
