@@ -85,7 +85,7 @@ impl Balance {
             Some(_) | None => now,
         };
         self.seen = Some((cluster_state, since));
-        let calm = now.saturating_sub(since) >= self.calm;
+        let is_stable = now.saturating_sub(since) >= self.calm;
         // Do not wait for stability if the leader is slow. A stalling node keeps causing elections,
         // and its clients are delayed meanwhile.
         let urgent = |leader: &ReplicaStatus| {
@@ -96,7 +96,7 @@ impl Balance {
         let led = led(observed, &leaders);
         let hand_over = leaders
             .values()
-            .filter(|leader| !asked.contains_key(&leader.shard) && (calm || urgent(leader)))
+            .filter(|leader| !asked.contains_key(&leader.shard) && (is_stable || urgent(leader)))
             .find_map(|leader| hand_over(observed, leader, &led))?;
         let asked = PendingTransfer {
             term: hand_over.term,

@@ -76,8 +76,8 @@ pub(crate) async fn control(shared: Arc<Shared>) {
             tracing::warn!(%node, "a node is down; its replicas are copied to other nodes where there is room");
         }
         let since = *led_since.get_or_insert(now);
-        let calm = now.saturating_sub(since) >= shared.config.times.calm;
-        let rebuilt = if calm { &now_away } else { &NO_NODES };
+        let is_stable = now.saturating_sub(since) >= shared.config.times.calm;
+        let rebuilt = if is_stable { &now_away } else { &NO_NODES };
         let mut status = group.status();
         status.exclude_unready(|id| group.could_take_over(id, CAUGHT_UP));
         let unresponsive = Unresponsive {
