@@ -5,7 +5,7 @@ use fanfare_host::{Counter, Gauge, Histogram};
 /// The metrics of one broker.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// Drafts received on publish links.
+    /// Drafts (messages to be published) received on publish links.
     pub drafts: Counter,
     /// Acknowledged drafts, including duplicates.
     pub placed: Counter,
@@ -23,49 +23,56 @@ pub struct Metrics {
     pub overloaded: Counter,
     /// Drafts refused because a disk is full.
     pub storage_full: Counter,
-    /// Entries proposed, and the drafts in them.
+    /// Log entries proposed.
     pub batches: Counter,
+    /// Drafts in those entries.
     pub batched_drafts: Counter,
     /// Messages appended to ephemeral topics.
     pub ephemeral: Counter,
-    /// Runs queued for edges, and the messages in them.
+    /// Runs (batches of consecutive messages) queued for edges.
     pub runs: Counter,
+    /// Messages in those runs.
     pub run_messages: Counter,
-    /// Attachments that started live. `lagging` counts those that were ended for lagging.
+    /// Attachments (subscriptions of edges) that started receiving live messages.
     pub attached: Counter,
+    /// Attachments that were ended for lagging.
     pub lagging: Counter,
     /// Topics deleted by a command.
     pub deleted: Counter,
     /// Topics with an actor.
     pub topics: Gauge,
-    /// Members of the topics led by this node. The next two gauges are their size, and the size of
-    /// their lists and changes.
+    /// Presence members of the topics led by this node.
     pub members: Gauge,
+    /// Bytes used by those members.
     pub member_bytes: Gauge,
+    /// Bytes used by member lists and change events.
     pub member_list_bytes: Gauge,
     /// Member claims that were dropped for lack of memory.
     pub members_left_out: Counter,
-    /// Open delivery and publish links.
+    /// Open delivery links.
     pub delivery_links: Gauge,
+    /// Open publish links.
     pub publish_links: Gauge,
-    /// Confirmation rounds, and the reads that they confirmed.
+    /// Rounds in which a leader asked a majority to confirm its leadership.
     pub confirmations: Counter,
+    /// Reads that those rounds confirmed.
     pub confirmed_reads: Counter,
-    /// Requests for a position beyond the head that a majority confirmed (C17). Each indicates lost
-    /// data.
+    /// Requests for a position beyond the committed head (C17 in docs/contract.md). Each indicates
+    /// lost data.
     pub positions_ahead: Counter,
-    /// Leaderships started on this node. `leaderships_ended` counts those that ended.
+    /// Leaderships started on this node.
     pub leaderships: Counter,
+    /// Leaderships that ended on this node.
     pub leaderships_ended: Counter,
     /// Leaderships won without a handover, because the previous leader stopped responding.
     pub elections: Counter,
-    /// Trims for the node's history budget, and the messages that they dropped before their
-    /// retention rules required it (C16).
+    /// Trims for the node's history budget.
     pub budget_trims: Counter,
+    /// Messages that those trims dropped before their retention rules required it (C16).
     pub budget_trimmed: Counter,
-    /// Replicas found to differ from their shard's majority. `damaged` counts local replicas whose
-    /// retained messages were corrupted in memory.
+    /// Replicas found to differ from their shard's majority.
     pub diverged: Counter,
+    /// Local replicas whose retained messages were corrupted in memory.
     pub damaged: Counter,
     /// Actors that failed and were replaced.
     pub restarts: Counter,

@@ -76,8 +76,8 @@ pub struct BrokerOptions {
     pub shard_bytes: usize,
     /// The maximum bytes of history across all shards on this node. Default: 1 GiB.
     pub history_budget: u64,
-    /// The maximum bytes of members in the shards that this node leads. The same limit applies
-    /// separately to their lists. Default: 64 MiB.
+    /// The memory limit for presence members in the shards that this node leads. Member lists have
+    /// a separate limit of the same size. Default: 64 MiB.
     pub presence_bytes: u64,
     /// The maximum number of idempotency keys per shard. It must be the same on all nodes. Default:
     /// [`Dedup::MAX_ROWS`].

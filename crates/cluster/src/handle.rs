@@ -48,8 +48,8 @@ impl ClusterHandle {
     /// Proposes `command` to the metadata leader, with the configured timeout. The outcome may be a
     /// refusal.
     ///
-    /// The command has then been applied on the leader. To see it in [`ClusterHandle::view`], wait
-    /// for the outcome's version.
+    /// On `Ok`, the leader has applied the command. To see it in [`ClusterHandle::view`], wait for
+    /// the outcome's version.
     pub async fn propose(&self, command: &Command) -> Result<Outcome, ProposeFailed> {
         let time = self.shared.config.times.propose;
         self.shared.propose(command, time).await
@@ -177,8 +177,8 @@ impl ClusterHandle {
     /// Marks this node as draining until its next start. A draining node should lead no shards and
     /// get no new sessions.
     pub async fn drain(&self) -> Result<Outcome, ProposeFailed> {
-        // Renew the directory once more, so that any copy made during this run is detected as
-        // stale.
+        // Raise the data directory's renewal count once more, so that any copy made during this run
+        // is detected as stale.
         self.shared.renewals.want();
         let Identity {
             node, generation, ..
@@ -334,8 +334,8 @@ impl Shared {
         let cut_off = here == Err(ProposeError::NoQuorum);
         let mut leader_hint = match here {
             Err(ProposeError::NotLeader { leader }) => leader,
-            // This node may be cut off from the other voters only, and not know yet that it was
-            // deposed.
+            // This node may be a deposed leader that has lost its quorum but can still reach the
+            // new leader, so try the other nodes.
             Err(ProposeError::NoQuorum) => None,
             done => return done,
         };

@@ -252,7 +252,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_makes_the_parser_panic(text in "\\PC{0,80}") {
+        fn the_parser_never_panics_on_arbitrary_input(text in "\\PC{0,80}") {
             let _outcome = text.parse::<Cursor>();
         }
     }

@@ -38,8 +38,8 @@ pub struct Limits {
     pub(crate) drain_bodies: bool,
     /// Whether simple HTTP/1.1 requests bypass hyper.
     pub(crate) fast_path: bool,
-    /// Whether to log a warning for a connection that sends invalid data. Nodes never do, so on the
-    /// peer listener it usually means that a node's certificate was rejected.
+    /// Whether to log a warning for a connection that sends invalid data. Nodes never send invalid
+    /// data, so on the peer listener it usually means that a node's certificate was rejected.
     pub(crate) warn_of_invalid_data: bool,
 }
 
@@ -64,8 +64,8 @@ impl Limits {
             header_timeout: client.header_timeout,
             idle_timeout: client.idle_timeout,
             head_bytes: client.head_bytes,
-            // One connection may carry the whole load. A client that reaches the stream limit waits
-            // silently, whereas the service would respond with `overloaded`.
+            // Allow as many streams as connections, because a proxy may multiplex all clients on
+            // one. At a lower limit they would wait silently instead of getting `overloaded`.
             http2_streams: u32::try_from(connections).unwrap_or(u32::MAX),
             http2_resets: 1_000,
             http2_window: 256 << 10,

@@ -19,7 +19,8 @@ pub fn put(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(END);
 }
 
-/// Returns a chunk of what `put` appends, or no bytes if it appends nothing.
+/// Encodes the bytes that the given closure appends as one chunk. Returns no bytes if it appends
+/// nothing.
 pub fn of(put: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     let mut out = vec![0; HEAD];
     put(&mut out);

@@ -349,7 +349,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_the_parser_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn the_parser_never_panics_on_arbitrary_input(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             let _outcome = Parser::new(64).push(&bytes, &mut Vec::new());
         }
     }

@@ -30,7 +30,7 @@ async fn a_node_whose_seeds_point_to_another_cluster_does_not_join_it() {
 }
 
 #[tokio::test]
-async fn a_member_that_reports_no_cluster_name_leads_to_members_that_do() {
+async fn other_members_are_asked_for_the_cluster_name_if_the_seed_has_none() {
     let mut world = World::of(&THREE, 81).admitting(Admission::Open);
     world.cluster = "prod";
     let mut nodes = world.found(1).await;

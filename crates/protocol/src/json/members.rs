@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn half_an_emoji_is_a_replacement_character() {
+    fn an_unpaired_surrogate_becomes_a_replacement_character() {
         for (raw, text) in [
             (r#""see you \ud83d""#, "see you \u{fffd}"),
             (r#""\ude00\ud83d\ude00\ud83d\n""#, "\u{fffd}😀\u{fffd}\n"),

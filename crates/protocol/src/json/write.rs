@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn half_an_emoji_is_a_replacement_character() {
+    fn an_unpaired_surrogate_becomes_a_replacement_character() {
         let mended = |json: &str| {
             let mut json = json.as_bytes().to_vec();
             mend_halves(&mut json);
@@ -338,7 +338,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_the_minifier_panic(mut bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn the_minifier_never_panics_on_arbitrary_input(mut bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             put_minified(&mut Vec::new(), &bytes);
             mend_halves(&mut bytes);
         }

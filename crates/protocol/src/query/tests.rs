@@ -377,7 +377,7 @@ proptest! {
     }
 
     #[test]
-    fn no_query_makes_the_reader_panic(query in "((topic|cursor|from|limit|tag|wait)?=?[ -~é%+&]{0,6}&?){0,6}") {
+    fn the_reader_never_panics_on_arbitrary_input(query in "((topic|cursor|from|limit|tag|wait)?=?[ -~é%+&]{0,6}&?){0,6}") {
         for route in [ReadRoute::Ws, ReadRoute::Sse, ReadRoute::Tail, ReadRoute::Poll] {
             let _outcome = read(route, &query);
         }

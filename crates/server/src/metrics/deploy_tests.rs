@@ -113,7 +113,7 @@ fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
 
 /// `promtool` also checks this, if it is installed.
 #[test]
-fn the_alert_tests_expect_the_alert_texts() {
+fn expected_annotations_match_the_alert_templates() {
     for key in ["summary: ", "description: ", "do: ", "section: "] {
         let said = |page: &'static str| {
             let lines = page.lines().map(str::trim);

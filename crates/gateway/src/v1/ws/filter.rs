@@ -260,7 +260,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn the_filter_never_panics_on_arbitrary_input(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             FrameSizeFilter::new(LIMIT).push(&bytes, &mut Vec::new());
         }
     }

@@ -235,7 +235,7 @@ fn a_token_is_not_shown_by_debug() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), text in "\\{\"type\":\"(hello|subscribe|publish|ping)\"(,\"(id|topic|from|cursor|data|tags)\":[\\[\\]{}\"a1,:]{0,8}){0,4}\\}") {
+    fn the_reader_never_panics_on_arbitrary_input(bytes in prop::collection::vec(any::<u8>(), 0..200), text in "\\{\"type\":\"(hello|subscribe|publish|ping)\"(,\"(id|topic|from|cursor|data|tags)\":[\\[\\]{}\"a1,:]{0,8}){0,4}\\}") {
         let _outcome = ClientFrame::read(&bytes, &Limits::default());
         let _outcome = ClientFrame::read(text.as_bytes(), &Limits::default());
     }

@@ -311,7 +311,7 @@ proptest! {
     }
 
     #[test]
-    fn no_line_makes_the_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), text in "\\{(\"(topic|data|tags|key|ack)\":[\\[\\]{}\"a1, ]{0,8},?){0,4}\\}") {
+    fn the_reader_never_panics_on_arbitrary_input(bytes in prop::collection::vec(any::<u8>(), 0..200), text in "\\{(\"(topic|data|tags|key|ack)\":[\\[\\]{}\"a1, ]{0,8},?){0,4}\\}") {
         let _outcome = of_line(&bytes, &Limits::default());
         let _outcome = of_line(text.as_bytes(), &Limits::default());
     }

@@ -210,7 +210,7 @@ fn frames_outside_the_protocol_are_malformed() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), text in "\\{\"type\":\"(items|message|gap|ack|welcome)\"(,\"(id|topic|items|limits|data|tags)\":[\\[\\]{}\"a1,:]{0,8}){0,4}\\}") {
+    fn the_reader_never_panics_on_arbitrary_input(bytes in prop::collection::vec(any::<u8>(), 0..200), text in "\\{\"type\":\"(items|message|gap|ack|welcome)\"(,\"(id|topic|items|limits|data|tags)\":[\\[\\]{}\"a1,:]{0,8}){0,4}\\}") {
         let _outcome = ServerFrame::read(&bytes);
         let _outcome = ServerFrame::read(text.as_bytes());
     }
