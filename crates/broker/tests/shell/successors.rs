@@ -33,10 +33,7 @@ async fn a_replica_that_keeps_failing_to_start_is_replaced_without_loss() {
     })
     .await;
     assert!(RealDisk.list(&files).is_ok(), "its files stay");
-    let chain = |node: NodeId| {
-        let dump = world.nodes[&node].broker.dump(SHARD)?;
-        Some((dump.applied, dump.chain))
-    };
+    let chain = |node| world.chain(node);
     eventually("it has all entries", || {
         chain(away).is_some() && chain(away) == chain(leader)
     })

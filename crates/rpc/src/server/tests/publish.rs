@@ -30,13 +30,7 @@ async fn a_placed_draft_gets_a_receipt() {
         ..draft("news")
     };
     let receipt = publish(&public, keyed).await.unwrap();
-    assert_eq!(
-        receipt.position,
-        Some(pb::Position {
-            epoch: 7,
-            offset: 44
-        })
-    );
+    assert_eq!(receipt.position, at(44));
     assert_eq!(receipt.class(), pb::Class::Durable);
     assert_eq!(receipt.reached(), pb::Reached::Durable);
     assert_eq!(
