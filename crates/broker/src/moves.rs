@@ -1,5 +1,5 @@
-//! Derives a shard group's desired membership from the view, and judges how far its followers have
-//! caught up. `core::membership` chooses the steps.
+//! Derives a shard group's desired membership from the view, and determines how far its followers
+//! have caught up. `core::membership` chooses the steps.
 
 use std::collections::BTreeSet;
 
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_learns_catches_up_votes_and_the_old_one_leaves() {
+    fn a_new_replica_catches_up_and_becomes_a_voter_before_the_old_one_leaves() {
         let (row, me) = (row(&[1, 2, 4]), ReplicaId(1));
         let learn = next_step(&row, &status(&[1, 2, 3], &[], &[]), me);
         assert_eq!(learn, Some(Step::Learn(ReplicaId(4))));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_must_go_hands_over_first() {
+    fn a_leaving_leader_hands_over_first() {
         let (row, me) = (row(&[2, 3, 4]), ReplicaId(1));
         let near = status(&[1, 2, 3], &[4], &[(2, 0), (3, 0), (4, 0)]);
         assert_eq!(
@@ -126,7 +126,11 @@ mod tests {
         let step = next_step(&row, &all, ReplicaId(1));
         assert_eq!(step, Some(Step::HandOver(ReplicaId(2))));
         all.exclude_unready(|_| false);
-        assert_eq!(next_step(&row, &all, ReplicaId(1)), None, "nobody answers");
+        assert_eq!(
+            next_step(&row, &all, ReplicaId(1)),
+            None,
+            "no replica responds"
+        );
     }
 
     #[test]
@@ -169,12 +173,12 @@ mod tests {
         };
         assert_eq!(behind(Some(4_990))[1].1, 10);
         assert_eq!(behind(Some(4_991))[1].1, u64::MAX);
-        assert_eq!(behind(None)[1].1, u64::MAX, "not looked at before");
+        assert_eq!(behind(None)[1].1, u64::MAX, "not checked before");
         assert_eq!(behind(None)[0].1, 900, "it votes already");
     }
 
     #[test]
-    fn a_replica_is_let_go_by_a_committed_change_only() {
+    fn a_replica_is_released_only_by_a_committed_change() {
         let mut row = row(&[1, 2, 4]);
         row.leaving = vec![Replica {
             id: ReplicaId(3),
@@ -195,12 +199,12 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_has_left_when_its_group_is_of_others_only() {
+    fn a_replica_has_left_once_the_membership_excludes_it() {
         assert!(has_left(&status(&[2, 3, 4], &[], &[]), ReplicaId(1)));
         assert!(!has_left(&status(&[1, 2, 3], &[], &[]), ReplicaId(1)));
         assert!(
             !has_left(&status(&[], &[], &[]), ReplicaId(1)),
-            "it was never told of a group"
+            "it has never seen a membership"
         );
     }
 }

@@ -234,7 +234,7 @@ mod tests {
             .insert(fanfare_checker::Verdict::Lost, 1);
         assert!(
             matches!(verdict(&outcome), Err(Failure::No(_))),
-            "a broken promise wins"
+            "a broken guarantee takes precedence"
         );
     }
 }

@@ -200,7 +200,7 @@ mod tests {
         let only = left.next_entry().await.unwrap().unwrap();
         assert_eq!(only.path(), path);
         let more = left.next_entry().await.unwrap();
-        assert!(more.is_none(), "nothing is left beside it");
+        assert!(more.is_none(), "no temporary file is left");
         for spoilt in ["", "\n", "latest news\n", "C42\nnews\n"] {
             tokio::fs::write(&path, spoilt).await.unwrap();
             let loaded = CursorFile::at(Some(path.clone())).load().await;
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_bounded_and_without_a_file_nothing_is_behind() {
+    fn unsaved_progress_is_bounded_and_tracked_only_with_a_file() {
         let mut file = CursorFile::at(Some("a".into()));
         (0..BATCH).for_each(|_| file.processed());
         assert!(file.is_full());

@@ -72,7 +72,7 @@ fn reject_empty(typed: &args::SessionFilter) -> Result<(), Failure> {
     };
     match flags.iter().find(empty) {
         Some((flag, _)) => Err(Failure::Usage(format!(
-            "--{flag} is empty: name whose sessions to close"
+            "--{flag} is empty: specify which sessions to close"
         ))),
         None => Ok(()),
     }
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_a_row_that_no_name_can_break() {
+    fn a_client_name_cannot_break_its_session_row() {
         let (found, row) = found();
         let cells = found.cells(&row);
         let wanted = [

@@ -95,7 +95,7 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
         topics.push(topic);
     }
     if topics.len() > MAX_TOPICS {
-        return wrong("TOPIC: at most 1000 topics; run the command again for more");
+        return wrong("TOPIC: at most 1000 topics; split them across several commands");
     }
     let transports = args.transport.iter().map(|name| name.parse());
     let transports: Vec<Transport> = typed("--transport", transports.collect::<Result<_, _>>())?;
@@ -151,8 +151,8 @@ async fn print(
                 cursor_file.attached();
                 continue;
             }
-            // A topic that fails before it is attached is an error in the command. One that ends
-            // later is not.
+            // Fail if a topic ends before it is attached. If it ends later, print a note and
+            // continue.
             Event::TopicEnded(end) if !begun.contains(&end.topic) => {
                 return Err(refused(args, end));
             }
@@ -169,7 +169,9 @@ async fn print(
                 let after = after.as_secs_f64();
                 let why = why.to_string();
                 let why = match why.strip_prefix("http_") {
-                    Some(status) => format!("not an answer from fanfare (HTTP {status})"),
+                    Some(status) => {
+                        format!("HTTP {status} from a proxy or another server, not from fanfare")
+                    }
                     None => why,
                 };
                 output::note(&format!("{why}; reconnecting in {after:.1} s"));
@@ -269,7 +271,8 @@ fn refused(args: &Subscribe, end: TopicEnd) -> Failure {
     };
     if code.known() == Some(Code::LimitExceeded) && args.topics.len() > Edge::default().max_topics {
         return Failure::Usage(format!(
-            "TOPIC: {detail}; run the command again for more, or raise `edge.max_topics`"
+            "TOPIC: {detail}; split the topics across several commands, or raise \
+             `edge.max_topics`"
         ));
     }
     Failure::Refused {
@@ -283,7 +286,7 @@ fn stopped(args: &Subscribe, why: Stopped) -> Failure {
         Stopped::Told(told) => connection::refused(&told),
         Stopped::NoTopics => Failure::No("all topics have ended".to_owned()),
         Stopped::NoAddress(Transport::Grpc) => {
-            Failure::Usage("--grpc: the transport grpc needs an address".to_owned())
+            Failure::Usage("--transport grpc requires --grpc with an address".to_owned())
         }
         Stopped::NoAddress(_) => Failure::Usage("--url: an address is needed".to_owned()),
         Stopped::Unreachable(why) => match is_all_grpc(args) {

@@ -243,7 +243,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cursors_are_read_as_they_are_written(rows in prop::collection::btree_map(any::<u64>(), (any::<u64>(), any::<u64>()), 0..100)) {
+        fn cursors_round_trip_through_text(rows in prop::collection::btree_map(any::<u64>(), (any::<u64>(), any::<u64>()), 0..100)) {
             let mut cursor = Cursor::default();
             for (hash, (epoch, offset)) in rows {
                 cursor.set(hash, Position::new(epoch, offset));
@@ -252,7 +252,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_makes_the_parser_panic(text in "\\PC{0,80}") {
+        fn the_parser_never_panics_on_arbitrary_input(text in "\\PC{0,80}") {
             let _outcome = text.parse::<Cursor>();
         }
     }

@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(holds.admit(&"chat", next(3)), Ok(()), "another topic");
         assert_eq!(holds.admit(&"news", first(4)), Ok(()), "from the first on");
         assert_eq!(holds.admit(&"news", next(5)), Ok(()));
-        assert!(holds.admit(&"news", next(2)).is_err(), "judged once more");
+        assert!(holds.admit(&"news", next(2)).is_err(), "checked again");
         holds.note(&"news", next(5), &refusal(Code::RateLimited));
         assert!(holds.admit(&"news", next(6)).is_err());
     }
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_leaves_one_mark_of_a_topic_and_none_when_it_is_over() {
+    fn an_outage_leaves_one_mark_per_topic_and_none_afterwards() {
         let mut holds = Holds::new(1_000);
         for number in 1..100 {
             assert_eq!(holds.admit(&"news", first(number)), Ok(()));

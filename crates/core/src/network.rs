@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_hold_their_addresses() {
+    fn networks_contain_their_addresses() {
         let holds =
             |network: &str, address: &str| network.parse::<Network>().unwrap().holds(ip(address));
         assert!(holds("10.0.0.0/8", "10.255.0.1"));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_is_written_as_it_is_read() {
+    fn a_network_round_trips_through_text() {
         let all = [
             "10.0.0.0/8",
             "10.1.2.3/8",

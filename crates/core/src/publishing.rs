@@ -2,6 +2,9 @@
 //!
 //! It decides which draft goes to which leader in which run, what is resent after a redirect or a
 //! broken link, and when an outcome is unknown. The caller owns the links and looks up leaders.
+//!
+//! A draft is a message that has no position yet. A lane holds one publish stream's drafts for one
+//! shard. A run is the part of a lane that is sent to one leader, until a redirect.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -40,8 +43,8 @@ pub enum Effect {
 
 /// All drafts of an edge that are in flight.
 ///
-/// Each draft gets exactly one result. A draft that may have been proposed never fails definitely,
-/// and is resent only if it has an idempotency key.
+/// Each draft gets exactly one result. A draft that may have been proposed is never reported as
+/// [`Outcome::NotPlaced`], and is resent only if it has an idempotency key.
 #[derive(Debug, Default)]
 pub struct Publishing {
     shards: BTreeMap<ShardId, Shard>,
@@ -72,7 +75,8 @@ impl Publishing {
     /// would block all shards that the node leads.
     pub const WINDOW: usize = 2_048;
 
-    /// Submits a draft. Drafts of one stream and topic are stored in the order of these calls (C3).
+    /// Submits a draft. Drafts of one stream and topic are stored in the order of these calls (C3
+    /// in docs/contract.md).
     ///
     /// The draft gets its result no later than the first [`tick`](Self::tick) at or after
     /// `deadline`. If `in_order` is set, it is refused when the previous draft of its topic is
@@ -151,7 +155,7 @@ impl Publishing {
             if let Err(refusal) = lane.holds.admit(&flight.draft.topic, turn) {
                 self.finish(ticket, shard, stream, |flight| {
                     Err(match flight.maybe_stored {
-                        true => unknown("an earlier attempt got no answer"),
+                        true => unknown("an earlier attempt got no response"),
                         false => refusal,
                     })
                 });
@@ -221,9 +225,9 @@ impl Publishing {
                 row.failures = if current { 0 } else { row.failures };
                 self.finish(ticket, shard, stream, |flight| {
                     Err(match (flight.maybe_stored, refusal.outcome) {
-                        (true, _) => {
-                            unknown("an earlier attempt got no answer, and a later one was refused")
-                        }
+                        (true, _) => unknown(
+                            "an earlier attempt got no response, and a later one was refused",
+                        ),
                         (false, Outcome::None) => refusal.as_publish(),
                         (false, Outcome::NotPlaced | Outcome::Unknown) => refusal,
                     })
@@ -285,9 +289,12 @@ impl Publishing {
         while let Some(&(_, ticket, shard, stream)) = self.deadlines.first() {
             self.finish(ticket, shard, stream, |flight| {
                 Err(if flight.maybe_proposed() {
-                    unknown("the node stopped before the answer came")
+                    unknown("the node stopped before the response arrived")
                 } else {
-                    Refusal::for_publish(Code::Draining, "the node stopped before it was sent")
+                    Refusal::for_publish(
+                        Code::Draining,
+                        "the node stopped before sending the message",
+                    )
                 })
             });
         }
@@ -360,7 +367,7 @@ impl Publishing {
         let led = matches!(row.leader_state, LeaderState::Known(_));
         self.finish(ticket, shard, stream, |flight| {
             Err(if flight.maybe_proposed() {
-                unknown("no answer came in time")
+                unknown("timed out waiting for a response")
             } else if led {
                 Refusal::for_publish(Code::DeadlineExceeded, "timed out before it was sent")
             } else {

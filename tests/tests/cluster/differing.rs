@@ -11,7 +11,7 @@ use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 
 #[test]
-fn a_replica_with_another_state_is_found_by_what_nodes_tell_each_other() -> Result<()> {
+fn a_diverged_replica_is_detected_through_heartbeats() -> Result<()> {
     let left = AtomicU32::new(5);
     let spoils = move |_, _, state: &mut Shard| {
         // Once, after a few entries, apply an entry that is not in the log.
@@ -33,7 +33,7 @@ fn a_replica_with_another_state_is_found_by_what_nodes_tell_each_other() -> Resu
     Cluster::run_with(setup, async |cluster| {
         cluster.publish(0, "news", 1..=50).await?;
         until(
-            "somebody to tell of it",
+            "a node to report the divergence",
             Duration::from_secs(60),
             || async {
                 let mut found = 0.0;
@@ -44,7 +44,7 @@ fn a_replica_with_another_state_is_found_by_what_nodes_tell_each_other() -> Resu
                         .get("fanfare_replicas_diverged_total")
                         .unwrap_or(&0.0);
                 }
-                ensure!(found > 0.0, "nobody does");
+                ensure!(found > 0.0, "no node reports it");
                 Ok(())
             },
         )

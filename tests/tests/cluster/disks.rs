@@ -58,7 +58,7 @@ async fn publish(cluster: &Cluster, at: usize, topic: &str) -> Result<http::Answ
 }
 
 #[test]
-fn a_leader_whose_disk_is_full_gives_its_shards_away_and_takes_them_when_it_has_room() -> Result<()>
+fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_space() -> Result<()>
 {
     story(async |cluster, faults| {
         let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
@@ -68,7 +68,7 @@ fn a_leader_whose_disk_is_full_gives_its_shards_away_and_takes_them_when_it_has_
         traffic.fault("full disk", "leader");
         faults[leader].set_space(full());
         cluster.new_leader_of("load.0", leader).await?;
-        until("the node to be told as full", SOON, || async {
+        until("the node to be reported as full", SOON, || async {
             let count = full_nodes(cluster).await?;
             ensure!(count == 1, "{count} are full");
             let ready = http::get(cluster.ops(leader), "/readyz").await?;
@@ -76,10 +76,10 @@ fn a_leader_whose_disk_is_full_gives_its_shards_away_and_takes_them_when_it_has_
             Ok(())
         })
         .await?;
-        // The others go on.
+        // The other nodes keep accepting messages.
         traffic.acks(200, SOON).await?;
         faults[leader].set_space(None);
-        until("room again", SOON, || async {
+        until("free space again", SOON, || async {
             let ready = http::get(cluster.ops(leader), "/readyz").await?;
             ensure!(ready.status.is_success(), "{}", ready.text());
             Ok(())
@@ -93,7 +93,7 @@ fn a_leader_whose_disk_is_full_gives_its_shards_away_and_takes_them_when_it_has_
 }
 
 async fn refused_for_certain(cluster: &Cluster, at: usize) -> Result<()> {
-    until("a refusal for certain", SOON, || async {
+    until("a definite refusal", SOON, || async {
         let answer = publish(cluster, at, "news").await?;
         let (status, text) = (answer.status, answer.text());
         let full = status.as_u16() == 507 && text.contains("storage_full");
@@ -104,7 +104,7 @@ async fn refused_for_certain(cluster: &Cluster, at: usize) -> Result<()> {
 }
 
 #[test]
-fn on_three_full_disks_every_publish_is_refused_for_certain_until_there_is_room() -> Result<()> {
+fn with_three_full_disks_every_publish_fails_definitely_until_space_is_freed() -> Result<()> {
     story(async |cluster, faults| {
         cluster.publish(0, "news", 1..=5).await?;
         for disk in faults {
@@ -130,7 +130,7 @@ fn on_three_full_disks_every_publish_is_refused_for_certain_until_there_is_room(
         for disk in faults {
             disk.set_space(None);
         }
-        until("publishing to heal", SOON, || async {
+        until("publishing to recover", SOON, || async {
             let answer = publish(cluster, 2, "news").await?;
             ensure!(answer.status.is_success(), "{}", answer.text());
             Ok(())
@@ -185,7 +185,7 @@ fn node_named(view: &pb::ClusterView, at: usize) -> Result<u64> {
 }
 
 #[test]
-fn bad_bytes_cost_one_replica_which_is_made_anew_under_a_fresh_id() -> Result<()> {
+fn corruption_loses_one_replica_which_is_rebuilt_under_a_new_id() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let body = "a rather long message that rots on one of three disks";
         for _ in 0..3 {
@@ -218,7 +218,7 @@ fn bad_bytes_cost_one_replica_which_is_made_anew_under_a_fresh_id() -> Result<()
             ensure!(row.replicas.iter().all(|r| r.id != old), "{row:?}");
             for other in 0..u32::try_from(view.shards.len())? {
                 let same = replica_of(&view, other, node)? == replica_of(&before, other, node)?;
-                ensure!(same || other == shard, "shard {other} was made anew, too");
+                ensure!(same || other == shard, "shard {other} was rebuilt too");
             }
             Ok(())
         })
@@ -232,7 +232,7 @@ fn bad_bytes_cost_one_replica_which_is_made_anew_under_a_fresh_id() -> Result<()
 }
 
 #[test]
-fn bytes_that_rot_under_a_running_leader_cost_nothing() -> Result<()> {
+fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let body = "a rather long message that rots while its leader runs";
         cluster.publish(0, "rot", 1..=1).await?;
@@ -275,7 +275,7 @@ fn bytes_that_rot_under_a_running_leader_cost_nothing() -> Result<()> {
         })
         .await?;
         let after = replica_of(&cluster.view().await?, shard, node)?;
-        ensure!(after == old, "replica {old} was given up for {after}");
+        ensure!(after == old, "replica {old} was replaced by {after}");
         for at in 0..3 {
             cluster.head(at, "rot", 4).await?;
         }
@@ -315,8 +315,8 @@ fn a_truncated_log_refuses_to_start_and_nothing_is_touched() -> Result<()> {
             why.contains("cluster replace") && why.contains("doctor"),
             "{why}"
         );
-        ensure!(listing(&data)? == before, "files came or went");
-        // The others serve.
+        ensure!(listing(&data)? == before, "files were created or deleted");
+        // The other nodes keep serving.
         cluster.publish(0, "news", 21..=30).await?;
         cluster.head(1, "news", 30).await
     })
@@ -338,7 +338,7 @@ fn listing(dir: &Path) -> Result<Vec<(PathBuf, u64)>> {
 }
 
 #[test]
-fn a_wiped_disk_says_data_loss_and_what_to_do() -> Result<()> {
+fn a_wiped_disk_is_reported_as_data_loss_with_advice() -> Result<()> {
     Cluster::run(3, async |cluster| {
         cluster.publish(0, "news", 1..=5).await?;
         cluster.kill(2).await?;

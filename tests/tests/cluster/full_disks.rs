@@ -40,7 +40,7 @@ async fn fill(cluster: &Cluster, disks: &[&Faults], full: bool, count: usize) ->
             total: 1 << 40,
         }));
     }
-    until("the disks to be known as they are", SOON, || async {
+    until("the state of the disks to be reported", SOON, || async {
         let view = cluster.view().await?;
         let known = view.nodes.iter().filter(|node| node.full).count();
         ensure!(known == count, "{known} are full");
@@ -110,7 +110,7 @@ async fn reads(cluster: &Cluster, at: usize, wanted: &[String]) -> Result<()> {
 }
 
 #[test]
-fn a_follower_with_a_full_disk_is_done_without_and_catches_up_when_it_has_room() -> Result<()> {
+fn a_follower_with_a_full_disk_is_bypassed_and_catches_up_with_free_space() -> Result<()> {
     story(async |cluster, faults| {
         let mut all = Vec::new();
         let mut say = |n: u64| {
@@ -130,7 +130,7 @@ fn a_follower_with_a_full_disk_is_done_without_and_catches_up_when_it_has_room()
             if !has(&cluster.data(2), &body)? {
                 break body;
             }
-            ensure!(n < 100, "the full disk takes everything");
+            ensure!(n < 100, "the full disk accepts everything");
         };
         for n in n..n + 5 {
             let at = usize::try_from(n % 3)?;
@@ -138,7 +138,7 @@ fn a_follower_with_a_full_disk_is_done_without_and_catches_up_when_it_has_room()
         }
         ensure!(
             !has(&cluster.data(2), &missing)?,
-            "a full disk took {missing}"
+            "a full disk accepted {missing}"
         );
         fill(cluster, &[&faults[2]], false, 0).await?;
         until("the follower to catch up", SOON, || async {
@@ -156,7 +156,7 @@ fn a_follower_with_a_full_disk_is_done_without_and_catches_up_when_it_has_room()
 }
 
 #[test]
-fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_for_certain() -> Result<()> {
+fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> Result<()> {
     story(async |cluster, faults| {
         let all = ["said-001.", "said-002."].map(str::to_owned);
         for body in &all {
@@ -164,7 +164,7 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_for_certain() -
         }
         let followers = [&faults[1], &faults[2]];
         fill(cluster, &followers, true, 2).await?;
-        until("refusals for certain at every node", SOON, || async {
+        until("definite refusals at every node", SOON, || async {
             for at in 0..3 {
                 let plain = publish(cluster, at, "unsure").await?;
                 let keyed = publish_keyed(cluster, at, "unsure-keyed").await?;

@@ -52,7 +52,7 @@ pub fn holds(shard: &pb::Shard, node: u64) -> bool {
 /// Retries a removal until it is accepted. It is rejected during an election, which might need the
 /// node.
 async fn removed(cluster: &Cluster, at: usize, change: &pb::RemoveNodeRequest) -> Result<()> {
-    wait::until("the removal to be taken up", SOON, || async {
+    wait::until("the removal to be accepted", SOON, || async {
         let mut admin = admin(cluster, at).await?;
         admin.remove_node(change.clone()).await?;
         Ok::<_, anyhow::Error>(())
@@ -115,7 +115,7 @@ fn stored(data: &Path) -> Result<BTreeSet<String>> {
 }
 
 #[test]
-fn a_node_joins_and_another_is_removed_and_nobody_notices() -> Result<()> {
+fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
     Cluster::run_with(setup(4), async |cluster| {
         let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
         let traffic = Traffic::start(&plan(), &nodes).await?;
@@ -184,7 +184,7 @@ fn a_node_joins_and_another_is_removed_and_nobody_notices() -> Result<()> {
 }
 
 #[test]
-fn a_dead_node_is_removed_and_its_replicas_are_made_anew() -> Result<()> {
+fn a_dead_node_is_removed_and_its_replicas_are_rebuilt() -> Result<()> {
     Cluster::run_with(setup(4), async |cluster| {
         cluster.start_node(3).await?;
         settled(cluster, 0, "n4").await?;
@@ -216,11 +216,11 @@ fn a_dead_node_is_removed_and_its_replicas_are_made_anew() -> Result<()> {
 }
 
 #[test]
-fn what_would_hurt_is_refused_and_says_why() -> Result<()> {
+fn unsafe_changes_are_refused_with_a_reason() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let refused = async |change: pb::RemoveNodeRequest| -> Result<String> {
             let answer = admin(cluster, 0).await?.remove_node(change).await;
-            let status = answer.err().context("it was done")?;
+            let status = answer.err().context("the change was accepted")?;
             Ok(status.message().to_owned())
         };
         let remove = |node: &str| pb::RemoveNodeRequest {
@@ -235,7 +235,7 @@ fn what_would_hurt_is_refused_and_says_why() -> Result<()> {
         cluster.kill(2).await?;
         until(cluster, 0, "the loss to be noticed", |view| {
             let alive = view.nodes.iter().filter(|node| node.alive).count();
-            ensure!(alive == 2, "{alive} are heard");
+            ensure!(alive == 2, "{alive} are alive");
             Ok(())
         })
         .await?;
@@ -250,7 +250,10 @@ fn what_would_hurt_is_refused_and_says_why() -> Result<()> {
             node: "n2".to_owned(),
         };
         let drained = admin(cluster, 0).await?.drain_node(drain).await;
-        ensure!(drained.is_err(), "a drain that would end in a closed shard");
+        ensure!(
+            drained.is_err(),
+            "a drain that would make a shard unavailable"
+        );
 
         // The dead node can be removed, because the others are a majority.
         let dead = pb::RemoveNodeRequest {

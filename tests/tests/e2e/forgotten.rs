@@ -34,7 +34,7 @@ async fn next(session: &mut Session) -> Result<(String, u64)> {
 }
 
 #[test]
-fn a_reader_of_a_forgotten_topic_is_told_the_truth_and_hears_what_comes() -> Result<()> {
+fn a_reader_of_a_forgotten_topic_gets_a_correct_result_and_later_messages() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let second = Some(prost_types::Duration {
             seconds: 1,
@@ -88,7 +88,9 @@ fn a_reader_of_a_forgotten_topic_is_told_the_truth_and_hears_what_comes() -> Res
             let next = next(&mut all).await.with_context(of)?;
             ensure!(next == ("4".to_owned(), 4), "{transport}: {next:?}");
         }
-        let next = next(&mut stays).await.context("who stayed")?;
+        let next = next(&mut stays)
+            .await
+            .context("the subscriber that stayed")?;
         ensure!(next == ("4".to_owned(), 4), "{next:?}");
         Ok(())
     })

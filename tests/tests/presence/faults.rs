@@ -42,14 +42,13 @@ fn with_people(
 }
 
 #[test]
-fn the_death_of_the_leader_and_a_third_of_the_connections_takes_only_those_who_stay_away()
--> Result<()> {
+fn losing_the_leader_and_a_third_of_the_connections_removes_only_absent_members() -> Result<()> {
     with_people(300, async |cluster, mut people, follower| {
         let shard = MEMBERS.parse::<TopicName>()?.shard(SHARDS);
         let leader = cluster.leader_of(shard.0).await?;
         cluster.nodes[leader].kill()?;
         let killed = Instant::now();
-        // Ten of its people do not come back.
+        // Ten of its members do not reconnect.
         let away: Vec<usize> = (leader..300).step_by(3).take(10).collect();
         for n in away.iter().rev() {
             people.remove(*n);
@@ -77,7 +76,7 @@ fn the_death_of_the_leader_and_a_third_of_the_connections_takes_only_those_who_s
 }
 
 #[test]
-fn nobody_comes_or_goes_while_all_nodes_restart_in_turn() -> Result<()> {
+fn a_rolling_restart_causes_no_joins_or_leaves() -> Result<()> {
     with_people(60, async |cluster, mut people, follower| {
         for at in 0..3 {
             cluster.nodes[at].signal("TERM")?;

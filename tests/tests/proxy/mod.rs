@@ -144,7 +144,7 @@ impl Drop for Killed {
 }
 
 #[test]
-fn a_node_killed_behind_the_proxy_costs_nobody_a_message() -> Result<()> {
+fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
     story(|mut cluster, nginx| async move {
         let plan = Plan {
             rate: 150,
@@ -160,7 +160,7 @@ fn a_node_killed_behind_the_proxy_costs_nobody_a_message() -> Result<()> {
             let metrics = http::get(&node.ops, "/metrics").await?;
             let served = http::metrics(&metrics.text());
             let sessions = served.get("fanfare_sessions").copied().unwrap_or_default();
-            ensure!(sessions > 0.0, "the proxy sent nobody to {}", node.name);
+            ensure!(sessions > 0.0, "the proxy sent no client to {}", node.name);
         }
         let victim = cluster.nodes.last_mut().context("no node")?;
         traffic.fault("kill", &victim.name);
@@ -195,14 +195,14 @@ fn a_node_killed_behind_the_proxy_costs_nobody_a_message() -> Result<()> {
         );
         ensure!(
             resumed > 0,
-            "nobody had to resume: was the node behind the proxy?"
+            "no client had to resume: was the node behind the proxy?"
         );
         Ok(())
     })
 }
 
 #[test]
-fn a_node_stopped_in_order_behind_the_proxy_fails_no_poll() -> Result<()> {
+fn a_graceful_stop_behind_the_proxy_fails_no_poll() -> Result<()> {
     story(|mut cluster, nginx| async move {
         http::publish(&nginx.endpoint.edge, "news", "before").await?;
         let begin = Begin::From("earliest".to_owned());
@@ -222,11 +222,11 @@ fn a_node_stopped_in_order_behind_the_proxy_fails_no_poll() -> Result<()> {
             }
         };
         let code = tokio::select! { biased;
-            failed = polled => { let failed: Result<()> = failed; failed?; bail!("polled for ever") }
+            failed = polled => { let failed: Result<()> = failed; failed?; bail!("polling never ended") }
             code = stopping.exited(SOON) => code?,
         };
         ensure!(code == Some(0), "exit code {code:?}");
-        ensure!(polls > 0, "it was gone before anybody polled");
+        ensure!(polls > 0, "the node stopped before the first poll");
 
         // Clients of that node are told to reconnect, and continue through the proxy.
         http::publish(&nginx.endpoint.edge, "news", "after").await?;
@@ -251,7 +251,7 @@ fn a_node_stopped_in_order_behind_the_proxy_fails_no_poll() -> Result<()> {
 }
 
 #[test]
-fn what_is_wrong_with_a_proxy_is_found_and_the_directive_named() -> Result<()> {
+fn a_proxy_misconfiguration_is_found_and_its_directive_named() -> Result<()> {
     let spoil = |shipped: String| {
         shipped
             .replace(
@@ -281,7 +281,10 @@ fn what_is_wrong_with_a_proxy_is_found_and_the_directive_named() -> Result<()> {
             let found = found.with_context(|| format!("no {fault} in {said}"))?;
             let advice = found["do"].to_string();
             ensure!(advice.contains(directive), "{fault}: {advice}");
-            ensure!(!advice.contains("Caddy"), "nginx said its name: {advice}");
+            ensure!(
+                !advice.contains("Caddy"),
+                "nginx identified itself: {advice}"
+            );
         }
         Ok(())
     })

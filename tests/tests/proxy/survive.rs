@@ -50,7 +50,7 @@ async fn survive(cluster: &mut Processes, edge: &str) -> Result<()> {
         wrong = async { tokio::try_join!(photos(edge, true), waits(edge, &never, true), cuts(edge)) } => {
             wrong?;
         }
-        served = others(edge, ROUNDS) => served.context("while all nodes live")?,
+        served = others(edge, ROUNDS) => served.context("while all nodes are up")?,
     }
     cluster.nodes.last_mut().context("no node")?.kill()?;
     tokio::select! { biased;
@@ -137,24 +137,24 @@ async fn others(edge: &str, rounds: usize) -> Result<()> {
 /// proxy.
 fn of_a_node(answer: &Answer) -> Result<()> {
     if answer.header("fanfare-request-id").is_empty() {
-        bail!("the proxy answered {}: {}", answer.status, answer.text());
+        bail!("the proxy returned {}: {}", answer.status, answer.text());
     }
     Ok(())
 }
 
 #[test]
-fn behind_nginx_one_clients_mistake_is_nobody_elses() -> Result<()> {
+fn behind_nginx_an_error_of_one_client_affects_no_other() -> Result<()> {
     let start = async |nodes: &[Node]| Nginx::start(nodes, |shipped| shipped).await;
     story("nginx", start, |nginx| &nginx.endpoint.edge, Nginx::log)
 }
 
 #[test]
-fn behind_caddy_one_clients_mistake_is_nobody_elses() -> Result<()> {
+fn behind_caddy_an_error_of_one_client_affects_no_other() -> Result<()> {
     story("caddy", Running::caddy, |caddy| &caddy.edge, Running::log)
 }
 
 #[test]
-fn behind_haproxy_one_clients_mistake_is_nobody_elses() -> Result<()> {
+fn behind_haproxy_an_error_of_one_client_affects_no_other() -> Result<()> {
     story(
         "haproxy",
         Running::haproxy,

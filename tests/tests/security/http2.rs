@@ -60,7 +60,7 @@ impl Frames {
 /// The bytes that a client sends.
 struct Speech<'a> {
     begin: &'a [u8],
-    /// What it repeats, and how often.
+    /// The bytes to repeat, and the number of repetitions.
     again: &'a [u8],
     times: usize,
     end: &'a [u8],
@@ -124,7 +124,7 @@ fn once(all: &[u8]) -> Speech<'_> {
 }
 
 #[test]
-fn s33_streams_that_are_begun_and_cut_leave_nothing() -> Result<()> {
+fn s33_streams_that_are_opened_and_reset_leak_nothing() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let end = END_STREAM | END_HEADERS;
@@ -150,9 +150,9 @@ fn s33_streams_that_are_begun_and_cut_leave_nothing() -> Result<()> {
             served?;
             let heard = heard?;
             let ended = heard.of(GOAWAY).count() + heard.of(HEADERS).count();
-            ensure!(ended > 0, "{path}: neither an answer nor a GOAWAY");
+            ensure!(ended > 0, "{path}: neither a response nor a GOAWAY");
         }
-        until("nobody is left", SOON, || async {
+        until("no session is left", SOON, || async {
             let text = http::get(cluster.ops(0), "/metrics").await?.text();
             let sessions = http::metrics(&text).get("fanfare_sessions").copied();
             ensure!(sessions.context("no such metric")? == 0.0, "{sessions:?}");
@@ -163,7 +163,7 @@ fn s33_streams_that_are_begun_and_cut_leave_nothing() -> Result<()> {
 }
 
 #[test]
-fn s34_headers_without_end_are_cut() -> Result<()> {
+fn s34_endless_headers_are_rejected() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let begin = frame(HEADERS, END_STREAM, 1, &head(0x82, "/"));
@@ -199,7 +199,7 @@ fn s34_headers_without_end_are_cut() -> Result<()> {
             // Its first field is the status; 0x88 is 200.
             ensure!(
                 !answers.into_iter().any(|first| first == Some(0x88)),
-                "it was taken"
+                "it was accepted"
             );
             Ok(())
         })
@@ -219,7 +219,7 @@ fn leb(mut value: usize) -> Vec<u8> {
 }
 
 #[test]
-fn s35_frames_that_say_nothing_cost_nothing() -> Result<()> {
+fn s35_empty_frames_use_no_resources() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let open = frame(

@@ -59,7 +59,7 @@ async fn stream(
 }
 
 #[test]
-fn s46_sessions_have_bounds_and_one_leaves_and_one_enters() -> Result<()> {
+fn s46_sessions_are_limited_and_a_freed_slot_is_reused() -> Result<()> {
     let setup = behind_a_proxy(Edge {
         max_sessions: 5,
         per_ip: PerIp {
@@ -98,7 +98,7 @@ fn s46_sessions_have_bounds_and_one_leaves_and_one_enters() -> Result<()> {
         let _fifth = open("192.0.2.5", None).await?;
         let refused = stream(cluster, "192.0.2.6", None).await?.err();
         ensure!(refused.as_deref() == Some("overloaded"), "{refused:?}");
-        until("an answer to the operator", SOON, || async {
+        until("a response to the operator", SOON, || async {
             ensure!(http::get(cluster.ops(0), "/readyz").await?.status == 200);
             Ok(())
         })
@@ -118,7 +118,7 @@ fn s46_sessions_have_bounds_and_one_leaves_and_one_enters() -> Result<()> {
 }
 
 #[test]
-fn s46_a_subject_is_known_by_hello_and_by_refresh_too() -> Result<()> {
+fn s46_the_subject_limit_applies_to_hello_and_refresh() -> Result<()> {
     let mut setup = setup(1);
     setup.edge.per_subject.sessions = 1;
     Cluster::run_with(setup, async |cluster| {
@@ -141,7 +141,7 @@ fn s46_a_subject_is_known_by_hello_and_by_refresh_too() -> Result<()> {
         third.send(&refresh).await?;
         ensure!(third.frame().await?["code"] == "rate_limited");
         first.close().await?;
-        until("her place", SOON, || async {
+        until("her session slot", SOON, || async {
             let mut next = Ws::open(edge, "").await?;
             next.send(&json!({ "type": "hello", "token": anna }))
                 .await?;
@@ -152,7 +152,7 @@ fn s46_a_subject_is_known_by_hello_and_by_refresh_too() -> Result<()> {
         .await?;
         // The session continued anonymously, and may now authenticate as her.
         let third = Mutex::new(third);
-        until("her place again", SOON, || async {
+        until("her session slot again", SOON, || async {
             let mut third = third.lock().await;
             third.send(&refresh).await?;
             let said = third.frame().await?;
@@ -177,7 +177,7 @@ async fn until_refused(cluster: &Cluster, address: impl Fn(u64) -> String) -> Re
         }
         ensure!(answer.status == 200, "{}", answer.text());
     }
-    anyhow::bail!("{MANY} requests, and none was too many")
+    anyhow::bail!("none of {MANY} requests was rate limited")
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn s47_an_address_is_the_one_that_a_trusted_proxy_has_seen() -> Result<()> {
 }
 
 #[test]
-fn s46_connections_of_an_address_have_a_bound() -> Result<()> {
+fn s46_connections_per_address_are_limited() -> Result<()> {
     let mut setup = setup(1);
     setup.edge.trusted_proxies = vec!["10.0.0.0/8".to_owned()];
     setup.edge.per_ip.connections = 3;
@@ -226,8 +226,8 @@ fn s46_connections_of_an_address_have_a_bound() -> Result<()> {
         for _ in 0..3 {
             held.push(until("a connection", SOON, open).await?);
         }
-        ensure!(open().await.is_err(), "one more than may be");
-        until("an answer to the operator", SOON, || async {
+        ensure!(open().await.is_err(), "one above the limit");
+        until("a response to the operator", SOON, || async {
             ensure!(http::get(cluster.ops(0), "/readyz").await?.status == 200);
             Ok(())
         })
@@ -257,7 +257,7 @@ fn s49_what_a_subject_publishes_too_fast_is_refused_and_never_delivered() -> Res
                 200 => acked += 1,
                 _ => break answer,
             }
-            ensure!(acked < MANY, "none was too many");
+            ensure!(acked < MANY, "none was rate limited");
         };
         ensure!(code(&refused)? == "rate_limited", "{}", refused.text());
         ensure!(refused.json()?["outcome"] == "not_placed");
@@ -274,7 +274,7 @@ fn s49_what_a_subject_publishes_too_fast_is_refused_and_never_delivered() -> Res
 }
 
 #[test]
-fn s08_before_welcome_a_frame_is_small() -> Result<()> {
+fn s08_frames_before_welcome_have_a_small_limit() -> Result<()> {
     closed(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let large = "x".repeat(33 << 10);
@@ -306,7 +306,7 @@ fn s08_before_welcome_a_frame_is_small() -> Result<()> {
 }
 
 #[test]
-fn who_may_not_read_a_topic_of_the_url_is_not_welcomed() -> Result<()> {
+fn a_forbidden_topic_in_the_url_prevents_the_welcome() -> Result<()> {
     closed(1, async |cluster| {
         let query = "topic=public.news&topic=orders.new";
         let mut ws = Ws::open(&cluster.node(0).edge, query).await?;
@@ -320,7 +320,7 @@ fn who_may_not_read_a_topic_of_the_url_is_not_welcomed() -> Result<()> {
 }
 
 #[test]
-fn s39_a_flood_of_frames_that_say_nothing_ends_the_session() -> Result<()> {
+fn s39_a_flood_of_empty_frames_ends_the_session() -> Result<()> {
     closed(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         // Pings, then fragments of a message that never completes, all with a zero mask.
@@ -362,7 +362,7 @@ fn s39_a_flood_of_frames_that_say_nothing_ends_the_session() -> Result<()> {
 }
 
 #[test]
-fn what_is_published_after_a_login_is_counted_as_its_subjects() -> Result<()> {
+fn publishes_after_a_login_count_towards_the_subject() -> Result<()> {
     // The node is open, so that the client can publish before it sends a token.
     let mut setup = setup(1);
     setup.closed = false;
@@ -400,7 +400,7 @@ fn what_is_published_after_a_login_is_counted_as_its_subjects() -> Result<()> {
 }
 
 #[test]
-fn s07_who_tries_tokens_is_told_to_stop_and_others_are_served() -> Result<()> {
+fn s07_token_guessing_is_rate_limited_and_others_are_served() -> Result<()> {
     let setup = behind_a_proxy(Edge {
         per_ip: PerIp {
             requests: 1,
@@ -426,6 +426,6 @@ fn s07_who_tries_tokens_is_told_to_stop_and_others_are_served() -> Result<()> {
             }
             ensure!(answer.status == 401, "{}", answer.text());
         }
-        anyhow::bail!("{MANY} tokens, and none was too many")
+        anyhow::bail!("none of {MANY} tokens was rate limited")
     })
 }

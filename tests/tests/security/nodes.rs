@@ -76,7 +76,7 @@ async fn plainly(at: &str, path: &str, message: &[u8]) -> Result<String> {
 }
 
 #[test]
-fn nodes_with_certificates_are_a_cluster_and_let_in_whoever_has_one() -> Result<()> {
+fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> Result<()> {
     told(async {
         let dir = tempfile::tempdir()?;
         let names = ["n1", "n2", "n3", "n4"];
@@ -106,7 +106,7 @@ fn nodes_with_certificates_are_a_cluster_and_let_in_whoever_has_one() -> Result<
 
 /// Waits until a node reports that it finds no cluster, and returns its log.
 async fn alone(node: &Process) -> Result<String> {
-    until("a word of it", SOON, || async {
+    until("a log line about it", SOON, || async {
         let answer = http::get(&node.ops, "/readyz").await?;
         ensure!(answer.status == 503, "{}", answer.text());
         let log = std::fs::read_to_string(node.log())?;
@@ -139,7 +139,7 @@ fn s61_a_node_with_the_certificate_of_another_does_not_start() -> Result<()> {
 }
 
 #[test]
-fn s62_who_proves_nothing_is_no_node_whatever_token_he_has() -> Result<()> {
+fn s62_a_caller_without_node_credentials_is_refused_whatever_its_token() -> Result<()> {
     told(async {
         let dir = tempfile::tempdir()?;
         let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
@@ -163,7 +163,7 @@ fn s62_who_proves_nothing_is_no_node_whatever_token_he_has() -> Result<()> {
 }
 
 #[test]
-fn s64_what_nodes_ask_each_other_is_served_to_them_alone() -> Result<()> {
+fn s64_peer_calls_are_served_only_to_nodes() -> Result<()> {
     told(async {
         let dir = tempfile::tempdir()?;
         let cluster = Processes::single(dir.path()).await?;
@@ -171,7 +171,7 @@ fn s64_what_nodes_ask_each_other_is_served_to_them_alone() -> Result<()> {
         let identify = "/fanfare.peer.v1.Members/Identify";
         ensure!(
             plainly(&node.peer, identify, b"").await? == "0",
-            "nodes are answered"
+            "nodes get a response"
         );
         for path in [
             identify,
@@ -211,7 +211,7 @@ fn s65_a_message_that_is_too_large_for_nodes_changes_nothing() -> Result<()> {
 }
 
 #[test]
-fn a_closed_node_that_is_left_alone_lets_its_cluster_be_repaired() -> Result<()> {
+fn a_secured_node_that_is_left_alone_can_repair_its_cluster() -> Result<()> {
     told(async {
         let dir = tempfile::tempdir()?;
         let mut cluster = Processes::start(3, dir.path(), 4).await?;
@@ -263,10 +263,11 @@ fn a_node_with_another_secret_is_named() -> Result<()> {
             command.env("FANFARE_GRPC", &endpoint);
             say(command, "fanfare cluster status", SOON).await
         };
-        until("what is remarked", SOON, || async {
+        until("the warning", SOON, || async {
             let said = status().await?;
             ensure!(
-                said.stdout.contains("n1: accepts other clients than n2"),
+                said.stdout
+                    .contains("n1: accepts different clients than n2"),
                 "{said}"
             );
             Ok(())
@@ -276,9 +277,9 @@ fn a_node_with_another_secret_is_named() -> Result<()> {
         cluster.nodes[1].env("FANFARE_AUTH__SECRET", SECRET.as_ref());
         cluster.nodes[1].start()?;
         cluster.ready().await?;
-        until("nothing to remark", SOON, || async {
+        until("no warning", SOON, || async {
             let said = status().await?;
-            ensure!(!said.stdout.contains("other clients"), "{said}");
+            ensure!(!said.stdout.contains("different clients"), "{said}");
             Ok(())
         })
         .await

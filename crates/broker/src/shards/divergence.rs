@@ -44,7 +44,7 @@ pub(super) struct DivergenceTracker {
 }
 
 impl DivergenceTracker {
-    /// Returns `false` if another replica of the shard was given up recently.
+    /// Returns `false` if another replica of the shard was marked as lost recently.
     fn may_give_up(&mut self, shard: ShardId, replica: ReplicaId, now: Duration) -> bool {
         self.given_up
             .retain(|_, (_, since)| now.saturating_sub(*since) < REBUILD_COOLDOWN);
@@ -151,7 +151,7 @@ impl State {
         }
         tracing::error!(
             %shard, replica = %id, topic = topic.map(TopicName::as_str),
-            "the memory of a message was damaged: the replica restarts from its disk"
+            "a message was corrupted in memory: the replica restarts from its disk"
         );
         self.shared.deps.metrics.damaged.inc();
         self.on_ended(shard, id, me);

@@ -75,7 +75,7 @@ async fn a_waiting_edge_gets_the_first_messages_of_topics_that_retain_one() {
 }
 
 #[tokio::test]
-async fn an_attachment_behind_is_caught_up_or_sent_to_pages() {
+async fn a_lagging_attachment_is_caught_up_or_told_to_read_pages() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let first = alice.place(draft("news", "0")).await.position.unwrap();
@@ -84,7 +84,7 @@ async fn an_attachment_behind_is_caught_up_or_sent_to_pages() {
     }
     let mut edge = Edge::of(&world.node(1).peer);
     let Live::Yes(run) = edge.attach("news", Some(first)).await.live else {
-        panic!("ten messages behind is near enough");
+        panic!("ten messages behind is close enough to catch up");
     };
     assert_eq!((run.after, texts(&run).len()), (first, 10));
     for n in 0..300 {
@@ -106,7 +106,7 @@ async fn a_waiting_edge_gets_a_new_topic_from_its_first_message() {
     assert_eq!(
         world.node(1).broker.metrics().topics.get(),
         0,
-        "waiting makes no actor"
+        "waiting starts no actor"
     );
     let mut alice = Publisher::of(&world.node(1).peer);
     for text in ["first", "second"] {
@@ -124,7 +124,7 @@ async fn a_waiting_edge_gets_a_new_topic_from_its_first_message() {
 }
 
 #[tokio::test]
-async fn deleting_a_topic_ends_its_attachments_and_those_who_wait_again_get_the_next() {
+async fn deleting_a_topic_ends_its_attachments_and_waiting_edges_get_the_recreated_topic() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let old = alice.place(draft("news", "old")).await.position.unwrap();
@@ -146,7 +146,7 @@ async fn deleting_a_topic_ends_its_attachments_and_those_who_wait_again_get_the_
 }
 
 #[tokio::test]
-async fn a_detached_topic_is_silent_and_the_digest_counts_the_live() {
+async fn a_detached_topic_delivers_nothing_and_the_digest_counts_live_attachments() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let mut edge = Edge::of(&world.node(1).peer);
@@ -165,7 +165,7 @@ async fn a_detached_topic_is_silent_and_the_digest_counts_the_live() {
 }
 
 #[tokio::test]
-async fn an_edge_that_takes_nothing_lags_and_costs_no_memory() {
+async fn an_edge_that_stops_reading_lags_without_using_memory() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let mut edge = Edge::of(&world.node(1).peer);
@@ -200,7 +200,7 @@ async fn a_link_that_dies_leaves_no_listener() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_lead_says_so() {
+async fn a_follower_rejects_an_attach_request() {
     let world = World::unplaced(1, BrokerOptions::default()).await;
     let mut edge = Edge::of(&world.node(1).peer);
     let id = edge.request("news", None).await;
@@ -219,7 +219,7 @@ async fn the_actor_of_an_unused_topic_stops_and_restarts() {
     let metrics = world.node(1).broker.metrics();
     let mut alice = Publisher::of(&world.node(1).peer);
     let head = alice.place(draft("news", "a")).await.position.unwrap();
-    assert_eq!(metrics.topics.get(), 0, "publishing makes no actor");
+    assert_eq!(metrics.topics.get(), 0, "publishing starts no actor");
     for text in ["b", "c"] {
         let mut edge = Edge::of(&world.node(1).peer);
         let attached = edge.attach("news", None).await;

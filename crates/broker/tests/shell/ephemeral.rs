@@ -45,7 +45,7 @@ async fn messages_are_placed_and_delivered_without_the_log() {
 }
 
 #[tokio::test]
-async fn a_key_is_known_to_the_stream() {
+async fn an_ephemeral_stream_deduplicates_by_key() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let first = alice.place(keyed("live.a", "x", "k")).await;
@@ -54,7 +54,7 @@ async fn a_key_is_known_to_the_stream() {
 }
 
 #[tokio::test]
-async fn a_new_leadership_begins_new_streams_and_says_so() {
+async fn a_new_leader_starts_new_streams_and_reports_it() {
     let mut world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let old = alice.place(draft("live.a", "x")).await.position.unwrap();
@@ -165,7 +165,7 @@ async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
 }
 
 #[tokio::test]
-async fn a_head_that_is_waited_for_comes_without_the_log() {
+async fn waiting_for_an_ephemeral_head_does_not_use_the_log() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let first = alice.place(draft("live.a", "a")).await.position.unwrap();
@@ -187,7 +187,7 @@ async fn a_late_edge_catches_up_from_the_streams_beginning() {
     let mut edge = Edge::of(&world.node(1).peer);
     let begin = Position::new(first.epoch.0, 0);
     let Live::Yes(run) = edge.attach("live.a", Some(begin)).await.live else {
-        panic!("two messages are near enough");
+        panic!("two messages are close enough to catch up");
     };
     assert_eq!(texts(&run), ["a", "b"]);
 }
@@ -237,7 +237,7 @@ async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
 }
 
 #[tokio::test]
-async fn a_quiet_topic_costs_nothing_and_its_stream_goes_on() {
+async fn an_idle_topic_uses_no_resources_and_its_stream_continues() {
     let world = forgetful(Duration::from_millis(100), Duration::from_secs(1)).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
@@ -249,11 +249,11 @@ async fn a_quiet_topic_costs_nothing_and_its_stream_goes_on() {
     assert_eq!(metrics.topics.get(), 1);
     edge.message(EdgeMessage::Detach(vec![attached.id])).await;
     let quiet = || metrics.topics.get() == 0;
-    eventually("nobody holds the stream", quiet).await;
+    eventually("the stream is idle", quiet).await;
     // An infrequent poll learns either that it is up to date or what it has missed.
     let told = async |after| {
         let answer = resume_from(peer, request("live.a", Since::After(after)), 0).await;
-        eventually("nobody holds the stream again", quiet).await;
+        eventually("the stream is idle again", quiet).await;
         answer.unwrap().answer
     };
     assert_eq!(told(last).await, Answer::Recovered(last));
@@ -267,7 +267,7 @@ async fn a_quiet_topic_costs_nothing_and_its_stream_goes_on() {
 }
 
 #[tokio::test]
-async fn a_stream_that_was_ended_while_it_was_quiet_does_not_go_on() {
+async fn a_stream_that_was_ended_while_idle_does_not_resume() {
     let options = BrokerOptions {
         linger: Duration::from_millis(100),
         ..BrokerOptions::default()
@@ -277,7 +277,7 @@ async fn a_stream_that_was_ended_while_it_was_quiet_does_not_go_on() {
     let head = resume_from(peer, request("live.a", Since::Latest), 0).await;
     let head = head.unwrap().head;
     let metrics = world.node(1).broker.metrics();
-    eventually("nobody holds the stream", || metrics.topics.get() == 0).await;
+    eventually("the stream is idle", || metrics.topics.get() == 0).await;
     delete(peer, "live.a").await;
     let resumed = resume_from(peer, request("live.a", Since::After(head)), 0).await;
     let resumed = resumed.unwrap();
@@ -290,7 +290,7 @@ async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
     let place = |topic: &str| peer.place(SHARD, &draft(topic, "at once"));
-    assert_eq!(place("live.a"), None, "nobody uses the topic");
+    assert_eq!(place("live.a"), None, "the topic is idle");
     let mut edge = Edge::of(peer);
     let attached = edge.attach("live.a", None).await;
     let mut alice = Publisher::of(peer);
@@ -328,7 +328,7 @@ async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
     }
     drop(edge);
     let metrics = world.node(1).broker.metrics();
-    eventually("nobody holds the stream", || metrics.topics.get() == 0).await;
+    eventually("the stream is idle", || metrics.topics.get() == 0).await;
 }
 
 /// Starts a node whose ephemeral topics keep messages for `retain_age`, and stay for `linger` when

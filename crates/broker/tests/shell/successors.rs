@@ -10,7 +10,7 @@ use crate::clients::{Publisher, draft};
 use crate::world::{SHARD, World, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_cannot_start_for_long_gets_a_successor_that_has_all() {
+async fn a_replica_that_keeps_failing_to_start_is_replaced_without_loss() {
     let options = BrokerOptions {
         replace_after: Duration::from_secs(4),
         ..BrokerOptions::default()
@@ -34,11 +34,11 @@ async fn a_replica_that_cannot_start_for_long_gets_a_successor_that_has_all() {
     .await;
     assert!(RealDisk.list(&files).is_ok(), "its files stay");
     let chain = |node| world.chain(node);
-    eventually("it has all", || {
+    eventually("it has all entries", || {
         chain(away).is_some() && chain(away) == chain(leader)
     })
     .await;
-    eventually("it votes in the place of the other", || {
+    eventually("it replaces the other as a voter", || {
         let status = world.nodes[&leader].broker.status();
         let new = world.nodes[&away].broker.status()[0].replica;
         let voters = &status[0].group.voters;
@@ -66,5 +66,5 @@ async fn a_lost_replica_keeps_its_files_until_its_successor_votes() {
     .await;
     assert!(RealDisk.list(&files).is_ok(), "they are gone");
     world.net.heal(away);
-    eventually("it is let go", || RealDisk.list(&files).is_err()).await;
+    eventually("the replica is released", || RealDisk.list(&files).is_err()).await;
 }

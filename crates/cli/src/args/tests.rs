@@ -41,7 +41,7 @@ fn every_command_shows_an_example() {
 }
 
 #[test]
-fn every_command_that_a_program_may_read_takes_json() {
+fn every_command_with_machine_readable_output_accepts_json() {
     // These commands run until they are stopped, or have their own output format.
     let others = ["dev", "serve", "completions", "man"].map(|name| format!("fanfare {name}"));
     for (path, command) in leaves().filter(|(path, _)| !others.contains(path)) {
@@ -51,7 +51,7 @@ fn every_command_that_a_program_may_read_takes_json() {
 }
 
 #[test]
-fn every_command_is_on_the_page_of_commands() {
+fn every_command_is_documented() {
     let page = include_str!("../../../../docs/commands.md");
     for (path, _) in leaves().filter(|(_, command)| !command.is_hide_set()) {
         let quoted = format!("`{path}`");

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_two_tables() {
+    fn a_cluster_is_shown_as_two_tables() {
         let text = "\
 NODE  NAME   GEN  STATE   EDGE     GRPC     PEER     VERSION
 1     alpha  3    active  h1:8080  h1:9090  h1:7070  0.1.0
@@ -308,7 +308,7 @@ SHARD  LEADER  TERM  REPLICAS (entries behind)
         assert_eq!(
             reported(1),
             (&Value::Null, &Value::Null),
-            "it did not answer"
+            "it did not respond"
         );
         assert_eq!(json["nodes"][0]["name"], "alpha");
         assert_eq!(json["shards"][0]["replicas"][1]["behind"], 7);

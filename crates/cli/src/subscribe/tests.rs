@@ -102,7 +102,7 @@ fn wrong_usage_names_the_flag() {
     }
     let line = ["news", "--transport", "ws,sse", "--from", "7-42"];
     let (good, starts) = options(&args(&line)).unwrap();
-    assert!(starts.is_empty(), "one is for all");
+    assert!(starts.is_empty(), "one value applies to all topics");
     assert_eq!(good.transports, [Transport::Ws, Transport::Sse]);
     assert_eq!(good.from, Since::After(Position::new(7, 42)));
 }
@@ -121,7 +121,7 @@ fn a_wrong_join_names_the_flag() {
 }
 
 #[test]
-fn each_topic_can_begin_at_a_place_of_its_own() {
+fn each_topic_can_have_its_own_start_position() {
     let of = |transport| {
         let topics = ["news", "chat", "log", "--transport", transport];
         let from = ["--from", "7-42", "--from", "earliest", "--from", "latest"];

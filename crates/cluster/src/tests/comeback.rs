@@ -32,7 +32,7 @@ async fn a_restarted_node_comes_back_with_the_next_generation() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_stopped_as_a_whole_finds_itself_again() {
+async fn a_cluster_recovers_after_a_full_stop() {
     let world = World::of(&THREE, 7);
     let nodes = world.found(2).await;
     assert_done(&nodes[2].1.propose(&policy(77)).await);
@@ -52,7 +52,7 @@ async fn a_cluster_that_stopped_as_a_whole_finds_itself_again() {
 }
 
 #[tokio::test]
-async fn nodes_that_have_moved_find_each_other_by_one_seed_that_is_right() {
+async fn nodes_with_new_addresses_find_each_other_through_one_valid_seed() {
     let mut world = World::of(&THREE, 81);
     for (node, handle) in world.found(1).await {
         node.kill(Some(handle)).await;
@@ -74,7 +74,7 @@ async fn nodes_that_have_moved_find_each_other_by_one_seed_that_is_right() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_alone_says_whom_it_cannot_reach() {
+async fn an_isolated_node_reports_the_peers_it_cannot_reach() {
     let world = World::of(&THREE, 75);
     for (node, handle) in world.found(1).await {
         node.kill(Some(handle)).await;
@@ -90,7 +90,7 @@ async fn a_node_that_is_alone_says_whom_it_cannot_reach() {
 }
 
 #[tokio::test]
-async fn a_node_that_tells_the_others_a_wrong_address_says_so() {
+async fn a_node_reports_that_its_advertised_address_is_wrong() {
     let world = World::of(&THREE, 78);
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n3").await;
@@ -106,7 +106,7 @@ async fn a_node_that_tells_the_others_a_wrong_address_says_so() {
     let again = world.boot_told("n3", "n2:7070");
     let handle = again.start().await.unwrap();
     let said = || again.cluster.address_warning().unwrap_or_default();
-    reached(|| said().starts_with("another node, n2, answers at n2:7070, ")).await;
+    reached(|| said().starts_with("another node, n2, responds at n2:7070, ")).await;
     again.kill(Some(handle)).await;
     assert!(
         nodes
@@ -116,7 +116,7 @@ async fn a_node_that_tells_the_others_a_wrong_address_says_so() {
 }
 
 #[tokio::test]
-async fn every_node_knows_whose_clock_is_off() {
+async fn every_node_detects_a_skewed_clock() {
     const DAY: u64 = 86_400_000;
     let mut world = World::of(&THREE, 77);
     world.ahead.insert("n3", 3 * DAY);
@@ -133,7 +133,7 @@ async fn every_node_knows_whose_clock_is_off() {
 }
 
 #[tokio::test]
-async fn a_node_that_nobody_has_made_a_cluster_of_says_so() {
+async fn a_node_reports_that_its_cluster_is_not_initialized() {
     let world = World::of(&THREE, 76);
     let nodes = THREE.map(|name| world.boot(name));
     let starting = futures_util::future::join_all(nodes.iter().map(Node::start));
@@ -146,7 +146,7 @@ async fn a_node_that_nobody_has_made_a_cluster_of_says_so() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_lost_its_data_does_not_ask_for_a_new_cluster() {
+async fn a_node_that_lost_its_data_does_not_suggest_init() {
     let world = World::of(&THREE, 81);
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
@@ -169,7 +169,7 @@ async fn a_node_that_has_lost_its_data_does_not_ask_for_a_new_cluster() {
 }
 
 #[tokio::test]
-async fn a_node_with_a_wiped_disk_says_so_and_does_not_start() {
+async fn a_node_with_a_wiped_disk_is_refused_at_startup() {
     let world = World::of(&THREE, 8);
     let mut nodes = world.found(2).await;
     let id = stop(&mut nodes, "n2").await.node;
@@ -189,7 +189,7 @@ async fn a_node_with_a_wiped_disk_says_so_and_does_not_start() {
 }
 
 #[tokio::test]
-async fn a_node_that_lost_its_log_alone_does_not_start_either() {
+async fn a_node_that_lost_only_its_log_is_refused_at_startup() {
     let world = World::of(&THREE, 9);
     let mut nodes = world.found(2).await;
     let id = stop(&mut nodes, "n3").await.node;
@@ -227,7 +227,7 @@ async fn a_log_without_its_marker_is_not_touched() {
 }
 
 #[tokio::test]
-async fn a_node_with_the_disk_of_another_does_not_start() {
+async fn a_node_with_the_disk_of_another_node_does_not_start() {
     let world = World::of(&THREE, 11);
     let mut nodes = world.found(2).await;
     for _ in 0..2 {
@@ -238,7 +238,7 @@ async fn a_node_with_the_disk_of_another_does_not_start() {
     let asked = |name| check_data(&RealDisk, &world.dir("n3"), &Stored, "", name);
     assert!(
         matches!(asked("n2"), Err(StartError::AnotherNode { found, .. }) if found == "n3"),
-        "the disk of n3 passes for one of n2"
+        "the disk of n3 was accepted for n2"
     );
     asked("n3").unwrap();
     let swapped = world.boot_on("n2", "n3");
@@ -257,7 +257,7 @@ async fn a_node_with_the_disk_of_another_does_not_start() {
 }
 
 #[tokio::test]
-async fn a_second_node_of_a_living_name_is_refused_and_harms_nobody() {
+async fn a_second_node_with_the_name_of_a_live_one_is_refused_without_harm() {
     let world = World::of(&["n1", "n2"], 12);
     let nodes = world.found(1).await;
     // This node uses the name n2 at another address, while the real n2 is alive.
@@ -295,7 +295,7 @@ async fn a_drain_is_seen_by_all_and_ends_with_the_next_start() {
 }
 
 #[tokio::test]
-async fn metadata_that_rots_while_a_node_runs_is_replaced_by_what_the_node_knows() {
+async fn corrupt_metadata_of_a_running_node_is_rewritten_from_memory() {
     let mut world = World::of(&THREE, 12);
     // Use a long election timeout, so that the leader does not change before it finds the
     // corruption.
@@ -346,7 +346,7 @@ fn flip(dir: &Path, text: &str) {
 }
 
 #[tokio::test]
-async fn a_node_that_was_made_a_cluster_by_mistake_says_so_once_its_seeds_are_right() {
+async fn a_node_initialized_by_mistake_reports_it_once_its_seeds_are_corrected() {
     let mut world = World::of(&THREE, 84);
     let _others = world.found(1).await;
     world.seeds = Some(Vec::new());

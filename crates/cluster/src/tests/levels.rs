@@ -10,9 +10,9 @@ use fanfare_core::view::{Command, Outcome, Refusal};
 #[tokio::test]
 #[expect(
     clippy::disallowed_methods,
-    reason = "what lies on a disk is changed from outside"
+    reason = "the test edits a node's files directly"
 )]
-async fn the_level_rises_with_the_last_node_and_an_older_binary_says_so_and_does_not_start() {
+async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     let mut world = World::of(&THREE, 21);
     let mut nodes = world.found(2).await;
     let raise = Command::SetLevel { level: KNOWN + 1 };
@@ -78,7 +78,7 @@ fn too_old(said: &Result<(), StartError>) {
 }
 
 #[tokio::test]
-async fn a_cluster_of_the_first_level_is_told_nothing_that_its_binaries_cannot_read() {
+async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
     let mut world = World::of(&THREE, 22);
     world.level = 1;
     world.history_budget = 7_000;
@@ -103,7 +103,7 @@ async fn a_cluster_of_the_first_level_is_told_nothing_that_its_binaries_cannot_r
     let raise = Command::SetLevel { level: 2 };
     let said = nodes[0].1.propose(&raise).await.unwrap();
     assert!(matches!(said, Outcome::Done { .. }), "{said:?}");
-    // The nodes now report the budgets that required this level.
+    // Budgets need level 2, so the nodes report them only now.
     for (_, handle) in &nodes {
         until(handle, |view| {
             view.nodes.values().all(|node| node.history_budget == 7_000)
@@ -126,7 +126,7 @@ async fn a_budget_that_changes_while_a_node_runs_reaches_the_others() {
 }
 
 #[tokio::test]
-async fn the_first_level_ends_only_when_no_replica_is_on_its_way() {
+async fn raising_to_level_2_is_refused_while_a_replica_moves() {
     let shard = ShardId(0);
     let mut world = World::of(&["n1"], 24);
     world.level = 1;
@@ -138,7 +138,7 @@ async fn the_first_level_ends_only_when_no_replica_is_on_its_way() {
     assert_done(&handle.propose(&Command::ShardBegun { shard }).await);
     let home = handle.view().borrow().shards[0].replicas[0].id;
     let leads = |behind: Vec<(ReplicaId, u64)>| leader_report(shard, home, 3, behind);
-    // The shard's group still has a replica that no row lists.
+    // The shard's group still has a replica that is not in the view's shard table.
     node.replicas
         .send_replace(vec![leads(vec![(ReplicaId(9), 0)])]);
     let raise = Command::SetLevel { level: 2 };

@@ -72,7 +72,7 @@ fn restore(disk: &dyn Disk, part: &str, kept: &[(PathBuf, Vec<u8>)]) {
 }
 
 #[tokio::test]
-async fn a_log_that_is_gone_is_missed_and_found_again() {
+async fn a_missing_log_is_detected_and_accepted_once_restored() {
     let disk = MemDisk::new();
     assert_eq!(start(&disk).await.unwrap(), None);
     assert_eq!(start(&disk).await.unwrap(), at(0));
@@ -81,7 +81,10 @@ async fn a_log_that_is_gone_is_missed_and_found_again() {
     for _ in 0..2 {
         let gone = start(&disk).await.unwrap_err();
         assert!(matches!(gone, StoreMismatch::LogGone { .. }), "{gone}");
-        assert!(disk.list(&dir("log")).is_err(), "something was made there");
+        assert!(
+            disk.list(&dir("log")).is_err(),
+            "something was created there"
+        );
     }
     // This is what a mount point looks like without the right volume.
     disk.create_dir_all(&dir("log")).unwrap();
@@ -93,7 +96,7 @@ async fn a_log_that_is_gone_is_missed_and_found_again() {
 }
 
 #[tokio::test]
-async fn an_older_copy_of_the_log_is_not_the_log() {
+async fn an_older_copy_of_the_log_is_rejected() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     let old = files_below(&disk, &dir("log"));
@@ -111,7 +114,7 @@ async fn an_older_copy_of_the_log_is_not_the_log() {
 }
 
 #[tokio::test]
-async fn a_log_that_began_anew_is_not_the_log() {
+async fn a_recreated_log_is_rejected() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     let other = MemDisk::new();
@@ -123,7 +126,7 @@ async fn a_log_that_began_anew_is_not_the_log() {
 }
 
 #[tokio::test]
-async fn the_parts_of_another_node_are_named() {
+async fn files_of_another_node_are_reported() {
     let (disk, other) = (MemDisk::new(), MemDisk::new());
     start(&disk).await.unwrap();
     Identity::create(&other, Path::new(DIR), ClusterId(1), NodeId(9), DiskId(4)).unwrap();
@@ -148,11 +151,15 @@ async fn the_parts_of_another_node_are_named() {
 }
 
 #[tokio::test]
-async fn replicas_that_are_all_gone_are_missed_if_the_log_needs_them() {
+async fn missing_replica_directories_are_reported_if_the_log_needs_them() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     remove(&disk, "replicas");
-    assert_eq!(start(&disk).await.unwrap(), at(0), "the log has all");
+    assert_eq!(
+        start(&disk).await.unwrap(),
+        at(0),
+        "the log has all entries"
+    );
     let (store, _) = open(&disk, disk.clone()).unwrap();
     let purge = Record::new(RecordKind::Purge, 1, 0);
     assert!(append(&store, REPLICA.0, vec![purge]).await);
@@ -173,7 +180,7 @@ async fn replicas_that_are_all_gone_are_missed_if_the_log_needs_them() {
 }
 
 #[tokio::test]
-async fn a_marker_that_rots_costs_nothing() {
+async fn a_corrupt_marker_loses_no_data() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     for part in ["log", "replicas"] {
@@ -186,7 +193,7 @@ async fn a_marker_that_rots_costs_nothing() {
 
 /// Earlier releases wrote only the top-level marker.
 #[tokio::test]
-async fn data_without_markers_inside_gets_them_whenever_the_power_goes() {
+async fn missing_inner_markers_are_written_despite_a_power_cut_at_any_point() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     for part in ["log", "replicas"] {

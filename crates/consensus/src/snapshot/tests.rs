@@ -61,7 +61,7 @@ fn numbers(count: u64) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn who_was_away_too_long_comes_back_by_a_snapshot_and_can_lead() {
+async fn a_long_absent_replica_recovers_from_a_snapshot_and_can_lead() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.start(away).await;
     let member = &cluster.members[&away];
@@ -84,7 +84,7 @@ async fn who_was_away_too_long_comes_back_by_a_snapshot_and_can_lead() {
 }
 
 #[tokio::test]
-async fn a_new_replica_learns_by_a_snapshot() {
+async fn a_new_replica_catches_up_from_a_snapshot() {
     let (mut cluster, leader, _, count) = one_left_behind().await;
     let new = ReplicaId(4);
     cluster.start(new).await;
@@ -112,12 +112,12 @@ async fn a_replica_that_is_a_little_behind_needs_no_snapshot() {
     group.snapshot(Due::Grown(0)).await.unwrap();
     cluster.start(away).await;
     cluster.members[&away].holds(&numbers(20)).await;
-    assert_eq!(purged(&cluster, leader), None, "a last stretch stays");
+    assert_eq!(purged(&cluster, leader), None, "a tail of the log is kept");
     assert_eq!(cluster.files(away), Vec::<String>::new());
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_broken_on_the_way_is_sent_again() {
+async fn a_snapshot_corrupted_in_transit_is_sent_again() {
     let (mut cluster, _, away, count) = one_left_behind().await;
     let mut pieces = 0;
     cluster.pieces(move |piece| {
@@ -186,7 +186,7 @@ async fn give(cluster: &Cluster, to: ReplicaId, pieces: Vec<Bytes>) -> Result<Re
 }
 
 #[tokio::test]
-async fn s65_what_is_not_a_whole_snapshot_is_refused_and_changes_nothing() {
+async fn s65_an_incomplete_snapshot_is_refused_and_changes_nothing() {
     let (mut cluster, leader, away, _) = one_left_behind().await;
     let file = snapshot_of(&cluster, leader);
     let bytes = file.read(0, file.length).unwrap();
@@ -235,7 +235,7 @@ async fn s65_what_is_not_a_whole_snapshot_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_rots_on_the_senders_disk_is_found_and_written_anew() {
+async fn a_snapshot_corrupted_on_the_senders_disk_is_detected_and_rewritten() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.rot(leader);
     assert_eq!(cluster.members[&leader].group.due(), None);
@@ -249,7 +249,7 @@ async fn a_snapshot_that_rots_on_the_senders_disk_is_found_and_written_anew() {
 }
 
 #[tokio::test]
-async fn a_sender_of_an_old_term_is_told_so() {
+async fn a_sender_with_an_old_term_is_rejected() {
     let (mut cluster, leader, away, _) = one_left_behind().await;
     let file = snapshot_of(&cluster, leader);
     cluster.start(away).await;
@@ -265,7 +265,7 @@ async fn a_sender_of_an_old_term_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_full_volume_at_any_step_ends_a_snapshot_and_never_the_node() {
+async fn a_full_volume_at_any_step_aborts_the_snapshot_but_not_the_node() {
     let cluster = Cluster::of(1).await;
     let (id, _) = cluster.leader(FIRST).await;
     propose(&cluster, id, 0..100).await;
@@ -304,7 +304,7 @@ async fn a_full_volume_at_any_step_ends_a_snapshot_and_never_the_node() {
 }
 
 #[tokio::test]
-async fn a_crash_at_any_step_of_writing_leaves_everything() {
+async fn a_crash_at_any_step_of_writing_loses_nothing() {
     let mut cluster = Cluster::of(1).await;
     let (id, mut term) = cluster.leader(FIRST).await;
     let mut count = 0;
@@ -325,7 +325,7 @@ async fn a_crash_at_any_step_of_writing_leaves_everything() {
 }
 
 #[tokio::test]
-async fn a_crash_at_any_step_of_installing_leaves_a_replica_that_comes_back() {
+async fn a_replica_recovers_from_a_crash_at_any_step_of_installing() {
     let (mut cluster, leader, away, mut count) = one_left_behind().await;
     let mut crashed = 0;
     for step in WRITES {
@@ -354,7 +354,7 @@ async fn a_crash_at_any_step_of_installing_leaves_a_replica_that_comes_back() {
 }
 
 #[tokio::test]
-async fn a_volume_too_full_to_name_a_received_snapshot_ends_the_node() {
+async fn a_volume_too_full_to_rename_a_received_snapshot_stops_the_node() {
     let (mut cluster, _, away, count) = one_left_behind().await;
     cluster.start(away).await;
     let power = cluster.power(away);
@@ -370,7 +370,7 @@ async fn a_volume_too_full_to_name_a_received_snapshot_ends_the_node() {
 }
 
 #[tokio::test]
-async fn a_sender_that_leaves_while_its_snapshot_is_installed_harms_nobody() {
+async fn a_sender_may_leave_while_its_snapshot_is_installed() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     let file = snapshot_of(&cluster, leader);
     let bytes = file.read(0, file.length).unwrap();
@@ -396,7 +396,10 @@ async fn a_sender_that_leaves_while_its_snapshot_is_installed_harms_nobody() {
     }
     drop((bodies, said));
     let left = tokio::time::timeout(Duration::from_millis(500), &mut serving).await;
-    assert!(left.is_err(), "it was given up while raft installed it");
+    assert!(
+        left.is_err(),
+        "the snapshot was abandoned while raft installed it"
+    );
     drop(held);
     serving.await;
     let member = &cluster.members[&away];
@@ -406,7 +409,7 @@ async fn a_sender_that_leaves_while_its_snapshot_is_installed_harms_nobody() {
 }
 
 #[tokio::test]
-async fn a_replica_that_is_removed_while_its_snapshot_is_written_ends_no_node() {
+async fn removing_a_replica_while_its_snapshot_is_written_does_not_stop_the_node() {
     let cluster = Cluster::of(1).await;
     let (id, _) = cluster.leader(FIRST).await;
     propose(&cluster, id, 0..100).await;
@@ -425,7 +428,10 @@ async fn a_replica_that_is_removed_while_its_snapshot_is_written_ends_no_node() 
     let store = cluster.members[&id].store.clone();
     let mut removing = std::pin::pin!(store.remove(GROUP, id));
     let early = tokio::time::timeout(Duration::from_millis(500), &mut removing).await;
-    assert!(early.is_err(), "its directory went from under the snapshot");
+    assert!(
+        early.is_err(),
+        "its directory was deleted while the snapshot was written"
+    );
     drop(held);
     removing.await.unwrap();
     // The snapshot was written, but Raft had stopped before it could be registered.

@@ -91,7 +91,7 @@ fn a_key_has_one_slot_for_its_window() {
 }
 
 #[test]
-fn telemetry_with_a_key_each_millisecond_is_taken_for_longer_than_the_window() {
+fn a_thousand_keys_per_second_are_accepted_for_longer_than_the_window() {
     let rules = Rules {
         class: Class::Ephemeral,
         ..Rules::default()
@@ -106,7 +106,7 @@ fn telemetry_with_a_key_each_millisecond_is_taken_for_longer_than_the_window() {
 }
 
 #[test]
-fn an_expectation_is_the_head_or_that_there_is_none() {
+fn an_expectation_matches_the_head_or_an_empty_topic() {
     let mut stream = stream(10);
     let expecting = |expect| Draft {
         expect: Some(expect),
@@ -178,7 +178,7 @@ fn messages_and_keys_expire_by_running_time() {
     stream.tick(60_000);
     assert!(stream.history().is_empty());
     assert!(stream.keys.is_empty());
-    assert_eq!(stream.history().head(), at(1), "the stream goes on");
+    assert_eq!(stream.history().head(), at(1), "the stream continues");
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn an_idle_stream_resumes_where_it_ended() {
 }
 
 #[test]
-fn new_rules_hold_for_what_is_retained() {
+fn new_rules_apply_to_retained_messages() {
     let mut stream = stream(10);
     for _ in 0..5 {
         stream.append(&draft("x"), 0, 0);

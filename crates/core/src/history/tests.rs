@@ -177,7 +177,7 @@ fn a_message_above_the_limit_of_bytes_stays_until_the_next_one() {
 }
 
 #[test]
-fn a_kept_payload_does_not_hold_the_frame_it_came_in() {
+fn a_retained_payload_does_not_keep_its_frame_alive() {
     let frame = Bytes::from(vec![7_u8; 4_096]);
     let sliced = Content {
         payload: frame.slice(10..20),
@@ -187,7 +187,10 @@ fn a_kept_payload_does_not_hold_the_frame_it_came_in() {
     let message = history.append(&sliced, 0, 0);
     drop(sliced);
     assert_eq!(message.content.payload, [7; 10].as_slice());
-    assert!(frame.try_into_mut().is_ok(), "nobody else holds the frame");
+    assert!(
+        frame.try_into_mut().is_ok(),
+        "the frame has no other reference"
+    );
 }
 
 #[test]

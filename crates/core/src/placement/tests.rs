@@ -257,7 +257,7 @@ fn a_shard_that_has_not_begun_stays_where_it_is() {
 }
 
 #[test]
-fn three_vote_in_the_metadata_group_and_a_lost_one_is_replaced_by_the_next() {
+fn the_metadata_group_has_three_voters_and_replaces_a_lost_one() {
     let mut view = cluster(5, 1);
     assert_eq!(voters(&view), [1, 2, 3]);
     view.apply(&Command::RecordDataLoss { node: NodeId(2) });

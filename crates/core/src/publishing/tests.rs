@@ -124,7 +124,7 @@ fn a_redirect_sends_the_rest_of_the_run_again_in_order() {
     publishing.verdict(ms(2), rerouted(&sent[2], Some(B), 2));
     assert!(
         take_all(&mut publishing, ms(2), B).is_empty(),
-        "its refusal was foreseen"
+        "its refusal was expected"
     );
     publishing.verdict(ms(3), placed(&again[0], 2));
     publishing.verdict(ms(3), placed(&again[1], 3));
@@ -132,7 +132,7 @@ fn a_redirect_sends_the_rest_of_the_run_again_in_order() {
 }
 
 #[test]
-fn a_new_run_waits_for_the_answers_of_the_old_one() {
+fn a_new_run_waits_for_the_responses_of_the_old_one() {
     let (mut publishing, sent) = sent_to_a(&[false, false]);
     publishing.verdict(ms(1), rerouted(&sent[1], Some(B), 2));
     assert!(take_all(&mut publishing, ms(1), B).is_empty());
@@ -189,7 +189,7 @@ fn a_draft_that_overtook_an_earlier_one_on_a_lost_link_is_not_acked() {
 }
 
 #[test]
-fn the_deadline_tells_whether_something_was_sent() {
+fn the_outcome_at_the_deadline_depends_on_whether_the_draft_was_sent() {
     let (mut publishing, _) = sent_to_a(&[false]);
     publishing.submit(ms(0), 8, SHARD, draft(2, "news", false), ms(5_000));
     publishing.submit(ms(0), 8, ShardId(1), draft(3, "chat", false), ms(5_000));
@@ -215,7 +215,7 @@ fn a_redirect_loop_backs_off() {
     let again = take_all(&mut publishing, ms(1), B);
     publishing.verdict(ms(2), rerouted(&again[0], Some(A), 1));
     assert!(take_all(&mut publishing, ms(2), A).is_empty());
-    assert_eq!(publishing.effects().count(), 0, "it rests first");
+    assert_eq!(publishing.effects().count(), 0, "it backs off first");
     let wake = publishing.next_wake().unwrap();
     assert!(wake > ms(2) && wake < ms(50), "{wake:?}");
     publishing.tick(wake);
@@ -252,7 +252,7 @@ fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
         if seeks(&mut publishing) > 0 {
             break now;
         }
-        assert!(now < ms(3_000), "nobody asks");
+        assert!(now < ms(3_000), "no lookup is needed");
     };
     assert!(asked >= Publishing::SILENCE, "{asked:?}");
     // Once the leader responds again, there is no lookup for the next second.
@@ -293,7 +293,7 @@ fn a_leader_learned_without_a_lookup_gets_the_unsent_drafts() {
     publishing.submit(ms(10), 7, SHARD, draft(2, "news", false), ms(5_000));
     assert!(
         take_all(&mut publishing, ms(10), B).is_empty(),
-        "A still owes an answer"
+        "A still has a response pending"
     );
     publishing.verdict(ms(11), placed(&sent[0], 1));
     assert_eq!(ids(&take_all(&mut publishing, ms(11), B)), [2]);
@@ -321,7 +321,7 @@ fn shutdown_distinguishes_sent_from_unsent_drafts() {
 }
 
 #[test]
-fn a_shard_that_answers_nothing_leaves_room_on_the_link_for_others() {
+fn an_unresponsive_shard_leaves_link_capacity_for_others() {
     let mut publishing = Publishing::default();
     let (hung, well) = (SHARD, ShardId(1));
     let later = ms(60_000);

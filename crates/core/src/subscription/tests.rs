@@ -167,7 +167,7 @@ fn a_run_that_the_pump_already_delivered_is_ignored() {
 }
 
 #[test]
-fn a_blocked_subscription_is_behind_and_goes_on_inside_the_run() {
+fn a_blocked_subscription_falls_behind_and_resumes_inside_the_run() {
     let (mut tail, mut reader, mut subscription) = live(2, Slow::CatchUp);
     let block = push(&mut tail, 1, 3).unwrap();
     assert!(subscription.offer(&block, &mut reader));
@@ -178,7 +178,7 @@ fn a_blocked_subscription_is_behind_and_goes_on_inside_the_run() {
 }
 
 #[test]
-fn a_gap_of_the_answer_is_the_first_item() {
+fn a_gap_in_the_response_is_the_first_item() {
     let gap = Gap {
         reason: GapReason::Trimmed(TrimmedBy::Age),
         from: at(6, 9),

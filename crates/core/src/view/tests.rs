@@ -65,7 +65,7 @@ fn a_start_is_recorded_once_and_an_older_one_is_refused() {
     assert_eq!(
         done(&mut view, &started(2, 1)),
         2,
-        "said again it changes nothing"
+        "repeating it changes nothing"
     );
     assert_eq!(done(&mut view, &started(2, 5)), 3);
     let old = refused(&mut view, &started(2, 4));
@@ -115,7 +115,7 @@ fn a_node_that_lost_its_data_never_starts_again() {
 }
 
 #[test]
-fn a_lost_replica_gets_a_successor_under_an_id_that_was_never_given() {
+fn a_lost_replica_gets_a_successor_with_a_new_id() {
     let mut view = cluster(3, 4);
     let row = view.shards[1].clone();
     let old = row.on(NodeId(2)).unwrap();
@@ -159,7 +159,7 @@ fn a_drain_ends_with_the_next_start_and_a_late_one_is_refused() {
 }
 
 #[test]
-fn ids_are_never_given_again() {
+fn ids_are_never_reused() {
     let mut view = running_cluster(4, 4);
     let first = join(&mut view, "n5");
     let again = join(&mut view, "n5");
@@ -185,7 +185,7 @@ fn a_name_is_taken_while_its_node_lives() {
 }
 
 #[test]
-fn a_replica_is_taken_back_while_it_leaves_and_has_a_fresh_id_once_it_has_left() {
+fn a_leaving_replica_can_be_reinstated_but_gets_a_new_id_once_it_has_left() {
     let mut view = running_cluster(4, 4);
     let shard = ShardId(0);
     let home: Vec<NodeId> = view.shards[0].replicas.iter().map(|r| r.node).collect();
@@ -204,7 +204,7 @@ fn a_replica_is_taken_back_while_it_leaves_and_has_a_fresh_id_once_it_has_left()
     assert_eq!(
         view.shards[0].replicas[..2],
         before[..2],
-        "who stays keeps its replica"
+        "a node that stays keeps its replica"
     );
     let copy = view.shards[0].replicas[2];
     let back = to(&view, home.clone());

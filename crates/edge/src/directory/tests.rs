@@ -13,7 +13,7 @@ fn leads(node: NodeId, term: u64) -> Redirect {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_newest_term_is_believed() {
+async fn the_leader_with_the_newest_term_is_used() {
     let Fixture { edge, .. } = Fixture::start().await;
     let directory = edge.directory();
     assert_eq!(
@@ -24,7 +24,7 @@ async fn the_newest_term_is_believed() {
     assert!(directory.learn(SHARD, leads(NODES[1], 3)));
     assert!(
         !directory.learn(SHARD, leads(NODES[2], 2)),
-        "an older term is no news"
+        "an older term is ignored"
     );
     assert!(!directory.learn(SHARD, leads(NODES[1], 3)));
     assert_eq!(directory.belief(SHARD), leads(NODES[1], 3));
@@ -43,7 +43,7 @@ async fn the_newest_term_is_believed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_gone_is_believed_no_more() {
+async fn a_node_that_is_gone_is_no_longer_used_as_leader() {
     let fixture = Fixture::start().await;
     let directory = fixture.edge.directory();
     directory.learn(SHARD, leads(NODES[1], 3));
@@ -55,7 +55,7 @@ async fn a_node_that_is_gone_is_believed_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn readers_are_this_node_then_the_leader_then_the_rest() {
+async fn reads_try_this_node_then_the_leader_then_the_rest() {
     let Fixture { edge, .. } = Fixture::start().await;
     let directory = edge.directory();
     directory.learn(SHARD, leads(NODES[2], 3));
@@ -64,7 +64,7 @@ async fn readers_are_this_node_then_the_leader_then_the_rest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_search_asks_all_and_needs_no_answer_from_the_silent() {
+async fn a_lookup_asks_all_nodes_and_does_not_wait_for_silent_ones() {
     let fixture = Fixture::start().await;
     let directory = fixture.edge.directory();
     fixture.cluster.mute(NODES[0]);

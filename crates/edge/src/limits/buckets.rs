@@ -120,13 +120,13 @@ mod tests {
         assert_eq!(take(100), Ok(()));
         assert!(take(100).is_err());
         for _ in 0..3 {
-            assert_eq!(take(5_000), Ok(()), "a rest fills it");
+            assert_eq!(take(5_000), Ok(()), "the bucket refills while idle");
         }
         assert!(take(5_000).is_err());
     }
 
     #[test]
-    fn what_is_larger_than_the_burst_is_paid_for_later() {
+    fn a_request_larger_than_the_burst_is_paid_off_later() {
         let mut buckets = Buckets::default();
         let mut take = |ms, count| buckets.take(at(ms), RATE, &1, count);
         assert_eq!(take(0, 20), Ok(()));

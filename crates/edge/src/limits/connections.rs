@@ -51,8 +51,9 @@ impl Connections {
                     tracing::warn!(
                         address = %peer,
                         count,
-                        "an address has as many connections as it may, and new ones are closed: if it is a \
-                         proxy, add it to `edge.trusted_proxies`, otherwise see `edge.per_ip.connections`"
+                        "an address has reached its connection limit, and new ones are closed: if \
+                         it is a proxy, add it to `edge.trusted_proxies`, otherwise see \
+                         `edge.per_ip.connections`"
                     );
                 }
                 None
@@ -84,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_ends_makes_room() {
+    fn a_closed_connection_frees_its_slot() {
         let connections = Connections::new(1, Vec::new());
         let [one, other] = ["2001:db8::1", "2001:db8::2"].map(|text| text.parse().unwrap());
         let first = connections.admit(one).unwrap();

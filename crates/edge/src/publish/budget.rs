@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shards_that_answer_nothing_leave_room_for_the_others() {
+    fn unresponsive_shards_leave_capacity_for_the_others() {
         let budget = ByteBudget::new(60);
         let flood = |shard| {
             let one = || {
@@ -167,7 +167,7 @@ mod tests {
         assert_eq!(flood(4).len(), 4);
         drop(stuck);
         assert_eq!(budget.taken(), 0);
-        assert_eq!(flood(1).len(), 30, "what waited is over");
+        assert_eq!(flood(1).len(), 30, "the waiting draft has completed");
     }
 
     #[tokio::test]

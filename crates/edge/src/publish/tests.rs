@@ -89,7 +89,7 @@ async fn drafts_of_a_stream_are_placed_in_the_order_of_submission() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_low_on_memory_takes_only_its_allowance() {
+async fn a_node_that_is_low_on_memory_accepts_only_its_allowance() {
     let (fixture, cluster, stream) = start().await;
     let publish = |text| submit(&stream, draft(text, None));
     fixture.deps.pressure.allow(Some(1));
@@ -119,12 +119,12 @@ async fn a_moved_leader_is_followed_in_order() {
     assert_eq!(
         fixture.edge.directory().leader(shard),
         Some(NODES[2]),
-        "and remembered"
+        "and the leader is cached"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broken_link_tells_keyed_drafts_from_others() {
+async fn a_broken_link_resends_only_keyed_drafts() {
     let (_fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::ApplySilently);
     let keyed = submit(&stream, draft("keyed", Some("k")));
@@ -135,7 +135,7 @@ async fn a_broken_link_tells_keyed_drafts_from_others() {
     cluster.cut();
     let receipt = keyed.await.unwrap();
     assert_eq!(receipt.position, Some(Position::new(101, 1)));
-    assert!(receipt.duplicate, "the first sending was placed");
+    assert!(receipt.duplicate, "the first attempt was placed");
     assert_eq!(code(plain.await), (Code::OutcomeUnknown, Outcome::Unknown));
     assert_eq!(
         cluster.placed("news"),
@@ -159,7 +159,7 @@ async fn a_leader_that_fell_silent_is_left_for_the_new_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_silent_on_one_link_is_sent_to_on_another() {
+async fn a_leader_that_is_silent_on_one_link_is_retried_on_another() {
     let (fixture, cluster, stream) = start().await;
     assert_eq!(offset(submit(&stream, draft("heard", None)).await), 1);
     cluster.hush();
@@ -174,7 +174,7 @@ async fn a_leader_that_is_silent_on_one_link_is_sent_to_on_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_draft_at_a_time_with_little_time_leaves_a_silent_link_too() {
+async fn sequential_drafts_with_short_deadlines_also_replace_a_silent_link() {
     let (fixture, cluster, stream) = start().await;
     assert_eq!(offset(submit(&stream, draft("heard", None)).await), 1);
     cluster.hush();
@@ -189,7 +189,7 @@ async fn one_draft_at_a_time_with_little_time_leaves_a_silent_link_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_that_answers_others_is_kept_whatever_one_draft_waits_for() {
+async fn a_link_with_other_responses_is_kept_while_one_draft_waits() {
     let (fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
     let other = fixture.edge.publisher().stream();
@@ -217,7 +217,7 @@ async fn without_a_leader_a_draft_ends_in_a_definite_failure_at_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_comes_in_time_serves_what_waited() {
+async fn a_leader_elected_in_time_serves_the_waiting_drafts() {
     let (fixture, cluster, stream) = start().await;
     cluster.elect(None);
     cluster.mute(NODES[1]);
@@ -236,7 +236,7 @@ async fn an_unanswered_draft_is_unknown_at_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn too_many_bytes_in_flight_are_overload_and_come_back() {
+async fn too_many_bytes_in_flight_cause_overload_until_they_are_released() {
     let mut config = EdgeConfig::default();
     config.publish.bytes = 1_000;
     let Fixture { cluster, edge, .. } = Fixture::open(config).await;
@@ -289,7 +289,7 @@ async fn a_locally_refused_draft_never_reaches_a_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_stops_answers_what_is_in_flight() {
+async fn a_stopping_node_responds_to_drafts_in_flight() {
     let (fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
     let sent = submit(&stream, draft("sent", Some("k")));
@@ -337,7 +337,7 @@ async fn a_process_pause_counts_towards_the_age_of_a_draft() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
+async fn nothing_overtakes_a_temporarily_refused_draft() {
     let (_fixture, cluster, stream) = start().await;
     let send = async |text: &str, in_order| submit_next(&stream, draft(text, None), in_order).await;
     let full = Refusal::for_publish(Code::StorageFull, "no room");
@@ -361,14 +361,14 @@ async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_placed_at_once_overtakes_nothing() {
+async fn the_fast_path_overtakes_nothing() {
     let (_fixture, cluster, stream) = start().await;
     let live = |text: &str| Draft {
         topic: "live.a".parse().unwrap(),
         ..draft(text, None)
     };
     assert_eq!(offset(submit(&stream, live("1")).await), 1);
-    assert_eq!(cluster.received(), 0, "over no link");
+    assert_eq!(cluster.received(), 0, "no link was used");
     cluster.elect(Some(NODES[1]));
     let second = submit(&stream, live("2"));
     // This node now leads again, and could append the next draft before the previous one.

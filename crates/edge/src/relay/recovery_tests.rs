@@ -59,7 +59,7 @@ async fn a_subscriber_of_a_missing_topic_follows_the_counter_across_leaders() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_counter_of_a_topic_that_never_was_does_not_grow_old_under_one_leader() {
+async fn the_counter_of_a_missing_topic_stays_current_under_one_leader() {
     let fixture = Fixture::start().await;
     let relay = fixture.lease("news");
     fixture

@@ -27,7 +27,10 @@ struct Listener {
 
 impl LiveReader for Listener {
     fn offer(&self, _: u64, blocks: &[Block], moved: bool) {
-        assert!(!self.fails || blocks.is_empty(), "as the test wants it");
+        assert!(
+            !self.fails || blocks.is_empty(),
+            "failure injected by a test"
+        );
         let mut at = self.at.lock();
         for block in blocks {
             assert!(at.0.is_none_or(|at| at == block.after()), "{at:?}");
@@ -67,7 +70,7 @@ fn crowd(relay: &Lease, all: &Arc<AtomicUsize>, count: u64) -> Vec<Arc<Listener>
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crowd_does_not_hold_up_the_other_topics_of_its_worker() {
+async fn a_large_audience_does_not_block_the_other_topics_of_its_worker() {
     let fixture = Fixture::start().await;
     let relays = fixture.sessions().relays().clone();
     let large = relays.lease(&"crowd".parse().unwrap());
@@ -89,13 +92,13 @@ async fn a_crowd_does_not_hold_up_the_other_topics_of_its_worker() {
     let before = all.load(Ordering::Relaxed);
     fixture.cluster.publish(quiet.topic().as_str(), "to one");
     fixture
-        .until("all are told", || all.load(Ordering::Relaxed) == 5_001)
+        .until("all are notified", || all.load(Ordering::Relaxed) == 5_001)
         .await;
     let waited = one[0].at.lock().1 - before;
     // Each worker runs once or twice before the message has reached the relay.
     let most = 4 * ROUND * relays.workers.len();
-    assert!(before <= most, "{before} were told in one go");
-    assert!(waited <= most, "{waited} others were told first");
+    assert!(before <= most, "{before} were notified in one batch");
+    assert!(waited <= most, "{waited} others were notified first");
     drop((many, one, large, quiet));
     fixture.close().await;
 }
@@ -114,7 +117,7 @@ async fn fan_out_over_several_workers_keeps_the_order() {
     }
     let at_end = |one: &Arc<Listener>| one.at.lock().0 == Some(last);
     fixture
-        .until("all have all", || many.iter().all(at_end))
+        .until("all have received everything", || many.iter().all(at_end))
         .await;
     fixture.deps.stop.cancel();
 }
@@ -132,14 +135,16 @@ async fn subscribers_of_a_failed_worker_check_again() {
     fixture.cluster.publish("crowd", "news");
     let told = |one: &Arc<Listener>| one.at.lock().1 > 0;
     fixture
-        .until("all have it, or look for it", || many.iter().all(told))
+        .until("all have received it or are checking", || {
+            many.iter().all(told)
+        })
         .await;
     drop((many, reader, relay));
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_topics_leave_their_room_to_busy_ones() {
+async fn idle_topics_leave_their_budget_to_busy_ones() {
     let mut config = EdgeConfig::default();
     config.sessions.tail_bytes = 256 << 10;
     let fixture = Fixture::open(config).await;
@@ -165,7 +170,7 @@ async fn idle_topics_leave_their_room_to_busy_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_is_wanted_twice_is_attached_once() {
+async fn a_topic_requested_twice_is_attached_once() {
     let fixture = Fixture::start().await;
     let relays = fixture.sessions().relays().clone();
     let relay = relays.lease(&"news".parse().unwrap());
@@ -179,7 +184,7 @@ async fn a_topic_that_is_wanted_twice_is_attached_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_of_an_older_term_is_left_though_it_says_nothing() {
+async fn a_silent_leader_of_an_older_term_is_abandoned() {
     let fixture = Fixture::start().await;
     let relay = fixture.lease("news");
     fixture.until_attached(1).await;
@@ -202,7 +207,7 @@ async fn a_leader_of_an_older_term_is_left_though_it_says_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_delivery_is_counted_once_for_a_crowd_and_never_for_nobody() {
+async fn a_delivery_is_counted_once_per_audience_and_not_without_subscribers() {
     let fixture = Fixture::start().await;
     let relay = fixture.lease("crowd");
     fixture.until_attached(1).await;
@@ -215,7 +220,7 @@ async fn a_delivery_is_counted_once_for_a_crowd_and_never_for_nobody() {
     let many = crowd(&relay, &all, 500);
     fixture.cluster.publish("crowd", "to all");
     fixture
-        .until("all are told", || all.load(Ordering::Relaxed) == 500)
+        .until("all are notified", || all.load(Ordering::Relaxed) == 500)
         .await;
     fixture.until("it is counted", || counted() > 0).await;
     assert_eq!(counted(), 1);

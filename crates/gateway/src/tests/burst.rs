@@ -31,7 +31,7 @@ async fn has(socket: &mut Socket, first: Position, count: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_is_there_at_once() {
+async fn a_burst_is_delivered_without_delay() {
     let fixture = Fixture::start().await;
     fixture.cluster.retain_all(Slow::CatchUp);
     // One client reads everything at once, and the other a little at a time.
@@ -109,7 +109,7 @@ async fn a_busy_topic_does_not_keep_another_from_its_pages() {
             next = next.next();
         } else {
             others += 1;
-            assert!(others < 10 * BURST, "{next} waits behind what is busy");
+            assert!(others < 10 * BURST, "{next} is blocked by the busy topic");
         }
         // The busy topic has a new message each time it is checked.
         fixture.cluster.publish("news", "again");

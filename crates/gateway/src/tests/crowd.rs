@@ -8,7 +8,7 @@ const BOUND: u64 = 64 << 10;
 const ITEM: u64 = 8 << 10;
 
 #[tokio::test(start_paused = true)]
-async fn what_waits_for_slow_readers_is_bounded_and_nothing_is_lost() {
+async fn output_queued_for_slow_readers_is_bounded_and_nothing_is_lost() {
     let mut config = EdgeConfig::default();
     config.sessions.waiting_bytes = BOUND;
     let fixture = Fixture::open(config).await;

@@ -17,7 +17,7 @@ async fn resuming_two_topics(fixture: &Fixture) -> (Socket, Cursor) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_answer_of_several_carries_the_place_of_the_others() {
+async fn the_first_of_several_responses_carries_the_positions_of_the_other_topics() {
     let fixture = Fixture::start().await;
     let (mut socket, both) = resuming_two_topics(&fixture).await;
     socket.request("subscribe", 2, "news").await;
@@ -33,7 +33,7 @@ async fn the_first_answer_of_several_carries_the_place_of_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_is_refused_for_a_moment_keeps_its_place() {
+async fn a_temporarily_refused_topic_keeps_its_position() {
     let fixture = Fixture::start().await;
     let (mut socket, both) = resuming_two_topics(&fixture).await;
     socket.welcome().await;
@@ -78,7 +78,11 @@ async fn a_single_topic_session_gets_cursors_after_a_refusal() {
     };
     // The relay reconnects to the leader.
     fixture.allow_waiting(30);
-    assert_eq!(told(&mut socket).await, 2, "the other one has its place");
+    assert_eq!(
+        told(&mut socket).await,
+        2,
+        "the other topic keeps its position"
+    );
     socket.request("unsubscribe", 4, "chat").await;
     assert!(matches!(socket.frame().await, ServerFrame::Error { .. }));
     assert_eq!(told(&mut socket).await, 1, "it is not wanted any more");

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_says_nothing_is_sent_away() {
+async fn a_silent_client_is_disconnected() {
     let fixture = Fixture::start().await;
     fixture.allow_waiting(10);
     let mut silent = Socket::open(&fixture, "/v1/ws").await;
@@ -13,7 +13,7 @@ async fn a_client_that_says_nothing_is_sent_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_is_gone_without_a_word_is_noticed() {
+async fn a_vanished_client_is_detected() {
     for is_busy in [false, true] {
         let fixture = Fixture::start().await;
         // The connection stays open, but the client neither reads nor answers pings.
@@ -60,7 +60,7 @@ async fn a_client_that_only_reads_a_busy_topic_is_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_takes_nothing_is_sent_away() {
+async fn a_client_that_stops_reading_is_disconnected() {
     let fixture = Fixture::start().await;
     fixture.cluster.retain_all(Slow::CatchUp);
     let socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 300).await;

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_polyfill_goes_on_with_the_last_id_in_its_url() {
+async fn a_polyfill_resumes_from_the_last_id_in_its_url() {
     let fixture = Fixture::start().await;
     let url = "/v1/sse?topic=news&from=earliest";
     let mut stream = Events::listen(&fixture, url).await;
@@ -32,7 +32,7 @@ async fn a_polyfill_goes_on_with_the_last_id_in_its_url() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_says_its_answer_then_what_comes() {
+async fn a_stream_sends_its_subscribe_result_and_then_messages() {
     let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "before");
     let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
@@ -93,7 +93,7 @@ async fn a_browser_that_comes_back_gets_what_it_missed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_trimmed_is_told_as_a_gap() {
+async fn trimmed_messages_are_reported_as_a_gap() {
     let fixture = Fixture::start().await;
     let layer = RuleLayer {
         retain_count: Some(2),
@@ -123,7 +123,7 @@ async fn what_was_trimmed_is_told_as_a_gap() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_is_not_there_begins_with_its_first_message() {
+async fn a_missing_topic_starts_with_its_first_message() {
     let fixture = Fixture::start().await;
     let mut events = Events::open(&fixture, "/v1/sse?topic=later", &[]).await;
     let (answer, _, head) = subscribed(events.frame().await);
@@ -142,7 +142,7 @@ async fn a_topic_that_is_not_there_begins_with_its_first_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_that_may_pass_is_a_short_stream_and_another_a_status() {
+async fn a_temporary_refusal_is_a_short_stream_and_a_permanent_one_is_a_status() {
     let fixture = Fixture::start().await;
     fixture.allow_waiting(5);
     fixture.cluster.elect(None);
@@ -174,7 +174,7 @@ async fn a_refusal_that_may_pass_is_a_short_stream_and_another_a_status() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quiet_stream_says_that_it_lives() {
+async fn an_idle_stream_sends_heartbeats() {
     let fixture = Fixture::start().await;
     fixture.allow_waiting(20);
     let mut events = Events::listen(&fixture, "/v1/sse?topic=news&heartbeat=5").await;
@@ -192,7 +192,7 @@ async fn a_quiet_stream_says_that_it_lives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_leaves_tells_every_stream_where_it_stands() {
+async fn a_leaving_node_sends_every_stream_its_cursor() {
     let fixture = Fixture::start().await;
     fixture.allow_waiting(2);
     let mut events = Events::listen(&fixture, "/v1/sse?topic=news").await;
@@ -271,7 +271,7 @@ fn shown(html: Html) -> RuleLayer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn html_that_may_not_be_shown_any_more_is_escaped_for_all() {
+async fn html_that_is_no_longer_allowed_is_escaped_for_all() {
     let fixture = Fixture::start().await;
     fixture.cluster.set_rules(">", shown(Html::Verbatim));
     let uri = "/v1/sse?topic=news&format=html";
@@ -316,7 +316,7 @@ async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) ->
     let begin = fixture.now();
     then.await;
     fixture
-        .until("the stream is cut", || token.is_cancelled())
+        .until("the stream is closed", || token.is_cancelled())
         .await;
     let lived = fixture.now() - begin;
     // hyper does the same once the stream's task has ended.
@@ -325,7 +325,7 @@ async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) ->
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_whose_client_takes_nothing_is_cut() {
+async fn a_stream_whose_client_stops_reading_is_closed() {
     let fixture = Fixture::start().await;
     for uri in ["/v1/sse?topic=news", "/v1/tail?topic=news"] {
         let lived = unread(&fixture, uri, std::future::ready(())).await;
@@ -335,7 +335,7 @@ async fn a_stream_whose_client_takes_nothing_is_cut() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_was_told_its_end_and_takes_nothing_is_cut_too() {
+async fn an_ended_stream_whose_client_stops_reading_is_closed_too() {
     let fixture = Fixture::start().await;
     let drained = async {
         let drained = fixture.edge.drain(Duration::from_secs(1));

@@ -78,7 +78,7 @@ async fn topics_of_the_url_need_no_frame() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cursor_of_the_url_is_for_what_is_subscribed_later() {
+async fn a_cursor_in_the_url_applies_to_later_subscriptions() {
     let fixture = Fixture::start().await;
     let seen = fixture.cluster.publish("news", "1");
     let other = fixture.cluster.publish("chat", "1");
@@ -135,7 +135,7 @@ async fn bad_frames_are_read_no_faster_than_they_are_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_resume_inside_a_run_of_the_tail_asks_nobody() {
+async fn a_resume_inside_a_run_of_the_tail_needs_no_request() {
     let fixture = Fixture::start().await;
     let mut keeper = Socket::listen(&fixture, "/v1/ws?topic=news").await;
     let last = fixture.cluster.publish_all("news", &["1", "2", "3", "4"]);
@@ -166,7 +166,7 @@ async fn a_resume_inside_a_run_of_the_tail_asks_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bad_frames_are_answered_and_worse_ones_end_the_session() {
+async fn bad_frames_get_errors_and_fatal_ones_end_the_session() {
     let fixture = Fixture::start().await;
     let mut socket = greeted(&fixture).await;
     for (frame, field) in [
@@ -198,7 +198,7 @@ async fn bad_frames_are_answered_and_worse_ones_end_the_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_reader_gets_everything_in_order_and_stops_nobody() {
+async fn a_slow_reader_gets_everything_in_order_and_blocks_no_others() {
     let fixture = Fixture::start().await;
     fixture.cluster.retain_all(Slow::CatchUp);
     let mut slow = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 300).await;
@@ -308,14 +308,14 @@ async fn a_close_is_echoed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_asks_and_does_not_read_is_read_no_more_until_it_does() {
+async fn a_client_that_sends_without_reading_gets_backpressure() {
     let fixture = Fixture::start().await;
     let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 1_000).await;
     let mut asked = 0;
     // The server stops reading, so the socket buffer fills and the server's memory stays bounded.
     while socket.ping_soon().await {
         asked += 1;
-        assert!(asked < 100_000, "answers pile up without bound");
+        assert!(asked < 100_000, "responses pile up without bound");
     }
     assert!(asked > 100, "{asked}");
     let mut answered = 0;

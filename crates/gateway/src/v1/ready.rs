@@ -71,7 +71,7 @@ mod tests {
         assert_eq!(answer.status, 503);
         assert_eq!(answer.header("cache-control"), "no-store");
         assert_eq!(answer.body, format!("not ready: {}\n", Reason::CutOff));
-        // Who comes all the same is served as far as that goes.
+        // A client that connects anyway is still served where possible.
         assert_eq!(fixture.send(Request::get("/"), "").await.status, 200);
     }
 }

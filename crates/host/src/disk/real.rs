@@ -27,7 +27,7 @@ impl Disk for RealDisk {
         Ok(Box::new(RealFile(file)))
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn read_configured(&self, path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
         /// The contents of pipes that were already read. The cache is global because several nodes
         /// in one process share the same pipes.
@@ -45,12 +45,12 @@ impl Disk for RealDisk {
         Ok(bytes)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
     }
@@ -59,12 +59,12 @@ impl Disk for RealDisk {
         fs::remove_dir(path)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         fs::create_dir_all(path)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         fs::File::open(path)?.sync_all()
     }
@@ -100,7 +100,7 @@ impl Disk for RealDisk {
         }
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
+    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn hold(&self, dir: &Path) -> io::Result<Option<HeldDir>> {
         Ok(Some(HeldDir {
             dir: fs::File::open(dir)?,
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_that_is_deleted_moved_or_replaced_is_not_there() {
+    fn a_deleted_moved_or_replaced_directory_is_detected() {
         let root = tempfile::tempdir().unwrap();
         let (dir, aside) = (root.path().join("data"), root.path().join("aside"));
         let disk = RealDisk;
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_one_holders_at_a_time() {
+    fn a_directory_has_one_lock_holder_at_a_time() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk;
         // Locking a directory that was never used does not create a lock file.

@@ -94,7 +94,12 @@ impl TryFrom<pb::DisconnectRequest> for Target {
 
     fn try_from(pb::DisconnectRequest { whom }: pb::DisconnectRequest) -> Result<Self, Malformed> {
         use pb::disconnect_request::Whom as Raw;
-        let nobody = || Malformed::new("whom", "needs a session, or whose sessions to end");
+        let nobody = || {
+            Malformed::new(
+                "whom",
+                "needs a session, or a filter that selects the sessions to end",
+            )
+        };
         let all = match whom {
             Some(Raw::Session(session)) if !session.is_empty() => {
                 return Ok(Self::Session(session));
@@ -175,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_of_sessions_comes_back_as_it_was_sent() {
+    fn a_page_of_sessions_round_trips() {
         let row = SessionRow {
             session: "s-2-1f".to_owned(),
             node: NodeId(2),
@@ -247,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_come_back_as_they_were_sent() {
+    fn clients_round_trip() {
         let mut row = ClientRow::named(Some("::1".parse().unwrap()), None, Some("a".to_owned()));
         row.sessions = 3;
         row.published = Pace {

@@ -58,6 +58,6 @@ fn commands() -> Vec<(&'static str, Command)> {
 }
 
 #[test]
-fn commands_of_the_second_level_and_what_they_do() {
+fn level_2_commands_keep_their_encoding_and_effect() {
     hold_view("v2", commands());
 }

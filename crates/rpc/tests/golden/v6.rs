@@ -7,7 +7,7 @@ use fanfare_core::testing::retain as count;
 use crate::log::{begin, hold, place};
 
 #[test]
-fn the_rules_of_a_topics_own_change() {
+fn the_rules_of_a_single_topic_change() {
     let topic = || "orders".parse().unwrap();
     let set = |own, whole| Command::SetOwn {
         topic: topic(),

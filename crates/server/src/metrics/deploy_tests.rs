@@ -60,22 +60,25 @@ fn all_shown(named: &BTreeSet<String>, by: &str) {
     let strange: Vec<_> = named.difference(&shown).collect();
     assert!(
         strange.is_empty(),
-        "{by} names what no node shows: {strange:?}"
+        "{by} names metrics that do not exist: {strange:?}"
     );
 }
 
 #[test]
-fn the_page_names_no_metric_that_a_node_does_not_show() {
+fn the_docs_name_only_existing_metrics() {
     let rows = PAGE.lines().filter(|line| line.starts_with("| `fanfare_"));
     let names: BTreeSet<_> = rows
         .flat_map(|row| named(row).into_iter().take(1))
         .collect();
-    assert!(names.len() > 40, "is the page still read as it is written?");
+    assert!(
+        names.len() > 40,
+        "too few matches: has the format of the page changed?"
+    );
     all_shown(&names, "docs/metrics.md");
 }
 
 #[test]
-fn every_alert_names_metrics_that_are_there_and_a_section_that_says_what_to_do() {
+fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
     let of = |key: &str| {
         let rows = ALERTS.lines().map(str::trim);
         let rows = rows.filter_map(|line| line.trim_start_matches("- ").strip_prefix(key));
@@ -90,7 +93,7 @@ fn every_alert_names_metrics_that_are_there_and_a_section_that_says_what_to_do()
     assert_eq!(of("do:").len(), alerts.len(), "each alert says what to do");
     assert!(
         alerts.len() > 15,
-        "are the alerts still read as they are written?"
+        "too few matches: has the format of the alerts changed?"
     );
     assert_eq!(alerts.len(), rules.len());
     for (alert, rule) in alerts.iter().zip(rules) {
@@ -98,7 +101,7 @@ fn every_alert_names_metrics_that_are_there_and_a_section_that_says_what_to_do()
         let known = !named(rule).is_empty() || records.iter().any(|name| rule.contains(name));
         assert!(known, "{alert}");
         let fires = format!("alertname: {alert}\n        exp_alerts:\n");
-        assert!(STORIES.contains(&fires), "no story of {alert}");
+        assert!(STORIES.contains(&fires), "no test for {alert}");
     }
     let sections = of("section:");
     assert_eq!(sections.len(), alerts.len());
@@ -110,7 +113,7 @@ fn every_alert_names_metrics_that_are_there_and_a_section_that_says_what_to_do()
 
 /// `promtool` also checks this, if it is installed.
 #[test]
-fn the_stories_expect_what_the_alerts_say() {
+fn expected_annotations_match_the_alert_templates() {
     for key in ["summary: ", "description: ", "do: ", "section: "] {
         let said = |page: &'static str| {
             let lines = page.lines().map(str::trim);
@@ -137,14 +140,14 @@ fn the_stories_expect_what_the_alerts_say() {
 }
 
 #[test]
-fn every_panel_asks_for_metrics_that_are_there() {
+fn every_panel_uses_existing_metrics() {
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
     let mut asked = Vec::new();
     members(&dashboard["panels"], "expr", &mut asked);
     members(&dashboard["templating"], "query", &mut asked);
     assert!(
         asked.len() > 30,
-        "is the dashboard still read as it is written?"
+        "too few matches: has the format of the dashboard changed?"
     );
     let mut names = BTreeSet::new();
     for text in asked {

@@ -46,7 +46,7 @@ fn a_cluster_gets_an_authority_and_its_nodes_certificates_for_their_names() {
     assert!(credentials(&dir, &ca, "prod", "n1").is_ok());
     assert!(
         credentials(&dir, &ca, "PROD", "n2").is_ok(),
-        "names have no case"
+        "names are case-insensitive"
     );
     let refused = credentials(&dir, &ca, "staging", "n1").unwrap_err();
     assert!(refused.contains("refuse"), "{refused}");
@@ -57,7 +57,7 @@ fn a_cluster_gets_an_authority_and_its_nodes_certificates_for_their_names() {
 }
 
 #[test]
-fn renewing_in_the_wrong_directory_creates_no_authority() {
+fn renewing_in_the_wrong_directory_creates_no_ca() {
     let dir = TempDir::new().unwrap();
     let why = usage_error(made(&dir, "--cluster prod n1 --renew"));
     assert!(why.contains("--dir"), "{why}");

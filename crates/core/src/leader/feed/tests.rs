@@ -115,7 +115,7 @@ fn new_rules_detach_listeners_only_if_the_policy_changes() {
 }
 
 #[test]
-fn an_ephemeral_topic_has_its_messages_here() {
+fn the_feed_holds_the_messages_of_an_ephemeral_topic() {
     let mut world = World::new();
     world.rules("live", ephemeral());
     let rules = world.shard.rules_of(&name("live"));
@@ -127,7 +127,7 @@ fn an_ephemeral_topic_has_its_messages_here() {
     let (appended, notices) = feed.publish(&draft("live", "x"), 0, 0).unwrap();
     assert_eq!(appended.message.unwrap().position, Position::new(9, 1));
     assert_eq!(notices.len(), 1);
-    assert!(feed.unused(0).is_none(), "somebody listens");
+    assert!(feed.unused(0).is_none(), "the topic has a listener");
     let mut durable = follow(&world, "news");
     assert!(durable.publish(&draft("news", "x"), 0, 0).is_none());
 }

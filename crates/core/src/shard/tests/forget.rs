@@ -78,7 +78,7 @@ fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
 }
 
 #[test]
-fn what_is_kept() {
+fn topics_that_must_be_kept_are_not_forgotten() {
     let mut world = World::new();
     let (day, known) = (retain_age(86_400), dedup_age(86_400));
     let hour = Some(Duration::from_secs(3_600));
@@ -121,7 +121,7 @@ fn no_topic_is_forgotten_if_creation_is_explicit() {
 }
 
 #[test]
-fn a_key_takes_no_second_slot_because_its_topic_was_forgotten() {
+fn a_key_is_still_deduplicated_after_its_topic_was_forgotten() {
     let mut world = World::new();
     world.rules(">", after(1_000));
     world.store(keyed("news", "a", "k"));
@@ -170,7 +170,7 @@ fn an_expectation_holds_for_a_forgotten_topic() {
         ..draft("lock", "mine")
     };
     let DraftOutcome::Refused(refusal) = world.place(expecting(Position::NONE)) else {
-        panic!("somebody was here before");
+        panic!("the topic existed before");
     };
     assert_eq!(refusal.head, Some(head));
     world.store(expecting(head));
@@ -198,7 +198,7 @@ fn topics_that_predate_the_feature_level_are_forgotten_too() {
 }
 
 #[test]
-fn many_are_forgotten_little_by_little() {
+fn many_topics_are_forgotten_incrementally() {
     let mut world = World::new();
     for n in 0..3_000 {
         world.publish(&format!("user.{n}"));

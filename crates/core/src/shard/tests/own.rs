@@ -37,7 +37,11 @@ fn a_topics_own_rules_change_one_by_one_or_all_at_once() {
     assert_eq!(info.own, both, "the others stay");
     world.publish_many("own.x", 50);
     let info = own(&mut world, "own.x", retain(20), false).unwrap();
-    assert_eq!(info.retained(), 20, "they bind what is there at once");
+    assert_eq!(
+        info.retained(),
+        20,
+        "they apply to retained messages at once"
+    );
     assert!(world.effects.rules_changed);
     world.rules(">", retain(7));
     let info = own(&mut world, "own.x", RuleLayer::default(), true).unwrap();
@@ -47,7 +51,7 @@ fn a_topics_own_rules_change_one_by_one_or_all_at_once() {
 }
 
 #[test]
-fn the_class_of_a_topic_stays() {
+fn the_class_of_a_topic_cannot_change() {
     let mut world = World::new();
     world.create("live", ephemeral()).unwrap();
     let info = own(&mut world, "live", retain(9), true).unwrap();
@@ -56,7 +60,7 @@ fn the_class_of_a_topic_stays() {
 }
 
 #[test]
-fn what_a_change_would_drop_is_what_it_drops() {
+fn the_predicted_impact_of_a_change_matches_its_effect() {
     let mut world = World::new();
     world.rules("audit.>", retain(100));
     for topic in ["audit.a", "audit.b", "audit.c", "news"] {

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_first_draft_makes_the_topic_and_offsets_are_dense() {
+fn the_first_draft_creates_the_topic_and_offsets_are_dense() {
     let mut world = World::new();
     assert_eq!(world.publish("news"), pos(101, 1));
     assert_eq!(world.effects.created, [name("news")]);
@@ -25,7 +25,7 @@ fn the_first_draft_makes_the_topic_and_offsets_are_dense() {
 }
 
 #[test]
-fn a_key_takes_one_slot_and_says_how_long_it_is_known() {
+fn a_key_takes_one_slot_and_reports_its_dedup_window() {
     let mut world = World::new();
     let placed = world.place(keyed("news", "a", "k"));
     let position = pos(101, 1);
@@ -113,7 +113,7 @@ fn the_leader_knows_when_a_key_is_too_old_to_propose() {
 }
 
 #[test]
-fn a_window_made_longer_does_not_forget_that_it_was_shorter() {
+fn a_lengthened_window_remembers_its_earlier_length() {
     let mut world = World::new();
     world.rules("news", dedup_age(1));
     world.place(keyed("news", "a", "k"));
@@ -126,7 +126,7 @@ fn a_window_made_longer_does_not_forget_that_it_was_shorter() {
 }
 
 #[test]
-fn an_expectation_is_the_head_or_nothing_is_placed() {
+fn a_draft_is_placed_only_if_its_expectation_matches_the_head() {
     let mut world = World::new();
     let expecting = |expect| Draft {
         expect: Some(expect),
@@ -142,7 +142,7 @@ fn an_expectation_is_the_head_or_nothing_is_placed() {
     assert_eq!(
         world.shard.topic_count(),
         0,
-        "a refused draft makes no topic"
+        "a refused draft creates no topic"
     );
     world.store(expecting(Position::NONE));
     assert_eq!(world.place(expecting(Position::NONE)), failed(pos(101, 1)));
@@ -151,7 +151,7 @@ fn an_expectation_is_the_head_or_nothing_is_placed() {
 }
 
 #[test]
-fn none_is_expected_of_a_topic_without_messages_too() {
+fn expecting_none_also_matches_a_topic_without_messages() {
     for expect in [Position::NONE, pos(101, 0)] {
         let mut world = World::new();
         world.create("news", RuleLayer::default()).unwrap();
@@ -197,7 +197,7 @@ fn a_publish_creates_no_topic_if_creation_is_explicit() {
 }
 
 #[test]
-fn the_bound_on_topics_is_this_shards_share() {
+fn the_topic_limit_is_the_share_of_this_shard() {
     let mut world = World::new();
     world.apply(Command::SetRules(at_most(u64::from(SHARDS) * 8)));
     (0..9).for_each(|n| {

@@ -31,7 +31,7 @@ async fn say(client: &mpsc::Sender<StreamDraft>, seq: u64, draft: Draft) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_is_answered_in_order_and_the_end_after_all_is_answered() {
+async fn responses_keep_topic_order_and_the_stream_ends_after_the_last() {
     let fixture = Fixture::start().await;
     let (client, mut answers) = opened(&fixture).await;
     for seq in 0..40 {
@@ -59,7 +59,7 @@ async fn a_topic_is_answered_in_order_and_the_end_after_all_is_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_draft_spoils_itself_alone_and_keeps_its_turn() {
+async fn a_refused_draft_fails_alone_and_keeps_its_order() {
     let fixture = Fixture::start().await;
     let (client, mut answers) = opened(&fixture).await;
     let bad = fanfare_edge::testing::draft("news", "application/json", "{oops");

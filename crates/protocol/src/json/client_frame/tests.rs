@@ -58,7 +58,7 @@ fn an_unknown_member_is_named_as_in_the_transcript() {
 }
 
 #[test]
-fn each_type_of_frame_refuses_what_is_not_its_own() {
+fn each_frame_type_refuses_fields_of_other_types() {
     let stories = [
         (r#"{"type":"hello","topic":"news"}"#, "topic", None),
         (r#"{"type":"hello","id":0}"#, "id", None),
@@ -114,7 +114,7 @@ fn bad_topics_and_cursors_have_codes_of_their_own() {
 }
 
 #[test]
-fn what_is_no_object_ends_the_session() {
+fn a_frame_that_is_not_an_object_ends_the_session() {
     for bad in [
         "",
         "[]",
@@ -154,7 +154,7 @@ fn a_frame_above_the_limit_is_refused_by_its_id() {
 }
 
 #[test]
-fn frames_are_read_as_they_are_written() {
+fn frames_round_trip() {
     let cursor: Cursor = "AQHOpqnAjq0BJAcqENr2Tw".parse().unwrap();
     let topic: TopicName = "a\"b\\c".parse().unwrap();
     let draft = draft::of_line(
@@ -207,7 +207,7 @@ fn a_token_is_not_shown_by_debug() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), text in "\\{\"type\":\"(hello|subscribe|publish|ping)\"(,\"(id|topic|from|cursor|data|tags)\":[\\[\\]{}\"a1,:]{0,8}){0,4}\\}") {
+    fn the_reader_never_panics_on_arbitrary_input(bytes in prop::collection::vec(any::<u8>(), 0..200), text in "\\{\"type\":\"(hello|subscribe|publish|ping)\"(,\"(id|topic|from|cursor|data|tags)\":[\\[\\]{}\"a1,:]{0,8}){0,4}\\}") {
         let _outcome = ClientFrame::read(&bytes, &Limits::default());
         let _outcome = ClientFrame::read(text.as_bytes(), &Limits::default());
     }

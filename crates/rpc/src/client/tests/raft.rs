@@ -63,7 +63,7 @@ async fn a_generation_newer_than_the_view_is_called_once_the_node_reports_it() {
 }
 
 #[tokio::test]
-async fn a_pipeline_whose_user_left_is_not_opened_any_more() {
+async fn an_abandoned_pipeline_is_not_opened() {
     // This listener accepts connections but never reads from them.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let pair = pair().await;
@@ -86,7 +86,7 @@ async fn another_node_at_the_address_is_refused_and_named() {
         .unwrap();
     let answer = call(&pair, 3, 7).await;
     let Err(RaftError::Misdirected(refused)) = answer else {
-        panic!("taken by the wrong node: {answer:?}");
+        panic!("accepted by the wrong node: {answer:?}");
     };
     assert_eq!(
         (refused.reason, refused.node),
@@ -104,7 +104,7 @@ pub(super) fn route(to: u64) -> RaftRoute {
 }
 
 #[tokio::test]
-async fn raft_calls_are_answered_refused_or_given_up() {
+async fn raft_calls_succeed_are_refused_or_time_out() {
     let pair = pair().await;
     for bulk in [false, true] {
         let answer = call_with(&pair, 2, 7, bulk, Duration::from_secs(5)).await;
@@ -121,7 +121,7 @@ async fn raft_calls_are_answered_refused_or_given_up() {
 }
 
 #[tokio::test]
-async fn a_pipeline_answers_in_the_order_of_its_bodies() {
+async fn a_pipeline_responds_in_request_order() {
     let pair = pair().await;
     let (bodies, rx) = mpsc::channel(4);
     let mut answers = pair.clients.raft_pipeline(&pair.at(2), route(7), false, rx);

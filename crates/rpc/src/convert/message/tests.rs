@@ -17,18 +17,18 @@ use crate::received::{GrpcGap, GrpcReason};
 
 proptest! {
     #[test]
-    fn drafts(sent in any_of::draft()) {
+    fn drafts_round_trip(sent in any_of::draft()) {
         let raw = over_the_wire(&pb::Draft::from(sent.clone()));
         prop_assert_eq!(draft(raw, 1_000), Ok(sent));
     }
 
     #[test]
-    fn receipts(sent in any_of::receipt()) {
+    fn receipts_round_trip(sent in any_of::receipt()) {
         round_trip::<pb::Receipt, _>(sent);
     }
 
     #[test]
-    fn messages(topic in any_of::topic(), sent in any_of::message()) {
+    fn messages_round_trip(topic in any_of::topic(), sent in any_of::message()) {
         let raw = over_the_wire(&message_to_pb(&topic, &sent));
         let (of, read) = message_from_pb(raw).unwrap();
         // Message equality ignores the author, so compare it separately.
@@ -37,7 +37,7 @@ proptest! {
     }
 
     #[test]
-    fn gaps(topic in any_of::topic(), sent in any_of::gap()) {
+    fn gaps_round_trip(topic in any_of::topic(), sent in any_of::gap()) {
         let raw = over_the_wire(&gap_to_pb(&topic, &sent));
         let Gap { reason, from, to, missed } = sent;
         let reason = GrpcReason::Known(reason);
@@ -45,7 +45,7 @@ proptest! {
     }
 
     #[test]
-    fn rules(sent in any_of::layer()) {
+    fn rules_round_trip(sent in any_of::layer()) {
         round_trip::<pb::Rules, RuleLayer>(sent);
     }
 

@@ -34,7 +34,7 @@ fn request(to: &str) -> SubscribeRequest {
 }
 
 #[tokio::test]
-async fn a_draft_is_acked_or_refused_with_all_that_was_said() {
+async fn a_draft_is_acked_or_refused_with_all_details() {
     let public = public().await;
     let client = public.client().authorized("Bearer x").unwrap();
     let within = Duration::from_secs(2);
@@ -50,7 +50,7 @@ async fn a_draft_is_acked_or_refused_with_all_that_was_said() {
 }
 
 #[tokio::test]
-async fn where_nobody_listens_nothing_was_sent() {
+async fn a_refused_connection_means_nothing_was_sent() {
     let client = client(&nowhere().await);
     let failed = client
         .publish(draft("news"), Duration::from_secs(2))

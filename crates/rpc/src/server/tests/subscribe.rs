@@ -48,7 +48,7 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
     let mut heard = subscribe(&public, request).await.unwrap();
     let mut next = async || heard.message().await.map(|answer| answer.unwrap().event);
     let Some(Event::Subscribed(subscribed)) = next().await.unwrap() else {
-        panic!("the answer comes first");
+        panic!("the subscribe result comes first");
     };
     assert_eq!(subscribed.answer(), pb::Answer::Gap);
     assert_eq!((subscribed.from, subscribed.head), (at(2), at(12)));
@@ -82,7 +82,7 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
         Some(Event::Heartbeat(pb::Heartbeat {}))
     );
     let Some(Event::Disconnect(end)) = next().await.unwrap() else {
-        panic!("no word at the end");
+        panic!("the stream ended without a disconnect event");
     };
     assert_eq!(
         (end.code.as_str(), end.advice.as_str()),
@@ -161,7 +161,7 @@ async fn a_refused_session_says_which_topic() {
 }
 
 #[tokio::test]
-async fn a_page_has_its_gap_first_and_says_where_to_go_on() {
+async fn a_page_has_its_gap_first_and_a_cursor_to_continue_from() {
     let public = public().await;
     let mut client = HistoryClient::new(public.channel.clone());
     let request = pb::PageRequest {

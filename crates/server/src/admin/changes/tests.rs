@@ -236,7 +236,7 @@ fn a_node_is_not_drained_while_the_copies_of_its_shards_do_not_vote() {
     let mut shards = led(&view, &all);
     assert!(may(&shards).is_ok());
     shards[1].voters = None;
-    assert!(may(&shards).is_ok(), "an older binary does not tell");
+    assert!(may(&shards).is_ok(), "an older binary does not report it");
     // At first it votes while the others have only caught up. Then the voters are changing.
     shards[1].voters = view.shards[1].on(NodeId(1)).map(|own| vec![own]);
     let why = blocked_reason(may(&shards));
@@ -260,7 +260,7 @@ fn a_second_node_is_not_drained_before_the_first_one_is_started_again() {
 }
 
 #[test]
-fn a_node_stays_in_service_while_the_place_for_its_replicas_is_on_a_dead_one() {
+fn a_node_stays_in_service_while_its_replicas_could_only_move_to_a_dead_node() {
     let mut view = cluster(4);
     let (some, all) = (reachable(&[1, 2, 3]), reachable(&[1, 2, 3, 4]));
     let why = blocked_reason(check(&view, &some, &remove("n1")));
@@ -268,7 +268,7 @@ fn a_node_stays_in_service_while_the_place_for_its_replicas_is_on_a_dead_one() {
     let (_, command) = check(&view, &all, &remove("n1")).ok().unwrap();
     done(&mut view, &command);
     let again = check(&view, &some, &remove("n1"));
-    assert!(again.is_ok(), "it is under way, and said again to wait on");
+    assert!(again.is_ok(), "repeating a change in progress waits for it");
 }
 
 #[test]
@@ -297,7 +297,7 @@ async fn a_recorded_change_succeeds_even_if_the_view_never_arrives() {
 }
 
 #[test]
-fn before_the_upgrade_an_api_key_waits_for_it() {
+fn an_api_key_is_refused_until_the_upgrade() {
     let mut view = cluster(1);
     view.level = 6;
     let name = "billing".to_owned();
