@@ -21,8 +21,8 @@ impl Certificates {
         let mut command = Command::new(binary()?);
         command.args(["cluster", "cert", "--cluster", cluster]);
         let made = command.args(nodes).arg("--dir").arg(dir).output()?;
-        let said = String::from_utf8_lossy(&made.stderr);
-        ensure!(made.status.success(), "no certificates: {said}");
+        let error_text = String::from_utf8_lossy(&made.stderr);
+        ensure!(made.status.success(), "no certificates: {error_text}");
         Ok(Self(dir.to_owned()))
     }
 

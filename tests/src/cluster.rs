@@ -30,9 +30,9 @@ use crate::wire::session::Node;
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// The timeout of a whole test.
-const STORY: Duration = Duration::from_secs(600);
+const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long to wait for one node's view before trying the next node.
-const ASKED: Duration = Duration::from_secs(10);
+const VIEW_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The configuration of a test cluster.
 #[derive(Clone, Debug, Default)]
@@ -130,7 +130,7 @@ impl Cluster {
             .build()?;
         runtime.block_on(async {
             cluster.led(founders).await?;
-            wait::soon("the story", STORY, story(&cluster)).await?
+            wait::within("the story", TEST_TIMEOUT, story(&cluster)).await?
         })
     }
 
@@ -407,7 +407,7 @@ impl Cluster {
                 let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
                 Ok::<_, anyhow::Error>(admin.get_view(pb::GetViewRequest {}).await?.into_inner())
             };
-            match wait::soon("the view", ASKED, asked).await {
+            match wait::within("the view", VIEW_TIMEOUT, asked).await {
                 Ok(Ok(view)) => return Ok(view),
                 Ok(Err(e)) | Err(e) => last = Some(e),
             }

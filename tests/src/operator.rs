@@ -11,7 +11,7 @@ use crate::wait;
 
 /// The exit code and output of a command.
 #[derive(Clone, Debug)]
-pub struct Said {
+pub struct CommandOutput {
     pub command: String,
     /// None if a signal ended it.
     pub code: Option<i32>,
@@ -19,7 +19,7 @@ pub struct Said {
     pub stderr: String,
 }
 
-impl Said {
+impl CommandOutput {
     /// Returns `self` if the command succeeded, or an error that includes all of its output.
     pub fn done(self) -> Result<Self> {
         ensure!(self.code == Some(0), "{self}");
@@ -27,7 +27,7 @@ impl Said {
     }
 }
 
-impl fmt::Display for Said {
+impl fmt::Display for CommandOutput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "$ {}", self.command)?;
         write!(f, "{}{}", self.stdout, self.stderr)?;
@@ -39,7 +39,11 @@ impl fmt::Display for Said {
 }
 
 /// Runs `fanfare ARGS` against these gRPC endpoints, for at most `limit`.
-pub async fn fanfare(args: &[&str], endpoints: &[String], limit: Duration) -> Result<Said> {
+pub async fn fanfare(
+    args: &[&str],
+    endpoints: &[String],
+    limit: Duration,
+) -> Result<CommandOutput> {
     let mut command = Command::new(binary()?);
     let urls: Vec<String> = endpoints
         .iter()
@@ -51,7 +55,7 @@ pub async fn fanfare(args: &[&str], endpoints: &[String], limit: Duration) -> Re
 }
 
 /// Runs a command and kills it after `limit`. `shown` is its name in error messages.
-pub async fn say(mut command: Command, shown: &str, limit: Duration) -> Result<Said> {
+pub async fn say(mut command: Command, shown: &str, limit: Duration) -> Result<CommandOutput> {
     // Use files, because a background process of the command could keep a pipe open.
     let (out, err) = (
         tempfile::NamedTempFile::new()?,
@@ -59,8 +63,8 @@ pub async fn say(mut command: Command, shown: &str, limit: Duration) -> Result<S
     );
     command.stdin(Stdio::null());
     command.stdout(out.reopen()?).stderr(err.reopen()?);
-    let mut child = Ended(command.spawn().with_context(|| shown.to_owned())?);
-    let told = || -> Result<(String, String)> {
+    let mut child = KillOnDrop(command.spawn().with_context(|| shown.to_owned())?);
+    let read_output = || -> Result<(String, String)> {
         let read = |file: &tempfile::NamedTempFile| std::fs::read(file.path());
         let (out, err) = (read(&out)?, read(&err)?);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -71,9 +75,9 @@ pub async fn say(mut command: Command, shown: &str, limit: Duration) -> Result<S
         async move { status.map_err(anyhow::Error::from)?.context("it runs") }
     })
     .await;
-    let (stdout, stderr) = told()?;
+    let (stdout, stderr) = read_output()?;
     let status = status.with_context(|| format!("{stdout}{stderr}"))?;
-    Ok(Said {
+    Ok(CommandOutput {
         command: shown.to_owned(),
         code: status.code(),
         stdout,
@@ -82,9 +86,9 @@ pub async fn say(mut command: Command, shown: &str, limit: Duration) -> Result<S
 }
 
 /// A child process that is killed on drop.
-struct Ended(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Ended {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // This fails if the child has already exited.
         drop(self.0.kill());

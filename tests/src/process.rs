@@ -15,7 +15,7 @@ use crate::wire::grpc;
 use crate::wire::http;
 use crate::wire::session::Node;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const INSECURE: &str = "--insecure-open";
 
 /// Returns the path in `FANFARE_BIN`, or builds `fanfare` with the profile of the tests.
@@ -132,12 +132,12 @@ impl Process {
     }
 
     /// Sets the file descriptor limit for the next start.
-    pub fn descriptors(&mut self, most: u32) {
-        self.descriptors = Some(most);
+    pub fn descriptors(&mut self, max_descriptors: u32) {
+        self.descriptors = Some(max_descriptors);
     }
 
     /// Clears the variables set by `env` for the next start.
-    pub fn forget_env(&mut self) {
+    pub fn clear_env(&mut self) {
         self.env.clear();
     }
 
@@ -169,9 +169,9 @@ impl Process {
         let runs = self.runs.clone().map_or_else(binary, Ok)?;
         let mut command = match self.descriptors {
             None => Command::new(runs),
-            Some(most) => {
+            Some(max_descriptors) => {
                 let mut shell = Command::new("sh");
-                let limited = format!("ulimit -n {most} && exec \"$0\" \"$@\"");
+                let limited = format!("ulimit -n {max_descriptors} && exec \"$0\" \"$@\"");
                 shell.arg("-c").arg(limited).arg(runs);
                 shell
             }
@@ -265,7 +265,7 @@ impl Process {
 
     /// Waits until `/readyz` reports that the node is ready.
     pub async fn ready(&self) -> Result<()> {
-        let ready = wait::until("readiness", SOON, || async {
+        let ready = wait::until("readiness", TIMEOUT, || async {
             let answer = http::get(&self.ops, "/readyz").await?;
             ensure!(
                 answer.status.is_success(),
@@ -312,18 +312,18 @@ impl Processes {
         shards: u32,
         binary: Option<PathBuf>,
     ) -> Result<Self> {
-        let cluster = Self::unmade(count, dir, binary.as_ref())?;
+        let cluster = Self::uninitialized(count, dir, binary.as_ref())?;
         cluster.init(shards).await?;
         cluster.ready().await?;
         Ok(cluster)
     }
 
     /// Starts `count` nodes without initializing the cluster.
-    pub fn unmade(count: usize, dir: &Path, binary: Option<&PathBuf>) -> Result<Self> {
+    pub fn uninitialized(count: usize, dir: &Path, binary: Option<&PathBuf>) -> Result<Self> {
         Self::prepared(count, dir, |node| node.runs(binary.cloned()))
     }
 
-    /// Like `unmade`, but calls `prepare` on each node before it starts.
+    /// Like `uninitialized`, but calls `prepare` on each node before it starts.
     pub fn prepared(count: usize, dir: &Path, prepare: impl Fn(&mut Process)) -> Result<Self> {
         let mut cluster = Self::laid_out(count, dir)?;
         for node in &mut cluster.nodes {
@@ -399,7 +399,7 @@ impl Processes {
         let ops = &self.nodes[0].ops;
         let path = format!("/cluster/init?shards={shards}");
         // The request is rejected while a seed is still starting, and it is safe to retry.
-        let made = wait::until("the cluster to be created", SOON, || async {
+        let made = wait::until("the cluster to be created", TIMEOUT, || async {
             let made = http::post(ops, &path, "text/plain", "").await?;
             // A member returns its cluster's name. Up to feature level 6 it is only in the error
             // text.
@@ -419,7 +419,7 @@ impl Processes {
 
     /// Returns the index of a shard's leader, according to the first node.
     pub async fn leader_of(&self, shard: u32) -> Result<usize> {
-        wait::until("a leader", SOON, || async {
+        wait::until("a leader", TIMEOUT, || async {
             let view = grpc::view(&self.nodes[0].node.grpc).await?;
             let leader = view.shards.get(shard as usize).and_then(|row| row.leader);
             let leader = view.nodes.iter().find(|node| Some(node.id) == leader);

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::certificates::Certificates;
 use crate::process::Processes;
-use crate::tunnel::{Inside, Tunnel};
+use crate::tunnel::{InnerProtocol, Tunnel};
 use crate::wire::session::Node;
 
 /// Starts the cluster. The nodes' addresses are those of the tunnels, which work until dropped.
@@ -21,8 +21,8 @@ pub async fn start(count: usize, dir: &Path, shards: u32) -> Result<(Processes, 
     let ca = std::fs::read_to_string(certificates.ca())?;
     let mut ways = Vec::new();
     for node in &mut cluster.nodes {
-        let edge = Tunnel::open(&node.node.edge, Inside::Http1, &ca).await?;
-        let grpc = Tunnel::open(&node.node.grpc, Inside::Http2, &ca).await?;
+        let edge = Tunnel::open(&node.node.edge, InnerProtocol::Http1, &ca).await?;
+        let grpc = Tunnel::open(&node.node.grpc, InnerProtocol::Http2, &ca).await?;
         let name = node.name.clone();
         let ports = ["EDGE", "GRPC"].map(|port| certificates.port(port, &name));
         let files = ports.into_iter().flatten().chain(certificates.peer(&name));

@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// The protocol inside the tunnel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Inside {
+pub enum InnerProtocol {
     Http1,
     Http2,
 }
@@ -27,7 +27,7 @@ pub struct Tunnel {
 
 impl Tunnel {
     /// Opens a tunnel to `to`. Over TLS it trusts the CA certificate `ca` (PEM).
-    pub async fn open(to: &str, inside: Inside, ca: &str) -> Result<Self> {
+    pub async fn open(to: &str, inside: InnerProtocol, ca: &str) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
         let connector = Arc::new(TlsConnector::trusting(Arc::new(TcpConnector), ca)?);
@@ -37,8 +37,8 @@ impl Tunnel {
             while let Ok((mut near, _)) = listener.accept().await {
                 let scheme = match (is_secure.load(Ordering::Relaxed), inside) {
                     (false, _) => "",
-                    (true, Inside::Http1) => "https://",
-                    (true, Inside::Http2) => "h2s://",
+                    (true, InnerProtocol::Http1) => "https://",
+                    (true, InnerProtocol::Http2) => "h2s://",
                 };
                 let connecting = connector.connect(&format!("{scheme}{to}"));
                 tokio::spawn(async move {

@@ -48,7 +48,7 @@ where
 }
 
 /// Awaits a future with a timeout. The error includes `name`.
-pub async fn soon<T>(name: &str, limit: Duration, future: impl Future<Output = T>) -> Result<T> {
+pub async fn within<T>(name: &str, limit: Duration, future: impl Future<Output = T>) -> Result<T> {
     match tokio::time::timeout(limit, future).await {
         Ok(value) => Ok(value),
         Err(_) => bail!("{name} took more than {limit:?}"),

@@ -222,8 +222,8 @@ impl Broker {
     /// Hands over, a few at a time, every shard that this node leads and a remaining node could
     /// lead. Returns when this node leads none of them, or immediately if no other node can take
     /// over.
-    pub async fn hand_all_over(&self) {
-        successors::hand_all_over(&self.shared).await;
+    pub async fn hand_over_all(&self) {
+        successors::hand_over_all(&self.shared).await;
     }
 
     /// Writes snapshots of the replicas with large logs, largest first, so that the next start

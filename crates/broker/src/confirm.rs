@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_consensus::ConfirmError;
-use fanfare_host::{Rounds, Tasks};
+use fanfare_host::{RequestCoalescer, Tasks};
 use futures_util::future::BoxFuture;
 
 use crate::metrics::Metrics;
@@ -20,7 +20,7 @@ pub(crate) struct Confirmer {
     round: Round,
     tasks: Tasks,
     metrics: Arc<Metrics>,
-    rounds: Arc<Rounds<(), Answer>>,
+    rounds: Arc<RequestCoalescer<(), Answer>>,
 }
 
 impl Confirmer {
@@ -34,7 +34,7 @@ impl Confirmer {
             round,
             tasks,
             metrics,
-            rounds: Rounds::new(Self::MAX_WAITING),
+            rounds: RequestCoalescer::new(Self::MAX_WAITING),
         }
     }
 

@@ -300,14 +300,14 @@ mod tests {
             .unwrap();
         let last = AttachId(MAX_REQUESTS as u64);
         edge.send(EdgeMessage::Detach(vec![last])).await.unwrap();
-        let heard = async {
+        let received = async {
             while !shards.detached.lock().contains(&last) {
                 RealClock::new().sleep(Duration::from_millis(1)).await;
             }
         };
-        let heard = tokio::time::timeout(Duration::from_secs(10), heard).await;
+        let received = tokio::time::timeout(Duration::from_secs(10), received).await;
         assert!(
-            heard.is_ok(),
+            received.is_ok(),
             "the message is blocked by pending attach requests"
         );
         assert_eq!(shards.requests.lock().len(), MAX_REQUESTS);

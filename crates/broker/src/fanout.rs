@@ -95,8 +95,8 @@ impl Fanout {
     }
 
     /// Drops `bytes` of an ephemeral topic's history and returns the number of messages dropped.
-    pub(crate) fn give_back(&mut self, bytes: u64) -> u64 {
-        let (dropped, notices) = self.feed.give_back(bytes);
+    pub(crate) fn evict_history(&mut self, bytes: u64) -> u64 {
+        let (dropped, notices) = self.feed.evict_history(bytes);
         self.dispatch(notices);
         dropped
     }

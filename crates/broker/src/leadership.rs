@@ -85,8 +85,8 @@ impl Leadership {
 
     /// Returns the shard's current running time in milliseconds.
     pub(crate) fn running_ms(&self) -> u64 {
-        let (now, hears) = (self.clock.now(), self.has_quorum_contact());
-        self.running.lock().at(now, hears)
+        let (now, has_contact) = (self.clock.now(), self.has_quorum_contact());
+        self.running.lock().at(now, has_contact)
     }
 
     /// Returns whether this replica still leads in this leadership's term. Check again after every

@@ -18,7 +18,7 @@ use crate::ledger::Account;
 use crate::watched::Reader;
 
 /// An active topic: its listeners and, if it is ephemeral, its stream.
-pub(crate) struct Served {
+pub(crate) struct ServedTopic {
     pub(crate) fanout: Fanout,
     lead: Arc<Leadership>,
     /// The ephemeral stream's entry in the ledger.
@@ -38,7 +38,7 @@ enum FastPathState {
     Closed,
 }
 
-impl Served {
+impl ServedTopic {
     pub(crate) fn new(topic: TopicName, fanout: Fanout, lead: Arc<Leadership>) -> Self {
         let fast_path_state = match fanout.feed.class() {
             Class::Ephemeral => FastPathState::Open,
@@ -144,7 +144,7 @@ impl Drop for WakeOnPanic {
     }
 }
 
-impl DirectPublish for Mutex<Served> {
+impl DirectPublish for Mutex<ServedTopic> {
     fn place(&self, draft: &Draft) -> Option<Receipt> {
         self.lock().place(draft)
     }

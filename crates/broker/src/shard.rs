@@ -100,7 +100,7 @@ impl Actor for ShardActor {
         msg: Msg,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        state.tasks.trial();
+        state.tasks.fail_point();
         if state.closing {
             state.refuse(msg);
             return Ok(());

@@ -148,7 +148,7 @@ impl Actor for ShardSupervisor {
         msg: Msg,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        state.shared.deps.tasks().trial();
+        state.shared.deps.tasks().fail_point();
         match msg {
             Msg::View => state.on_view(&me),
             Msg::Started(shard, id, replica, started) => {

@@ -55,7 +55,7 @@ impl Successors {
 
 /// Hands over every shard that this node leads and another node could lead. Shards without a
 /// suitable successor stay.
-pub(crate) async fn hand_all_over(shared: &Shared) {
+pub(crate) async fn hand_over_all(shared: &Shared) {
     let mut successors = Successors::default();
     loop {
         let view = shared.deps.view.borrow().clone();

@@ -18,7 +18,7 @@ use crate::leadership::Leadership;
 use crate::messages::{self, Idle, ShardRef};
 use crate::pending::Pending;
 use crate::publish::Work;
-use crate::served::Served;
+use crate::served::ServedTopic;
 
 pub(crate) type TopicRef = ActorRef<Msg>;
 
@@ -46,7 +46,7 @@ pub(crate) struct State {
     lead: Arc<Leadership>,
     shard: ShardRef,
     /// Lock order: take this lock before the shard's state, never after it.
-    served: Arc<Mutex<Served>>,
+    served: Arc<Mutex<ServedTopic>>,
     tasks: Tasks,
     /// The number of messages received from the shard's actor. An idle actor is stopped only if
     /// none is in flight.
@@ -85,7 +85,7 @@ impl Actor for TopicActor {
         msg: Msg,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        state.tasks.trial();
+        state.tasks.fail_point();
         let counted = !matches!(msg, Msg::Changes | Msg::Idle);
         state.received += u64::from(counted);
         if state.served.lock().is_broken() {
@@ -105,7 +105,7 @@ impl State {
     pub(crate) fn new(
         topic: TopicName,
         lead: Arc<Leadership>,
-        served: Arc<Mutex<Served>>,
+        served: Arc<Mutex<ServedTopic>>,
         shard: ShardRef,
         tasks: Tasks,
     ) -> Self {
@@ -140,7 +140,7 @@ impl State {
                 let rules = self.lead.replica.read().rules_of(&self.topic);
                 served.fanout.on_rules(rules);
             }
-            Msg::GiveBack(bytes) => self.give_back(bytes),
+            Msg::GiveBack(bytes) => self.evict_history(bytes),
             Msg::EndAttachments(why) => self.served.lock().fanout.end_all(&why),
             Msg::End(why) => {
                 self.served.lock().fanout.end_all(&why);
@@ -169,7 +169,7 @@ impl State {
         // closed.
         let is_ephemeral = served.fanout.feed.class() == Class::Ephemeral;
         if !is_ephemeral || !self.lead.holds() || work.ticket.must_reroute() {
-            return self.give_draft_back(work);
+            return self.return_draft(work);
         }
         if !self.lead.has_quorum_contact() {
             return work
@@ -181,11 +181,11 @@ impl State {
         }
         match served.publish(&work.aged(self.lead.clock.now())) {
             Some(verdict) => work.ticket.end(verdict),
-            None => self.give_draft_back(work),
+            None => self.return_draft(work),
         }
     }
 
-    fn give_draft_back(&self, work: Work) {
+    fn return_draft(&self, work: Work) {
         // If the shard's actor has stopped, it has answered all its drafts, and dropping this one
         // redirects it.
         self.shard
@@ -206,8 +206,8 @@ impl State {
             .ok_or_else(|| ReadError::Refused(refused()))
     }
 
-    fn give_back(&mut self, bytes: u64) {
-        let dropped = self.served.lock().fanout.give_back(bytes);
+    fn evict_history(&mut self, bytes: u64) {
+        let dropped = self.served.lock().fanout.evict_history(bytes);
         self.lead.deps.metrics.budget_trims.inc();
         self.lead.deps.metrics.budget_trimmed.add(dropped);
     }

@@ -25,7 +25,7 @@ pub(crate) struct Dump {
 
 /// The dumps of one topic. A dump's index is its bit in [`crate::slots::Slot::holders`].
 #[derive(Debug, Default)]
-pub(crate) struct Finals {
+pub(crate) struct FinalDumps {
     pub(crate) dumps: Vec<Dump>,
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn chain_step(before: u128, offset: u64, payload: u128) -> u128 {
     hash.digest128()
 }
 
-impl Finals {
+impl FinalDumps {
     /// Returns the highest offset of each epoch.
     pub(crate) fn heads(&self) -> BTreeMap<u64, u64> {
         let mut heads = BTreeMap::new();

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use crate::delivery::{Delivery, Expected, SeenGap, SubscribeRequest, SubscribeResponse};
 use crate::drafts::{DraftId, Drafts, TopicId, number};
-use crate::finals::{self, Dump, Finals};
+use crate::finals::{self, Dump, FinalDumps};
 use crate::gaps::Gaps;
 use crate::keys::Keys;
 use crate::merge::{Merge, ReadError};
@@ -31,7 +31,7 @@ struct Topic {
     order: Order,
     keys: Keys,
     gaps: Gaps,
-    finals: Finals,
+    finals: FinalDumps,
     /// The highest position acked as durable so far.
     acked: Option<Position>,
     /// True if the topic was deleted, or a data loss was accepted for it.
@@ -44,7 +44,7 @@ struct Topic {
 
 /// Checks the observations of one run against the contract.
 #[derive(Debug)]
-pub struct Judge {
+pub struct ContractChecker {
     run: Run,
     names: BTreeMap<String, TopicId>,
     topics: Vec<Topic>,
@@ -65,7 +65,7 @@ pub struct Judge {
     report: Report,
 }
 
-impl Judge {
+impl ContractChecker {
     /// Creates a checker for a run with `replicas` replicas per durable topic, and default settings
     /// otherwise.
     pub fn new(replicas: usize) -> Self {
@@ -424,7 +424,7 @@ impl Judge {
             order: Order::default(),
             keys: Keys::default(),
             gaps: Gaps::default(),
-            finals: Finals::default(),
+            finals: FinalDumps::default(),
             acked: None,
             loss_allowed: false,
             served: None,
@@ -450,12 +450,12 @@ fn head(slots: &Slots, drafts: &Drafts, until: u64) -> Option<Position> {
 /// Checks all `*.jsonl` files in a directory, merged by time. Uses the settings in its `run.json`,
 /// if there is one.
 pub fn verify_dir(dir: &Path) -> Result<Report, ReadError> {
-    let mut judge = Judge::of(Run::read(dir)?.unwrap_or_default());
+    let mut checker = ContractChecker::of(Run::read(dir)?.unwrap_or_default());
     let mut lines = Merge::dir(dir)?;
     while let Some(line) = lines.next()? {
-        judge.see(&line);
+        checker.see(&line);
     }
-    Ok(judge.finish())
+    Ok(checker.finish())
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ mod slots;
 mod verdict;
 mod watch;
 
-pub use judge::{Judge, verify_dir};
+pub use judge::{ContractChecker, verify_dir};
 pub use merge::ReadError;
 pub use observation::{
     AckLevel, Event, Line, Position, Reached, Recorder, Row, SinceText, digest, hash,

@@ -16,7 +16,7 @@ use std::collections::btree_map::Entry;
 use self::room::Room;
 use self::spans::{MS, NEVER, Span};
 use self::statement::{Answer, Message, Statement};
-use self::troubles::Troubles;
+use self::troubles::FaultIntervals;
 use self::visits::Visit;
 use crate::observation::{Event, Line, Position};
 use crate::roll::Roll;
@@ -31,7 +31,7 @@ const MEMBERS: &str = "$members.";
 pub(crate) struct Presence {
     /// Keyed by the name of the joined topic.
     topics: BTreeMap<String, Topic>,
-    troubles: Troubles,
+    troubles: FaultIntervals,
 }
 
 #[derive(Debug, Default)]

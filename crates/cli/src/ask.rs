@@ -40,7 +40,7 @@ pub async fn confirm(act: &str, yes: bool) -> Result<(), Failure> {
     let answer = answer.await.map_err(anyhow::Error::from)??;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Failure::No("nothing was changed".to_owned())),
+        _ => Err(Failure::Unsuccessful("nothing was changed".to_owned())),
     }
 }
 

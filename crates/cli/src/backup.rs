@@ -49,7 +49,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
         output::note(&format!("exported {messages} of {topics}"));
         let named = pattern.as_ref().and_then(TopicPattern::topic);
         if let (0, Some(name)) = (export.topics, named) {
-            return Err(Failure::No(format!(
+            return Err(Failure::Unsuccessful(format!(
                 "there is no topic {name}. To export everything to a file of that name: `fanfare backup >{name}`"
             )));
         }

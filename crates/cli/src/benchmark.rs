@@ -47,8 +47,8 @@ async fn execute(args: &Bench, plan: Plan) -> Result<Outcome, Failure> {
     shown.clear();
     outcome.map_err(|error| match error {
         BenchError::Plan(_) | BenchError::Machine(_) => Failure::Usage(error.to_string()),
-        BenchError::Refused(told) => {
-            connection::with_token_hint(&args.connection.token, connection::refused(&told))
+        BenchError::Refused(server_error) => {
+            connection::with_token_hint(&args.connection.token, connection::refused(&server_error))
         }
         BenchError::Unreachable(why) => Failure::Unreachable(format!(
             "cannot reach a node: {why}{}",
@@ -62,13 +62,17 @@ fn verdict(outcome: &Outcome) -> Result<(), Failure> {
     let verdicts = outcome.verdicts();
     let failed: u64 = outcome.failed.values().sum();
     if verdicts > 0 {
-        return Err(Failure::No(format!("guarantees broken: {verdicts}")));
+        return Err(Failure::Unsuccessful(format!(
+            "guarantees broken: {verdicts}"
+        )));
     }
     if outcome.interrupted {
         return Err(Failure::Interrupted);
     }
     if failed > 0 {
-        return Err(Failure::No(format!("subscribers that gave up: {failed}")));
+        return Err(Failure::Unsuccessful(format!(
+            "subscribers that gave up: {failed}"
+        )));
     }
     let published = &outcome.published;
     match published.refused.iter().next() {
@@ -233,7 +237,7 @@ mod tests {
             .verdicts
             .insert(fanfare_checker::Verdict::Lost, 1);
         assert!(
-            matches!(verdict(&outcome), Err(Failure::No(_))),
+            matches!(verdict(&outcome), Err(Failure::Unsuccessful(_))),
             "a broken guarantee takes precedence"
         );
     }

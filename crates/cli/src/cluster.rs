@@ -65,7 +65,9 @@ fn init(args: &Init) -> Result<(), Failure> {
                 Ok(Begun::Made(cluster)) => {
                     made = true;
                     print_created(&cluster, args.json)?;
-                    Err(Failure::No("the node is not ready yet".to_owned()))
+                    Err(Failure::Unsuccessful(
+                        "the node is not ready yet".to_owned(),
+                    ))
                 }
                 Err(error) => Err(init_failure(error, &args.ops)),
             }

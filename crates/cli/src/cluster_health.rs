@@ -50,7 +50,9 @@ pub async fn wait(machine: &Machine, admin: &Admin, limit: Duration) -> Result<S
         };
         healthy_checks = 0;
         if machine.clock.now() >= end {
-            return Err(Failure::No(format!("not safe yet after {limit:?}: {why}")));
+            return Err(Failure::Unsuccessful(format!(
+                "not safe yet after {limit:?}: {why}"
+            )));
         }
         if why != last {
             output::note(&format!("waiting: {why}"));

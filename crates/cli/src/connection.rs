@@ -99,7 +99,7 @@ pub fn with_token_hint(token: &Token, failure: Failure) -> Failure {
             let detail = format!("{detail}\n{advice}");
             Failure::Refused { code, detail }
         }
-        failure @ (Failure::No(_)
+        failure @ (Failure::Unsuccessful(_)
         | Failure::Usage(_)
         | Failure::Unreachable(_)
         | Failure::Refused { .. }
@@ -210,8 +210,12 @@ fn run_boxed_admin<'a>(
 /// Returns an admin client that waits for nodes that are starting, and prints a note when it does.
 pub fn admin_client(machine: Machine, endpoints: &Endpoints) -> Admin {
     let noted = Once::new();
-    let waits = move |told: &ServerError| {
-        noted.call_once(|| output::note(&format!("waiting up to {STARTUP_TIMEOUT:?}: {told}")));
+    let waits = move |server_error: &ServerError| {
+        noted.call_once(|| {
+            output::note(&format!(
+                "waiting up to {STARTUP_TIMEOUT:?}: {server_error}"
+            ))
+        });
     };
     Admin::new(machine, endpoints).wait_for_startup(STARTUP_TIMEOUT, waits)
 }
@@ -233,10 +237,12 @@ pub async fn retry_transient<T>(
             Err(error) => error,
         };
         let ends = match &error {
-            AdminError::Refused(told) => {
+            AdminError::Refused(server_error) => {
                 // An unknown error code is not treated as an outage.
-                matches!(told.advice(), Advice::GiveUp | Advice::Reauthenticate)
-                    || told.problem.code.known().is_none()
+                matches!(
+                    server_error.advice(),
+                    Advice::GiveUp | Advice::Reauthenticate
+                ) || server_error.problem.code.known().is_none()
             }
             AdminError::Unreachable(_) | AdminError::NoAnswer(_) => false,
         };
@@ -249,8 +255,8 @@ pub async fn retry_transient<T>(
 }
 
 /// Converts a node's error response into a failure with its code and explanation.
-pub fn refused(told: &ServerError) -> Failure {
-    let problem = &told.problem;
+pub fn refused(server_error: &ServerError) -> Failure {
+    let problem = &server_error.problem;
     let code = problem.code.as_str().to_owned();
     let title = problem.code.known().map(|known| known.title().to_owned());
     let mut detail = match (problem.detail.as_str(), title) {
@@ -268,7 +274,7 @@ pub fn refused(told: &ServerError) -> Failure {
     {
         detail.push_str(&format!(" (`{field}`)"));
     }
-    if let (Status::Http(status), None) = (told.status, problem.code.known()) {
+    if let (Status::Http(status), None) = (server_error.status, problem.code.known()) {
         detail.push_str(&format!(" (HTTP {status}: is this a fanfare node?)"));
     }
     Failure::Refused { code, detail }
@@ -277,13 +283,13 @@ pub fn refused(told: &ServerError) -> Failure {
 /// Converts an error from a `Client` that is connected to `port`.
 pub fn failed(connection: &ConnectionArgs, port: Port, error: Error) -> Failure {
     match error {
-        Error::Refused(told) => refused(&told),
+        Error::Refused(server_error) => refused(&server_error),
         Error::Unreachable(why) if port == Port::Grpc => {
             unreachable("--grpc", &connection.grpc, &why)
         }
         Error::Unreachable(why) => unreachable("--url", &connection.url, &why),
         Error::Unknown(_) | Error::Ended | Error::Invalid { .. } | _ => {
-            Failure::No(error.to_string())
+            Failure::Unsuccessful(error.to_string())
         }
     }
 }
@@ -302,7 +308,7 @@ pub fn require_complete(what: &str, silent: usize) -> Result<(), Failure> {
         0 => Ok(()),
         n => {
             let nodes = ask::count(n, "node");
-            Err(Failure::No(format!(
+            Err(Failure::Unsuccessful(format!(
                 "the list is incomplete: the {what} of {nodes} are missing"
             )))
         }
@@ -312,7 +318,7 @@ pub fn require_complete(what: &str, silent: usize) -> Result<(), Failure> {
 /// Formats the error of one node for a request that was sent to all nodes.
 pub fn node_error(node: &str, why: &AdminError) -> String {
     match why {
-        AdminError::Refused(told) => format!("{node} refused: {told}"),
+        AdminError::Refused(server_error) => format!("{node} refused: {server_error}"),
         AdminError::Unreachable(_) | AdminError::NoAnswer(_) => {
             format!("no response from {node}: {why}")
         }
@@ -343,9 +349,10 @@ pub fn unreachable_hint(flag: &str, why: &str) -> String {
 pub fn with_addresses(connection: &ConnectionArgs) -> impl Fn(Failure) -> Failure {
     |failure| match &failure {
         Failure::Unreachable(why) => unreachable("--grpc", &connection.grpc, why),
-        Failure::No(_) | Failure::Usage(_) | Failure::Refused { .. } | Failure::Interrupted => {
-            failure
-        }
+        Failure::Unsuccessful(_)
+        | Failure::Usage(_)
+        | Failure::Refused { .. }
+        | Failure::Interrupted => failure,
     }
 }
 
@@ -353,7 +360,7 @@ pub fn with_addresses(connection: &ConnectionArgs) -> impl Fn(Failure) -> Failur
 impl From<AdminError> for Failure {
     fn from(error: AdminError) -> Self {
         match error {
-            AdminError::Refused(told) => refused(&told),
+            AdminError::Refused(server_error) => refused(&server_error),
             AdminError::Unreachable(why) => Self::Unreachable(why),
             AdminError::NoAnswer(why) => Self::Unreachable(format!(
                 "{why}\nIt may or may not have been done: check, then try again"
@@ -370,7 +377,7 @@ mod tests {
 
     #[test]
     fn the_token_hint_is_added_only_without_a_credential() {
-        let told = |file: Option<&str>| {
+        let server_error = |file: Option<&str>| {
             let token = Token {
                 token_file: file.map(Into::into),
                 trust: Trust { ca: None },
@@ -378,11 +385,11 @@ mod tests {
             let (code, detail) = ("unauthenticated".to_owned(), "sign in first".to_owned());
             with_token_hint(&token, Failure::Refused { code, detail }).text()
         };
-        let text = told(None);
+        let text = server_error(None);
         assert!(text.contains("sign in first\nSet a token with"), "{text}");
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(b"eyJ.a.b").unwrap();
-        let text = told(file.path().to_str());
+        let text = server_error(file.path().to_str());
         assert!(text.ends_with("sign in first"), "{text}");
     }
 

@@ -80,18 +80,18 @@ impl CursorFile {
     }
 
     /// Returns true if a full batch is unsaved, so the file must be saved before continuing.
-    pub fn is_full(&self) -> bool {
+    pub fn save_is_due(&self) -> bool {
         self.unsaved >= BATCH
     }
 
     /// Returns true if there is unsaved progress, which should be saved before waiting.
-    pub fn is_behind(&self) -> bool {
+    pub fn has_unsaved_progress(&self) -> bool {
         self.path.is_some() && self.unsaved > 0
     }
 
     /// Saves any unsaved progress. Until a topic is attached, there is no position to save.
     pub async fn save(&mut self, progress: &Progress) -> Result<(), Failure> {
-        let behind = self.is_behind();
+        let behind = self.has_unsaved_progress();
         (self.unsaved, self.attached) = (0, false);
         let Some(path) = self
             .path
@@ -187,9 +187,9 @@ mod tests {
         assert_eq!(file.load().await.unwrap(), Progress::default());
         let progress: Progress = "C42\n7-43 news\n".parse().unwrap();
         file.attached();
-        assert!(file.is_behind() && file.lacks_a_topic() && !file.is_full());
+        assert!(file.has_unsaved_progress() && file.lacks_a_topic() && !file.save_is_due());
         file.save(&progress).await.unwrap();
-        assert!(!file.is_behind() && !file.lacks_a_topic());
+        assert!(!file.has_unsaved_progress() && !file.lacks_a_topic());
         file.processed();
         file.save(&progress).await.unwrap();
         drop(file);
@@ -201,10 +201,10 @@ mod tests {
         assert_eq!(only.path(), path);
         let more = left.next_entry().await.unwrap();
         assert!(more.is_none(), "no temporary file is left");
-        for spoilt in ["", "\n", "latest news\n", "C42\nnews\n"] {
-            tokio::fs::write(&path, spoilt).await.unwrap();
+        for corrupt in ["", "\n", "latest news\n", "C42\nnews\n"] {
+            tokio::fs::write(&path, corrupt).await.unwrap();
             let loaded = CursorFile::at(Some(path.clone())).load().await;
-            assert!(matches!(loaded, Err(Failure::Usage(_))), "{spoilt:?}");
+            assert!(matches!(loaded, Err(Failure::Usage(_))), "{corrupt:?}");
         }
     }
 
@@ -233,9 +233,9 @@ mod tests {
     fn unsaved_progress_is_bounded_and_tracked_only_with_a_file() {
         let mut file = CursorFile::at(Some("a".into()));
         (0..BATCH).for_each(|_| file.processed());
-        assert!(file.is_full());
+        assert!(file.save_is_due());
         let mut none = CursorFile::at(None);
         none.processed();
-        assert!(!none.is_behind());
+        assert!(!none.has_unsaved_progress());
     }
 }

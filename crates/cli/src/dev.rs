@@ -93,7 +93,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
     output::note("stopping …");
     cluster.stop();
     match ended {
-        Some(why) => Err(Failure::No(why)),
+        Some(why) => Err(Failure::Unsuccessful(why)),
         None => Ok(()),
     }
 }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 #[derive(Debug)]
 pub enum Failure {
     /// The command ran, and its result is negative.
-    No(String),
+    Unsuccessful(String),
     /// Invalid usage or configuration.
     Usage(String),
     /// No node responded.
@@ -24,7 +24,7 @@ impl Failure {
     /// Returns the exit code. Scripts depend on these values.
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
-            Self::No(_) => 1,
+            Self::Unsuccessful(_) => 1,
             Self::Usage(_) => 2,
             Self::Unreachable(_) => 3,
             Self::Refused { .. } => 4,
@@ -35,7 +35,7 @@ impl Failure {
     /// Returns the error message.
     pub fn text(&self) -> String {
         match self {
-            Self::No(text) | Self::Usage(text) | Self::Unreachable(text) => text.clone(),
+            Self::Unsuccessful(text) | Self::Usage(text) | Self::Unreachable(text) => text.clone(),
             Self::Refused { code, detail } => format!("refused: {code}: {detail}"),
             Self::Interrupted => "interrupted".to_owned(),
         }
@@ -57,7 +57,7 @@ impl From<std::io::Error> for Failure {
 
 impl From<anyhow::Error> for Failure {
     fn from(e: anyhow::Error) -> Self {
-        Self::No(format!("{e:#}"))
+        Self::Unsuccessful(format!("{e:#}"))
     }
 }
 

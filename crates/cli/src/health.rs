@@ -64,7 +64,7 @@ pub fn address(ops: &str) -> Result<Address, Failure> {
 pub async fn probe(machine: &Machine, ops: &Address, path: &str) -> Result<String, Failure> {
     match ask_ops(machine, ops, path, REQUEST_TIMEOUT).await {
         Ok(answer) => read(answer, ops),
-        Err(AdminError::Refused(told)) => Err(connection::refused(&told)),
+        Err(AdminError::Refused(server_error)) => Err(connection::refused(&server_error)),
         Err(AdminError::Unreachable(why) | AdminError::NoAnswer(why)) => {
             Err(connection::unreachable("--ops", &[ops.url()], &why))
         }
@@ -77,7 +77,9 @@ fn read(answer: OpsResponse, ops: &Address) -> Result<String, Failure> {
             Port::Admin.instead_of(found, &ops.url()),
         )),
         Some(Port::Admin) | None if answer.status == 200 => Ok(answer.text),
-        Some(Port::Admin) | None => Err(refusal(&answer.text).unwrap_or(Failure::No(answer.text))),
+        Some(Port::Admin) | None => {
+            Err(refusal(&answer.text).unwrap_or(Failure::Unsuccessful(answer.text)))
+        }
     }
 }
 
@@ -101,7 +103,7 @@ fn is_final(failure: &Failure) -> bool {
             // An unknown code comes from a proxy, which only returns a status.
             None => matches!(code.as_str(), "http_401" | "http_403"),
         },
-        Failure::No(_) | Failure::Unreachable(_) => false,
+        Failure::Unsuccessful(_) | Failure::Unreachable(_) => false,
     }
 }
 

@@ -131,8 +131,12 @@ fn print(topic: &TopicName, mut page: MemberPage, args: &Members) -> Result<(), 
             code: "overloaded".to_owned(),
             detail: "the leader has omitted members, so it cannot tell which are absent".to_owned(),
         }),
-        1 if page.members.is_empty() => Err(Failure::No("this member is not in the list".into())),
-        2.. if page.members.is_empty() => Err(Failure::No("none of them is in the list".into())),
+        1 if page.members.is_empty() => Err(Failure::Unsuccessful(
+            "this member is not in the list".into(),
+        )),
+        2.. if page.members.is_empty() => {
+            Err(Failure::Unsuccessful("none of them is in the list".into()))
+        }
         _ => Ok(()),
     }
 }

@@ -89,7 +89,7 @@ impl Port {
             Failure::Refused { code, .. } => {
                 code.starts_with("http_") || code == "no_route" || code == "unsupported"
             }
-            Failure::No(_) | Failure::Usage(_) | Failure::Interrupted => false,
+            Failure::Unsuccessful(_) | Failure::Usage(_) | Failure::Interrupted => false,
         };
         match may_be {
             true => self.wrong_port(machine, addresses).await.unwrap_or(failure),

@@ -188,7 +188,7 @@ impl Run {
                                 self.skipped += 1;
                                 (self.over, open) = (true, false);
                             }
-                            Err(error) => return Err(Failure::No(error.to_string())),
+                            Err(error) => return Err(Failure::Unsuccessful(error.to_string())),
                         }
                     }
                 },
@@ -295,14 +295,14 @@ impl Run {
                 self.over = true;
                 Ok(())
             }
-            Err(PublishError::Refused(told)) if self.sent == 1 && !self.lines => {
-                Err(connection::refused(&told))
+            Err(PublishError::Refused(server_error)) if self.sent == 1 && !self.lines => {
+                Err(connection::refused(&server_error))
             }
-            Err(PublishError::Refused(told)) => {
+            Err(PublishError::Refused(server_error)) => {
                 self.refused += 1;
-                let refusal = connection::refused(&told);
+                let refusal = connection::refused(&server_error);
                 let number = self.acked + self.unknown + self.refused;
-                let line_error = self.is_line_error(&told);
+                let line_error = self.is_line_error(&server_error);
                 if line_error || !self.over {
                     output::note(&format!("message {number}: {}", refusal.text()));
                 }
@@ -323,15 +323,15 @@ impl Run {
                 }
                 Ok(())
             }
-            Err(error @ PublishError::Ended) => Err(Failure::No(error.to_string())),
+            Err(error @ PublishError::Ended) => Err(Failure::Unsuccessful(error.to_string())),
         }
     }
 
     /// Returns true if the error only concerns this line's payload, so that later lines may
     /// succeed.
-    fn is_line_error(&self, told: &ServerError) -> bool {
+    fn is_line_error(&self, server_error: &ServerError) -> bool {
         let of_payload = [Code::PayloadTooLarge, Code::InvalidPayload];
-        let code = told.problem.code.known();
+        let code = server_error.problem.code.known();
         self.lines && code.is_some_and(|code| of_payload.contains(&code))
     }
 
@@ -381,7 +381,7 @@ impl Run {
         }
         match self.unknown {
             0 => Ok(()),
-            unknown => Err(Failure::No(format!(
+            unknown => Err(Failure::Unsuccessful(format!(
                 "{unknown} of {} messages may or may not have been saved: no node responded in \
                  time",
                 self.sent

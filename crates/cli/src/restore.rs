@@ -209,14 +209,14 @@ impl Run<'_> {
                 let made = self.call_admin(async |admin| admin.create(&name, &own).await);
                 match made.await {
                     Ok(_) => {}
-                    Err(AdminError::Refused(told))
-                        if told.problem.code.known() == Some(Code::TopicExists) =>
+                    Err(AdminError::Refused(server_error))
+                        if server_error.problem.code.known() == Some(Code::TopicExists) =>
                     {
-                        output::note(&format!("{name}: keeps its current rules: {told}"));
+                        output::note(&format!("{name}: keeps its current rules: {server_error}"));
                     }
                     // Under different rules, the topic might not retain the same messages.
-                    Err(AdminError::Refused(told)) => {
-                        let why = format!("it cannot be created as it was: {told}");
+                    Err(AdminError::Refused(server_error)) => {
+                        let why = format!("it cannot be created as it was: {server_error}");
                         self.topics.entry(name).or_default().failed = Some(why);
                     }
                     Err(error) => return Err(error.into()),
@@ -259,7 +259,7 @@ impl Run<'_> {
                 let mut draft = Draft::new(name.clone(), ContentType::default(), Bytes::new());
                 draft.content = message.message.content;
                 let taken = self.publisher.submit(draft).await;
-                let taken = taken.map_err(|e| Failure::No(e.to_string()))?;
+                let taken = taken.map_err(|e| Failure::Unsuccessful(e.to_string()))?;
                 self.pending.push_back((name, taken));
                 while self.pending.len() >= MAX_PENDING {
                     self.outcome().await;
@@ -366,7 +366,7 @@ impl Run<'_> {
                 output::line(&format!("{name}: {messages}, now {first} to {last}"))?;
             }
             if missing > 0 || row.failed.is_some() {
-                output::note(&format!("{name}: {}", left_out(name, row, missing)));
+                output::note(&format!("{name}: {}", skipped_note(name, row, missing)));
             }
             if row.mixed {
                 mixed += 1;
@@ -386,20 +386,23 @@ impl Run<'_> {
         let has = |wanted: &&TopicPattern| self.topics.keys().any(|name| wanted.matches(name));
         if let Some(wanted) = self.only.iter().find(|wanted| !has(wanted)) {
             let why = format!("the backup has no topic that matches `--topic {wanted}`");
-            return Err(Failure::No(why));
+            return Err(Failure::Unsuccessful(why));
         }
         let failed = self.topics.values().filter(|row| row.failed.is_some());
         match (left, failed.count(), mixed) {
             (0, 0, 0) => Ok(()),
-            (0, 0, mixed) => Err(Failure::No(format!(
+            (0, 0, mixed) => Err(Failure::Unsuccessful(format!(
                 "{} out of order",
                 count(mixed, "topic")
             ))),
-            (0, failed, _) => Err(Failure::No(format!(
+            (0, failed, _) => Err(Failure::Unsuccessful(format!(
                 "{} skipped",
                 count(failed as u64, "topic")
             ))),
-            (left, _, _) => Err(Failure::No(format!("{} skipped", count(left, "message")))),
+            (left, _, _) => Err(Failure::Unsuccessful(format!(
+                "{} skipped",
+                count(left, "message")
+            ))),
         }
     }
 }
@@ -415,7 +418,7 @@ fn unreadable(number: u64, line: &[u8], why: &dyn fmt::Display) -> String {
 }
 
 /// Explains why messages were skipped, and what to do about it.
-fn left_out(name: &TopicName, row: &Row, missing: u64) -> String {
+fn skipped_note(name: &TopicName, row: &Row, missing: u64) -> String {
     let messages = count(missing, "message");
     if let Some(why) = &row.failed {
         return format!("{messages} skipped: {why}");

@@ -112,7 +112,7 @@ async fn run_node(
             node.shutdown(grace).await;
             Ok(())
         }
-        Some(fatal) => Err(Failure::No(format!("{:#}", fatal.0))),
+        Some(fatal) => Err(Failure::Unsuccessful(format!("{:#}", fatal.0))),
         None => {
             node.shutdown(grace).await;
             Ok(())

@@ -43,12 +43,12 @@ pub fn list(args: &Sessions) -> Result<(), Failure> {
                     if screen {
                         output::text("\x1b[H\x1b[J")?;
                     }
-                    let most = if screen {
+                    let max_rows = if screen {
                         MAX_SCREEN_ROWS
                     } else {
                         found.rows.len()
                     };
-                    found.print(args, most)?;
+                    found.print(args, max_rows)?;
                 }
                 Err(Failure::Unreachable(why)) => output::note(&format!("{why}; trying again")),
                 Err(failure) => return Err(failure),
@@ -166,13 +166,13 @@ async fn collect(
 }
 
 impl SessionList {
-    fn print(&self, args: &Sessions, most: usize) -> Result<(), Failure> {
+    fn print(&self, args: &Sessions, max_rows: usize) -> Result<(), Failure> {
         if args.json {
             for row in &self.rows {
                 output::line(&self.as_json(row).to_string())?;
             }
         } else {
-            self.print_table(most)?;
+            self.print_table(max_rows)?;
         }
         self.silent.iter().for_each(|silent| output::note(silent));
         if self.more {
@@ -184,9 +184,9 @@ impl SessionList {
         Ok(())
     }
 
-    fn print_table(&self, most: usize) -> Result<(), Failure> {
+    fn print_table(&self, max_rows: usize) -> Result<(), Failure> {
         let head = "SESSION|NODE|TRANSPORT|ADDRESS|SUBJECT|>LAG|>WAITING|>DELIVERED|>HEARD|>AGE|TOPICS|JOINS|NAME";
-        let rows = self.rows.iter().take(most).map(|row| self.cells(row));
+        let rows = self.rows.iter().take(max_rows).map(|row| self.cells(row));
         let rows: Vec<_> = rows.collect();
         output::table(head, &rows)?;
         let (shown, all) = (rows.len(), self.rows.len());
@@ -302,11 +302,11 @@ pub fn disconnect(args: &Disconnect) -> Result<(), Failure> {
             (false, closed) => format!("closed {}", ask::count(closed, "session")),
         })?;
         match (closed, silent) {
-            (_, 1..) => Err(Failure::No(format!(
+            (_, 1..) => Err(Failure::Unsuccessful(format!(
                 "sessions on {} may still be open",
                 ask::count(silent, "node")
             ))),
-            (0, 0) => Err(Failure::No("no such session".to_owned())),
+            (0, 0) => Err(Failure::Unsuccessful("no such session".to_owned())),
             (_, 0) => Ok(()),
         }
     })

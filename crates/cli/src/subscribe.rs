@@ -34,7 +34,7 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
         let mut cursor_file = CursorFile::at(args.cursor_file.clone());
         options.progress = cursor_file.load().await?;
         for (topic, since) in options.topics.iter().zip(starts) {
-            begin(&mut options.progress, topic, since);
+            set_start_if_unset(&mut options.progress, topic, since);
         }
         let endpoints = connection::prefer_responsive(&machine, endpoints).await;
         let (port, addresses) = match is_all_grpc(&args) {
@@ -47,8 +47,8 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
         let mut subscriber = Subscriber::new(machine.clone(), endpoints, options);
         let failed = |error| connection::failed(&args.connection, port, error);
         let printed = match wanted.join(&client).await {
-            Ok(visits) => tokio::select! { biased;
-                why = joins::ended(&visits) => Err(failed(why)),
+            Ok(memberships) => tokio::select! { biased;
+                why = joins::ended(&memberships) => Err(failed(why)),
                 printed = print(&args, &mut subscriber, &mut cursor_file), if !args.topics.is_empty() => printed,
             },
             Err(error) => Err(failed(error)),
@@ -63,7 +63,7 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
 }
 
 /// Sets the start position of a topic, unless it already has a saved position.
-fn begin(progress: &mut Progress, topic: &TopicName, since: Since) {
+fn set_start_if_unset(progress: &mut Progress, topic: &TopicName, since: Since) {
     match since.position() {
         Some(_) if progress.holds(topic) || progress.wanted(topic).is_some() => {}
         Some(position) => progress.on_attached(topic, position),
@@ -248,10 +248,10 @@ async fn next(
     subscriber: &mut Subscriber,
     cursor_file: &mut CursorFile,
 ) -> Result<Result<Event, Stopped>, Failure> {
-    if cursor_file.is_full() {
+    if cursor_file.save_is_due() {
         cursor_file.save(subscriber.progress()).await?;
     }
-    if cursor_file.is_behind() {
+    if cursor_file.has_unsaved_progress() {
         if let Some(event) = subscriber.next().now_or_never() {
             return Ok(event);
         }
@@ -267,7 +267,7 @@ fn refused(args: &Subscribe, end: TopicEnd) -> Failure {
         detail,
     } = end;
     let Some(code) = code else {
-        return Failure::No(format!("`{topic}` ended: {detail}"));
+        return Failure::Unsuccessful(format!("`{topic}` ended: {detail}"));
     };
     if code.known() == Some(Code::LimitExceeded) && args.topics.len() > Edge::default().max_topics {
         return Failure::Usage(format!(
@@ -283,8 +283,8 @@ fn refused(args: &Subscribe, end: TopicEnd) -> Failure {
 
 fn stopped(args: &Subscribe, why: Stopped) -> Failure {
     match why {
-        Stopped::Told(told) => connection::refused(&told),
-        Stopped::NoTopics => Failure::No("all topics have ended".to_owned()),
+        Stopped::Told(server_error) => connection::refused(&server_error),
+        Stopped::NoTopics => Failure::Unsuccessful("all topics have ended".to_owned()),
         Stopped::NoAddress(Transport::Grpc) => {
             Failure::Usage("--transport grpc requires --grpc with an address".to_owned())
         }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
-pub use fanfare_server::text::{Foreign, read};
+pub use fanfare_server::text::{DecodeError, read};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// The number of bytes read at a time.
@@ -33,13 +33,13 @@ pub fn payload(bytes: Vec<u8>) -> Bytes {
 }
 
 /// Returns the decoding error of a payload that looks like text but is not valid UTF-8.
-pub fn encoding_error(payload: &[u8]) -> Option<Foreign> {
+pub fn encoding_error(payload: &[u8]) -> Option<DecodeError> {
     // Images and archives contain control characters, and text in a legacy encoding does not.
     let control = |byte: &u8| *byte < b' ' && !b"\t\n\x0c\r\x1b".contains(byte);
     match read(payload) {
-        Err(why @ Foreign::Nul { .. }) => Some(why),
-        Err(why @ Foreign::Byte { .. }) if !payload.iter().any(control) => Some(why),
-        Err(Foreign::Byte { .. } | Foreign::Broken) | Ok(_) => None,
+        Err(why @ DecodeError::Nul { .. }) => Some(why),
+        Err(why @ DecodeError::Byte { .. }) if !payload.iter().any(control) => Some(why),
+        Err(DecodeError::Byte { .. } | DecodeError::Broken) | Ok(_) => None,
     }
 }
 
@@ -132,7 +132,7 @@ fn decode(decoder: &mut Decoder, piece: &[u8], last: bool, to: &mut BytesMut) ->
     match decoder.decode_to_string_without_replacement(piece, &mut text, last) {
         (DecoderResult::InputEmpty, _) => to.extend_from_slice(text.as_bytes()),
         (DecoderResult::OutputFull | DecoderResult::Malformed(..), _) => {
-            return Err(io::Error::other(Foreign::Broken.to_string()));
+            return Err(io::Error::other(DecodeError::Broken.to_string()));
         }
     }
     Ok(())
@@ -208,11 +208,11 @@ mod tests {
         assert_eq!(encoding_error(b"\x89PNG\r\n\x1A\n\x01\x02"), None);
         assert!(matches!(
             encoding_error(b"gr\xFC\xDFe"),
-            Some(Foreign::Byte { .. })
+            Some(DecodeError::Byte { .. })
         ));
         assert!(matches!(
             encoding_error(b"h\0i\0"),
-            Some(Foreign::Nul { .. })
+            Some(DecodeError::Nul { .. })
         ));
         assert_eq!(payload(b"\x89PNG".to_vec()), b"\x89PNG"[..]);
     }

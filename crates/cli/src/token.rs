@@ -55,9 +55,9 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
                 false => auth(config.as_deref(), environment::not_for_dev())?,
             };
             if expires > auth.max_lifetime {
-                let most = format_duration(auth.max_lifetime.as_secs());
+                let longest = format_duration(auth.max_lifetime.as_secs());
                 let why = format!(
-                    "--expires: nodes accept tokens for at most {most} (`auth.max_lifetime`)"
+                    "--expires: nodes accept tokens for at most {longest} (`auth.max_lifetime`)"
                 );
                 return Err(Failure::Usage(why));
             }
@@ -223,7 +223,7 @@ fn inspect(token: &str, config: Option<&Path>, as_json: bool) -> Result<(), Fail
     }
     match found {
         Ok(_) => Ok(()),
-        Err(_) => Err(Failure::No(
+        Err(_) => Err(Failure::Unsuccessful(
             "nodes with these keys reject the token".to_owned(),
         )),
     }

@@ -17,10 +17,10 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A token source that rereads a file.
 pub struct TokenFile {
     path: PathBuf,
-    last: Arc<Mutex<Last>>,
+    last: Arc<Mutex<LastToken>>,
 }
 
-struct Last {
+struct LastToken {
     token: Secret,
     /// A node has accepted a token of this file, so the client will wait for the next one.
     accepted: bool,
@@ -31,7 +31,7 @@ struct Last {
 impl TokenFile {
     /// Creates the source. `token` is the current content of the file.
     pub fn new(path: PathBuf, token: Secret) -> Self {
-        let last = Last {
+        let last = LastToken {
             token,
             accepted: false,
             reported: false,

@@ -52,8 +52,8 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
                 // so check first.
                 let there = admin.topic(&name).await.is_ok();
                 let made = admin.create(&name, &layer(&rules)).await;
-                if let Err(AdminError::Refused(told)) = &made
-                    && told.problem.code.known() == Some(Code::TopicExists)
+                if let Err(AdminError::Refused(server_error)) = &made
+                    && server_error.problem.code.known() == Some(Code::TopicExists)
                 {
                     output::note(&format!("to change its rules: fanfare topic set {name} …"));
                 }

@@ -18,14 +18,14 @@ pub fn run(args: &Verify) -> Result<(), Failure> {
     let broken: u64 = report.verdicts.values().sum();
     if broken > 0 {
         let text = format!("{broken} broken guarantees in {}", args.dir.display());
-        return Err(Failure::No(text));
+        return Err(Failure::Unsuccessful(text));
     }
     let seen = report.presence;
     if seen.visits > 0 && seen.lists + seen.answers == 0 {
         let dir = args.dir.display();
         let text =
             format!("clients joined in {dir}, but none received a list or queried the members");
-        return Err(Failure::No(text));
+        return Err(Failure::Unsuccessful(text));
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::name::TopicName;
-use fanfare_host::{Shown, within as timeout};
+use fanfare_host::{PeerCertificate, within as timeout};
 use fanfare_protocol::json::problem::Problem;
 use fanfare_protocol::query::put_encoded;
 use http::{HeaderMap, Method, Request, Response, header};
@@ -159,7 +159,7 @@ impl Probe {
     }
 
     /// Returns the target's certificate, or `None` if it does not use TLS or does not respond.
-    pub async fn certificate(&self, within: Duration) -> Option<Shown> {
+    pub async fn certificate(&self, within: Duration) -> Option<PeerCertificate> {
         shown_at(&self.machine, &self.target.address, within).await
     }
 
@@ -253,11 +253,15 @@ impl Probe {
 }
 
 /// Returns the certificate of a gRPC endpoint.
-pub async fn certificate_of(machine: &Machine, at: &Address, within: Duration) -> Option<Shown> {
+pub async fn certificate_of(
+    machine: &Machine,
+    at: &Address,
+    within: Duration,
+) -> Option<PeerCertificate> {
     shown_at(machine, &at.dial_grpc(), within).await
 }
 
-async fn shown_at(machine: &Machine, address: &str, within: Duration) -> Option<Shown> {
+async fn shown_at(machine: &Machine, address: &str, within: Duration) -> Option<PeerCertificate> {
     let connecting = machine.connector.connect(address);
     let stream = timeout(&*machine.clock, within, connecting).await?;
     stream.ok()?.socket().shown()

@@ -10,7 +10,9 @@ impl Shared {
     /// settings.
     pub(crate) fn access_warning(&self) -> Option<String> {
         let own = (self.deps.access)();
-        let differs = |told: u32| told != 0 && own != 0 && told != own;
+        let differs = |is_known_and_differs: u32| {
+            is_known_and_differs != 0 && own != 0 && is_known_and_differs != own
+        };
         let names = self.names_of_same_release(|beat| differs(beat.access));
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         (!names.is_empty()).then(|| {

@@ -9,7 +9,7 @@ use fanfare_rpc::members::{CallError, Stage};
 
 use crate::Cluster;
 use crate::registration::Registration;
-use crate::shared::{Missed, Shared};
+use crate::shared::{Shared, UnreachableAddresses};
 
 /// The maximum number of names in a list. The rest are only counted.
 const MAX_LISTED: usize = 8;
@@ -54,9 +54,9 @@ impl Cluster {
                 .to_owned()
         });
         let join_error = shared.join_error.borrow().clone().filter(|_| waits);
-        let strangers = shared.strangers.borrow().clone();
+        let foreign_seeds = shared.foreign_seeds.borrow().clone();
         let (access, views) = (shared.access_warning(), shared.view_warning());
-        let all = [full, join_error, strangers, access, views];
+        let all = [full, join_error, foreign_seeds, access, views];
         all.into_iter().flatten().collect()
     }
 
@@ -89,7 +89,7 @@ impl Shared {
     }
 
     /// Returns the other nodes that do not respond, and the total number of other nodes.
-    fn unreached(&self) -> (Missed, usize) {
+    fn unreached(&self) -> (UnreachableAddresses, usize) {
         let known = self.deps.routes.nodes().into_iter();
         let registered = matches!(*self.registration.borrow(), Registration::Done);
         let mut others: BTreeSet<String> = match registered {

@@ -38,7 +38,7 @@ struct ClusterState {
 /// Tracks how long the cluster has been stable, and chooses leadership transfers.
 #[derive(Debug)]
 pub(crate) struct Balance {
-    calm: Duration,
+    stable_period: Duration,
     seen: Option<(ClusterState, Duration)>,
     /// The transfers that were requested recently.
     asked: BTreeMap<ShardId, PendingTransfer>,
@@ -57,11 +57,11 @@ struct PendingTransfer {
 }
 
 impl Balance {
-    /// Creates a balancer. `calm` is how long the cluster must be stable before a transfer, and
+    /// Creates a balancer. `stable_period` is how long the cluster must be stable before a transfer, and
     /// also the minimum interval between transfers of one shard.
-    pub(crate) fn new(calm: Duration) -> Self {
+    pub(crate) fn new(stable_period: Duration) -> Self {
         Self {
-            calm,
+            stable_period,
             seen: None,
             asked: BTreeMap::new(),
         }
@@ -69,7 +69,7 @@ impl Balance {
 
     /// Resets the state when this node stops leading the metadata group.
     pub(crate) fn reset(&mut self) {
-        *self = Self::new(self.calm);
+        *self = Self::new(self.stable_period);
     }
 
     /// Returns the transfer to request now, if any.
@@ -85,7 +85,7 @@ impl Balance {
             Some(_) | None => now,
         };
         self.seen = Some((cluster_state, since));
-        let is_stable = now.saturating_sub(since) >= self.calm;
+        let is_stable = now.saturating_sub(since) >= self.stable_period;
         // Do not wait for stability if the leader is slow. A stalling node keeps causing elections,
         // and its clients are delayed meanwhile.
         let urgent = |leader: &ReplicaStatus| {
@@ -100,7 +100,7 @@ impl Balance {
             .find_map(|leader| hand_over(observed, leader, &led))?;
         let asked = PendingTransfer {
             term: hand_over.term,
-            until: now + self.calm,
+            until: now + self.stable_period,
         };
         self.asked.insert(hand_over.shard, asked);
         Some(hand_over)

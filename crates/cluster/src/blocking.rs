@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use fanfare_consensus::{IdentityError, StoreMismatch};
-use fanfare_host::{Disk, beside};
+use fanfare_host::{Disk, run_blocking};
 
 use crate::HintError;
 use crate::shared::Shared;
@@ -21,7 +21,7 @@ impl Shared {
         E: From<Interrupted> + Send + 'static,
     {
         let (disk, of_task) = (Arc::clone(&self.deps.disk), Arc::clone(&self.deps.disk));
-        let done = async move { beside(&*disk, move || work(&*of_task)).await };
+        let done = async move { run_blocking(&*disk, move || work(&*of_task)).await };
         let done = self.deps.groups.tasks.spawn(done).await.flatten();
         let path = self.deps.dir.clone();
         done.unwrap_or_else(|_| Err(E::from(Interrupted { path })))

@@ -11,8 +11,8 @@ use futures_util::future::BoxFuture;
 use crate::registration::Verdict;
 use crate::shared::Shared;
 use crate::{
-    ClusterHandle, Config, Deps, StartError, alone, budget, controller, heartbeats, join,
-    keep_hint, losses, own_address, register, renew, repair, strangers,
+    ClusterHandle, Config, Deps, StartError, alone, budget, controller, foreign_seeds, heartbeats,
+    join, keep_hint, losses, own_address, register, renew, repair,
 };
 
 /// A node's cluster membership. Clones share the same state.
@@ -67,7 +67,7 @@ impl Cluster {
         }
         shared.run(alone::log_unreachable(Arc::clone(shared)));
         shared.run(own_address::monitor(Arc::clone(shared)));
-        shared.run(strangers::monitor(Arc::clone(shared)));
+        shared.run(foreign_seeds::monitor(Arc::clone(shared)));
         let marker = match shared.marker().await {
             Err(IdentityError::Missing { .. }) => {
                 shared.is_unused().await?;

@@ -44,8 +44,8 @@ pub(crate) async fn control(shared: Arc<Shared>) {
     let mut away: BTreeSet<NodeId> = BTreeSet::new();
     let mut led_since: Option<Duration> = None;
     let mut writing: Option<JoinHandle<()>> = None;
-    let mut balance = Balance::new(shared.config.times.calm);
-    let mut disks = SlowDisks::new(shared.config.times.calm);
+    let mut balance = Balance::new(shared.config.times.stable_period);
+    let mut disks = SlowDisks::new(shared.config.times.stable_period);
     let mut clocks = BTreeSet::new();
     loop {
         shared.deps.clock().sleep(shared.config.times.round).await;
@@ -76,7 +76,7 @@ pub(crate) async fn control(shared: Arc<Shared>) {
             tracing::warn!(%node, "a node is down; its replicas are copied to other nodes where there is room");
         }
         let since = *led_since.get_or_insert(now);
-        let is_stable = now.saturating_sub(since) >= shared.config.times.calm;
+        let is_stable = now.saturating_sub(since) >= shared.config.times.stable_period;
         let rebuilt = if is_stable { &now_away } else { &NO_NODES };
         let mut status = group.status();
         status.exclude_unready(|id| group.could_take_over(id, CAUGHT_UP));

@@ -56,15 +56,15 @@ mod tests {
     #[test]
     fn a_node_detects_a_copy_of_itself_but_not_its_own_heartbeat() {
         let at = Duration::from_secs;
-        let namesakes = DuplicateNodeDetector::default();
-        namesakes.asked(at(1));
-        namesakes.was_own();
-        assert_eq!(namesakes.count(at(9)), 0);
+        let duplicate_names = DuplicateNodeDetector::default();
+        duplicate_names.asked(at(1));
+        duplicate_names.was_own();
+        assert_eq!(duplicate_names.count(at(9)), 0);
         // A copy restarts every 15 s, and sends several requests each time.
         for second in [20, 21, 35, 36] {
-            namesakes.asked(at(second));
+            duplicate_names.asked(at(second));
         }
-        assert_eq!(namesakes.count(at(40)), 2);
-        assert_eq!(namesakes.count(at(90)), 2);
+        assert_eq!(duplicate_names.count(at(40)), 2);
+        assert_eq!(duplicate_names.count(at(90)), 2);
     }
 }

@@ -13,7 +13,7 @@ use fanfare_host::{Clock, within};
 use fanfare_rpc::members::{HandOver, Heartbeat, ProposeError};
 use tokio::sync::watch;
 
-use crate::heartbeats::Seen;
+use crate::heartbeats::PeerState;
 use crate::registration::Registration;
 use crate::shared::Shared;
 use crate::{ProposeFailed, StartError};
@@ -85,9 +85,9 @@ impl ClusterHandle {
     /// Returns how often another process has used this node's name. Such a process usually runs on
     /// a copy of the data directory, and is refused.
     #[must_use]
-    pub fn namesakes(&self) -> u64 {
+    pub fn duplicate_names(&self) -> u64 {
         let shared = &self.shared;
-        shared.namesakes.count(shared.deps.clock().now())
+        shared.duplicate_names.count(shared.deps.clock().now())
     }
 
     /// Returns true if metadata changes reach this node: either it is the leader and has a
@@ -150,7 +150,7 @@ impl ClusterHandle {
 
     /// Returns the state of the other nodes, based on their heartbeats.
     #[must_use]
-    pub fn seen(&self) -> BTreeMap<NodeId, Seen> {
+    pub fn seen(&self) -> BTreeMap<NodeId, PeerState> {
         self.shared.seen()
     }
 
@@ -179,7 +179,7 @@ impl ClusterHandle {
     pub async fn drain(&self) -> Result<Outcome, ProposeFailed> {
         // Raise the data directory's renewal count once more, so that any copy made during this run
         // is detected as stale.
-        self.shared.renewals.want();
+        self.shared.renewals.request_renewal();
         let Identity {
             node, generation, ..
         } = self.identity;
@@ -205,8 +205,9 @@ impl ClusterHandle {
             node.is_some_and(|node| node.state == NodeState::Active)
         };
         let voters = group.status().voters;
-        let mut fit = voters.into_iter().filter(|id| stays(*id));
-        let Some(successor) = fit.find(|id| group.could_take_over(*id, MAX_SUCCESSOR_LAG)) else {
+        let mut candidates = voters.into_iter().filter(|id| stays(*id));
+        let Some(successor) = candidates.find(|id| group.could_take_over(*id, MAX_SUCCESSOR_LAG))
+        else {
             return;
         };
         match group.hand_over(successor, HAND_OVER_TIMEOUT).await {
@@ -294,7 +295,7 @@ impl Shared {
         let clock = self.deps.clock();
         let time = ProposalBudget {
             deadline: clock.now().saturating_add(within),
-            least: within.min(self.config.times.call) / 4,
+            min_request_time: within.min(self.config.times.call) / 4,
         };
         loop {
             let round = tokio::select! {
@@ -390,13 +391,13 @@ struct ProposalBudget {
     deadline: Duration,
     /// No request is sent with less time than this. If it timed out, a definite failure would
     /// become an unknown outcome.
-    least: Duration,
+    min_request_time: Duration,
 }
 
 impl ProposalBudget {
     /// Returns the remaining time, if it is enough for another request.
     fn left(self, clock: &dyn Clock) -> Option<Duration> {
         let left = self.deadline.saturating_sub(clock.now());
-        Some(left).filter(|left| *left > self.least)
+        Some(left).filter(|left| *left > self.min_request_time)
     }
 }

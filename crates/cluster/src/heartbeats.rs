@@ -17,7 +17,7 @@ use crate::shared::{Shared, publish_if_changed};
 
 /// The state of another node, based on its heartbeats.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct PeerState {
     /// Its latest heartbeat, which is empty if there has been none.
     pub heartbeat: Heartbeat,
     /// The time since its last message, or since this node started to monitor it.
@@ -106,7 +106,7 @@ impl Shared {
     }
 
     /// Records a message from `node`, with its heartbeat if there is one.
-    pub(crate) fn hear(&self, node: NodeId, heartbeat: Option<Heartbeat>) {
+    pub(crate) fn record_contact(&self, node: NodeId, heartbeat: Option<Heartbeat>) {
         let now = self.deps.clock().now();
         let mut detector = self.detector.lock();
         detector.heard(node, now);
@@ -122,7 +122,7 @@ impl Shared {
     /// Records the response to a heartbeat. Peers send no heartbeats to a removed node, so the view
     /// version in this response is how it finds out.
     fn answered(&self, node: NodeId, answer: &Heartbeat) {
-        self.hear(node, None);
+        self.record_contact(node, None);
         let now = self.deps.clock().now();
         let detector = self.detector.lock();
         if detector.silence(node, now).is_some() {
@@ -203,14 +203,14 @@ impl Shared {
         full.map(|(node, _)| node).chain(own).collect()
     }
 
-    pub(crate) fn seen(&self) -> BTreeMap<NodeId, Seen> {
+    pub(crate) fn seen(&self) -> BTreeMap<NodeId, PeerState> {
         let now = self.deps.clock().now();
         let detector = self.detector.lock().clone();
         let away = detector.away(now);
         let heartbeats = self.heartbeats.lock().clone();
         let row = |target: crate::Target| {
             let node = target.node;
-            let seen = Seen {
+            let seen = PeerState {
                 heartbeat: heartbeats.get(&node).cloned().unwrap_or_default(),
                 silence: detector.silence(node, now)?,
                 alive: detector.is_alive(node, now),

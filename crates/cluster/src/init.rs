@@ -20,7 +20,7 @@ use crate::{Cluster, InitError, ProposeFailed};
 
 /// A founding node, and the seed address at which it responded. The address is `None` for this
 /// node.
-struct Founder {
+struct FoundingNode {
     info: NodeInfo,
     seed: Option<String>,
 }
@@ -98,12 +98,12 @@ impl Cluster {
     async fn found(&self, shards: u32) -> Result<View, InitError> {
         let shared = &self.shared;
         let (info, seed) = (shared.empty_info(), None);
-        let mut founders = BTreeMap::from([(info.name.clone(), Founder { info, seed })]);
-        for answer in self.awake_seeds().await {
+        let mut founders = BTreeMap::from([(info.name.clone(), FoundingNode { info, seed })]);
+        for answer in self.responsive_seeds().await {
             let seed = answer.seed;
             let info = match answer.info {
                 Err(source) => return Err(InitError::SeedSilent { seed, source }),
-                Ok(info) if shared.is_mine(&info) => continue,
+                Ok(info) if shared.is_this_node(&info) => continue,
                 Ok(info) => info,
             };
             if shared.is_foreign(&info) {
@@ -123,17 +123,17 @@ impl Cluster {
                 Some(_) => return Err(InitError::NameTwice { name }),
                 None => {
                     let seed = Some(seed);
-                    founders.insert(name, Founder { info, seed });
+                    founders.insert(name, FoundingNode { info, seed });
                 }
             }
         }
         // This node comes first, so that it is a voter and can initialise the group.
-        let (own, others): (Vec<Founder>, Vec<Founder>) = founders
+        let (own, others): (Vec<FoundingNode>, Vec<FoundingNode>) = founders
             .into_values()
             .partition(|founder| founder.seed.is_none());
         let nodes: Vec<NewNode> = (1..)
             .zip(own.into_iter().chain(others))
-            .map(|(id, Founder { info, .. })| NewNode {
+            .map(|(id, FoundingNode { info, .. })| NewNode {
                 id: NodeId(id),
                 name: info.name,
                 disk: DiskId(shared.deps.rng.next_u128()),
@@ -164,7 +164,7 @@ impl Cluster {
 
     /// Returns the seeds' responses. It retries for a while if one is silent, because nodes often
     /// start together.
-    async fn awake_seeds(&self) -> Vec<SeedResponse> {
+    async fn responsive_seeds(&self) -> Vec<SeedResponse> {
         let shared = &self.shared;
         let clock = shared.deps.clock();
         let deadline = clock.now().saturating_add(shared.config.times.call);

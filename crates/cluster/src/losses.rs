@@ -20,7 +20,7 @@ pub(crate) async fn report(shared: Arc<Shared>, me: Identity) {
     // The view now includes this start, so a replica that it does not know was never assigned to
     // this node.
     shared.set_aside_unknown_replicas(me).await;
-    let mut told: Option<String> = None;
+    let mut last_error: Option<String> = None;
     loop {
         let view = Arc::clone(&shared.views.borrow());
         let placed = |replica: ReplicaId| {
@@ -44,10 +44,10 @@ pub(crate) async fn report(shared: Arc<Shared>, me: Identity) {
                 Ok(Outcome::Refused(refusal)) => Some(refusal.to_string()),
                 Err(error) => Some(error.to_string()),
             };
-            if refused.is_some() && refused != told {
+            if refused.is_some() && refused != last_error {
                 tracing::warn!(replicas = ?lost, why = refused, "lost replicas are not recorded yet");
             }
-            told = refused;
+            last_error = refused;
         }
         shared.deps.clock().sleep(shared.config.times.round).await;
     }
@@ -71,10 +71,10 @@ impl Shared {
             Err(error) => return tracing::warn!(%error, "stored replicas cannot be listed"),
         };
         let server = &self.deps.groups.server;
-        let strangers = stored.into_iter().filter(|(group, replica)| {
+        let unknown_replicas = stored.into_iter().filter(|(group, replica)| {
             !is_known(&view, *group, *replica) && !server.is_here(*group, *replica)
         });
-        for (group, replica) in strangers {
+        for (group, replica) in unknown_replicas {
             let store = self.deps.groups.store.clone();
             let moved = self.disk(move |_| {
                 let moved = store.put_aside(group, replica);

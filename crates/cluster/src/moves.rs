@@ -166,11 +166,11 @@ mod tests {
                 break;
             }
             rounds += 1;
-            let seats: usize = rows
+            let replica_count: usize = rows
                 .iter()
                 .filter(|row| row.nodes.contains(&NodeId(4)))
                 .count();
-            assert!(seats <= MAX_MOVES, "{seats} moves at once");
+            assert!(replica_count <= MAX_MOVES, "{replica_count} moves at once");
             view.apply(&Command::Place {
                 base: view.version,
                 rows,

@@ -51,7 +51,7 @@ impl Shared {
     async fn reach_self(&self) -> Result<(), String> {
         let address = &self.config.addresses.peer;
         let who = match self.identify_anonymously(address).await {
-            Ok(info) if self.is_mine(&info) => return Ok(()),
+            Ok(info) if self.is_this_node(&info) => return Ok(()),
             Ok(NodeInfo { name, .. }) => format!("another node, {name}, responds"),
             Err(_) => "nobody answers".to_owned(),
         };

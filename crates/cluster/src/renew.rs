@@ -68,9 +68,9 @@ impl Shared {
         let detector = self.detector.lock().clone();
         let nodes = self.deps.routes.nodes().into_iter();
         let others = nodes.filter(|target| target.node != me.node);
-        let (heard, silent): (Vec<_>, Vec<_>) =
+        let (responded, silent): (Vec<_>, Vec<_>) =
             others.partition(|target| detector.is_alive(target.node, now));
-        let Some(target) = heard.get(round % heard.len().max(1)) else {
+        let Some(target) = responded.get(round % responded.len().max(1)) else {
             return;
         };
         let view = self.newest_view();

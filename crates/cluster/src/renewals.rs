@@ -46,7 +46,7 @@ impl Renewals {
     }
 
     /// Requests an immediate renewal, which makes any existing copy of the directory stale.
-    pub(crate) fn want(&self) {
+    pub(crate) fn request_renewal(&self) {
         self.wanted.notify_one();
     }
 

@@ -351,8 +351,8 @@ pub(crate) async fn follow(shared: Arc<Shared>, identity: Identity) {
             shared.register_again(identity).await;
         }
         let own = known.version;
-        let told = shared.heartbeats.lock().values().map(|one| one.view).max();
-        let newest = told.unwrap_or(0);
+        let reported = shared.heartbeats.lock().values().map(|one| one.view).max();
+        let newest = reported.unwrap_or(0);
         // A replica that no longer receives the log may still believe that it has a leader.
         let stands = newest > own && own == last;
         last = own;

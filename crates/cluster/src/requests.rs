@@ -31,16 +31,16 @@ impl Shared {
     }
 
     /// Runs a request with the call timeout. Returns `None` if it times out.
-    pub(crate) async fn in_time<T>(&self, call: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn with_call_timeout<T>(&self, call: impl Future<Output = T>) -> Option<T> {
         within(&**self.deps.clock(), self.config.times.call, call).await
     }
 
-    /// Like `in_time`, but reports a timeout as [`CallError::NoAnswer`].
+    /// Like `with_call_timeout`, but reports a timeout as [`CallError::NoAnswer`].
     pub(crate) async fn answer<T>(
         &self,
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        let answer = self.in_time(call).await;
+        let answer = self.with_call_timeout(call).await;
         answer.unwrap_or(Err(CallError::NoAnswer))
     }
 
@@ -48,15 +48,17 @@ impl Shared {
         let asked = self.dial(address).identify(self.config.name.clone());
         let info = self.answer(asked).await;
         self.note_call(address, &info);
-        if info.as_ref().is_ok_and(|info| self.is_mine(info)) {
-            self.namesakes.was_own();
+        if info.as_ref().is_ok_and(|info| self.is_this_node(info)) {
+            self.duplicate_names.was_own();
         }
         info
     }
 
     /// Asks the node at `address` to become a member.
     pub(crate) async fn adopted(&self, address: &str, adopt: Adopt) -> Result<(), AdoptError> {
-        let adopted = self.in_time(self.dial(address).adopt(adopt)).await;
+        let adopted = self
+            .with_call_timeout(self.dial(address).adopt(adopt))
+            .await;
         adopted.unwrap_or(Err(AdoptError::Call(CallError::NoAnswer)))
     }
 
@@ -68,7 +70,7 @@ impl Shared {
     }
 
     /// Returns true if `info` describes this node, which means that it reached itself.
-    pub(crate) fn is_mine(&self, info: &NodeInfo) -> bool {
+    pub(crate) fn is_this_node(&self, info: &NodeInfo) -> bool {
         info.name == self.config.name && info.addresses == self.config.addresses
     }
 

@@ -30,11 +30,11 @@ impl Members for Cluster {
         let info = shared.info(&name);
         // Another process uses this node's name, and may be running on a copy of its directory.
         if name == shared.config.name {
-            shared.renewals.want();
+            shared.renewals.request_renewal();
             // A starting node may be querying itself, and could not recognise itself from an error
             // response.
             if info.is_some() {
-                shared.namesakes.asked(shared.deps.clock().now());
+                shared.duplicate_names.asked(shared.deps.clock().now());
             }
         }
         async move { info.ok_or_else(starting_error) }.boxed()
@@ -80,7 +80,7 @@ impl Members for Cluster {
         heartbeat: Heartbeat,
     ) -> BoxFuture<'static, Result<Heartbeat, CallError>> {
         let answer = self.shared.check(&envelope, false).map(|()| {
-            self.shared.hear(envelope.from, Some(heartbeat));
+            self.shared.record_contact(envelope.from, Some(heartbeat));
             Heartbeat {
                 replicas: Vec::new(),
                 ..self.shared.own_heartbeat()
@@ -232,8 +232,8 @@ impl Shared {
         // early.
         if let Command::RemoveNode { node } = command {
             let view = Arc::clone(&self.views.borrow());
-            if view.may_come_back(node)
-                && let Err(refusal) = view.can_do_without(node)
+            if view.may_have_data(node)
+                && let Err(refusal) = view.check_majority_without(node)
             {
                 return Ok(Outcome::Refused(refusal));
             }

@@ -84,7 +84,7 @@ pub struct Times {
     pub away: Duration,
     /// How long a node must have led the metadata group before it rebuilds the replicas of silent
     /// nodes. Operator requests do not wait for this.
-    pub calm: Duration,
+    pub stable_period: Duration,
     /// The interval between queries to the seeds, and between controller rounds.
     pub round: Duration,
     /// The timeout for one request to another node.
@@ -106,7 +106,7 @@ impl Default for Times {
             heartbeat: Duration::from_millis(500),
             suspect: Duration::from_secs(3),
             away: Duration::from_secs(300),
-            calm: Duration::from_secs(30),
+            stable_period: Duration::from_secs(30),
             round: Duration::from_secs(1),
             call: Duration::from_secs(2),
             retry: Duration::from_millis(100),

@@ -20,7 +20,7 @@ use crate::renewals::{Renewals, Renewed};
 use crate::{Config, Deps, Detector, HintError, MetaMachine, StartError};
 
 /// The error of the last request to each address that did not respond.
-pub(crate) type Missed = BTreeMap<String, String>;
+pub(crate) type UnreachableAddresses = BTreeMap<String, String>;
 
 /// Publishes `now`, but only notifies receivers if the value changed. Returns true if it did.
 pub(crate) fn publish_if_changed<T: PartialEq>(sender: &watch::Sender<T>, now: T) -> bool {
@@ -63,11 +63,11 @@ pub(crate) struct Shared {
     /// The nodes whose addresses lead to another cluster.
     pub(crate) misrouted: Mutex<BTreeSet<NodeId>>,
     /// The addresses that did not respond to the last request.
-    pub(crate) missed: Mutex<Missed>,
+    pub(crate) missed: Mutex<UnreachableAddresses>,
     /// A warning for as long as this node cannot reach itself at its advertised address.
     pub(crate) address_warning: watch::Sender<Option<String>>,
     /// A warning about seeds that belong to another cluster.
-    pub(crate) strangers: watch::Sender<Option<String>>,
+    pub(crate) foreign_seeds: watch::Sender<Option<String>>,
     /// The reason why the cluster has not admitted this node yet.
     pub(crate) join_error: watch::Sender<Option<String>>,
     /// How many milliseconds each other node's wall clock is ahead of this one's.
@@ -77,7 +77,7 @@ pub(crate) struct Shared {
     /// The bytes of history that this node may currently hold.
     pub(crate) history_budget: watch::Sender<u64>,
     pub(crate) renewals: Renewals,
-    pub(crate) namesakes: DuplicateNodeDetector,
+    pub(crate) duplicate_names: DuplicateNodeDetector,
     /// The renewal count that the data directory had at startup.
     pub(crate) renewed: OnceLock<Option<Renewed>>,
 }
@@ -116,12 +116,12 @@ impl Shared {
             misrouted: Mutex::default(),
             missed: Mutex::default(),
             address_warning: watch::Sender::new(None),
-            strangers: watch::Sender::new(None),
+            foreign_seeds: watch::Sender::new(None),
             join_error: watch::Sender::new(None),
             ahead: Mutex::default(),
             no_cluster: watch::Sender::new(false),
             renewals: Renewals::default(),
-            namesakes: DuplicateNodeDetector::default(),
+            duplicate_names: DuplicateNodeDetector::default(),
             renewed: OnceLock::new(),
         }
     }

@@ -122,7 +122,7 @@ impl Shared {
         else {
             return Verdict::NoResponse;
         };
-        if cluster != marker.cluster || self.is_mine(&info) {
+        if cluster != marker.cluster || self.is_this_node(&info) {
             return Verdict::NoResponse;
         }
         if node == marker.node {

@@ -46,13 +46,13 @@ pub enum Barrier {
 type Hook =
     dyn Fn(Barrier, Option<ShardId>) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
 
-type Spoiler = dyn Fn(ShardId, ReplicaId, &mut Shard) + Send + Sync;
+type CorruptionHook = dyn Fn(ShardId, ReplicaId, &mut Shard) + Send + Sync;
 
 /// The hooks that a test has installed. There are none by default, and clones share them.
 #[derive(Clone, Default)]
 pub struct Barriers {
     hook: Option<Arc<Hook>>,
-    spoiler: Option<Arc<Spoiler>>,
+    corruption_hook: Option<Arc<CorruptionHook>>,
 }
 
 impl Barriers {
@@ -66,27 +66,27 @@ impl Barriers {
             hook: Some(Arc::new(move |barrier, shard| {
                 Box::pin(hook(barrier, shard))
             })),
-            spoiler: None,
+            corruption_hook: None,
         }
     }
 
-    /// Calls `spoiler` after each entry that a replica applies. It may change the replica's state,
+    /// Calls `corruption_hook` after each entry that a replica applies. It may change the replica's state,
     /// to simulate faulty memory or a bug.
     #[must_use]
     pub fn with_corruption_hook(
         self,
-        spoiler: impl Fn(ShardId, ReplicaId, &mut Shard) + Send + Sync + 'static,
+        corruption_hook: impl Fn(ShardId, ReplicaId, &mut Shard) + Send + Sync + 'static,
     ) -> Self {
         Self {
-            spoiler: Some(Arc::new(spoiler)),
+            corruption_hook: Some(Arc::new(corruption_hook)),
             ..self
         }
     }
 
     /// Runs the corruption hook, if any, after a replica has applied an entry.
     pub fn applied(&self, shard: ShardId, replica: ReplicaId, state: &mut Shard) {
-        if let Some(spoiler) = &self.spoiler {
-            spoiler(shard, replica, state);
+        if let Some(corruption_hook) = &self.corruption_hook {
+            corruption_hook(shard, replica, state);
         }
     }
 
@@ -100,7 +100,7 @@ impl Barriers {
 
 impl fmt::Debug for Barriers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let set = [self.hook.is_some(), self.spoiler.is_some()];
+        let set = [self.hook.is_some(), self.corruption_hook.is_some()];
         f.debug_tuple("Barriers").field(&set).finish()
     }
 }

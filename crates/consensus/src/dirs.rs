@@ -38,8 +38,8 @@ mod tests {
                 Some(found)
             );
         }
-        for stranger in ["/d/shard-7", "/d/meta-x", "/d/other-1-2", "/d/lost+found"] {
-            assert_eq!(parse(Path::new(stranger)), None, "{stranger}");
+        for other_name in ["/d/shard-7", "/d/meta-x", "/d/other-1-2", "/d/lost+found"] {
+            assert_eq!(parse(Path::new(other_name)), None, "{other_name}");
         }
     }
 }

@@ -48,4 +48,4 @@ pub use role::{ConfirmError, ProposeError, Role, Status};
 pub use server::RaftServer;
 pub use store::{Store, StoreOptions};
 pub use wal::{Log, OpenError, Reserve};
-pub use wire::{Call, Kind, Route, Wire, WireError};
+pub use wire::{Call, Kind, Route, TransportError, Wire};

@@ -14,7 +14,7 @@ use fanfare_host::{Disk, Open};
 use parking_lot::Mutex;
 
 use crate::dirs::parse;
-use crate::wal::mend::correct_bit_flips;
+use crate::wal::bit_flips::correct_bit_flips;
 use crate::wal::quarantine::{free_name, set_aside};
 use crate::wal::{Job, Record, RecordKind, Wal, WalOptions, create_dir, survey};
 use crate::{GroupId, Metrics, OpenError, snapshot};

@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use fanfare_host::{Disk, Operation, beside, run_blocking_for};
+use fanfare_host::{Disk, Operation, run_blocking, run_blocking_for};
 use futures_util::stream::{Stream, StreamExt as _};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -106,7 +106,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     disk: &dyn Disk,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    beside(disk, work)
+    run_blocking(disk, work)
         .await
         .unwrap_or_else(|error| Err(io::Error::other(error)))
 }

@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 use crate::acked::Acked;
 use crate::raft_types::{LogId, Types, Vote};
 use crate::snapshot::{Sender, SnapshotFile};
-use crate::{Call, GroupId, Kind, Malformed, Route, StateMachine, Wire, WireError, format};
+use crate::{Call, GroupId, Kind, Malformed, Route, StateMachine, TransportError, Wire, format};
 
 /// The maximum number of appends in flight to one replica. Each is at most about 4 MiB, so this
 /// also bounds the bytes.
@@ -119,7 +119,7 @@ impl Peer {
         let route = self.route;
         let call = self.network.wire.call(Call { route, kind, body });
         let response = fanfare_host::within(&*self.network.clock, within, call).await;
-        let response = response.unwrap_or(Err(WireError::Timeout));
+        let response = response.unwrap_or(Err(TransportError::Timeout));
         read(response.map_err(unreachable::<M>)?).map_err(unreachable::<M>)
     }
 
@@ -298,7 +298,7 @@ struct Pipeline<'p, M: StateMachine, S> {
     bodies: Option<mpsc::Sender<Bytes>>,
     /// This is `None` until the first append, which openraft delays with a backoff after a failure.
     /// Opening the stream earlier would reconnect to an unreachable replica in a tight loop.
-    responses: Option<mpsc::Receiver<Result<Bytes, WireError>>>,
+    responses: Option<mpsc::Receiver<Result<Bytes, TransportError>>>,
     in_flight: VecDeque<InFlight>,
     /// A delayed commit notification, which is a request without entries, and its send deadline. A
     /// later request supersedes it, and the response to that request counts for both.
@@ -307,7 +307,7 @@ struct Pipeline<'p, M: StateMachine, S> {
 
 /// An event that wakes the pipeline.
 enum Event<R> {
-    Response(Option<Result<Bytes, WireError>>),
+    Response(Option<Result<Bytes, TransportError>>),
     TimedOut,
     CommitNotice,
     Request(Option<R>),
@@ -378,9 +378,10 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
                         return Some(Err(unreachable::<M>(error)));
                     }
                 }
-                Event::TimedOut => return Some(Err(unreachable::<M>(WireError::Timeout))),
+                Event::TimedOut => return Some(Err(unreachable::<M>(TransportError::Timeout))),
                 Event::Response(None) => {
-                    let ended = WireError::Unreachable("the stream of appends ended".to_owned());
+                    let ended =
+                        TransportError::Unreachable("the stream of appends ended".to_owned());
                     return Some(Err(unreachable::<M>(ended)));
                 }
                 Event::Response(Some(Err(error))) => return Some(Err(unreachable::<M>(error))),
@@ -431,14 +432,14 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
         of_shard && request.entries.is_empty() && self.responses.is_some()
     }
 
-    fn send_commit_notice(&mut self) -> Result<(), WireError> {
+    fn send_commit_notice(&mut self) -> Result<(), TransportError> {
         match self.commit_notice.take() {
             Some((request, _)) => self.send(&request),
             None => Ok(()),
         }
     }
 
-    fn send(&mut self, request: &AppendEntriesRequest<Types<M>>) -> Result<(), WireError> {
+    fn send(&mut self, request: &AppendEntriesRequest<Types<M>>) -> Result<(), TransportError> {
         let network = &self.peer.network;
         if self.responses.is_none() {
             let (bodies, from_here) = mpsc::channel(WINDOW);
@@ -450,7 +451,7 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
         // The channel's capacity equals the window, so sending only fails if it is closed.
         let bodies = self.bodies.as_ref();
         let sent = bodies.and_then(|to| to.try_send(format::append_request(request)).ok());
-        let closed = || WireError::Unreachable("the stream of appends is closed".to_owned());
+        let closed = || TransportError::Unreachable("the stream of appends is closed".to_owned());
         sent.ok_or_else(closed)
     }
 

@@ -22,22 +22,22 @@ use crate::machine::Raft;
 use crate::raft_types::Types;
 use crate::snapshot::Receiver;
 use crate::wal::Log;
-use crate::{Call, Codec, GroupId, Kind, Malformed, Route, StateMachine, WireError, format};
+use crate::{Call, Codec, GroupId, Kind, Malformed, Route, StateMachine, TransportError, format};
 
 /// A replica that handles requests.
 pub(crate) trait ReplicaHandler: Send + Sync {
-    fn serve(&self, kind: Kind, body: Bytes) -> BoxFuture<'_, Result<Bytes, WireError>>;
+    fn serve(&self, kind: Kind, body: Bytes) -> BoxFuture<'_, Result<Bytes, TransportError>>;
 
     fn serve_appends(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, TransportError>>,
     ) -> BoxFuture<'static, ()>;
 
     fn serve_snapshot(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, TransportError>>,
     ) -> BoxFuture<'static, ()>;
 
     /// Ends the replica's pipelines, including idle ones, after it has been unregistered.
@@ -83,10 +83,10 @@ impl RaftServer {
         join_all(stops).await;
     }
 
-    /// Handles one Raft request. Fails with [`WireError::NotHere`] if the replica is not running
+    /// Handles one Raft request. Fails with [`TransportError::NotHere`] if the replica is not running
     /// here.
-    pub async fn serve(&self, call: Call) -> Result<Bytes, WireError> {
-        let served = self.find(call.route).ok_or(WireError::NotHere)?;
+    pub async fn serve(&self, call: Call) -> Result<Bytes, TransportError> {
+        let served = self.find(call.route).ok_or(TransportError::NotHere)?;
         served.serve(call.kind, call.body).await
     }
 
@@ -96,12 +96,12 @@ impl RaftServer {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, TransportError>>,
     ) {
         match self.find(route) {
             Some(served) => served.serve_appends(bodies, responses).await,
             // Sending only fails if the caller has disconnected.
-            None => drop(responses.send(Err(WireError::NotHere)).await),
+            None => drop(responses.send(Err(TransportError::NotHere)).await),
         }
     }
 
@@ -110,12 +110,12 @@ impl RaftServer {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, TransportError>>,
     ) {
         match self.find(route) {
             Some(served) => served.serve_snapshot(bodies, responses).await,
             // Sending only fails if the caller has disconnected.
-            None => drop(responses.send(Err(WireError::NotHere)).await),
+            None => drop(responses.send(Err(TransportError::NotHere)).await),
         }
     }
 
@@ -164,28 +164,33 @@ pub(crate) struct RaftHandler<M: StateMachine> {
     pub(crate) gone: CancellationToken,
 }
 
-fn bad(error: &Malformed) -> WireError {
-    WireError::Unreachable(error.to_string())
+fn bad(error: &Malformed) -> TransportError {
+    TransportError::Unreachable(error.to_string())
 }
 
-fn stopped<M: StateMachine>(error: RaftError<Types<M>>) -> WireError {
+fn stopped<M: StateMachine>(error: RaftError<Types<M>>) -> TransportError {
     halted::<M>(&error.unwrap_fatal())
 }
 
-fn halted<M: StateMachine>(error: &Fatal<Types<M>>) -> WireError {
+fn halted<M: StateMachine>(error: &Fatal<Types<M>>) -> TransportError {
     match error {
-        Fatal::Stopped => WireError::NotHere,
-        Fatal::StorageError(_) | Fatal::Panicked => WireError::Unreachable(error.to_string()),
+        Fatal::Stopped => TransportError::NotHere,
+        Fatal::StorageError(_) | Fatal::Panicked => TransportError::Unreachable(error.to_string()),
     }
 }
 
 impl<M: StateMachine> RaftHandler<M> {
-    fn append_request(&self, body: Bytes) -> Result<AppendEntriesRequest<Types<M>>, WireError> {
+    fn append_request(
+        &self,
+        body: Bytes,
+    ) -> Result<AppendEntriesRequest<Types<M>>, TransportError> {
         let bytes = body.len();
         let request = format::read_append_request::<M>(body, self.codec.as_ref());
         let request = request.map_err(|error| bad(&error))?;
         if self.needs_room && !request.entries.is_empty() && !self.log.takes(bytes) {
-            return Err(WireError::Unreachable("the log has no room".to_owned()));
+            return Err(TransportError::Unreachable(
+                "the log has no room".to_owned(),
+            ));
         }
         Ok(request)
     }
@@ -193,7 +198,7 @@ impl<M: StateMachine> RaftHandler<M> {
     async fn pipeline(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, TransportError>>,
     ) {
         let refused = Arc::new(Mutex::new(None));
         let state = (Arc::clone(&self), bodies, Arc::clone(&refused));
@@ -228,7 +233,7 @@ impl<M: StateMachine> RaftHandler<M> {
         }
     }
 
-    async fn handle(&self, kind: Kind, body: Bytes) -> Result<Bytes, WireError> {
+    async fn handle(&self, kind: Kind, body: Bytes) -> Result<Bytes, TransportError> {
         match kind {
             Kind::Append => {
                 let request = self.append_request(body)?;
@@ -256,7 +261,7 @@ impl<M: StateMachine> RaftHandler<M> {
                 let response = response.map_err(|error| halted::<M>(&error))?;
                 Ok(format::transfer_response(&response))
             }
-            Kind::Snapshot => Err(WireError::Unreachable(
+            Kind::Snapshot => Err(TransportError::Unreachable(
                 "a snapshot must come in pieces".to_owned(),
             )),
         }
@@ -292,7 +297,7 @@ impl<M: StateMachine> ReplicaHandler for RaftHandler<M> {
     fn serve_appends(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, TransportError>>,
     ) -> BoxFuture<'static, ()> {
         Box::pin(self.pipeline(bodies, responses))
     }
@@ -300,12 +305,12 @@ impl<M: StateMachine> ReplicaHandler for RaftHandler<M> {
     fn serve_snapshot(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, TransportError>>,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move { self.receiver.serve(bodies, responses).await })
     }
 
-    fn serve(&self, kind: Kind, body: Bytes) -> BoxFuture<'_, Result<Bytes, WireError>> {
+    fn serve(&self, kind: Kind, body: Bytes) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         Box::pin(self.handle(kind, body))
     }
 }

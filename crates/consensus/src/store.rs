@@ -153,7 +153,7 @@ impl Store {
     }
 
     /// Runs blocking work on the store off the async runtime.
-    pub async fn beside<T: Send + 'static>(
+    pub async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
@@ -275,7 +275,8 @@ impl Store {
         group: GroupId,
         replica: ReplicaId,
     ) -> io::Result<bool> {
-        let last = snapshot::last_named(&*self.disk, &self.replicas.join(name(group, replica)))?;
+        let last =
+            snapshot::last_entry_from_name(&*self.disk, &self.replicas.join(name(group, replica)))?;
         let logged =
             last.is_some_and(|(index, term)| self.log.term(replica.0, index) == Some(term));
         Ok(group != GroupId::Meta && logged && self.log.extent(replica.0).purged.is_none())

@@ -36,14 +36,18 @@ pub struct Call {
 /// Raft retries by itself.
 pub trait Wire: Send + Sync + 'static {
     /// Sends one request and returns its response.
-    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, WireError>>;
+    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>>;
 
     /// Sends a heartbeat, which is a small append without entries.
     ///
     /// The leaders on a node send their heartbeats at the same time, so a transport may batch those
     /// for the same node, but none may wait for another's response. The caller drops the future on
     /// timeout.
-    fn heartbeat(&self, route: Route, body: Bytes) -> BoxFuture<'static, Result<Bytes, WireError>> {
+    fn heartbeat(
+        &self,
+        route: Route,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let kind = Kind::Append;
         self.call(Call { route, kind, body })
     }
@@ -58,7 +62,7 @@ pub trait Wire: Send + Sync + 'static {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>>;
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>>;
 
     /// Sends the chunks of a snapshot on `route`. This is like [`appends`](Self::appends), but uses
     /// the connection for bulk transfers, and the last chunk can get several responses.
@@ -70,12 +74,12 @@ pub trait Wire: Send + Sync + 'static {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         drop((route, bodies));
         let (responses, refused) = mpsc::channel(1);
         let text = "snapshots cannot be sent over this connection";
         // The channel is new and empty, so this cannot fail.
-        drop(responses.try_send(Err(WireError::Unreachable(text.to_owned()))));
+        drop(responses.try_send(Err(TransportError::Unreachable(text.to_owned()))));
         refused
     }
 }
@@ -90,7 +94,7 @@ pub struct Route {
 
 /// The reason why a request got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WireError {
+pub enum TransportError {
     #[error("the node of replica {0} is not known")]
     NoAddress(ReplicaId),
     #[error("the replica is not on the called node")]

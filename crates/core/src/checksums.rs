@@ -88,7 +88,7 @@ fn last_agreement(reported: &Chains, one: ReplicaId, other: ReplicaId) -> Option
 
 /// Compares the reported checksums. Learners are checked, but do not count towards the majority.
 #[must_use]
-pub fn judge(reported: &Chains, voters: &BTreeSet<ReplicaId>) -> Verdict {
+pub fn assess(reported: &Chains, voters: &BTreeSet<ReplicaId>) -> Verdict {
     let mut at: BTreeMap<u64, BTreeMap<u128, BTreeSet<ReplicaId>>> = BTreeMap::new();
     for (replica, marks) in reported {
         for mark in marks {
@@ -143,7 +143,7 @@ mod tests {
             marks.iter().map(mark).collect()
         };
         let reported = (1..).map(ReplicaId).zip(reported.iter().map(marks));
-        judge(&reported.collect(), &ids(&[1, 2, 3]))
+        assess(&reported.collect(), &ids(&[1, 2, 3]))
     }
 
     #[test]

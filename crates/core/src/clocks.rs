@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::id::NodeId;
 
 /// A clock is skewed once it is this many milliseconds away from the median.
-pub const OFF: u64 = 1_000;
+pub const MAX_SKEW_MS: u64 = 1_000;
 /// A skewed clock is correct again below this many milliseconds. The lower limit avoids flapping.
 const RECOVERED_BELOW_MS: u64 = 500;
 
@@ -33,7 +33,7 @@ pub fn off(known: &BTreeSet<NodeId>, ahead: &BTreeMap<NodeId, i64>) -> BTreeSet<
         let threshold = if known.contains(node) {
             RECOVERED_BELOW_MS
         } else {
-            OFF
+            MAX_SKEW_MS
         };
         ahead.unsigned_abs() >= threshold
     };

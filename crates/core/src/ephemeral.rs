@@ -188,7 +188,7 @@ impl Ephemeral {
 
     /// Drops the oldest messages until `bytes` are freed for the node's budget or none are left.
     /// Returns the number of messages dropped.
-    pub fn give_back(&mut self, bytes: u64) -> u64 {
+    pub fn evict_history(&mut self, bytes: u64) -> u64 {
         let Some(through) = self.history.cut_point_for(bytes) else {
             return 0;
         };

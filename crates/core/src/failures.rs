@@ -11,18 +11,18 @@ use std::time::Duration;
 pub struct Failures(VecDeque<Duration>);
 
 impl Failures {
-    /// The number of failures that are tolerated within [`Failures::WITHIN`].
-    pub const MOST: usize = 5;
-    pub const WITHIN: Duration = Duration::from_secs(60);
+    /// The number of failures that are tolerated within [`Failures::FAILURE_WINDOW`].
+    pub const MAX_FAILURES: usize = 5;
+    pub const FAILURE_WINDOW: Duration = Duration::from_secs(60);
 
     /// Records a failure. Returns true if the component should be restarted.
     pub fn allows_restart(&mut self, now: Duration) -> bool {
         self.0.push_back(now);
-        if self.0.len() <= Self::MOST {
+        if self.0.len() <= Self::MAX_FAILURES {
             return true;
         }
         let first = self.0.pop_front();
-        first.is_some_and(|first| now.saturating_sub(first) >= Self::WITHIN)
+        first.is_some_and(|first| now.saturating_sub(first) >= Self::FAILURE_WINDOW)
     }
 }
 
@@ -47,7 +47,7 @@ impl Outage {
     }
 
     /// Records another failure and returns how long the outage has lasted.
-    pub fn goes_on(&mut self, now: Duration) -> Duration {
+    pub fn record_failure(&mut self, now: Duration) -> Duration {
         if self.is_over(now) {
             self.since = now;
         }
@@ -74,16 +74,16 @@ mod tests {
         let borne = (0..10)
             .take_while(|at| failures.allows_restart(secs(*at)))
             .count();
-        assert_eq!(borne, Failures::MOST);
+        assert_eq!(borne, Failures::MAX_FAILURES);
     }
 
     #[test]
     fn an_outage_lasts_until_nothing_failed_for_a_while() {
         let secs = Duration::from_secs;
         let mut outage = Outage::new(secs(100));
-        assert_eq!(outage.goes_on(secs(105)), secs(5));
-        assert_eq!(outage.goes_on(secs(160)), secs(60));
+        assert_eq!(outage.record_failure(secs(105)), secs(5));
+        assert_eq!(outage.record_failure(secs(160)), secs(60));
         assert!(!outage.is_over(secs(219)) && outage.is_over(secs(220)));
-        assert_eq!(outage.goes_on(secs(220)), secs(0));
+        assert_eq!(outage.record_failure(secs(220)), secs(0));
     }
 }

@@ -9,8 +9,9 @@
 )]
 pub fn bug(name: &str) -> bool {
     use std::sync::LazyLock;
-    static PLANTED: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("FANFARE_BUG").ok());
-    PLANTED.as_deref() == Some(name)
+    static ENABLED_BUG: LazyLock<Option<String>> =
+        LazyLock::new(|| std::env::var("FANFARE_BUG").ok());
+    ENABLED_BUG.as_deref() == Some(name)
 }
 
 /// Returns false, because this build has no injected bugs.

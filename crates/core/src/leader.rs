@@ -31,7 +31,7 @@ mod work;
 
 pub use active_topics::{Access, ActiveTopics, Blocked, TopicRejection, Use};
 pub use drafts::{BatchEnd, BatchId, Drafts, NextBatch};
-pub use feed::{Feed, Look, Unused};
+pub use feed::{Feed, FeedUpdate, Unused};
 pub use handover::{Finished, Handover, MAX_BEHIND};
 pub use listener_timeout::ListenerTimeout;
 pub use maintenance::{Due, Maintenance, Streams, Wanted};

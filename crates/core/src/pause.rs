@@ -26,12 +26,12 @@ pub struct Pauses {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Paused {
     pub took: Duration,
-    pub tell: Option<Tell>,
+    pub tell: Option<PauseWarning>,
 }
 
 /// A report for the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tell {
+pub enum PauseWarning {
     /// The process paused once for this long.
     Once(Duration),
     /// The process paused repeatedly. The fields are the total paused time and the period.
@@ -40,7 +40,7 @@ pub enum Tell {
 
 impl Pauses {
     /// The interval between timer ticks.
-    pub const LOOK: Duration = Duration::from_millis(100);
+    pub const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
     /// Records a tick that was scheduled for `due` and ran at `now`.
     pub fn look(&mut self, due: Duration, now: Duration) -> Paused {
@@ -52,7 +52,7 @@ impl Pauses {
         };
         self.long += u32::from(took >= LONG_PAUSE);
         if took >= LONG_PAUSE && self.long == 1 {
-            let tell = Some(Tell::Once(took));
+            let tell = Some(PauseWarning::Once(took));
             return Paused { took, tell };
         }
         self.others += took;
@@ -61,7 +61,7 @@ impl Pauses {
         if of >= WINDOW {
             let Self { long, others, .. } = std::mem::take(self);
             self.since = now;
-            tell = (long > 1 || others >= of / 10).then_some(Tell::Repeatedly(others, of));
+            tell = (long > 1 || others >= of / 10).then_some(PauseWarning::Repeatedly(others, of));
         }
         Paused { took, tell }
     }
@@ -122,7 +122,7 @@ impl Backlog {
     /// For this long after a pause, a request that is read may have arrived during the pause.
     const BACKLOG_PERIOD: Duration = Duration::from_secs(10);
 
-    /// Records a timer tick. Call this every [`Pauses::LOOK`].
+    /// Records a timer tick. Call this every [`Pauses::TICK_INTERVAL`].
     pub fn look(&self, now: Duration) {
         let stood = self.since_last_tick(now);
         if stood >= LONG_PAUSE {
@@ -172,12 +172,12 @@ mod tests {
         backlog.look(650 * second);
         let mut look = 650 * second;
         while look < 655 * second {
-            look += Pauses::LOOK;
+            look += Pauses::TICK_INTERVAL;
             backlog.look(look);
         }
         assert_eq!(backlog.age(look), 150 * second);
         while look < 660 * second {
-            look += Pauses::LOOK;
+            look += Pauses::TICK_INTERVAL;
             backlog.look(look);
         }
         assert_eq!(backlog.age(look), Duration::ZERO);
@@ -186,47 +186,50 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     /// Runs ticks that are late by the given milliseconds. Returns the total pause and the reports.
-    fn run(late: impl Iterator<Item = u32>) -> (Duration, Vec<Tell>) {
+    fn run(late: impl Iterator<Item = u32>) -> (Duration, Vec<PauseWarning>) {
         let (mut pauses, mut now) = (Pauses::default(), Duration::ZERO);
-        let (mut all, mut told) = (Duration::ZERO, Vec::new());
+        let (mut all, mut warnings) = (Duration::ZERO, Vec::new());
         for late in late {
-            let due = now + Pauses::LOOK;
+            let due = now + Pauses::TICK_INTERVAL;
             now = due + MS * late;
             let Paused { took, tell } = pauses.look(due, now);
             all += took;
-            told.extend(tell);
+            warnings.extend(tell);
         }
-        (all, told)
+        (all, warnings)
     }
 
     #[test]
     fn a_long_pause_is_reported_with_its_length() {
-        let told = vec![Tell::Once(MS * 3_000)];
-        assert_eq!(run([1, 3_000, 0].into_iter()), (MS * 3_000, told));
+        let warnings = vec![PauseWarning::Once(MS * 3_000)];
+        assert_eq!(run([1, 3_000, 0].into_iter()), (MS * 3_000, warnings));
     }
 
     #[test]
     fn repeated_pauses_do_not_flood_the_log() {
-        let (_, told) = run([1_400, 0, 0].into_iter().cycle().take(210));
+        let (_, warnings) = run([1_400, 0, 0].into_iter().cycle().take(210));
         let [
-            Tell::Once(_),
-            Tell::Repeatedly(stood, of),
-            Tell::Once(_),
+            PauseWarning::Once(_),
+            PauseWarning::Repeatedly(stood, of),
+            PauseWarning::Once(_),
             ..,
-        ] = told[..]
+        ] = warnings[..]
         else {
-            panic!("{told:?}");
+            panic!("{warnings:?}");
         };
-        assert!(stood > of / 2 && told.len() <= 5, "{told:?}");
+        assert!(stood > of / 2 && warnings.len() <= 5, "{warnings:?}");
     }
 
     #[test]
     fn a_throttled_process_is_reported_once_a_minute() {
-        let (all, told) = run([0, 30, 60, 90].into_iter().cycle().take(1_000));
+        let (all, warnings) = run([0, 30, 60, 90].into_iter().cycle().take(1_000));
         assert_eq!(all, MS * 150 * 250);
         assert!(
-            matches!(told[..], [Tell::Repeatedly(..), Tell::Repeatedly(..)]),
-            "{told:?}"
+            matches!(
+                warnings[..],
+                [PauseWarning::Repeatedly(..), PauseWarning::Repeatedly(..)]
+            ),
+            "{warnings:?}"
         );
     }
 
@@ -240,13 +243,13 @@ mod tests {
     #[test]
     fn recent_pauses_are_summarized() {
         let (mut standstill, mut now) = (PauseStats::default(), Duration::ZERO);
-        let mut told = Vec::new();
+        let mut warnings = Vec::new();
         for late in [450; 40].into_iter().chain([0; 120]) {
-            now += Pauses::LOOK + MS * late;
-            told.extend(standstill.look(MS * late, now));
+            now += Pauses::TICK_INTERVAL + MS * late;
+            warnings.extend(standstill.look(MS * late, now));
         }
-        let [Some(summary), Some(_), None] = told[..] else {
-            panic!("{told:?}");
+        let [Some(summary), Some(_), None] = warnings[..] else {
+            panic!("{warnings:?}");
         };
         assert!(summary.stood > summary.of / 2, "{summary:?}");
         // It was paused for 450 of every 550 ms, and a request in a pause waits half of it.

@@ -38,7 +38,7 @@ pub enum Effect {
     Answer(Ticket, Result<Receipt, Refusal>),
     /// Find the shard's leader and call [`Publishing::leader`], even on failure. If `ask` is set,
     /// the cached leader was wrong or is unresponsive, so the replicas must be queried.
-    Seek { shard: ShardId, ask: bool },
+    FindLeader { shard: ShardId, ask: bool },
 }
 
 /// All drafts of an edge that are in flight.
@@ -65,7 +65,7 @@ pub struct Publishing {
 impl Publishing {
     /// If a leader sends no response for this long, it is looked up again, and abandoned if another
     /// node leads.
-    pub const SILENCE: Duration = Duration::from_secs(1);
+    pub const LEADER_SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
     /// Maximum backoff between two leader lookups.
     pub const MAX_BACKOFF: Duration = Duration::from_millis(500);
     const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
@@ -97,7 +97,7 @@ impl Publishing {
             self.streams.entry(stream).or_default().push(shard);
             Lane::default()
         });
-        lane.flights.insert(
+        lane.pending_drafts.insert(
             ticket,
             PendingDraft {
                 draft,
@@ -119,7 +119,7 @@ impl Publishing {
             let row = self.shards.entry(shard).or_default();
             if let Some(lane) = row.lanes.get_mut(&stream) {
                 lane.closed = true;
-                if lane.flights.is_empty() {
+                if lane.pending_drafts.is_empty() {
                     row.lanes.remove(&stream);
                 }
             }
@@ -144,7 +144,8 @@ impl Publishing {
                 row.held.push_back(stream);
                 continue;
             }
-            let Some((&ticket, flight)) = lane.flights.range_mut(lane.cursor..).next() else {
+            let Some((&ticket, flight)) = lane.pending_drafts.range_mut(lane.cursor..).next()
+            else {
                 continue;
             };
             if flight.deadline <= now {
@@ -169,7 +170,7 @@ impl Publishing {
                 stream,
                 run: lane.run,
                 shard,
-                draft: flight.aged(now),
+                draft: flight.draft_with_age(now),
                 timeout_ms: millis(flight.deadline.saturating_sub(now)).max(1),
                 in_order: flight.in_order,
             };
@@ -248,7 +249,7 @@ impl Publishing {
                 .filter(|(_, l)| l.sent > 0 && l.node == node);
             let lost: Vec<StreamId> = lost.map(|(stream, _)| *stream).collect();
             for &stream in &lost {
-                self.lose(shard, stream);
+                self.on_lane_lost(shard, stream);
             }
             if led {
                 self.drop_leader(now, shard, None);
@@ -335,14 +336,14 @@ impl Publishing {
         let Some(lane) = row.lanes.get_mut(&stream) else {
             return;
         };
-        if lane.flights.range(lane.cursor..).next().is_none() {
+        if lane.pending_drafts.range(lane.cursor..).next().is_none() {
             return;
         }
         match row.leader_state {
             LeaderState::Idle => {
                 row.leader_state = LeaderState::LookingUp;
                 let ask = row.failures > 0;
-                self.effects.push(Effect::Seek { shard, ask });
+                self.effects.push(Effect::FindLeader { shard, ask });
             }
             LeaderState::Known(node) => {
                 if lane.lead != row.lead && lane.sent == 0 {
@@ -388,7 +389,7 @@ impl Publishing {
         let Some(lane) = row.lanes.get_mut(&stream) else {
             return;
         };
-        let Some(flight) = lane.flights.remove(&ticket) else {
+        let Some(flight) = lane.pending_drafts.remove(&ticket) else {
             return;
         };
         self.deadlines
@@ -406,11 +407,11 @@ impl Publishing {
             let turn = turn(ticket, &flight.draft, flight.in_order);
             lane.holds.note(&flight.draft.topic, turn, refusal);
         }
-        let first = lane.flights.first_key_value();
-        let judged = first.map_or(u64::MAX, |(ticket, _)| ticket.0);
-        lane.holds.settle(&flight.draft.topic, judged);
+        let first = lane.pending_drafts.first_key_value();
+        let oldest_pending = first.map_or(u64::MAX, |(ticket, _)| ticket.0);
+        lane.holds.settle(&flight.draft.topic, oldest_pending);
         self.effects.push(Effect::Answer(ticket, result));
-        let over = lane.closed && lane.flights.is_empty();
+        let over = lane.closed && lane.pending_drafts.is_empty();
         if over {
             row.lanes.remove(&stream);
         } else {

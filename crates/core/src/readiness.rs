@@ -151,13 +151,13 @@ impl Readiness {
     /// How long a node must be healthy before it is ready again.
     pub const RECOVERY_TIME: Duration = Duration::from_secs(3);
     /// How long almost no shard must have a leader, unless elections take longer.
-    pub const NO_LEADER: Duration = Duration::from_secs(5);
+    pub const NO_LEADER_GRACE: Duration = Duration::from_secs(5);
     /// How long other nodes must reach more leaders than this one.
-    pub const CUT_OFF: Duration = Duration::from_secs(15);
+    pub const CUT_OFF_GRACE: Duration = Duration::from_secs(15);
     /// How long most shards must have no leader.
-    pub const FEW_LEADERS: Duration = Duration::from_secs(30);
+    pub const FEW_LEADERS_GRACE: Duration = Duration::from_secs(30);
     /// How long one write may take before the disk counts as hung.
-    pub const HANGS: Duration = Duration::from_secs(10);
+    pub const DISK_HANG_TIMEOUT: Duration = Duration::from_secs(10);
 
     /// Creates the state of a starting node. `election` is the election timeout.
     #[must_use]
@@ -234,9 +234,9 @@ impl Readiness {
         // An election takes up to twice the timeout, and sometimes a second one is needed.
         let elections = self.election.saturating_mul(6);
         match problem {
-            Reason::NoLeader => Self::NO_LEADER.max(elections),
-            Reason::CutOff | Reason::MetadataUnreachable => Self::CUT_OFF.max(elections),
-            Reason::FewLeaders => Self::FEW_LEADERS.max(elections),
+            Reason::NoLeader => Self::NO_LEADER_GRACE.max(elections),
+            Reason::CutOff | Reason::MetadataUnreachable => Self::CUT_OFF_GRACE.max(elections),
+            Reason::FewLeaders => Self::FEW_LEADERS_GRACE.max(elections),
             // After a process pause, a pending write needs a moment to finish.
             Reason::StoreHangs => Self::PAUSE,
             // These do not resolve by themselves, or not soon.
@@ -281,7 +281,7 @@ impl ReadinessInput {
         let problems = [
             (store == Store::Gone, Reason::StoreGone),
             (store == Store::Failed, Reason::StoreFailed),
-            (writing >= Readiness::HANGS, Reason::StoreHangs),
+            (writing >= Readiness::DISK_HANG_TIMEOUT, Reason::StoreHangs),
             (reach.led < shards.div_ceil(4).max(1), Reason::NoLeader),
             (reach.led < shards.div_ceil(2), Reason::FewLeaders),
             (ready().any(more), Reason::CutOff),

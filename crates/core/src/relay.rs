@@ -128,7 +128,7 @@ pub trait Follow<R> {
 
 /// Why a run was not appended to a tail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Misfit {
+pub enum AppendError {
     /// The tail has already passed all of its messages.
     Known,
     /// Messages between the tail and the run are missing, so the relay must attach again.
@@ -197,13 +197,13 @@ impl<R: Clone> Tail<R> {
     }
 
     /// Appends the next run, which takes `bytes` bytes.
-    pub fn push_run(&mut self, span: Span, run: R, bytes: u64) -> Result<(), Misfit> {
-        let last = self.last().ok_or(Misfit::Hole)?;
+    pub fn push_run(&mut self, span: Span, run: R, bytes: u64) -> Result<(), AppendError> {
+        let last = self.last().ok_or(AppendError::Hole)?;
         match span.skip(last) {
             Some(have) if have < span.count => {}
-            Some(_) => return Err(Misfit::Known),
-            None if span.end() <= last => return Err(Misfit::Known),
-            None => return Err(Misfit::Hole),
+            Some(_) => return Err(AppendError::Known),
+            None if span.end() <= last => return Err(AppendError::Known),
+            None => return Err(AppendError::Hole),
         }
         self.counter = None;
         self.bytes += bytes;

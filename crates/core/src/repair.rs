@@ -40,7 +40,7 @@ impl Findings {
     /// should be repeated. Either the leader is about to notice the loss, or only the surveying
     /// node is cut off.
     #[must_use]
-    pub fn are_doubtful(&self) -> bool {
+    pub fn needs_another_survey(&self) -> bool {
         let reached = |id: &&ReplicaId| self.copies.iter().any(|(_, copy)| copy.replica == **id);
         let mut leaders = self.copies.iter().filter(|(_, copy)| copy.serves);
         matches!(self.verdict, Verdict::Serves { .. })
@@ -68,7 +68,7 @@ pub enum Verdict {
 
 /// Assesses one group. `answers` holds each reachable node's copies of all groups. `lost` lists the
 /// nodes that the operator has declared permanently lost.
-pub fn judge(
+pub fn assess(
     view: &View,
     shard: Option<ShardId>,
     answers: &BTreeMap<NodeId, Vec<Copy>>,
@@ -107,12 +107,12 @@ pub fn judge(
         runs(*id) && copies.any(|(_, copy)| copy.replica == *id)
     };
     let reachable = voters.iter().filter(|id| there(id)).count();
-    let may_come_back = |node: &NodeId| {
-        view.may_come_back(*node) && !answers.contains_key(node) && !lost.contains(node)
+    let may_have_data = |node: &NodeId| {
+        view.may_have_data(*node) && !answers.contains_key(node) && !lost.contains(node)
     };
     let silent = voters.iter().filter(|id| !there(id));
     let silent = silent.filter_map(|id| view.node_of(*id));
-    let silent: BTreeSet<NodeId> = silent.filter(may_come_back).collect();
+    let silent: BTreeSet<NodeId> = silent.filter(may_have_data).collect();
 
     let is_majority = |count: usize| count * 2 > voters.len();
     let serving = copies.iter().find(|(_, copy)| copy.serves);
@@ -163,7 +163,7 @@ mod tests {
     fn verdict(view: &View, answers: &[(NodeId, Vec<Copy>)], lost: &[u64]) -> Verdict {
         let answers = answers.iter().cloned().collect();
         let lost = lost.iter().copied().map(NodeId).collect();
-        judge(view, SHARD, &answers, &lost).verdict
+        assess(view, SHARD, &answers, &lost).verdict
     }
 
     fn ready(view: &View, node: u64) -> Verdict {
@@ -220,14 +220,17 @@ mod tests {
         let view = cluster(3);
         let mut answers = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
         answers[0].1[0].serves = true;
-        let judged = |answers: &[(NodeId, Vec<Copy>)]| {
+        let verdict_of = |answers: &[(NodeId, Vec<Copy>)]| {
             let answers = answers.iter().cloned().collect();
-            judge(&view, SHARD, &answers, &BTreeSet::new())
+            assess(&view, SHARD, &answers, &BTreeSet::new())
         };
-        assert!(judged(&answers[..1]).are_doubtful());
-        assert!(!judged(&answers).are_doubtful());
+        assert!(verdict_of(&answers[..1]).needs_another_survey());
+        assert!(!verdict_of(&answers).needs_another_survey());
         answers[0].1[0].serves = false;
-        assert!(!judged(&answers[..1]).are_doubtful(), "it does not serve");
+        assert!(
+            !verdict_of(&answers[..1]).needs_another_survey(),
+            "it does not serve"
+        );
     }
 
     #[test]

@@ -170,7 +170,7 @@ impl<R: Clone> Subscription<R> {
 
     /// Leaves the live phase after the tail was reset. `drain` then checks whether it is at the
     /// head.
-    pub fn doubt(&mut self) {
+    pub fn leave_live_phase(&mut self) {
         if self.phase == Phase::Live {
             self.phase = Phase::Behind;
         }

@@ -27,13 +27,13 @@ pub struct Topic {
     /// forgets topics.
     pub(crate) used_ms: u64,
     /// Fields that few topics need.
-    rare: Option<Box<Rare>>,
+    rare: Option<Box<RareFields>>,
     /// The effective rules and their table version, cached while the topic retains messages.
     resolved: Option<(u64, Box<Rules>)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Rare {
+struct RareFields {
     /// The topic's own rules.
     own: RuleLayer,
     /// The stream that this one continues after an accepted data loss.
@@ -74,10 +74,10 @@ impl Topic {
         Trace::of(&self.history, self.used_ms)
     }
 
-    fn set_rare(&mut self, set: impl FnOnce(&mut Rare)) {
+    fn set_rare(&mut self, set: impl FnOnce(&mut RareFields)) {
         let mut rare = self.rare.take().unwrap_or_default();
         set(&mut rare);
-        self.rare = Some(rare).filter(|rare| **rare != Rare::default());
+        self.rare = Some(rare).filter(|rare| **rare != RareFields::default());
     }
 
     /// Returns the class, which is fixed at creation.

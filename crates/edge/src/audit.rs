@@ -50,7 +50,7 @@ impl Operator {
 
     /// Logs that `act` was applied to `what`, unless it definitely failed. `touched` describes how
     /// much it affected.
-    pub fn did<T>(
+    pub fn log_action<T>(
         &self,
         act: &str,
         what: &dyn Display,

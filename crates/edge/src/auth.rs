@@ -113,7 +113,7 @@ impl Access {
             }
             Refusal::from(why)
         })?;
-        self.check_still(&rights)?;
+        self.check_still_valid(&rights)?;
         // Authenticated clients also get the anonymous grants.
         Ok(rights.and(&self.public))
     }
@@ -173,12 +173,12 @@ impl Access {
             let why = "the credential must be verified again";
             return Err(Refusal::new(Code::Unauthenticated, why));
         }
-        self.check_still(&principal.rights)
+        self.check_still_valid(&principal.rights)
     }
 
     /// Refuses rights that have expired, were revoked, or were signed with a key that has been
     /// withdrawn.
-    pub fn check_still(&self, rights: &Rights) -> Result<(), Refusal> {
+    pub fn check_still_valid(&self, rights: &Rights) -> Result<(), Refusal> {
         let wall_ms = self.clock.wall_ms();
         self.view.borrow().credentials.check(rights, wall_ms)?;
         match (rights.signed_by, &self.tokens) {
@@ -230,7 +230,7 @@ impl Access {
         act: Act,
         topic: &TopicName,
     ) -> Result<(), Refusal> {
-        self.check_still(rights)?;
+        self.check_still_valid(rights)?;
         rights.check(act, topic)?;
         if topic.is_members() {
             let checked = check_level(&self.view.borrow(), Code::InvalidTopic);
@@ -246,7 +246,7 @@ impl Access {
     /// wall clock may jump and the rights may be revoked.
     pub async fn ended(&self, rights: &Rights) -> Refusal {
         loop {
-            if let Err(over) = self.check_still(rights) {
+            if let Err(over) = self.check_still_valid(rights) {
                 return over;
             }
             match rights.subject {
@@ -259,7 +259,7 @@ impl Access {
     /// Checks that a principal may use the admin services now.
     pub fn check_admin(&self, principal: &Principal) -> Result<(), Refusal> {
         let Principal { rights, client, .. } = principal;
-        self.check_still(rights)?;
+        self.check_still_valid(rights)?;
         rights.check_admin()?;
         if rights.grants.will_deny_admin() {
             self.count_as_open(client);

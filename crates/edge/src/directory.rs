@@ -77,10 +77,10 @@ impl Directory {
     pub fn belief(&self, shard: ShardId) -> Redirect {
         let learnt = self.learnt.lock().get(&shard).copied().unwrap_or_default();
         let view = self.view.borrow();
-        let known = learnt.leader.filter(|node| is_there(&view, *node));
+        let known = learnt.leader.filter(|node| is_member(&view, *node));
         let guess = || {
             let row = view.shard(shard)?;
-            let preferred = row.preferred.filter(|node| is_there(&view, *node));
+            let preferred = row.preferred.filter(|node| is_member(&view, *node));
             preferred.or_else(|| replicas(&view, row).next())
         };
         Redirect {
@@ -183,7 +183,7 @@ impl Directory {
     }
 }
 
-fn is_there(view: &View, node: NodeId) -> bool {
+fn is_member(view: &View, node: NodeId) -> bool {
     view.nodes
         .get(&node)
         .is_some_and(|node| node.state != NodeState::Gone)
@@ -192,7 +192,7 @@ fn is_there(view: &View, node: NodeId) -> bool {
 fn replicas<'a>(view: &'a View, row: &'a ShardRow) -> impl Iterator<Item = NodeId> + 'a {
     // Replicas that are being moved away are included, because they may lead until they hand over.
     let nodes = row.present().map(|replica| replica.node);
-    nodes.filter(|node| is_there(view, *node))
+    nodes.filter(|node| is_member(view, *node))
 }
 
 /// Returns the refusal of a node that has no view, because it is starting or there is no cluster.

@@ -176,7 +176,7 @@ async fn join(
     };
     if let Some(found) = &found {
         // The messages may have arrived after the credentials ended.
-        access.check_still(rights)?;
+        access.check_still_valid(rights)?;
         deps.metrics.delivered.add(found.items.len() as u64);
         deps.metrics.resumes.add(found.topics.len() as u64);
     }
@@ -268,7 +268,7 @@ async fn gather(
         return Err(why.clone());
     }
     // The messages may have arrived after the credentials ended.
-    sessions.state.access.check_still(rights)?;
+    sessions.state.access.check_still_valid(rights)?;
     let Taken {
         wire: (items, full),
         cursor,

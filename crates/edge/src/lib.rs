@@ -52,7 +52,7 @@ use publish::{PublishStream, Publisher};
 use session::registry::Sessions;
 use session::{Session, SubscribeRequest, Wire};
 use state::{EdgeState, OnDrain};
-use topics::{RuleKeeper, Topics};
+use topics::{RuleProposer, Topics};
 
 /// How often a draining edge checks whether its sessions have ended.
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -189,7 +189,11 @@ impl Edge {
     }
 
     /// Returns the `fanfare.v1.TopicAdmin` service for callers that pass `gate`.
-    pub fn topic_admin(&self, gate: AdminGate, rules: Arc<dyn RuleKeeper>) -> Arc<dyn TopicAdmin> {
+    pub fn topic_admin(
+        &self,
+        gate: AdminGate,
+        rules: Arc<dyn RuleProposer>,
+    ) -> Arc<dyn TopicAdmin> {
         let state = self.sessions.state.clone();
         Arc::new(Topics { state, gate, rules })
     }

@@ -185,7 +185,7 @@ impl Relays {
                 link.give_up();
                 continue;
             }
-            self.distrust(&link, silent);
+            self.reattach_shards(&link, silent);
             for shard in link.deposed(|shard| self.state.directory.belief(shard)) {
                 tracing::debug!(%shard, leader = %link.node(), "another node leads now: attaching there");
                 for (id, relay) in link.drop_shard(shard) {
@@ -212,10 +212,10 @@ impl Relays {
             publisher,
             ..
         } = &*self.state;
-        let (metrics, most) = (&deps.metrics, &config.sessions);
+        let (metrics, session_limits) = (&deps.metrics, &config.sessions);
         metrics.tails.set(self.room.bytes.load(Ordering::Relaxed));
-        metrics.tails_budget.set(most.tail_bytes);
-        metrics.waiting_budget.set(most.waiting_bytes);
+        metrics.tails_budget.set(session_limits.tail_bytes);
+        metrics.waiting_budget.set(session_limits.waiting_bytes);
         metrics.publishing.set(publisher.bytes_in_flight() as u64);
         metrics.publishing_budget.set(config.publish.bytes.into());
     }
@@ -246,7 +246,7 @@ impl Relays {
     }
 
     /// Drops and renews all attachments of these shards on the link.
-    fn distrust(&self, link: &Arc<Link>, shards: impl IntoIterator<Item = ShardId>) {
+    fn reattach_shards(&self, link: &Arc<Link>, shards: impl IntoIterator<Item = ShardId>) {
         for shard in shards {
             self.state.deps.metrics.digest_mismatches.inc();
             tracing::warn!(%shard, leader = %link.node(), "a leader's digests do not match, or stopped \

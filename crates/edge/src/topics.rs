@@ -1,7 +1,7 @@
 //! Implements `fanfare.v1.TopicAdmin`.
 //!
 //! Commands for a topic run on the leader of its shard. Rules for patterns belong to the cluster,
-//! and are proposed through a [`RuleKeeper`].
+//! and are proposed through a [`RuleProposer`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 const IMPACT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Proposes changes to the cluster's rules.
-pub trait RuleKeeper: Send + Sync + 'static {
+pub trait RuleProposer: Send + Sync + 'static {
     /// Sets the rules of a pattern, and completes once the change is committed.
     fn put(&self, pattern: TopicPattern, rules: PatternRules) -> Reply<()>;
 
@@ -50,7 +50,7 @@ pub trait RuleKeeper: Send + Sync + 'static {
 pub(crate) struct Topics {
     pub(crate) state: Arc<EdgeState>,
     pub(crate) gate: AdminGate,
-    pub(crate) rules: Arc<dyn RuleKeeper>,
+    pub(crate) rules: Arc<dyn RuleProposer>,
 }
 
 impl Topics {
@@ -249,7 +249,7 @@ impl TopicAdmin for Topics {
                 rules,
             };
             let made = topics.one(name.clone(), command).await;
-            operator.did("topic created", &name, &own, &made);
+            operator.log_action("topic created", &name, &own, &made);
             made
         })
     }
@@ -305,7 +305,7 @@ impl TopicAdmin for Topics {
                 || "not known".to_owned(),
                 |row| format!("{} messages, up to {}", row.retained(), row.head),
             );
-            operator.did("topic deleted", &name, &touched, &deleted);
+            operator.log_action("topic deleted", &name, &touched, &deleted);
             deleted
 })
     }
@@ -335,7 +335,7 @@ impl TopicAdmin for Topics {
             let own = changed.as_ref().map(|row| row.own.clone());
             let own = PatternRules::from(own.unwrap_or_default());
             let what = format!("{name}: {own}");
-            operator.did("rules of a topic set", &what, &touched, &changed);
+            operator.log_action("rules of a topic set", &what, &touched, &changed);
             changed
         })
     }
@@ -353,7 +353,7 @@ impl TopicAdmin for Topics {
             let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
             let touched = topics.touches(&change).await;
             let put = topics.rules.put(pattern, rules).await;
-            operator.did("rules set", &what, &touched, &put);
+            operator.log_action("rules set", &what, &touched, &put);
             put
         })
     }
@@ -363,7 +363,7 @@ impl TopicAdmin for Topics {
             let change = RuleChange::Pattern(pattern.clone(), None);
             let touched = topics.touches(&change).await;
             let deleted = topics.rules.delete(pattern.clone()).await;
-            operator.did("rules forgotten", &pattern, &touched, &deleted);
+            operator.log_action("rules forgotten", &pattern, &touched, &deleted);
             deleted
         })
     }
@@ -374,9 +374,9 @@ impl TopicAdmin for Topics {
             if !view.is_bootstrapped() {
                 return Err(no_shards());
             }
-            let said = view.rules.patterns();
-            let said = said.map(|(pattern, rules)| (pattern.clone(), rules));
-            Ok(said.collect())
+            let pattern_rows = view.rules.patterns();
+            let pattern_rows = pattern_rows.map(|(pattern, rules)| (pattern.clone(), rules));
+            Ok(pattern_rows.collect())
         });
         std::future::ready(rules).boxed()
     }

@@ -74,23 +74,23 @@ impl Gauge {
 /// two atomic additions.
 #[derive(Debug, Default)]
 pub struct Histogram {
-    counts: [Counter; Self::STEPS.len() + 1],
+    counts: [Counter; Self::BUCKET_BOUNDS.len() + 1],
     micros: Counter,
 }
 
 /// The values of a [`Histogram`] at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct HistogramSnapshot {
     /// The number of samples in each bucket, not cumulative. The indexes match
-    /// [`Histogram::STEPS`], and the last element counts the samples above the highest bound.
-    pub counts: [u64; Histogram::STEPS.len() + 1],
+    /// [`Histogram::BUCKET_BOUNDS`], and the last element counts the samples above the highest bound.
+    pub counts: [u64; Histogram::BUCKET_BOUNDS.len() + 1],
     /// The sum of all samples.
     pub sum: Duration,
 }
 
 impl Histogram {
     /// The inclusive upper bounds of the buckets.
-    pub const STEPS: [Duration; 17] = [
+    pub const BUCKET_BOUNDS: [Duration; 17] = [
         Duration::from_micros(100),
         Duration::from_micros(250),
         Duration::from_micros(500),
@@ -112,14 +112,14 @@ impl Histogram {
 
     /// Records one sample.
     pub fn add(&self, took: Duration) {
-        self.counts[Self::STEPS.partition_point(|end| *end < took)].inc();
+        self.counts[Self::BUCKET_BOUNDS.partition_point(|end| *end < took)].inc();
         self.micros
             .add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
     }
 
     /// Returns the current values.
-    pub fn get(&self) -> Taken {
-        Taken {
+    pub fn get(&self) -> HistogramSnapshot {
+        HistogramSnapshot {
             counts: std::array::from_fn(|step| self.counts[step].get()),
             sum: Duration::from_micros(self.micros.get()),
         }
@@ -136,13 +136,13 @@ mod tests {
         for micros in [0, 100, 101, 3_000, 60_000_000, 61_000_000] {
             times.add(Duration::from_micros(micros));
         }
-        let Taken { counts, sum } = times.get();
-        let last = Histogram::STEPS.len();
-        let mut expected = [0; Histogram::STEPS.len() + 1];
+        let HistogramSnapshot { counts, sum } = times.get();
+        let last = Histogram::BUCKET_BOUNDS.len();
+        let mut expected = [0; Histogram::BUCKET_BOUNDS.len() + 1];
         (expected[0], expected[1], expected[5]) = (2, 1, 1);
         (expected[last - 1], expected[last]) = (1, 1);
         assert_eq!(counts, expected);
         assert_eq!(sum, Duration::from_micros(121_003_201));
-        assert!(Histogram::STEPS.is_sorted());
+        assert!(Histogram::BUCKET_BOUNDS.is_sorted());
     }
 }

@@ -35,7 +35,7 @@ pub struct Space {
     pub total: u64,
 }
 
-/// A node's disk. Its methods block, so call them through [`beside`] or on a dedicated thread.
+/// A node's disk. Its methods block, so call them through [`run_blocking`] or on a dedicated thread.
 pub trait Disk: Send + Sync + 'static {
     /// Returns the simulated latency of a call, or `None` if calls really block.
     ///
@@ -93,14 +93,14 @@ pub trait Disk: Send + Sync + 'static {
 
 /// Runs blocking disk work off the async runtime and returns its result. The work runs to
 /// completion even if the caller is cancelled. Fails if the work panics or the runtime shuts down.
-pub async fn beside<T: Send + 'static>(
+pub async fn run_blocking<T: Send + 'static>(
     disk: &dyn Disk,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, tokio::task::JoinError> {
     begin(disk, work).await
 }
 
-/// Like [`beside`], for work that mostly performs one kind of operation on one path, which
+/// Like [`run_blocking`], for work that mostly performs one kind of operation on one path, which
 /// determines its simulated latency.
 pub async fn run_blocking_for<T: Send + 'static>(
     disk: &dyn Disk,
@@ -128,33 +128,33 @@ fn begin_after<T: Send + 'static>(
         None => tokio::task::spawn_blocking(work),
         Some(lag) => tokio::spawn(async move {
             tokio::time::sleep(lag).await;
-            as_thread(work)
+            as_blocking_thread(work)
         }),
     }
 }
 
 thread_local! {
-    static AS_THREAD: Cell<bool> = const { Cell::new(false) };
+    static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs `work` as if it were on a blocking thread, for simulations, which have no threads.
 /// [`may_block`] returns true while it runs.
-pub fn as_thread<T>(work: impl FnOnce() -> T) -> T {
-    struct Before(bool);
-    impl Drop for Before {
+pub fn as_blocking_thread<T>(work: impl FnOnce() -> T) -> T {
+    struct RestoreOnDrop(bool);
+    impl Drop for RestoreOnDrop {
         fn drop(&mut self) {
-            AS_THREAD.set(self.0);
+            MAY_BLOCK.set(self.0);
         }
     }
-    let _before = Before(AS_THREAD.replace(true));
+    let _before = RestoreOnDrop(MAY_BLOCK.replace(true));
     work()
 }
 
-/// Returns true inside [`as_thread`]. A simulated disk uses this to detect calls that would block
+/// Returns true inside [`as_blocking_thread`]. A simulated disk uses this to detect calls that would block
 /// the async runtime on a real machine.
 #[must_use]
 pub fn may_block() -> bool {
-    AS_THREAD.get()
+    MAY_BLOCK.get()
 }
 
 /// An exclusive lock on a directory. Clones share the lock, which is released when the last one is

@@ -74,9 +74,9 @@ impl Faults {
 
     /// Stalls calls of this kind until the guard is dropped. They are counted before they wait.
     #[must_use]
-    pub fn hold(&self, operation: Operation) -> Held {
+    pub fn hold(&self, operation: Operation) -> StallGuard {
         self.0.plan.lock().holders.push(operation);
-        Held {
+        StallGuard {
             faults: self.clone(),
             operation,
         }
@@ -119,12 +119,12 @@ impl Faults {
 
 /// A guard that stalls one kind of disk call until it is dropped.
 #[derive(Debug)]
-pub struct Held {
+pub struct StallGuard {
     faults: Faults,
     operation: Operation,
 }
 
-impl Drop for Held {
+impl Drop for StallGuard {
     fn drop(&mut self) {
         let mut plan = self.faults.0.plan.lock();
         if let Some(at) = plan.holders.iter().position(|held| *held == self.operation) {
@@ -164,12 +164,12 @@ impl FaultyDisk {
         }
     }
 
-    fn concerns(&self, path: &Path) -> bool {
+    fn applies_to(&self, path: &Path) -> bool {
         path.to_str().is_none_or(|path| path.contains(self.part))
     }
 
     fn pass(&self, operation: Operation, path: &Path) -> io::Result<()> {
-        if !self.concerns(path) {
+        if !self.applies_to(path) {
             return Ok(());
         }
         let blocks = self.inner.lag().is_none();
@@ -187,7 +187,7 @@ impl Disk for FaultyDisk {
 
     fn lag_of(&self, operation: Operation, path: &Path) -> Option<Duration> {
         let lag = self.inner.lag_of(operation, path)?;
-        Some(match self.concerns(path) {
+        Some(match self.applies_to(path) {
             true => lag + self.faults.takes(operation),
             false => lag,
         })

@@ -29,26 +29,26 @@ mod volatile;
 #[cfg(any(test, feature = "testing"))]
 pub use clock::FastClock;
 pub use clock::{Clock, RealClock, within};
-pub use count::{Counter, Gauge, Histogram, Taken};
+pub use count::{Counter, Gauge, Histogram, HistogramSnapshot};
 #[cfg(unix)]
 pub use disk::RealDisk;
 pub use disk::{
-    DirLock, Disk, File, HeldDir, Open, Space, as_thread, begin, beside, create_replacing,
-    may_block, read_file, replace_file, run_blocking_for,
+    DirLock, Disk, File, HeldDir, Open, Space, as_blocking_thread, begin, create_replacing,
+    may_block, read_file, replace_file, run_blocking, run_blocking_for,
 };
 pub use escape::escape_controls;
-pub use faulty::{Faults, FaultyDisk, Held, Operation};
+pub use faulty::{Faults, FaultyDisk, Operation, StallGuard};
 #[cfg(any(test, feature = "testing"))]
 pub use journal::JournalDisk;
 pub use log_throttle::LogThrottle;
 #[cfg(any(test, feature = "testing"))]
 pub use memory::MemDisk;
 pub use net::{Connector, Listener, Socket, Stream, TcpConnector, TcpListener};
-pub use peer_certificate::Shown;
+pub use peer_certificate::PeerCertificate;
 #[cfg(any(test, feature = "testing"))]
 pub use power_cut::PowerCut;
 pub use rng::{Rng, SeededRng, SystemRng};
-pub use rounds::Rounds;
+pub use rounds::RequestCoalescer;
 pub use tasks::{FailPoints, Panicked, Tasks};
 pub use tls::{
     BadCertificate, Certificate, Cleartext, Credentials, MutualConnector, TlsAcceptor, TlsConnector,

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::volatile::missing;
 use crate::{Disk, File, Open, Space};
 
-type Bytes = Arc<Mutex<Vec<u8>>>;
+type SharedContents = Arc<Mutex<Vec<u8>>>;
 
 /// An in-memory disk. Clones share the same contents.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +19,7 @@ pub struct MemDisk(Arc<Mutex<Tree>>);
 
 #[derive(Debug, Default)]
 struct Tree {
-    files: BTreeMap<PathBuf, Bytes>,
+    files: BTreeMap<PathBuf, SharedContents>,
     dirs: BTreeSet<PathBuf>,
 }
 
@@ -53,7 +53,8 @@ impl Disk for MemDisk {
             {
                 return Err(missing(dir));
             }
-            tree.files.insert(path.to_path_buf(), Bytes::default());
+            tree.files
+                .insert(path.to_path_buf(), SharedContents::default());
         }
         let bytes = tree.files.get(path).ok_or_else(|| missing(path))?;
         Ok(Box::new(MemFile(Arc::clone(bytes))))
@@ -121,15 +122,15 @@ impl Disk for MemDisk {
     }
 }
 
-struct MemFile(Bytes);
+struct MemFile(SharedContents);
 
-fn place(at: u64) -> io::Result<usize> {
+fn to_usize(at: u64) -> io::Result<usize> {
     usize::try_from(at).map_err(|_| io::ErrorKind::InvalidInput.into())
 }
 
 impl File for MemFile {
     fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        let at = place(at)?;
+        let at = to_usize(at)?;
         let bytes = self.0.lock();
         let found = bytes.get(at..at.saturating_add(buf.len()));
         buf.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
@@ -137,7 +138,7 @@ impl File for MemFile {
     }
 
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
-        let at = place(at)?;
+        let at = to_usize(at)?;
         let mut bytes = self.0.lock();
         let end = at + buf.len();
         if bytes.len() < end {
@@ -156,7 +157,7 @@ impl File for MemFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.lock().resize(place(len)?, 0);
+        self.0.lock().resize(to_usize(len)?, 0);
         Ok(())
     }
 }

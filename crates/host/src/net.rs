@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, poll_fn};
 use rustix::net::RecvFlags;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
-use crate::peer_certificate::Shown;
+use crate::peer_certificate::PeerCertificate;
 
 /// A connected, non-blocking socket. Poll it for readiness, then try the operation.
 pub trait Socket: Send + Sync + 'static {
@@ -33,7 +33,7 @@ pub trait Socket: Send + Sync + 'static {
         None
     }
     /// Returns the peer's verified certificate, if one was requested.
-    fn shown(&self) -> Option<Shown> {
+    fn shown(&self) -> Option<PeerCertificate> {
         None
     }
 }

@@ -9,9 +9,9 @@ use rustls::{CertificateError, RootCertStore};
 
 /// A certificate that a peer presented, and whose private key it proved to hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown(pub(crate) CertificateDer<'static>);
+pub struct PeerCertificate(pub(crate) CertificateDer<'static>);
 
-impl Shown {
+impl PeerCertificate {
     /// Returns true if the certificate is valid for `name`.
     pub fn is_for(&self, name: &str) -> bool {
         let (Ok(parsed), Ok(name)) = (

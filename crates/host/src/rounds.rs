@@ -14,7 +14,7 @@ use crate::Tasks;
 
 /// Coalesces requests by key. At most one request for each key is in flight.
 #[derive(Debug)]
-pub struct Rounds<K: Ord, T> {
+pub struct RequestCoalescer<K: Ord, T> {
     /// The callers that wait for each key's next request. A key is present while its request task
     /// runs.
     waiting: Mutex<BTreeMap<K, Vec<oneshot::Sender<T>>>>,
@@ -22,7 +22,7 @@ pub struct Rounds<K: Ord, T> {
     max_waiters: usize,
 }
 
-impl<K, T> Rounds<K, T>
+impl<K, T> RequestCoalescer<K, T>
 where
     K: Ord + Clone + Send + 'static,
     T: Clone + Send + 'static,
@@ -71,7 +71,7 @@ where
 
 /// The task that makes one key's requests. If it panics, dropping it releases the waiting callers.
 struct RequestTask<K: Ord, T> {
-    rounds: Arc<Rounds<K, T>>,
+    rounds: Arc<RequestCoalescer<K, T>>,
     key: K,
     is_done: bool,
 }
@@ -82,7 +82,7 @@ where
     T: Clone + Send + 'static,
 {
     async fn run<F: Future<Output = T>>(
-        rounds: Arc<Rounds<K, T>>,
+        rounds: Arc<RequestCoalescer<K, T>>,
         key: K,
         request: impl Fn(usize) -> F,
     ) {
@@ -119,7 +119,7 @@ mod tests {
     #[tokio::test]
     async fn callers_during_a_request_share_the_next_one() {
         let (gate, tasks) = (Arc::new(Semaphore::new(0)), Tasks::default());
-        let rounds = Rounds::new(9);
+        let rounds = RequestCoalescer::new(9);
         let join = || {
             let gate = Arc::clone(&gate);
             rounds.join("news", &tasks, move |many| {
@@ -144,7 +144,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_request_releases_its_waiters_and_can_be_retried() {
-        let (rounds, tasks) = (Rounds::new(9), Tasks::default().apart());
+        let (rounds, tasks) = (RequestCoalescer::new(9), Tasks::default().apart());
         let failed = rounds.join(7, &tasks, |_| async { panic!("no answer") });
         assert!(failed.unwrap().await.is_err());
         let receiver = rounds.join(7, &tasks, |_| async {});

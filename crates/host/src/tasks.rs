@@ -137,7 +137,7 @@ impl Tasks {
 
     /// Marks a fail point at which a test can make an actor panic. It does nothing otherwise.
     #[track_caller]
-    pub fn trial(&self) {
+    pub fn fail_point(&self) {
         self.fail_points.here(Location::caller());
     }
 
@@ -219,7 +219,7 @@ type FailPredicate = dyn Fn(&'static Location<'static>) -> bool + Send + Sync;
 /// Injects panics for tests, and does nothing by default.
 ///
 /// The predicate is called after each poll of a task, with the location that spawned it, and
-/// whenever an actor reaches [`Tasks::trial`].
+/// whenever an actor reaches [`Tasks::fail_point`].
 #[derive(Clone, Default)]
 pub struct FailPoints(Option<Arc<FailPredicate>>);
 
@@ -266,23 +266,23 @@ mod tests {
 
     use super::*;
 
-    fn heard() -> (Tasks, mpsc::UnboundedReceiver<Panicked>) {
+    fn tasks_with_panic_channel() -> (Tasks, mpsc::UnboundedReceiver<Panicked>) {
         #[expect(
             clippy::disallowed_methods,
             reason = "a test reports only a few failures"
         )]
-        let (report, told) = mpsc::unbounded_channel();
+        let (report, panics) = mpsc::unbounded_channel();
         let tasks = Tasks::new(FailPoints::default(), move |why| drop(report.send(why)));
-        (tasks, told)
+        (tasks, panics)
     }
 
     #[tokio::test]
     async fn a_panic_is_reported_to_the_owner_and_the_waiter() {
-        let (tasks, mut told) = heard();
+        let (tasks, mut panics) = tasks_with_panic_channel();
         assert_eq!(tasks.spawn(async { 7 }).await.unwrap(), 7);
         let failed = tasks.spawn(async { panic!("no {}", "milk") }).await;
         assert!(failed.unwrap_err().is_panic());
-        let why = told.try_recv().unwrap();
+        let why = panics.try_recv().unwrap();
         assert_eq!((why.why.as_str(), why.at.file()), ("no milk", file!()));
         assert!(
             tasks
@@ -291,31 +291,31 @@ mod tests {
                 .await
                 .is_err()
         );
-        assert!(told.try_recv().is_err());
+        assert!(panics.try_recv().is_err());
         tasks.close();
         tasks.wait().await;
     }
 
     #[tokio::test]
     async fn a_panic_is_reported_to_the_exit_callback_too() {
-        let (tasks, mut told) = heard();
+        let (tasks, mut panics) = tasks_with_panic_channel();
         let (report, ends) = tokio::sync::oneshot::channel();
         let report = |end: Result<u32, Panicked>| drop(report.send(end.map_err(|why| why.why)));
         tasks.spawn_with_callback(async { panic!("no milk") }, report);
         assert_eq!(ends.await.unwrap(), Err("no milk".to_owned()));
-        assert!(told.try_recv().is_err());
+        assert!(panics.try_recv().is_err());
     }
 
     #[tokio::test]
     async fn an_actor_that_exits_early_is_reported() {
-        let (tasks, mut told) = heard();
+        let (tasks, mut panics) = tasks_with_panic_channel();
         for over in [true, false] {
             tasks.monitor_actor(tasks.spawn(async {}), move || over);
         }
         tasks.close();
         tasks.wait().await;
-        assert_eq!(told.try_recv().unwrap().why, "it ended early");
-        assert!(told.try_recv().is_err());
+        assert_eq!(panics.try_recv().unwrap().why, "it ended early");
+        assert!(panics.try_recv().is_err());
     }
 
     #[tokio::test]

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use rustls::Connection;
 
 use crate::net::Socket;
-use crate::peer_certificate::Shown;
+use crate::peer_certificate::PeerCertificate;
 
 pub use certificate::{BadCertificate, Certificate};
 pub use client::TlsConnector;
@@ -221,10 +221,10 @@ impl Socket for TlsSocket {
         self.inner.local_addr()
     }
 
-    fn shown(&self) -> Option<Shown> {
+    fn shown(&self) -> Option<PeerCertificate> {
         let state = self.state.lock();
         let first = state.tls.peer_certificates()?.first()?;
-        Some(Shown(first.clone()))
+        Some(PeerCertificate(first.clone()))
     }
 }
 

@@ -71,7 +71,7 @@ impl Name {
     }
 
     /// Returns true if the underlying disk stores this file under `path`.
-    fn lives_at(&self, path: &Path) -> bool {
+    fn is_stored_at(&self, path: &Path) -> bool {
         let content = self.node.as_ref().map(|node| node.0.lock());
         let home = content.as_ref().and_then(|content| content.home.as_ref());
         home.is_some_and(|(home, _)| home == path)
@@ -186,7 +186,7 @@ impl Shared {
         name: &Name,
     ) -> io::Result<bool> {
         let mut others = names.iter().filter(|(at, _)| *at != path);
-        if others.any(|(_, other)| other.lives_at(path)) {
+        if others.any(|(_, other)| other.is_stored_at(path)) {
             return Ok(true);
         }
         let Some(node) = &name.node else {

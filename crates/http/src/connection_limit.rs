@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use fanfare_host::{Counter, Gauge, Listener, Shown, Socket, Stream};
+use fanfare_host::{Counter, Gauge, Listener, PeerCertificate, Socket, Stream};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -147,7 +147,7 @@ impl<G: Send + Sync + 'static> Socket for PermittedSocket<G> {
         self.inner.local_addr()
     }
 
-    fn shown(&self) -> Option<Shown> {
+    fn shown(&self) -> Option<PeerCertificate> {
         self.inner.shown()
     }
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use bytes::{Buf as _, Bytes};
-use fanfare_host::{Shown, Socket, Stream};
+use fanfare_host::{PeerCertificate, Socket, Stream};
 use parking_lot::Mutex;
 
 /// The first bytes that an HTTP/2 client sends (RFC 9113, 3.4).
@@ -104,7 +104,7 @@ impl<F: Fn() -> io::Result<()> + Send + Sync + 'static> Socket for PrefaceDetect
         self.inner.shutdown_write()
     }
 
-    fn shown(&self) -> Option<Shown> {
+    fn shown(&self) -> Option<PeerCertificate> {
         self.inner.shown()
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use fanfare_host::{Clock, Shown, Socket, Stream};
+use fanfare_host::{Clock, PeerCertificate, Socket, Stream};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 
@@ -69,7 +69,7 @@ impl Socket for WriteTimeout {
         self.inner.shutdown_write()
     }
 
-    fn shown(&self) -> Option<Shown> {
+    fn shown(&self) -> Option<PeerCertificate> {
         self.inner.shown()
     }
 }

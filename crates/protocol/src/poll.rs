@@ -6,8 +6,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::json::server_frame::{Subscribed, read_items};
 use crate::json::{
-    Malformed, Members, Received, Wrong, put_item, put_list, put_number, put_plain, put_string,
-    put_text,
+    InvalidMember, Malformed, Members, Received, put_item, put_list, put_number, put_plain,
+    put_string, put_text,
 };
 use crate::limit::MAX_TOPICS;
 use crate::query::{BodyFormat, ReadQuery, put_encoded};
@@ -56,7 +56,7 @@ impl PollBody {
         let mut topics = Vec::new();
         if let Some(raw) = members.raw("topics") {
             let rows = Members::read_up_to(raw.as_bytes(), MAX_TOPICS);
-            let rows = rows.ok_or_else(|| Wrong::new("topics", "must be an object"))?;
+            let rows = rows.ok_or_else(|| InvalidMember::new("topics", "must be an object"))?;
             for (name, raw) in rows.into_rows() {
                 topics.push(read_topic(&name, raw)?);
             }
@@ -71,7 +71,7 @@ impl PollBody {
 }
 
 fn read_topic(name: &str, raw: &str) -> Result<Subscribed, Malformed> {
-    let wrong = |why: String| Wrong::new("topics", why);
+    let wrong = |why: String| InvalidMember::new("topics", why);
     let mut row = Members::read(raw.as_bytes())
         .ok_or_else(|| wrong("the value of a topic must be an object".to_owned()))?;
     let topic = name

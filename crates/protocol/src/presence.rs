@@ -9,7 +9,8 @@ use serde_json::Value;
 use crate::field::refused;
 use crate::html::{put_attribute, put_escaped};
 use crate::json::{
-    Malformed, Members, Wrong, depth_exceeded, mend_halves, put_minified, put_plain, read_string,
+    InvalidMember, Malformed, Members, depth_exceeded, put_minified, put_plain, read_string,
+    replace_lone_surrogates,
 };
 
 /// The deepest nesting in a member's data. The data is embedded in member lists, which every
@@ -20,7 +21,7 @@ pub const MAX_DATA_DEPTH: usize = 32;
 /// that every parser accepts.
 pub fn member_data(json: &str) -> Result<MemberData, Refusal> {
     let mut whole = json.as_bytes().to_vec();
-    mend_halves(&mut whole);
+    replace_lone_surrogates(&mut whole);
     serde_json::from_slice::<Value>(&whole).map_err(|why| {
         refused(
             "data",
@@ -96,19 +97,19 @@ impl ReceivedMembers {
             },
             joined: read_members(&mut all, "joined")?,
             updated: read_members(&mut all, "updated")?,
-            left: left.ok_or_else(|| Wrong::new("left", "must be a list of ids"))?,
+            left: left.ok_or_else(|| InvalidMember::new("left", "must be a list of ids"))?,
         })
     }
 }
 
-fn read_members(all: &mut Members<'_>, name: &'static str) -> Result<Vec<Member>, Wrong> {
+fn read_members(all: &mut Members<'_>, name: &'static str) -> Result<Vec<Member>, InvalidMember> {
     let member = |raw: &str| {
         let one = Members::read(raw.as_bytes());
-        let mut one = one.ok_or_else(|| Wrong::new(name, "must be a list of objects"))?;
+        let mut one = one.ok_or_else(|| InvalidMember::new(name, "must be a list of objects"))?;
         let data = one.raw("data").map(MemberData::of_compact).transpose();
         Ok(Member {
             id: one.need_parsed("id")?,
-            data: data.map_err(|why| Wrong::new("data", why.to_string()))?,
+            data: data.map_err(|why| InvalidMember::new("data", why.to_string()))?,
         })
     };
     let rows = all.array(name)?.unwrap_or_default();

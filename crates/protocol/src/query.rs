@@ -151,7 +151,7 @@ impl ReadQuery {
         let known = route.parameters();
         let mut topics: Vec<TopicName> = Vec::new();
         let (mut from, mut joins) = (Vec::new(), Vec::new());
-        let mut given = Given::default();
+        let mut given = SingleParameters::default();
         let mut last_event_id = None;
         for pair in pairs(query) {
             let (name, value) = pair?;
@@ -181,13 +181,13 @@ impl ReadQuery {
             read.client = extra::optional(query, "_client");
         }
         if let Some(newer) = last_event_id {
-            read.go_on(&newer);
+            read.merge_cursor(&newer);
         }
         Ok(read)
     }
 
     /// Updates the cursor with the positions in `newer`, and keeps those of other topics.
-    pub fn go_on(&mut self, newer: &Cursor) {
+    pub fn merge_cursor(&mut self, newer: &Cursor) {
         let cursor = self.cursor.get_or_insert_default();
         for (hash, position) in newer.rows() {
             cursor.set(*hash, *position);
@@ -198,7 +198,7 @@ impl ReadQuery {
         route: ReadRoute,
         topics: Vec<TopicName>,
         from: Vec<Since>,
-        given: &Given,
+        given: &SingleParameters,
         accept: Option<&str>,
     ) -> Result<Self, Refusal> {
         let one = topics.len() == 1;
@@ -265,7 +265,7 @@ impl PublishQuery {
     /// Reads the query of `POST /v1/publish/batch`, which has only a timeout.
     pub fn read_batch(query: &str) -> Result<Duration, Refusal> {
         let read = || {
-            let mut given = Given::default();
+            let mut given = SingleParameters::default();
             for pair in pairs(query) {
                 match pair? {
                     (name, value) if name == "timeout" => given.put(name, value)?,
@@ -278,7 +278,7 @@ impl PublishQuery {
     }
 
     fn of(query: &str) -> Result<Self, Refusal> {
-        let mut given = Given::default();
+        let mut given = SingleParameters::default();
         let mut tags = Vec::new();
         for pair in pairs(query) {
             let (name, value) = pair?;
@@ -311,16 +311,16 @@ impl PublishQuery {
     }
 }
 
-fn timeout(given: &Given) -> Result<Duration, Refusal> {
+fn timeout(given: &SingleParameters) -> Result<Duration, Refusal> {
     let seconds = given.seconds("timeout", 1, 30)?;
     Ok(seconds.map_or(PublishQuery::TIMEOUT, Duration::from_secs))
 }
 
 /// The parameters that may appear only once.
 #[derive(Default)]
-struct Given(Vec<(String, String)>);
+struct SingleParameters(Vec<(String, String)>);
 
-impl Given {
+impl SingleParameters {
     fn put(&mut self, name: String, value: String) -> Result<(), Refusal> {
         if self.get(&name).is_some() {
             return Err(refused(&name, "this parameter is given twice"));

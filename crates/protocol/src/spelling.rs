@@ -131,7 +131,7 @@ impl Spelled for Code {
 mod tests {
     use super::*;
 
-    fn all_come_back<T: Spelled + PartialEq + fmt::Debug>() {
+    fn assert_round_trips<T: Spelled + PartialEq + fmt::Debug>() {
         for word in T::ALL {
             assert_eq!(Named::read(word.spelling()), Named::Known(*word));
         }
@@ -141,13 +141,13 @@ mod tests {
 
     #[test]
     fn keywords_round_trip() {
-        all_come_back::<Ack>();
-        all_come_back::<Class>();
-        all_come_back::<Reached>();
-        all_come_back::<TrimmedBy>();
-        all_come_back::<AnswerKind>();
-        all_come_back::<Outcome>();
-        all_come_back::<Advice>();
-        all_come_back::<Code>();
+        assert_round_trips::<Ack>();
+        assert_round_trips::<Class>();
+        assert_round_trips::<Reached>();
+        assert_round_trips::<TrimmedBy>();
+        assert_round_trips::<AnswerKind>();
+        assert_round_trips::<Outcome>();
+        assert_round_trips::<Advice>();
+        assert_round_trips::<Code>();
     }
 }

@@ -37,7 +37,7 @@ impl Proof {
 impl Local {
     /// Returns a refusal if a call's header names a different sender than its connection has
     /// proven.
-    pub fn impostor<B: Default>(
+    pub fn reject_impostor<B: Default>(
         &self,
         headers: &http::HeaderMap,
         proof: &Proof,
@@ -75,7 +75,7 @@ mod tests {
             let header = local(from).header(NodeId(1), Generation(1)).unwrap();
             put_header(&mut call, header);
             let answer: Option<http::Response<()>> =
-                local(1).impostor(&call.into_headers(), &proof);
+                local(1).reject_impostor(&call.into_headers(), &proof);
             answer.map(|answer| tonic::Status::from_header_map(answer.headers()).unwrap())
         };
         assert!(refused(2).is_none());

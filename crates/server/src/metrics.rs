@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_host::{Cleartext, Clock, Counter, Histogram, Taken};
+use fanfare_host::{Cleartext, Clock, Counter, Histogram, HistogramSnapshot};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
@@ -101,7 +101,7 @@ enum Value {
     Counter(u64),
     Gauge(u64),
     /// A histogram of durations.
-    Times(Taken),
+    Times(HistogramSnapshot),
     /// A counter with the label `code`.
     ByCode(Vec<(&'static str, u64)>),
     /// A gauge with the label `port`, for the ports that have a value.
@@ -136,9 +136,9 @@ impl Metrics {
                     let named = |(code, count)| (format!("{name}_{code}"), count);
                     numbers.extend(counts.into_iter().map(named));
                 }
-                Value::Times(Taken { counts, .. }) => {
+                Value::Times(HistogramSnapshot { counts, .. }) => {
                     let name = name.trim_end_matches("_seconds");
-                    let ends = Histogram::STEPS
+                    let ends = Histogram::BUCKET_BOUNDS
                         .iter()
                         .map(|end| end.as_micros().to_string());
                     let ends = ends.chain(["more".to_owned()]);
@@ -175,8 +175,8 @@ impl Collector for Metrics {
                         gauge(value).encode(metric.encode_family(&[("port", port)])?)?;
                     }
                 }
-                Value::Times(Taken { counts, sum }) => {
-                    let ends = Histogram::STEPS.iter().map(Duration::as_secs_f64);
+                Value::Times(HistogramSnapshot { counts, sum }) => {
+                    let ends = Histogram::BUCKET_BOUNDS.iter().map(Duration::as_secs_f64);
                     let steps: Vec<_> = ends.chain([f64::INFINITY]).zip(counts).collect();
                     let (sum, count) = (sum.as_secs_f64(), counts.iter().sum());
                     metric.encode_histogram::<NoLabelSet>(sum, count, &steps, None)?;

@@ -116,7 +116,7 @@ async fn init(
                 ..Operator::default()
             };
             let touched = format!("{} shards", query.shards);
-            operator.did("cluster created", &cluster, &touched, &Ok(()));
+            operator.log_action("cluster created", &cluster, &touched, &Ok(()));
             Json(json!({ "cluster": cluster.to_string(), "shards": query.shards })).into_response()
         }
         Err(e) => refuse_init(e),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_cluster::Routes;
-use fanfare_consensus::{Call, GroupId, Kind, RaftServer, Route, Wire, WireError};
+use fanfare_consensus::{Call, GroupId, Kind, RaftServer, Route, TransportError, Wire};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_host::Tasks;
 use fanfare_rpc::client::{At, PeerClients};
@@ -29,9 +29,12 @@ pub(crate) struct RaftTransport {
 }
 
 impl RaftTransport {
-    fn find(&self, to: ReplicaId) -> Result<(&PeerClients, At), WireError> {
-        let clients = self.clients.get().ok_or(WireError::NoAddress(to))?;
-        let target = self.routes.replica(to).ok_or(WireError::NoAddress(to))?;
+    fn find(&self, to: ReplicaId) -> Result<(&PeerClients, At), TransportError> {
+        let clients = self.clients.get().ok_or(TransportError::NoAddress(to))?;
+        let target = self
+            .routes
+            .replica(to)
+            .ok_or(TransportError::NoAddress(to))?;
         let at = At {
             node: target.node,
             generation: target.generation,
@@ -42,7 +45,7 @@ impl RaftTransport {
 }
 
 impl Wire for RaftTransport {
-    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, WireError>> {
+    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let Call { route, kind, body } = call;
         let pending = self.find(route.to).map(|(clients, at)| {
             let call = RaftCall {
@@ -55,7 +58,11 @@ impl Wire for RaftTransport {
         async move { pending?.await.map_err(from_rpc) }.boxed()
     }
 
-    fn heartbeat(&self, route: Route, body: Bytes) -> BoxFuture<'static, Result<Bytes, WireError>> {
+    fn heartbeat(
+        &self,
+        route: Route,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let pending = self.find(route.to).map(|(clients, at)| {
             clients.raft_heartbeat(&at, to_rpc(route, Kind::Append), body, CALL_TIMEOUT)
         });
@@ -66,7 +73,7 @@ impl Wire for RaftTransport {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         self.pipeline(route, Kind::Append, bodies)
     }
 
@@ -74,7 +81,7 @@ impl Wire for RaftTransport {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         self.pipeline(route, Kind::Snapshot, bodies)
     }
 }
@@ -85,7 +92,7 @@ impl RaftTransport {
         route: Route,
         kind: Kind,
         bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         let (responses, rx) = mpsc::channel(8);
         let found = self.find(route.to);
         let mut opened = match found {
@@ -150,7 +157,7 @@ impl RaftHandler for RaftService {
                 // The send fails only if the caller has disconnected.
                 Err(error) => return drop(responses.send(Err(error)).await),
             };
-            let (inner, mut served) = mpsc::channel::<Result<Bytes, WireError>>(8);
+            let (inner, mut served) = mpsc::channel::<Result<Bytes, TransportError>>(8);
             // If the caller disconnects, this future drops its receiver, which stops the server.
             let forward = async move {
                 while let Some(response) = served.recv().await {
@@ -215,23 +222,23 @@ fn from_route(route: RaftRoute) -> Result<(Route, Kind), RaftError> {
     ))
 }
 
-fn from_rpc(error: RaftError) -> WireError {
+fn from_rpc(error: RaftError) -> TransportError {
     match error {
-        RaftError::NotHere => WireError::NotHere,
-        RaftError::Timeout => WireError::Timeout,
+        RaftError::NotHere => TransportError::NotHere,
+        RaftError::Timeout => TransportError::Timeout,
         other @ (RaftError::UnknownNode
         | RaftError::Misdirected(_)
         | RaftError::Unreachable(_)
-        | RaftError::Failed(_)) => WireError::Unreachable(other.to_string()),
+        | RaftError::Failed(_)) => TransportError::Unreachable(other.to_string()),
     }
 }
 
-fn to_error(error: WireError) -> RaftError {
+fn to_error(error: TransportError) -> RaftError {
     match error {
-        WireError::NotHere => RaftError::NotHere,
-        WireError::Timeout => RaftError::Timeout,
-        WireError::NoAddress(_) => RaftError::UnknownNode,
-        WireError::Unreachable(why) => RaftError::Failed(why),
+        TransportError::NotHere => RaftError::NotHere,
+        TransportError::Timeout => RaftError::Timeout,
+        TransportError::NoAddress(_) => RaftError::UnknownNode,
+        TransportError::Unreachable(why) => RaftError::Failed(why),
     }
 }
 

@@ -7,7 +7,7 @@ use encoding_rs::{Encoding, UTF_8};
 
 /// The reason why bytes could not be decoded as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Foreign {
+pub enum DecodeError {
     /// An invalid UTF-8 byte, and its 1-based line.
     Byte { line: usize, byte: u8 },
     /// A NUL character, as in UTF-16 without a byte order mark.
@@ -16,7 +16,7 @@ pub enum Foreign {
     Broken,
 }
 
-impl Foreign {
+impl DecodeError {
     /// Returns the error with its line number increased by `before`.
     pub fn after(self, before: usize) -> Self {
         match self {
@@ -32,7 +32,7 @@ impl Foreign {
     }
 }
 
-impl fmt::Display for Foreign {
+impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Byte { line, byte } => {
@@ -56,17 +56,17 @@ impl fmt::Display for Foreign {
 }
 
 /// Decodes the contents of a file.
-pub fn read(bytes: &[u8]) -> Result<String, Foreign> {
+pub fn read(bytes: &[u8]) -> Result<String, DecodeError> {
     let text = match Encoding::for_bom(bytes) {
         Some((form, mark)) if form != UTF_8 => {
             let text = form.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
-            text.ok_or(Foreign::Broken)?.into_owned()
+            text.ok_or(DecodeError::Broken)?.into_owned()
         }
         marked => {
             let bytes = &bytes[marked.map_or(0, |(_, mark)| mark)..];
             let text = std::str::from_utf8(bytes).map_err(|error| {
                 let (before, rest) = bytes.split_at(error.valid_up_to());
-                Foreign::Byte {
+                DecodeError::Byte {
                     line: line(before),
                     byte: rest.first().copied().unwrap_or_default(),
                 }
@@ -75,7 +75,7 @@ pub fn read(bytes: &[u8]) -> Result<String, Foreign> {
         }
     };
     match text.find('\0') {
-        Some(at) => Err(Foreign::Nul {
+        Some(at) => Err(DecodeError::Nul {
             line: line(&text.as_bytes()[..at]),
         }),
         None => Ok(text),

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use fanfare_host::{
     BadCertificate, Certificate, Cleartext, Clock, Connector, Credentials, Disk, Listener,
-    MutualConnector, Stream, TlsAcceptor, beside,
+    MutualConnector, Stream, TlsAcceptor, run_blocking,
 };
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
@@ -416,7 +416,7 @@ impl CertificateReloader {
     async fn reread(&mut self) -> io::Result<()> {
         for files in &mut self.files {
             let (renew, disk) = (Arc::clone(&files.renew), Arc::clone(&self.disk));
-            let found = beside(&*self.disk, move || renew(&*disk)).await?;
+            let found = run_blocking(&*self.disk, move || renew(&*disk)).await?;
             files.record(found);
             let error = files.error.as_ref();
             let remark = error.map(|why| {

@@ -305,7 +305,7 @@ impl File for Opened {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_host::as_thread;
+    use fanfare_host::as_blocking_thread;
 
     use super::*;
 
@@ -314,8 +314,8 @@ mod tests {
         let disk = SimDisk::new(Duration::ZERO, 1);
         let (powered, path) = (disk.power_on(), Path::new("/log.wal"));
         powered.create_dir_all(Path::new("/")).unwrap();
-        let file = as_thread(|| powered.open(path, Open::Create)).unwrap();
-        as_thread(|| file.write_all_at(b"text", 0)).unwrap();
+        let file = as_blocking_thread(|| powered.open(path, Open::Create)).unwrap();
+        as_blocking_thread(|| file.write_all_at(b"text", 0)).unwrap();
         assert_eq!(disk.in_the_way(), None);
         file.read_exact_at(&mut [0; 4], 0).unwrap();
         let named = disk.in_the_way().unwrap();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use fanfare_host::{PowerLost, SeededRng};
 use fanfare_server::barrier::Barriers;
 use fanfare_server::config::Config;
-use fanfare_server::node::{Deps, Listeners, Look, Mode, Node, Removed};
+use fanfare_server::node::{Deps, Listeners, Mode, Node, NodeInspector, Removed};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -53,7 +53,7 @@ pub struct Place {
     /// The reason why the node exited by itself.
     ended: Mutex<Option<String>>,
     /// A handle for inspecting the running node.
-    look: Mutex<Option<Look>>,
+    look: Mutex<Option<NodeInspector>>,
     /// The data that is temporarily missing from the disk. The node may refuse to run without it.
     taken: Mutex<Option<Taken>>,
 }
@@ -170,12 +170,12 @@ impl Place {
     }
 
     /// Returns a handle for inspecting the node, if it is running.
-    pub fn look(&self) -> Option<Look> {
+    pub fn look(&self) -> Option<NodeInspector> {
         let look = self.look.lock();
         look.clone()
     }
 
-    fn set_look(&self, look: Option<Look>) {
+    fn set_look(&self, look: Option<NodeInspector>) {
         *self.look.lock() = look;
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use fanfare_core::id::{ReplicaId, ShardId, Term};
-use fanfare_server::node::Look;
+use fanfare_server::node::NodeInspector;
 
 /// The current state of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct Seen {
 }
 
 /// Returns the state of all replicas on a node.
-pub fn replicas(look: &Look) -> Vec<Seen> {
+pub fn replicas(look: &NodeInspector) -> Vec<Seen> {
     let all = look.replicas().into_iter();
     let seen = all.map(|status| Seen {
         shard: status.shard,

@@ -15,7 +15,7 @@ use super::disks::Rot;
 use super::fault::Fault;
 use super::links::{self, Links};
 use super::{clock, life, members, network, storage};
-use crate::peer_proxy::{Manner, calls::Rule};
+use crate::peer_proxy::{ProxyFault, calls::Rule};
 
 /// Errors that a sync may end with: EIO and ENOSPC.
 const ERRORS: [i32; 2] = [5, 28];
@@ -152,21 +152,21 @@ impl Attacker {
                 let least = Duration::from_millis(self.rng.random_range(50..=300));
                 let jitter = Duration::from_millis(self.rng.random_range(0..=200));
                 let around = links::around(cluster, first);
-                let manner = Manner::Delay { least, jitter };
+                let manner = ProxyFault::Delay { least, jitter };
                 wound.lead(cluster, &around, manner).await
             }
             Fault::HalfClose => {
                 let around = links::around(cluster, first);
-                wound.lead(cluster, &around, Manner::HalfClose).await
+                wound.lead(cluster, &around, ProxyFault::HalfClose).await
             }
             Fault::Unanswered => {
                 let out = links::out_of(cluster, first);
-                let manner = Manner::Calls(Rule::Unanswered);
+                let manner = ProxyFault::Calls(Rule::Unanswered);
                 wound.lead(cluster, &out, manner).await
             }
             Fault::MetadataCut => {
                 let all = links::all(cluster);
-                let manner = Manner::Calls(Rule::WithoutMetadata);
+                let manner = ProxyFault::Calls(Rule::WithoutMetadata);
                 wound.lead(cluster, &all, manner).await
             }
             Fault::FullDisk => storage::fill(cluster, first).await,
@@ -214,7 +214,7 @@ impl Wound {
         &mut self,
         cluster: &Cluster,
         pairs: &[(usize, usize)],
-        manner: Manner,
+        manner: ProxyFault,
     ) -> Result<()> {
         let links = self.links.insert(Links::default());
         links.open(cluster, pairs, manner).await?;

@@ -8,14 +8,14 @@ use super::cluster::Container;
 use super::docker::{self, run};
 use crate::wait;
 
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Shifts a node's wall clock by `seconds` and waits until a log timestamp shows the shift.
 /// Sessions end constantly, so there are always new log lines.
 pub(super) async fn jump(node: &Container, seconds: i64) -> Result<()> {
     node.control("clock", Some(&format!("{seconds:+}")))?;
-    wait::until_every("the node to date a line so", SOON, LOOK, || async {
+    wait::until_every("the node to date a line so", TIMEOUT, LOOK, || async {
         let line = docker::logs(&node.name, "1").await?;
         let date = line.split_whitespace().next().context("no line")?;
         let said: i64 = run("date", &["--date", date, "+%s"])

@@ -14,7 +14,7 @@ use crate::wire::session::Node;
 
 /// Shards of the cluster.
 pub(super) const SHARDS: u32 = 8;
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One node.
 #[derive(Clone, Debug)]
@@ -178,7 +178,7 @@ impl Container {
     /// Waits for the container to exit and returns its exit code.
     pub(super) async fn ended(&self) -> Result<i32> {
         let what = format!("{} to end", self.name);
-        let ended = wait::until(&what, SOON, || async {
+        let ended = wait::until(&what, TIMEOUT, || async {
             let state = self.state().await?;
             ensure!(state.status == "exited", "{state:?}");
             Ok(state.code)

@@ -101,11 +101,11 @@ impl HttpPublisher {
                 Outcome::Acked | Outcome::Refused | Outcome::Unknown => return,
             }
             let now = self.env.events.now();
-            let too_late = self
+            let deadline_passed = self
                 .stopped_at
                 .get()
                 .is_some_and(|at| now > *at + FINAL_TIMEOUT);
-            if now > draft.first_sent + RETRY_TIMEOUT || too_late {
+            if now > draft.first_sent + RETRY_TIMEOUT || deadline_passed {
                 return;
             }
             endpoint += usize::from(!self.pinned);

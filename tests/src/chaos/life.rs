@@ -12,7 +12,7 @@ use crate::wait;
 
 /// Cores of a node, as the compose file gives them.
 const CORES: &str = "0.6";
-const SOON: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Kills these nodes simultaneously and waits for them to exit.
 pub(super) async fn kill(cluster: &mut Cluster, which: &[usize]) -> Result<()> {
@@ -40,7 +40,7 @@ pub(super) async fn pause(cluster: &mut Cluster, which: &[usize]) -> Result<()> 
         let node = &mut cluster.nodes[*at];
         node.well = false;
         let pid = node.pid().await?;
-        wait::until("the process to be stopped", SOON, || async {
+        wait::until("the process to be stopped", TIMEOUT, || async {
             let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
             let state = stat.rsplit_once(") ").context("no state")?.1;
             ensure!(state.starts_with('T'), "{state}");
@@ -109,7 +109,7 @@ pub(super) async fn hand_over(cluster: &Cluster, from: usize) -> Result<()> {
         let command = ["cluster", "transfer", &id, successor_name];
         let exec = ["exec", &cluster.nodes[from].name, "/usr/bin/fanfare"];
         run("docker", &[&exec[..], &command].concat()).await?;
-        wait::until("the heir to lead", SOON, || async {
+        wait::until("the heir to lead", TIMEOUT, || async {
             let status = cluster.look(&[]).await?;
             let led = cluster.led(&status, &[successor]).contains(&shard);
             ensure!(led, "{successor_name} does not lead shard {shard}");
@@ -124,7 +124,7 @@ pub(super) async fn hand_over(cluster: &Cluster, from: usize) -> Result<()> {
 pub(super) async fn starve(node: &Container) -> Result<()> {
     let before = throttled(node).await?;
     run("docker", &["update", "--cpus", "0.1", &node.name]).await?;
-    wait::until("the node to be throttled", SOON, || async {
+    wait::until("the node to be throttled", TIMEOUT, || async {
         let now = throttled(node).await?;
         ensure!(now > before + 5, "{now} times, {before} before");
         Ok(())

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::cluster::{Cluster, Container};
-use crate::peer_proxy::{Manner, Proxy};
+use crate::peer_proxy::{Proxy, ProxyFault};
 use crate::wait;
 
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The driver's address on the peers' network.
 const GATEWAY: &str = "172.30.0.1:0";
 const PORT: &str = "7070";
@@ -32,7 +32,7 @@ impl Links {
         &mut self,
         cluster: &Cluster,
         pairs: &[(usize, usize)],
-        manner: Manner,
+        manner: ProxyFault,
     ) -> Result<()> {
         ensure!(!pairs.is_empty(), "no peer is well");
         for (from, to) in pairs.iter().copied() {
@@ -65,7 +65,7 @@ impl Links {
 
     /// Waits until each proxy has applied its fault at least once.
     pub(super) async fn met(&self) -> Result<()> {
-        wait::until("the proxies to be met", SOON, || async {
+        wait::until("the proxies to be met", TIMEOUT, || async {
             let idle = self.0.iter().position(|link| link.proxy.met() == 0);
             ensure!(idle.is_none(), "nothing met proxy {idle:?}");
             Ok(())

@@ -17,7 +17,7 @@ use crate::wait;
 const WORK: Duration = Duration::from_secs(150);
 /// An upper bound on the number of feature levels in any binary.
 const LEVELS: usize = 64;
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An error caused by incorrect cluster behaviour, as opposed to a problem in the harness.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +101,7 @@ pub(super) async fn roll(
         }
         cluster.nodes[at].start().await?;
         events.trouble(&cluster.nodes[at].node, Trouble::Down, true);
-        cluster.calm(SOON).await?;
+        cluster.calm(TIMEOUT).await?;
     }
     cluster.old = cluster.old && binary.is_none();
     // A level is raised by one step at a time.
@@ -117,7 +117,7 @@ pub(super) async fn roll(
 }
 
 async fn heard(cluster: &Cluster, name: &str) -> Result<()> {
-    wait::until("the node to be heard", SOON, || async {
+    wait::until("the node to be heard", TIMEOUT, || async {
         let status = cluster.look(&[]).await?;
         ensure!(status.is_alive(name), "{name} is not heard");
         Ok::<_, anyhow::Error>(())

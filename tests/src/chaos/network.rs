@@ -8,7 +8,7 @@ use super::cluster::{Cluster, Container};
 use super::docker::run;
 use crate::wait;
 
-const SOON: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// The peers' network.
 const PEERS: &str = "172.30.0.0/24";
 const RULES: [&str; 2] = ["INPUT", "OUTPUT"];
@@ -18,7 +18,7 @@ pub(super) async fn part_node(cluster: &mut Cluster, at: usize) -> Result<()> {
     let name = cluster.nodes[at].name.clone();
     run("docker", &["network", "disconnect", "peers", &name]).await?;
     cluster.nodes[at].well = false;
-    let missed = wait::until("the others to miss the node", SOON, || async {
+    let missed = wait::until("the others to miss the node", TIMEOUT, || async {
         let status = cluster.look(&[at]).await?;
         ensure!(!status.is_alive(&name), "{name} is heard");
         Ok::<_, anyhow::Error>(())
@@ -86,7 +86,7 @@ pub(super) async fn reset(node: &Container) -> Result<()> {
 
 /// Waits until a rule with this target has matched a packet.
 async fn counted(node: &Container, target: &str) -> Result<()> {
-    let seen = wait::until("packets to be met", SOON, || async {
+    let seen = wait::until("packets to be met", TIMEOUT, || async {
         let rules = node.inside(&["iptables", "-nvxL", "INPUT"]).await?;
         let mut such = rules.lines().filter(|line| line.contains(target));
         let counted = such.any(|line| !line.trim_start().starts_with("0 "));
@@ -111,7 +111,7 @@ pub(super) async fn narrow(node: &Container, kbit: u64) -> Result<()> {
     let shape = ["tbf", "rate", &rate, "burst", "4kb", "latency", "400ms"];
     let add = ["tc", "qdisc", "add", "dev", &device, "root"];
     node.inside(&[&add[..], &shape[..]].concat()).await?;
-    let seen = wait::until("packets to wait", SOON, || async {
+    let seen = wait::until("packets to wait", TIMEOUT, || async {
         let said = node
             .inside(&["tc", "-s", "qdisc", "show", "dev", &device])
             .await?;

@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fanfare_checker::{Judge, Report, Run};
+use fanfare_checker::{ContractChecker, Report, Run};
 use fanfare_workload::EventLog;
 use parking_lot::Mutex;
 
@@ -51,7 +51,7 @@ impl Screen {
 
     /// Checks observations as they are recorded and prints progress, forever.
     pub(super) async fn watch(self, events: Arc<EventLog>, run: Run) {
-        let mut judge = Judge::of(run);
+        let mut judge = ContractChecker::of(run);
         let mut tick = tokio::time::interval(Duration::from_secs(1));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut read = 0;

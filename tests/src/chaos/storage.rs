@@ -11,7 +11,7 @@ use super::docker::run;
 use super::life;
 use crate::wait;
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Simulates a power loss: discards unflushed writes, then kills the nodes. Their volumes are
 /// remounted, but the caller must restart the nodes.
@@ -46,7 +46,7 @@ pub(super) async fn cut(cluster: &mut Cluster, which: &[usize], tool: &str) -> R
 pub(super) async fn fill(cluster: &Cluster, at: usize) -> Result<()> {
     let node = &cluster.nodes[at];
     node.disk.fill()?;
-    wait::until("the node to say that it is full", SOON, || async {
+    wait::until("the node to say that it is full", TIMEOUT, || async {
         let status = cluster.look(&[]).await?;
         ensure!(status.is_full(&node.name), "{} has room", node.name);
         Ok::<_, anyhow::Error>(())
@@ -73,7 +73,7 @@ pub(super) async fn fail_sync(node: &mut Container, error: i32) -> Result<()> {
 /// Waits until the shim has injected its fault.
 async fn met(node: &Container) -> Result<()> {
     let seen = node.ctl.join("disk.seen");
-    wait::until("a sync to meet the fault", SOON, || async {
+    wait::until("a sync to meet the fault", TIMEOUT, || async {
         let bytes = std::fs::metadata(&seen)?.len();
         ensure!(bytes > 0, "none yet");
         Ok::<_, anyhow::Error>(())
@@ -117,7 +117,7 @@ pub(super) async fn rot(cluster: &mut Cluster, at: usize, rng: &mut StdRng) -> R
 
 /// Restores the original bytes if the node refuses to start with the corrupt ones.
 pub(super) async fn restore(node: &mut Container, rot: Option<&Rot>) -> Result<()> {
-    let started = wait::until("the node to start or to refuse", SOON, || async {
+    let started = wait::until("the node to start or to refuse", TIMEOUT, || async {
         let state = node.state().await?;
         if state.status == "exited" {
             return Ok(false);

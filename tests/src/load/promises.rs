@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::operator::{Said, say};
+use crate::operator::{CommandOutput, say};
 use crate::process::Processes;
 use crate::wire::http;
 
@@ -112,7 +112,7 @@ impl Release<'_> {
         Ok(())
     }
 
-    async fn done(&self, args: &[&str]) -> Result<Said> {
+    async fn done(&self, args: &[&str]) -> Result<CommandOutput> {
         let running = self.cluster.nodes.iter().filter(|n| n.pid().is_some());
         let (mut edges, mut endpoints) = (Vec::new(), Vec::new());
         for process in running {

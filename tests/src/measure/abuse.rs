@@ -22,7 +22,7 @@ use crate::wire::http;
 use crate::wire::ws::Ws;
 
 const SECOND: Duration = Duration::from_secs(1);
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one abusive client runs before it starts over.
 const TURN: Duration = Duration::from_secs(20);
 
@@ -202,7 +202,7 @@ pub async fn abuse(plan: &AbusePlan) -> Result<String> {
     let beside = beside.await?;
     abusers.shutdown().await;
     let left = Instant::now();
-    wait::until("readiness", SOON, || async {
+    wait::until("readiness", TIMEOUT, || async {
         let answer = http::get(&node.ops, "/readyz").await?;
         ensure!(answer.status.is_success(), "{}", answer.text());
         http::publish(&edge, "healthy.again", "x").await

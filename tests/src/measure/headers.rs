@@ -16,7 +16,7 @@ use crate::wait;
 use crate::wire::http;
 
 const SECOND: Duration = Duration::from_secs(1);
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Connect and response latency while many clients send their headers at one byte per second.
 #[derive(Clone, Debug, clap::Args)]
@@ -58,7 +58,7 @@ async fn time_requests(edge: &str, plan: &HeadersPlan) -> Result<Latency> {
     while began.elapsed() < SECOND * u32::try_from(plan.seconds)? {
         tick.tick().await;
         let asked = Instant::now();
-        let answer = wait::soon("an answer", SOON, http::get(edge, "/v1/ready")).await??;
+        let answer = wait::within("an answer", TIMEOUT, http::get(edge, "/v1/ready")).await??;
         ensure!(answer.status.is_success(), "{}", answer.text());
         took.record(u64::try_from(asked.elapsed().as_micros())?)?;
     }

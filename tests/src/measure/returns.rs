@@ -117,7 +117,7 @@ async fn until_sessions(nodes: &[Process], wanted: usize, peak: &mut u64) -> Res
             sleep(Duration::from_millis(100)).await;
         }
     };
-    wait::soon("connecting all subscribers", TIMEOUT, waiting).await?
+    wait::within("connecting all subscribers", TIMEOUT, waiting).await?
 }
 
 /// Verifies the deliveries, and describes the resumes after the time `killed`.

@@ -12,7 +12,7 @@ use crate::load::status;
 use crate::process::{Process, Processes};
 use crate::wait;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Topics per session, which is the maximum allowed.
 const PER_SESSION: usize = 100;
 /// The time in which a failover run publishes once to every topic.
@@ -96,7 +96,7 @@ pub async fn topics(plan: &TopicsPlan) -> Result<String> {
     // Restart one node gracefully.
     let restarted = cluster.nodes.last_mut().context("no node")?;
     let began = Instant::now();
-    restarted.stop(SOON).await?;
+    restarted.stop(TIMEOUT).await?;
     let stopped = began.elapsed();
     let began = Instant::now();
     restarted.start()?;
@@ -145,7 +145,7 @@ pub async fn failover(plan: &FailoverPlan) -> Result<String> {
         transports: vec![Transport::Grpc],
         // Every topic gets a message before the measurement, and another one during it.
         warmup: Duration::from_secs(ROUND_SECONDS),
-        settle: SOON,
+        settle: TIMEOUT,
         keep_topics: true,
         ..bench_plan(
             &cluster.nodes[..1],
@@ -175,5 +175,5 @@ pub async fn failover(plan: &FailoverPlan) -> Result<String> {
 async fn stable(cluster: &Processes) -> Result<()> {
     let endpoints = status::endpoints(cluster);
     let is_stable = || async { status::fetch(&endpoints).await?.ensure_stable() };
-    wait::until("a stable cluster", SOON, is_stable).await
+    wait::until("a stable cluster", TIMEOUT, is_stable).await
 }

@@ -17,7 +17,7 @@ const PIECES: usize = 16;
 const PIECE: usize = 32 << 10;
 /// The receive buffer size of a stalled subscriber.
 const UNREAD: u32 = 4 << 10;
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const SETTLED: Duration = Duration::from_secs(20);
 
 /// Memory of WebSocket subscribers that idle and then stall, and the latency of other subscribers.
@@ -75,7 +75,7 @@ pub async fn stalled(plan: &StalledPlan) -> Result<String> {
             http::publish(edge, &format!("stalled.{topic}"), &piece).await?;
         }
     }
-    let behind = wait::until("all to stall", SOON, || async {
+    let behind = wait::until("all to stall", TIMEOUT, || async {
         let behind = node.metric("fanfare_sessions_behind").await?;
         ensure!(behind as usize >= plan.subscribers, "{behind} are behind");
         Ok(behind)

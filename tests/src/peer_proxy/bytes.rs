@@ -12,10 +12,10 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 /// The maximum size of a chunk, and the maximum number of chunks in flight.
-const PIECE: usize = 16 << 10;
-const PIECES: usize = 256;
+const MAX_CHUNK_BYTES: usize = 16 << 10;
+const MAX_CHUNKS: usize = 256;
 /// Milliseconds for which a connection works normally before it is half closed.
-const WHOLE: std::ops::RangeInclusive<u64> = 200..=2_000;
+const HEALTHY_MS: std::ops::RangeInclusive<u64> = 200..=2_000;
 
 /// Forwards both directions in order, delaying each chunk by `least` plus up to `jitter`.
 pub(super) async fn late(
@@ -27,23 +27,23 @@ pub(super) async fn late(
 ) -> io::Result<()> {
     let ((from_caller, to_caller), (from_callee, to_callee)) =
         (caller.into_split(), callee.into_split());
-    let there = late_one_way(from_caller, to_callee, least, jitter, met);
-    let back = late_one_way(from_callee, to_caller, least, jitter, met);
+    let there = delay_one_way(from_caller, to_callee, least, jitter, met);
+    let back = delay_one_way(from_callee, to_caller, least, jitter, met);
     tokio::try_join!(there, back)?;
     Ok(())
 }
 
-async fn late_one_way(
+async fn delay_one_way(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     least: Duration,
     jitter: Duration,
     met: &AtomicU64,
 ) -> io::Result<()> {
-    let (pieces, mut on_their_way) = mpsc::channel::<(Instant, Bytes)>(PIECES);
+    let (pieces, mut on_their_way) = mpsc::channel::<(Instant, Bytes)>(MAX_CHUNKS);
     let taken = async move {
         loop {
-            let mut piece = BytesMut::with_capacity(PIECE);
+            let mut piece = BytesMut::with_capacity(MAX_CHUNK_BYTES);
             let ended = from.read_buf(&mut piece).await? == 0;
             let more = rand::rng().random_range(Duration::ZERO..=jitter);
             let due = Instant::now() + least + more;
@@ -78,7 +78,7 @@ pub(super) async fn half_closed(
 ) -> io::Result<()> {
     let (whole, swap) = {
         let mut rng = rand::rng();
-        let whole = Duration::from_millis(rng.random_range(WHOLE));
+        let whole = Duration::from_millis(rng.random_range(HEALTHY_MS));
         (whole, rng.random_bool(0.5))
     };
     let carried = tokio::io::copy_bidirectional(&mut caller, &mut callee);

@@ -51,7 +51,7 @@ pub async fn carry(
 ) -> Result<(), hyper::Error> {
     let ended = CancellationToken::new();
     let _end = ended.clone().drop_guard();
-    let tied = Tied(ended);
+    let tied = ConnectionExecutor(ended);
     let (to, forth) = hyper::client::conn::http2::Builder::new(tied.clone())
         .initial_stream_window_size(CALL_WINDOW)
         .initial_connection_window_size(WINDOW)
@@ -84,7 +84,7 @@ async fn pass(
             // Filtering can make the body shorter than its declared length.
             head.headers.remove(http::header::CONTENT_LENGTH);
             let request = Request::from_parts(head, body);
-            request.map(|body| Sieve::new(body, beats, met).boxed_unsync())
+            request.map(|body| FilteredBody::new(body, beats, met).boxed_unsync())
         }
         _ => request.map(|body| body.map_err(Error::from).boxed_unsync()),
     };
@@ -99,16 +99,16 @@ async fn pass(
         met.fetch_add(1, Ordering::Relaxed);
         std::future::pending::<()>().await;
     }
-    Ok(response.map(|from| Mute { from, met }.boxed_unsync()))
+    Ok(response.map(|from| SilentBody { from, met }.boxed_unsync()))
 }
 
 /// A body that discards all responses of a call and never ends.
-struct Mute {
+struct SilentBody {
     from: Incoming,
     met: Arc<AtomicU64>,
 }
 
-impl Body for Mute {
+impl Body for SilentBody {
     type Data = Bytes;
     type Error = Error;
 
@@ -128,7 +128,7 @@ impl Body for Mute {
 }
 
 /// Messages of a call between replicas, without those of the metadata group.
-struct Sieve {
+struct FilteredBody {
     from: Incoming,
     /// Whether each message covers many groups, instead of the one named by the first message.
     beats: bool,
@@ -137,7 +137,7 @@ struct Sieve {
     met: Arc<AtomicU64>,
 }
 
-impl Sieve {
+impl FilteredBody {
     fn new(from: Incoming, beats: bool, met: Arc<AtomicU64>) -> Self {
         let (read, ready) = (BytesMut::new(), VecDeque::new());
         Self {
@@ -150,7 +150,7 @@ impl Sieve {
     }
 
     /// Extracts complete messages from the buffer. Fails the call if it is for the metadata group.
-    fn sift(&mut self) -> Result<(), Error> {
+    fn filter_messages(&mut self) -> Result<(), Error> {
         // Each gRPC message is prefixed with a flag byte and its length.
         while let Some(mut head) = self.read.get(..5) {
             head.advance(1);
@@ -198,7 +198,7 @@ impl Sieve {
     }
 }
 
-impl Body for Sieve {
+impl Body for FilteredBody {
     type Data = Bytes;
     type Error = Error;
 
@@ -215,7 +215,7 @@ impl Body for Sieve {
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(data) => {
                         this.read.extend_from_slice(&data);
-                        if let Err(lost) = this.sift() {
+                        if let Err(lost) = this.filter_messages() {
                             return Poll::Ready(Some(Err(lost)));
                         }
                     }
@@ -230,9 +230,9 @@ impl Body for Sieve {
 
 /// An executor whose tasks are cancelled when their connection ends.
 #[derive(Clone)]
-struct Tied(CancellationToken);
+struct ConnectionExecutor(CancellationToken);
 
-impl<F> hyper::rt::Executor<F> for Tied
+impl<F> hyper::rt::Executor<F> for ConnectionExecutor
 where
     F: Future<Output = ()> + Send + 'static,
 {

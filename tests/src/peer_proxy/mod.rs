@@ -18,7 +18,7 @@ pub use fanfare_workload::grpc::peer_pb as pb;
 
 /// The fault that a proxy injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Manner {
+pub enum ProxyFault {
     /// Delays every byte by `least` plus up to `jitter`, in both directions.
     Delay { least: Duration, jitter: Duration },
     /// Some time after a connection opens, one end sees the end of the stream and the other end
@@ -38,7 +38,7 @@ pub struct Proxy {
 
 impl Proxy {
     /// Listens on `at` and forwards each accepted connection to `to`.
-    pub async fn open(at: SocketAddr, to: SocketAddr, manner: Manner) -> io::Result<Self> {
+    pub async fn open(at: SocketAddr, to: SocketAddr, manner: ProxyFault) -> io::Result<Self> {
         let listener = TcpListener::bind(at).await?;
         let (address, met) = (listener.local_addr()?, Arc::new(AtomicU64::new(0)));
         let task = tokio::spawn(accept(listener, to, manner, Arc::clone(&met)));
@@ -64,7 +64,7 @@ impl Drop for Proxy {
     }
 }
 
-async fn accept(listener: TcpListener, to: SocketAddr, manner: Manner, met: Arc<AtomicU64>) {
+async fn accept(listener: TcpListener, to: SocketAddr, manner: ProxyFault, met: Arc<AtomicU64>) {
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
@@ -85,16 +85,18 @@ async fn accept(listener: TcpListener, to: SocketAddr, manner: Manner, met: Arc<
 async fn carry(
     caller: TcpStream,
     to: SocketAddr,
-    manner: Manner,
+    manner: ProxyFault,
     met: Arc<AtomicU64>,
 ) -> anyhow::Result<()> {
     let callee = TcpStream::connect(to).await?;
     caller.set_nodelay(true)?;
     callee.set_nodelay(true)?;
     match manner {
-        Manner::Delay { least, jitter } => bytes::late(caller, callee, least, jitter, &met).await?,
-        Manner::HalfClose => bytes::half_closed(caller, callee, &met).await?,
-        Manner::Calls(rule) => calls::carry(caller, callee, rule, met).await?,
+        ProxyFault::Delay { least, jitter } => {
+            bytes::late(caller, callee, least, jitter, &met).await?
+        }
+        ProxyFault::HalfClose => bytes::half_closed(caller, callee, &met).await?,
+        ProxyFault::Calls(rule) => calls::carry(caller, callee, rule, met).await?,
     }
     Ok(())
 }

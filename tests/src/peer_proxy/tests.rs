@@ -17,7 +17,7 @@ use super::calls::Rule;
 use super::*;
 
 const HERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts an echo server.
 async fn echo() -> Result<SocketAddr> {
@@ -37,7 +37,7 @@ async fn echo() -> Result<SocketAddr> {
 #[tokio::test(start_paused = true)]
 async fn delayed_data_arrives_intact_and_in_order() -> Result<()> {
     let (least, jitter) = (Duration::from_millis(100), Duration::from_millis(50));
-    let proxy = Proxy::open(HERE, echo().await?, Manner::Delay { least, jitter }).await?;
+    let proxy = Proxy::open(HERE, echo().await?, ProxyFault::Delay { least, jitter }).await?;
     let mut stream = TcpStream::connect(proxy.address()).await?;
     let began = tokio::time::Instant::now();
     for piece in ["what ", "is ", "late"] {
@@ -58,13 +58,13 @@ async fn delayed_data_arrives_intact_and_in_order() -> Result<()> {
 
 #[tokio::test]
 async fn only_one_end_of_a_half_closed_connection_is_notified() -> Result<()> {
-    let proxy = Proxy::open(HERE, echo().await?, Manner::HalfClose).await?;
+    let proxy = Proxy::open(HERE, echo().await?, ProxyFault::HalfClose).await?;
     // The proxy picks the end at random, so open enough connections that some close on this side.
     let mut streams = Vec::new();
     for _ in 0..16 {
         streams.push(TcpStream::connect(proxy.address()).await?);
     }
-    crate::wait::until("all to be half closed", SOON, || async {
+    crate::wait::until("all to be half closed", TIMEOUT, || async {
         ensure!(proxy.met() == 16, "{}", proxy.met());
         Ok(())
     })
@@ -133,7 +133,7 @@ fn of(shard: Option<u32>) -> pb::RaftCall {
 
 #[tokio::test]
 async fn only_calls_of_the_metadata_group_are_lost() -> Result<()> {
-    let manner = Manner::Calls(Rule::WithoutMetadata);
+    let manner = ProxyFault::Calls(Rule::WithoutMetadata);
     let proxy = Proxy::open(HERE, callee().await?, manner).await?;
     let at = proxy.address();
     assert_eq!(call(at, "Call", &of(Some(3))).await?, framed(&of(Some(3))));
@@ -164,12 +164,12 @@ async fn only_calls_of_the_metadata_group_are_lost() -> Result<()> {
 
 #[tokio::test]
 async fn a_call_without_a_response_stays_open() -> Result<()> {
-    let manner = Manner::Calls(Rule::Unanswered);
+    let manner = ProxyFault::Calls(Rule::Unanswered);
     let proxy = Proxy::open(HERE, callee().await?, manner).await?;
     let at = proxy.address();
     let message = of(Some(3));
     let mut asked = std::pin::pin!(call(at, "Call", &message));
-    let carried_out = crate::wait::until("the response to be lost", SOON, || async {
+    let carried_out = crate::wait::until("the response to be lost", TIMEOUT, || async {
         ensure!(proxy.met() == 1, "{}", proxy.met());
         Ok(())
     });

@@ -16,7 +16,7 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
-use super::moving::{Move, NODES, Ring, SOON, planner, story};
+use super::moving::{Move, NODES, Ring, TIMEOUT, planner, story};
 use super::stage::{Armed, Stop};
 
 /// The node that a test kills.
@@ -36,13 +36,13 @@ use Victim::{Leader, Planner, Source, Target};
 
 /// One kill: its barrier, its victim, and the seed for the remaining choices.
 #[derive(Clone, Copy, Debug)]
-struct Death {
+struct Crash {
     barrier: Barrier,
     victim: Victim,
     seed: u64,
 }
 
-impl Death {
+impl Crash {
     fn of(barrier: Barrier, victim: Victim) -> Result<Self> {
         let chosen = match std::env::var("FANFARE_SEED") {
             Ok(text) => text.parse().context("FANFARE_SEED is not a number")?,
@@ -78,27 +78,27 @@ impl Death {
 
     /// Returns true if the move completes while the victim is down. A move waits for a replica that
     /// has not caught up.
-    fn ends_without_it(self) -> bool {
+    fn completes_without_victim(self) -> bool {
         self.victim != Target || self.barrier >= Barrier::VotersChanged
     }
 }
 
 /// Moves one replica and kills the victim at its barrier. Verifies that the move continues without
 /// the victim or restarts with it, restarts the victim, and waits for full recovery.
-async fn kill(ring: &mut Ring<'_>, death: Death) -> Result<()> {
+async fn kill(ring: &mut Ring<'_>, death: Crash) -> Result<()> {
     let begun = Instant::now();
     let mut rng = StdRng::seed_from_u64(death.seed);
     loop {
         let of = ring.draw(&mut rng).await?;
         let leader = death.leader(of, &mut rng);
-        let told = format!("{death:?}, n{} leads it, {of:?}", leader + 1);
+        let description = format!("{death:?}, n{} leads it, {of:?}", leader + 1);
         let lived = live(ring, death, of, leader).await;
-        let Some(stop) = lived.with_context(|| told.clone())? else {
+        let Some(stop) = lived.with_context(|| description.clone())? else {
             // An election changed the leader, so the move skipped the barrier.
             continue;
         };
         let (by, victim, took) = (stop.node + 1, death.place(of) + 1, begun.elapsed());
-        let line = format!("{took:>8.1?}  n{by} stopped, n{victim} killed: {told}");
+        let line = format!("{took:>8.1?}  n{by} stopped, n{victim} killed: {description}");
         // The table is optional, so a closed stderr is ignored.
         drop(writeln!(std::io::stderr(), "{line}"));
         return Ok(());
@@ -106,7 +106,7 @@ async fn kill(ring: &mut Ring<'_>, death: Death) -> Result<()> {
 }
 
 /// Runs one attempt with this move. Returns `None` if no node reached the barrier.
-async fn live(ring: &mut Ring<'_>, death: Death, of: Move, leader: usize) -> Result<Option<Stop>> {
+async fn live(ring: &mut Ring<'_>, death: Crash, of: Move, leader: usize) -> Result<Option<Stop>> {
     ring.cluster.transfer(of.shard.0, leader).await?;
     ring.stage.release_until(Some(Armed {
         barrier: death.barrier,
@@ -118,12 +118,12 @@ async fn live(ring: &mut Ring<'_>, death: Death, of: Move, leader: usize) -> Res
         return Ok(None);
     };
     let victim = death.place(of);
-    let told = format!("n{} at {:?}", victim + 1, death.barrier);
-    ring.traffic.fault("kill", &told);
+    let description = format!("n{} at {:?}", victim + 1, death.barrier);
+    ring.traffic.fault("kill", &description);
     ring.cluster.kill(victim).await?;
     ring.stage.release_until(None);
-    ring.traffic.acks(10, SOON).await?;
-    if death.ends_without_it() {
+    ring.traffic.acks(10, TIMEOUT).await?;
+    if death.completes_without_victim() {
         let alive: Vec<usize> = (0..NODES).filter(|at| *at != victim).collect();
         let seen_by = planner(ring.cluster, &alive).await?;
         ring.done(of, seen_by).await?;
@@ -136,7 +136,7 @@ async fn live(ring: &mut Ring<'_>, death: Death, of: Move, leader: usize) -> Res
 
 /// Kills each victim at the barrier, one per move. By default only one of them is killed.
 fn row(barrier: Barrier, victims: &[Victim]) -> Result<()> {
-    let turn = Death::of(barrier, Source)?.seed / 10;
+    let turn = Crash::of(barrier, Source)?.seed / 10;
     let turn = usize::try_from(turn)? % victims.len();
     let victims = match std::env::var("FANFARE_DEATHS") {
         Ok(all) if all == "all" => victims,
@@ -144,7 +144,7 @@ fn row(barrier: Barrier, victims: &[Victim]) -> Result<()> {
     };
     story(async |ring| {
         for victim in victims {
-            kill(ring, Death::of(barrier, *victim)?).await?;
+            kill(ring, Crash::of(barrier, *victim)?).await?;
         }
         Ok(())
     })

@@ -15,7 +15,7 @@ use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn full() -> Option<Space> {
     Some(Space {
@@ -63,12 +63,12 @@ fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_sp
     story(async |cluster, faults| {
         let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
         let traffic = Traffic::start(&plan(), &nodes).await?;
-        traffic.acks(100, SOON).await?;
+        traffic.acks(100, TIMEOUT).await?;
         let leader = cluster.leader_of("load.0").await?;
         traffic.fault("full disk", "leader");
         faults[leader].set_space(full());
         cluster.new_leader_of("load.0", leader).await?;
-        until("the node to be reported as full", SOON, || async {
+        until("the node to be reported as full", TIMEOUT, || async {
             let count = full_nodes(cluster).await?;
             ensure!(count == 1, "{count} are full");
             let ready = http::get(cluster.ops(leader), "/readyz").await?;
@@ -77,23 +77,23 @@ fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_sp
         })
         .await?;
         // The other nodes keep accepting messages.
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
         faults[leader].set_space(None);
-        until("free space again", SOON, || async {
+        until("free space again", TIMEOUT, || async {
             let ready = http::get(cluster.ops(leader), "/readyz").await?;
             ensure!(ready.status.is_success(), "{}", ready.text());
             Ok(())
         })
         .await?;
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
         let (outcome, _) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");
         Ok(())
     })
 }
 
-async fn refused_for_certain(cluster: &Cluster, at: usize) -> Result<()> {
-    until("a definite refusal", SOON, || async {
+async fn wait_for_definite_refusal(cluster: &Cluster, at: usize) -> Result<()> {
+    until("a definite refusal", TIMEOUT, || async {
         let answer = publish(cluster, at, "news").await?;
         let (status, text) = (answer.status, answer.text());
         let full = status.as_u16() == 507 && text.contains("storage_full");
@@ -110,27 +110,27 @@ fn with_three_full_disks_every_publish_fails_definitely_until_space_is_freed() -
         for disk in faults {
             disk.set_space(full());
         }
-        until("all to be full", SOON, || async {
+        until("all to be full", TIMEOUT, || async {
             let count = full_nodes(cluster).await?;
             ensure!(count == 3, "{count} are full");
             Ok(())
         })
         .await?;
         for at in 0..3 {
-            refused_for_certain(cluster, at).await?;
+            wait_for_definite_refusal(cluster, at).await?;
         }
         // Existing messages are readable and none was added. A newly elected leader also serves.
         cluster.head(1, "news", 5).await?;
         let leader = cluster.leader_of("news").await?;
         cluster.kill(leader).await?;
         let successor = cluster.new_leader_of("news", leader).await?;
-        refused_for_certain(cluster, successor).await?;
+        wait_for_definite_refusal(cluster, successor).await?;
         cluster.head(successor, "news", 5).await?;
         cluster.start_node(leader).await?;
         for disk in faults {
             disk.set_space(None);
         }
-        until("publishing to recover", SOON, || async {
+        until("publishing to recover", TIMEOUT, || async {
             let answer = publish(cluster, 2, "news").await?;
             ensure!(answer.status.is_success(), "{}", answer.text());
             Ok(())
@@ -154,7 +154,7 @@ fn segments(data: &Path) -> Result<Vec<PathBuf>> {
 
 /// Corrupts two bytes in the first occurrence of `text` in a segment. A single flipped bit would be
 /// corrected automatically.
-fn spoil(data: &Path, text: &str) -> Result<()> {
+fn corrupt_log(data: &Path, text: &str) -> Result<()> {
     for path in segments(data)? {
         let bytes = fs::read(&path)?;
         let found = bytes.windows(text.len()).position(|w| w == text.as_bytes());
@@ -201,14 +201,14 @@ fn corruption_loses_one_replica_which_is_rebuilt_under_a_new_id() -> Result<()> 
         let old = replica_of(&before, shard, node)?;
         // The victim is killed, because a graceful stop might replace these entries with a
         // snapshot.
-        until("the victim to have the messages", SOON, || async {
-            are_there(&cluster.data(victim), body)
+        until("the victim to have the messages", TIMEOUT, || async {
+            log_contains(&cluster.data(victim), body)
         })
         .await?;
         cluster.kill(victim).await?;
-        spoil(&cluster.data(victim), body)?;
+        corrupt_log(&cluster.data(victim), body)?;
         cluster.start_node(victim).await?;
-        until("a successor that has caught up", SOON, || async {
+        until("a successor that has caught up", TIMEOUT, || async {
             let view = cluster.view().await?;
             let new = replica_of(&view, shard, node)?;
             ensure!(new > old, "still replica {old}");
@@ -240,7 +240,7 @@ fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
         // One node is down and misses the following messages.
         cluster.kill(2).await?;
         for _ in 0..3 {
-            until("a majority of two", SOON, || async {
+            until("a majority of two", TIMEOUT, || async {
                 let path = "/v1/publish?topic=rot";
                 let answer = http::post(&cluster.node(0).edge, path, "text/plain", body).await?;
                 ensure!(answer.status.is_success(), "{}", answer.text());
@@ -258,15 +258,15 @@ fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
         let before = cluster.view().await?;
         let node = node_named(&before, 0)?;
         let old = replica_of(&before, shard, node)?;
-        spoil(&cluster.data(0), body)?;
-        until("a handover to the first", SOON, || async {
+        corrupt_log(&cluster.data(0), body)?;
+        until("a handover to the first", TIMEOUT, || async {
             let begun = cluster.begin_transfer(shard, 0).await?;
             ensure!(begun, "it cannot take over yet");
             Ok(())
         })
         .await?;
         cluster.start_node(2).await?;
-        until("the one that comes back to catch up", SOON, || async {
+        until("the one that comes back to catch up", TIMEOUT, || async {
             let view = cluster.view().await?;
             let row = &view.shards[usize::try_from(shard)?];
             let all = row.replicas.iter().all(|r| r.behind == Some(0));
@@ -283,7 +283,7 @@ fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
     })
 }
 
-fn are_there(data: &Path, text: &str) -> Result<()> {
+fn log_contains(data: &Path, text: &str) -> Result<()> {
     for path in segments(data)? {
         let bytes = fs::read(&path)?;
         // Expect all three, followed by the marker of a later buffer.

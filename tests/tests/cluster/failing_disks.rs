@@ -11,7 +11,7 @@ use fanfare_tests::load::{Plan, Traffic};
 use fanfare_tests::process::Processes;
 use fanfare_tests::wire::session::Node;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Builds the preload library in `dir`. Returns `None` if it cannot be built here.
 fn shim(dir: &Path) -> Result<Option<PathBuf>> {
@@ -51,24 +51,24 @@ fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()>
         let mut plan = Plan::story();
         (plan.rate, plan.topics, plan.subscribers, plan.streams) = (100, 12, 12, 3);
         let traffic = Traffic::start(&plan, &nodes).await?;
-        traffic.acks(100, SOON).await?;
+        traffic.acks(100, TIMEOUT).await?;
         let node = &mut cluster.nodes[0];
         traffic.fault("fsync fails", &node.name);
         std::fs::write(&fails, "")?;
-        let code = node.exited(SOON).await?;
+        let code = node.exited(TIMEOUT).await?;
         ensure!(code.is_some_and(|code| code != 0), "exit code {code:?}");
-        let told = node.tail();
-        ensure!(told.contains("the node stops"), "{told}");
-        ensure!(told.contains("fanfare cluster replace"), "{told}");
-        traffic.acks(100, SOON).await?;
+        let log_tail = node.tail();
+        ensure!(log_tail.contains("the node stops"), "{log_tail}");
+        ensure!(log_tail.contains("fanfare cluster replace"), "{log_tail}");
+        traffic.acks(100, TIMEOUT).await?;
         // While syncs fail, the node exits again with the same error.
         node.start()?;
-        let again = node.exited(SOON).await?;
+        let again = node.exited(TIMEOUT).await?;
         ensure!(again.is_some_and(|code| code != 0), "exit code {again:?}");
         std::fs::remove_file(&fails)?;
         node.start()?;
         node.ready().await?;
-        traffic.acks(100, SOON).await?;
+        traffic.acks(100, TIMEOUT).await?;
         let (outcome, _) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");
         Ok(())

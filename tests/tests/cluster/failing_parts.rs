@@ -19,11 +19,11 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The timeout for a message. A node that is about to exit may never respond.
-const HEARD: Duration = Duration::from_secs(10);
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a part to run again. Some run only once.
-const SEEN_AGAIN: Duration = Duration::from_secs(1);
+const RERUN_TIMEOUT: Duration = Duration::from_secs(1);
 const SHARDS: u32 = 2;
 
 /// The source location where a part is spawned, or that of its fail point.
@@ -31,12 +31,12 @@ type Part = (&'static str, u32);
 
 /// Fails the targeted part the next time that it runs.
 #[derive(Default)]
-struct Sniper {
+struct FailureInjector {
     seen: Mutex<BTreeSet<Part>>,
     aimed: watch::Sender<Option<Part>>,
 }
 
-impl Sniper {
+impl FailureInjector {
     fn trials(self: &Arc<Self>) -> FailPoints {
         let sniper = Arc::clone(self);
         FailPoints::new(move |at| {
@@ -61,7 +61,7 @@ impl Sniper {
         let mut aimed = self.aimed.subscribe();
         self.aimed.send_replace(Some(part));
         let hit = aimed.wait_for(Option::is_none);
-        match tokio::time::timeout(SEEN_AGAIN, hit).await {
+        match tokio::time::timeout(RERUN_TIMEOUT, hit).await {
             Ok(hit) => hit.map(|_| true).context("no failure is armed"),
             Err(_) => Ok(self.aimed.send_replace(None).is_none()),
         }
@@ -84,16 +84,16 @@ fn topics() -> Vec<String> {
 /// Verifies that every shard accepts a message through each node and that a subscriber there
 /// receives it. Meanwhile it restarts exited nodes as an init system would, since a node may exit
 /// shortly after the cause. Returns their exit reasons.
-async fn all_is_well(cluster: &Cluster) -> Result<Vec<String>> {
+async fn verify_all_shards(cluster: &Cluster) -> Result<Vec<String>> {
     let (topics, reasons) = (topics(), Mutex::new(Vec::new()));
     let is_well = || async {
-        let ended = start_what_has_ended(cluster).await?;
+        let ended = restart_exited_nodes(cluster).await?;
         let all = || reasons.lock();
         all().extend(ended);
         let ways = (0..3).flat_map(|at| topics.iter().map(move |topic| (at, topic)));
         try_join_all(ways.map(|(at, topic)| is_well(cluster, at, topic))).await
     };
-    wait::until("every shard to be healthy", SOON, is_well).await?;
+    wait::until("every shard to be healthy", TIMEOUT, is_well).await?;
     Ok(reasons.into_inner())
 }
 
@@ -113,12 +113,12 @@ async fn is_well(cluster: &Cluster, at: usize, topic: &str) -> Result<()> {
         }
     };
     let way = || format!("{topic} through n{}", at + 1);
-    let heard = wait::soon("a message that is heard", HEARD, said).await;
+    let heard = wait::within("a message that is heard", MESSAGE_TIMEOUT, said).await;
     heard.flatten().with_context(way)
 }
 
 /// Restarts the nodes that have exited and returns their exit reasons.
-async fn start_what_has_ended(cluster: &Cluster) -> Result<Vec<String>> {
+async fn restart_exited_nodes(cluster: &Cluster) -> Result<Vec<String>> {
     let mut reasons = Vec::new();
     while let Some(why) = cluster.inner().ended() {
         let name = why.split(' ').next().unwrap_or_default();
@@ -132,21 +132,21 @@ async fn start_what_has_ended(cluster: &Cluster) -> Result<Vec<String>> {
 
 #[test]
 fn every_shard_survives_the_failure_of_any_node_component() -> Result<()> {
-    let sniper = Arc::new(Sniper::default());
+    let sniper = Arc::new(FailureInjector::default());
     let setup = Setup {
         shards: SHARDS,
         trials: (0..3).map(|_| sniper.trials()).collect(),
         ..Setup::of(3)
     };
     Cluster::run_with(setup, async |cluster| {
-        all_is_well(cluster).await?;
+        verify_all_shards(cluster).await?;
         let (mut tried, mut hits) = (BTreeSet::new(), 0);
         loop {
             let next = sniper.seen().difference(&tried).next().copied();
             let Some(part) = next else { break };
             tried.insert(part);
             // Generate traffic, so that the part has a reason to run.
-            let (hit, busy) = tokio::join!(sniper.hits(part), all_is_well(cluster));
+            let (hit, busy) = tokio::join!(sniper.hits(part), verify_all_shards(cluster));
             let named = || format!("when {part:?} was to fail");
             let mut reasons = busy.with_context(named)?;
             if !hit? {
@@ -154,7 +154,7 @@ fn every_shard_survives_the_failure_of_any_node_component() -> Result<()> {
             }
             hits += 1;
             let named = || format!("after {part:?} had failed ({reasons:?})");
-            let later = all_is_well(cluster).await.with_context(named)?;
+            let later = verify_all_shards(cluster).await.with_context(named)?;
             reasons.extend(later);
             for why in &reasons {
                 ensure!(why.contains("a component of the node failed"), "{why}");

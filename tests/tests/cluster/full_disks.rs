@@ -11,7 +11,7 @@ use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const SHARDS: u32 = 2;
 const TOPIC: &str = "news";
 
@@ -40,7 +40,7 @@ async fn fill(cluster: &Cluster, disks: &[&Faults], full: bool, count: usize) ->
             total: 1 << 40,
         }));
     }
-    until("the state of the disks to be reported", SOON, || async {
+    until("the state of the disks to be reported", TIMEOUT, || async {
         let view = cluster.view().await?;
         let known = view.nodes.iter().filter(|node| node.full).count();
         ensure!(known == count, "{known} are full");
@@ -78,7 +78,7 @@ fn has(data: &Path, text: &str) -> Result<bool> {
 
 /// Publishes through a node; what is acked is on two disks by then.
 async fn acked(cluster: &Cluster, at: usize, body: &str) -> Result<()> {
-    until("an ack", SOON, || async {
+    until("an ack", TIMEOUT, || async {
         let answer = publish(cluster, at, body).await?;
         ensure!(answer.status.is_success(), "{body}: {}", answer.text());
         Ok(())
@@ -94,7 +94,7 @@ async fn acked(cluster: &Cluster, at: usize, body: &str) -> Result<()> {
 
 /// Verifies that a node returns exactly these messages, in order.
 async fn reads(cluster: &Cluster, at: usize, wanted: &[String]) -> Result<()> {
-    until("all that was acked to be read", SOON, || async {
+    until("all that was acked to be read", TIMEOUT, || async {
         let path = format!("/v1/poll?topic={TOPIC}&from=earliest&limit=100");
         let text = http::get(&cluster.node(at).edge, &path).await?.text();
         let mut rest = text.as_str();
@@ -141,7 +141,7 @@ fn a_follower_with_a_full_disk_is_bypassed_and_catches_up_with_free_space() -> R
             "a full disk accepted {missing}"
         );
         fill(cluster, &[&faults[2]], false, 0).await?;
-        until("the follower to catch up", SOON, || async {
+        until("the follower to catch up", TIMEOUT, || async {
             for body in &all {
                 ensure!(has(&cluster.data(2), body)?, "it lacks {body}");
             }
@@ -164,7 +164,7 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> R
         }
         let followers = [&faults[1], &faults[2]];
         fill(cluster, &followers, true, 2).await?;
-        until("definite refusals at every node", SOON, || async {
+        until("definite refusals at every node", TIMEOUT, || async {
             for at in 0..3 {
                 let plain = publish(cluster, at, "unsure").await?;
                 let keyed = publish_keyed(cluster, at, "unsure-keyed").await?;
@@ -193,7 +193,7 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> R
         // Existing messages are still readable.
         reads(cluster, 0, &all).await?;
         fill(cluster, &followers, false, 0).await?;
-        until("publishing to heal", SOON, || async {
+        until("publishing to heal", TIMEOUT, || async {
             let answer = publish(cluster, 1, "healed").await?;
             ensure!(answer.status.is_success(), "{}", answer.text());
             Ok(())

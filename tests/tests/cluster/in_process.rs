@@ -7,7 +7,7 @@ use fanfare_server::dev::Act;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::load::{Plan, Traffic};
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn plan() -> Plan {
     let mut plan = Plan::story();
@@ -23,9 +23,9 @@ fn story(hurt: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<()>
     Cluster::run(3, async |cluster| {
         let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
         let traffic = Traffic::start(&plan(), &nodes).await?;
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
         hurt(cluster, &traffic).await?;
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
         let (outcome, _) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");
         ensure!(
@@ -42,7 +42,7 @@ fn a_killed_leader_loses_nothing_and_catches_up() -> Result<()> {
         let leader = cluster.leader_of("load.0").await?;
         traffic.fault("kill", "leader");
         cluster.kill(leader).await?;
-        traffic.acks(300, SOON).await?;
+        traffic.acks(300, TIMEOUT).await?;
         cluster.start_node(leader).await
     })
 }
@@ -53,7 +53,7 @@ fn a_killed_follower_is_not_noticed_and_catches_up() -> Result<()> {
         let follower = (cluster.leader_of("load.0").await? + 1) % 3;
         traffic.fault("kill", "follower");
         cluster.kill(follower).await?;
-        traffic.acks(300, SOON).await?;
+        traffic.acks(300, TIMEOUT).await?;
         cluster.start_node(follower).await
     })
 }
@@ -79,7 +79,7 @@ fn a_paused_and_resumed_leader_sends_no_false_ack() -> Result<()> {
         let leader = cluster.leader_of("load.0").await?;
         traffic.fault("pause", "leader");
         cluster.act(leader, Act::Pause).await?;
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
         cluster.act(leader, Act::Resume).await
     })
 }
@@ -90,7 +90,7 @@ fn a_leader_that_drains_hands_over() -> Result<()> {
         let leader = cluster.leader_of("load.0").await?;
         traffic.fault("stop", "leader");
         cluster.act(leader, Act::Stop).await?;
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
         cluster.start_node(leader).await
     })
 }

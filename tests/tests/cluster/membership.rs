@@ -13,7 +13,7 @@ use fanfare_tests::wait;
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn plan() -> Plan {
     let mut plan = Plan::story();
@@ -30,7 +30,7 @@ pub fn setup(shards: u32) -> Setup {
         spare: 1,
         shards,
         times: Some(Times {
-            calm: Duration::from_secs(1),
+            stable_period: Duration::from_secs(1),
             round: Duration::from_millis(200),
             ..Times::default()
         }),
@@ -52,7 +52,7 @@ pub fn holds(shard: &pb::Shard, node: u64) -> bool {
 /// Retries a removal until it is accepted. It is rejected during an election, which might need the
 /// node.
 async fn removed(cluster: &Cluster, at: usize, change: &pb::RemoveNodeRequest) -> Result<()> {
-    wait::until("the removal to be accepted", SOON, || async {
+    wait::until("the removal to be accepted", TIMEOUT, || async {
         let mut admin = admin(cluster, at).await?;
         admin.remove_node(change.clone()).await?;
         Ok::<_, anyhow::Error>(())
@@ -76,7 +76,7 @@ pub async fn until(
     what: &str,
     like: impl Fn(&pb::ClusterView) -> Result<()>,
 ) -> Result<pb::ClusterView> {
-    wait::until(what, SOON, || async {
+    wait::until(what, TIMEOUT, || async {
         let mut admin = admin(cluster, at).await?;
         let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();
         like(&view)?;
@@ -119,7 +119,7 @@ fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
     Cluster::run_with(setup(4), async |cluster| {
         let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
         let traffic = Traffic::start(&plan(), &nodes).await?;
-        traffic.acks(100, SOON).await?;
+        traffic.acks(100, TIMEOUT).await?;
         ensure!(
             stored(&cluster.data(0))?.len() == 4,
             "a founder has a replica of each shard"
@@ -130,7 +130,7 @@ fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
         traffic.endpoints().open(cluster.node(3).clone());
         let view = settled(cluster, 0, "n4").await?;
         let first = id(&view, "n1")?;
-        traffic.acks(50, SOON).await?;
+        traffic.acks(50, TIMEOUT).await?;
 
         traffic.fault("drain", "n1");
         traffic.endpoints().close(cluster.node(0));
@@ -145,7 +145,7 @@ fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
             Ok(())
         })
         .await?;
-        traffic.acks(50, SOON).await?;
+        traffic.acks(50, TIMEOUT).await?;
 
         traffic.fault("remove", "n1");
         let remove = pb::RemoveNodeRequest {
@@ -162,7 +162,7 @@ fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
         .await?;
         ensure!(!view.shards.iter().any(|s| holds(s, first)), "{view:?}");
         settled(cluster, 1, "n4").await?;
-        wait::until("the files to be gone", SOON, || async {
+        wait::until("the files to be gone", TIMEOUT, || async {
             let left = stored(&cluster.data(0))?;
             ensure!(left.is_empty(), "{left:?}");
             Ok(())
@@ -172,7 +172,7 @@ fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
         let why = again.err().context("a node was removed twice")?;
         ensure!(why.message().contains("already removed"), "{why:?}");
 
-        traffic.acks(100, SOON).await?;
+        traffic.acks(100, TIMEOUT).await?;
         let (outcome, _) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");
         ensure!(

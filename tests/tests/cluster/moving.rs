@@ -14,9 +14,9 @@ use fanfare_tests::wait;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
-use super::stage::{Stage, Stop};
+use super::stage::{BarrierControl, Stop};
 
-pub const SOON: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 pub const NODES: usize = 4;
 /// Six shards put 18 replicas on four nodes: two have five and two have four. A move from a fuller
 /// node to an emptier one keeps that balance, so the metadata leader does not rebalance.
@@ -37,14 +37,14 @@ pub struct Move {
 /// A cluster under load whose replicas move, and every replica id that it has assigned.
 pub struct Ring<'a> {
     pub cluster: &'a Cluster,
-    pub stage: &'a Stage,
+    pub stage: &'a BarrierControl,
     pub traffic: &'a Traffic,
     given: BTreeMap<ReplicaId, (ShardId, NodeId)>,
     /// The last id assigned before the current move.
     newest: ReplicaId,
 }
 
-/// Runs a test with four nodes under load and a `Stage`, then verifies the contract.
+/// Runs a test with four nodes under load and a `BarrierControl`, then verifies the contract.
 pub fn story(tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()>) -> Result<()> {
     let setup = Setup {
         shards: SHARDS,
@@ -55,7 +55,7 @@ pub fn story(tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()>) -> Result<()> 
 
 /// Like `story`, with a custom configuration.
 pub fn story_of(setup: Setup, tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()>) -> Result<()> {
-    let stage = Arc::new(Stage::default());
+    let stage = Arc::new(BarrierControl::default());
     let setup = Setup {
         barriers: stage.barriers(NODES),
         ..setup
@@ -65,7 +65,7 @@ pub fn story_of(setup: Setup, tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()
     Cluster::run_with(setup, async |cluster| {
         let nodes: Vec<_> = (0..NODES).map(|at| cluster.node(at).clone()).collect();
         let traffic = Traffic::start(&plan, &nodes).await?;
-        traffic.acks(20, SOON).await?;
+        traffic.acks(20, TIMEOUT).await?;
         let mut ring = Ring {
             cluster,
             stage: &stage,
@@ -75,7 +75,7 @@ pub fn story_of(setup: Setup, tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()
         };
         tell(&mut ring).await?;
         stage.release_until(None);
-        traffic.acks(20, SOON).await?;
+        traffic.acks(20, TIMEOUT).await?;
         let (outcome, _) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");
         ensure!(outcome.report.gaps == 0, "{outcome}");
@@ -103,7 +103,7 @@ pub fn view(cluster: &Cluster, at: usize) -> Result<Arc<View>> {
 
 /// Returns the metadata leader once all of these nodes agree on it.
 pub async fn planner(cluster: &Cluster, of: &[usize]) -> Result<usize> {
-    wait::until("a metadata leader that all nodes know", SOON, || async {
+    wait::until("a metadata leader that all nodes know", TIMEOUT, || async {
         let view = view(cluster, of[0])?;
         let leader = cluster.inner().metadata_leader(of[0])?;
         for at in of {
@@ -130,9 +130,11 @@ impl Ring<'_> {
             let nodes = (0..NODES).filter(|at| *at != planner && held[*at] == count);
             nodes.collect()
         };
-        let most = SHARDS as usize * 3 / NODES + 1;
-        let source = *of(most).choose(rng).context("no node has more")?;
-        let target = *of(most - 1).choose(rng).context("no node has less")?;
+        let max_replicas = SHARDS as usize * 3 / NODES + 1;
+        let source = *of(max_replicas).choose(rng).context("no node has more")?;
+        let target = *of(max_replicas - 1)
+            .choose(rng)
+            .context("no node has less")?;
         let (from, to) = (node_at(&view, source)?, node_at(&view, target)?);
         let movable = view.shards.iter();
         let movable = movable.filter(|row| row.on(from).is_some() && row.on(to).is_none());
@@ -153,7 +155,7 @@ impl Ring<'_> {
         let before = view(self.cluster, of.planner)?;
         self.note(&before)?;
         self.newest = ReplicaId(before.next_replica - 1);
-        wait::until("the placement", SOON, || async {
+        wait::until("the placement", TIMEOUT, || async {
             let view = view(self.cluster, of.planner)?;
             let (from, to) = (node_at(&view, of.source)?, node_at(&view, of.target)?);
             let row = view.shard(of.shard).context("no such shard")?;
@@ -197,7 +199,7 @@ impl Ring<'_> {
     /// id, and the source has none.
     pub async fn done(&mut self, of: Move, seen_by: usize) -> Result<()> {
         let newest = self.newest;
-        let found = wait::until("the move to be done", SOON, || async {
+        let found = wait::until("the move to be done", TIMEOUT, || async {
             let view = view(self.cluster, seen_by)?;
             let row = view.shard(of.shard).context("no such shard")?;
             let new = row.on(node_at(&view, of.target)?);
@@ -214,7 +216,7 @@ impl Ring<'_> {
     /// Waits until a node pauses at the armed barrier. Returns `None` if the move completed without
     /// that, which can happen after an unexpected leader change.
     pub async fn stopped(&self, of: Move) -> Result<Option<Stop>> {
-        wait::until("a node to reach the barrier", SOON, || async {
+        wait::until("a node to reach the barrier", TIMEOUT, || async {
             if let Some(stop) = self.stage.now() {
                 return Ok(Some(stop));
             }
@@ -239,7 +241,7 @@ impl Ring<'_> {
     /// replicas on three nodes, none is leaving or lagging, and each disk has exactly the replicas
     /// in the view.
     pub async fn calm(&mut self) -> Result<()> {
-        let found = wait::until("calm", SOON, || async {
+        let found = wait::until("calm", TIMEOUT, || async {
             let found = view(self.cluster, 0)?;
             for at in 1..NODES {
                 let told = view(self.cluster, at)?.version;

@@ -8,11 +8,11 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_core::name::TopicName;
 use fanfare_tests::load::{Plan, Traffic};
 use fanfare_tests::peer_proxy::partition::Network;
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::{Begin, Node, Session, Transport};
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const SHARDS: u32 = 4;
 
 fn shard_of(topic: &str) -> Result<u32> {
@@ -27,7 +27,7 @@ async fn a_leader_that_is_cut_off_under_load_loses_nothing() -> Result<()> {
     (plan.rate, plan.topics, plan.subscribers, plan.streams) = (100, 8, 18, 3);
     let nodes: Vec<Node> = cluster.nodes.iter().map(|n| n.node.clone()).collect();
     let traffic = Traffic::start(&plan, &nodes).await?;
-    traffic.acks(100, SOON).await?;
+    traffic.acks(100, TIMEOUT).await?;
 
     let leader = cluster.leader_of(shard_of("load.0")?).await?;
     traffic.fault("partition", "leader");
@@ -36,7 +36,7 @@ async fn a_leader_that_is_cut_off_under_load_loses_nothing() -> Result<()> {
         .events()
         .acked("load.0")
         .context("nothing is acked")?;
-    until("acks of a new leader", SOON, || async {
+    until("acks of a new leader", TIMEOUT, || async {
         let acked = traffic
             .events()
             .acked("load.0")
@@ -48,7 +48,7 @@ async fn a_leader_that_is_cut_off_under_load_loses_nothing() -> Result<()> {
     .await?;
     network.heal();
     cluster.ready().await?;
-    traffic.acks(100, SOON).await?;
+    traffic.acks(100, TIMEOUT).await?;
 
     let (outcome, _) = traffic.finish().await?;
     ensure!(outcome.is_clean() && outcome.report.gaps == 0, "{outcome}");
@@ -68,7 +68,12 @@ async fn a_leader_that_is_cut_off_delivers_nothing_false_and_gives_no_stale_head
     http::publish(&minority.edge, "news", "before").await?;
     let earliest = Begin::From("earliest".to_owned());
     let mut witness = Session::open(Transport::Sse, minority, &["news"], &earliest).await?;
-    ensure!(soon("a message", SOON, witness.message()).await??.text() == "before");
+    ensure!(
+        within("a message", TIMEOUT, witness.message())
+            .await??
+            .text()
+            == "before"
+    );
 
     // The leader appends the first messages to its log, and refuses later ones once it misses its majority.
     network.isolate(leader, &cluster.nodes[leader])?;
@@ -84,7 +89,7 @@ async fn a_leader_that_is_cut_off_delivers_nothing_false_and_gives_no_stale_head
         }
     }
     let publish = |text| {
-        until("an ack", SOON, move || {
+        until("an ack", TIMEOUT, move || {
             http::publish(&majority.edge, "news", text)
         })
     };
@@ -96,11 +101,16 @@ async fn a_leader_that_is_cut_off_delivers_nothing_false_and_gives_no_stale_head
     cluster.ready().await?;
     publish("after").await?;
     let mut reader = Session::open(Transport::Sse, majority, &["news"], &earliest).await?;
-    ensure!(soon("a message", SOON, reader.message()).await??.text() == "before");
+    ensure!(
+        within("a message", TIMEOUT, reader.message())
+            .await??
+            .text()
+            == "before"
+    );
     let mut texts = Vec::new();
     while texts.last().is_none_or(|text| text != "after") {
-        let committed = soon("a message", SOON, reader.message()).await??;
-        let delivered = soon("a message", SOON, witness.message()).await??;
+        let committed = within("a message", TIMEOUT, reader.message()).await??;
+        let delivered = within("a message", TIMEOUT, witness.message()).await??;
         ensure!(delivered == committed, "{delivered:?}, not {committed:?}");
         texts.push(committed.text());
     }

@@ -13,7 +13,7 @@ use fanfare_tests::load::{Plan, Traffic};
 use fanfare_tests::wait;
 use futures_util::future::join_all;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn plan() -> Plan {
     let mut plan = Plan::story();
@@ -27,18 +27,20 @@ fn plan() -> Plan {
 /// Runs load while the test operates on the cluster; all nodes must be running at the end. Verifies
 /// the contract, that each topic keeps its epoch, and that no edge gave up on a draft.
 fn story(operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<()> {
-    no_edge_gave_up(&judged(operate)?)
+    no_edge_gave_up(&story_with_fault(operate)?)
 }
 
 /// Like `story`, for tests with a fault that may leave an edge without a response.
-fn judged(operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<Vec<Line>> {
+fn story_with_fault(
+    operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>,
+) -> Result<Vec<Line>> {
     let mut seen = Vec::new();
     Cluster::run(3, async |cluster| {
         let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
         let traffic = Traffic::start(&plan(), &nodes).await?;
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
         operate(cluster, &traffic).await?;
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
         let (outcome, lines) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");
         ensure!(
@@ -105,7 +107,7 @@ fn every_shard_is_handed_over_to_each_node_and_back() -> Result<()> {
                 traffic.fault("transfer", &format!("shard {shard} to node {to}"));
                 cluster.transfer(shard, to).await?;
             }
-            traffic.acks(40, SOON).await?;
+            traffic.acks(40, TIMEOUT).await?;
         }
         Ok(())
     })
@@ -117,9 +119,9 @@ fn a_rolling_restart_loses_nothing() -> Result<()> {
         for at in 0..3 {
             traffic.fault("stop", &format!("node {at}"));
             cluster.act(at, Act::Stop).await?;
-            traffic.acks(60, SOON).await?;
+            traffic.acks(60, TIMEOUT).await?;
             cluster.start_node(at).await?;
-            traffic.acks(60, SOON).await?;
+            traffic.acks(60, TIMEOUT).await?;
         }
         Ok(())
     })
@@ -128,7 +130,7 @@ fn a_rolling_restart_loses_nothing() -> Result<()> {
 #[test]
 fn nodes_that_stop_together_wait_for_no_successor_and_come_back() -> Result<()> {
     // A leader without a successor may leave an edge without a response; the publisher retries.
-    judged(async |cluster, traffic| {
+    story_with_fault(async |cluster, traffic| {
         traffic.fault("stop", "all");
         let stops = (0..3).map(|at| cluster.act(at, Act::Stop));
         for stopped in join_all(stops).await {
@@ -145,7 +147,7 @@ fn nodes_that_stop_together_wait_for_no_successor_and_come_back() -> Result<()> 
 
 #[test]
 fn a_successor_that_is_killed_as_it_takes_over_leaves_the_shard_to_another() -> Result<()> {
-    judged(async |cluster, traffic| {
+    story_with_fault(async |cluster, traffic| {
         let topic = "load.0";
         let shard = cluster.shard_of(topic).await?;
         let old = cluster.leader_of_shard(shard).await?;
@@ -153,7 +155,7 @@ fn a_successor_that_is_killed_as_it_takes_over_leaves_the_shard_to_another() -> 
         traffic.fault("transfer", &format!("shard {shard} to node {successor}"));
         cluster.begin_transfer(shard, successor).await?;
         cluster.kill(successor).await?;
-        traffic.acks(100, SOON).await?;
+        traffic.acks(100, TIMEOUT).await?;
         cluster.new_leader_of(topic, successor).await?;
         cluster.start_node(successor).await
     })
@@ -164,7 +166,7 @@ fn a_successor_that_is_killed_as_it_takes_over_leaves_the_shard_to_another() -> 
 fn leaderships_return_to_their_preferred_nodes_one_by_one_once_the_cluster_is_stable() -> Result<()>
 {
     let times = Times {
-        calm: Duration::from_secs(1),
+        stable_period: Duration::from_secs(1),
         ..Times::default()
     };
     let setup = Setup {
@@ -176,7 +178,7 @@ fn leaderships_return_to_their_preferred_nodes_one_by_one_once_the_cluster_is_st
             cluster.transfer(shard, 0).await?;
         }
         // With four shards, no node is the preferred leader of more than two.
-        wait::until("leaderships on all nodes", SOON, || async {
+        wait::until("leaderships on all nodes", TIMEOUT, || async {
             let mut led = [0; 3];
             for shard in 0..4 {
                 led[cluster.leader_of_shard(shard).await?] += 1;

@@ -6,25 +6,25 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use fanfare_core::position::{Offset, Position};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Begin, Node, Session, Transport};
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const TOPIC: &str = "news";
 
 /// Publishes as a client does, which tries again while the shard has no leader.
 async fn publish(node: &Node) -> Result<Position> {
-    let ack = until("an ack", SOON, || http::publish(&node.edge, TOPIC, "x")).await?;
+    let ack = until("an ack", TIMEOUT, || http::publish(&node.edge, TOPIC, "x")).await?;
     Ok(ack.parse()?)
 }
 
 /// Subscribes, and returns the session with the head of the first response that is not a refusal.
 async fn subscribe(node: &Node, transport: Transport, from: &str) -> Result<(Session, Position)> {
     let begin = Begin::From(from.to_owned());
-    until("a subscription", SOON, || async {
+    until("a subscription", TIMEOUT, || async {
         let mut session = Session::open(transport, node, &[TOPIC], &begin).await?;
         match session.next().await? {
             Some(Seen::Attached(attached)) => Ok((session, attached.head)),
@@ -104,7 +104,7 @@ fn a_gap_ends_right_before_the_oldest_message_that_is_kept() -> Result<()> {
                     // before them. So a gap may end sooner, but nothing is left out without one.
                     let mut at = from;
                     let first = loop {
-                        match soon("an item", SOON, session.next()).await?? {
+                        match within("an item", TIMEOUT, session.next()).await?? {
                             Some(Seen::Message(message)) => break message.position,
                             Some(Seen::Gap(gap)) => {
                                 let missed = gap.to.offset.0.checked_sub(at.offset.0);
@@ -132,7 +132,7 @@ fn no_ack_has_a_lower_epoch_than_a_subscriber_has_seen() -> Result<()> {
         while_leaders_change(cluster, async |nodes| {
             for (at, transport) in immediate_transports().enumerate() {
                 let (reader, publisher) = (nodes[at % nodes.len()], nodes[(at + 1) % nodes.len()]);
-                until("the topic to be deleted", SOON, || async {
+                until("the topic to be deleted", TIMEOUT, || async {
                     if cluster.topic_exists(TOPIC).await? {
                         cluster.delete_topic(TOPIC).await?;
                     }

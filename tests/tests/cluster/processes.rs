@@ -9,8 +9,8 @@ use fanfare_tests::process::Processes;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::session::Node;
 
-const SOON: Duration = Duration::from_secs(120);
-const STORY: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 
 fn plan() -> Plan {
     let mut plan = Plan::story();
@@ -26,7 +26,7 @@ fn block_on(story: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
-    runtime.block_on(async { tokio::time::timeout(STORY, story).await })?
+    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, story).await })?
 }
 
 #[test]
@@ -54,13 +54,13 @@ fn a_suspended_leader_process_sends_no_false_ack_when_it_resumes() -> Result<()>
             ..plan()
         };
         let traffic = Traffic::start(&plan, &nodes).await?;
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
         let sleeper = cluster.nodes.first().context("no node")?;
         traffic.fault("stop", &sleeper.name);
         sleeper.signal("STOP")?;
-        traffic.acks(300, SOON).await?;
+        traffic.acks(300, TIMEOUT).await?;
         sleeper.signal("CONT")?;
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
         let (outcome, _) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");
         Ok(())
@@ -74,7 +74,7 @@ fn sigterm_ends_a_process_cleanly() -> Result<()> {
         let mut cluster = Processes::single(dir.path()).await?;
         let node = &mut cluster.nodes[0];
         node.signal("TERM")?;
-        let code = node.exited(SOON).await?;
+        let code = node.exited(TIMEOUT).await?;
         ensure!(code == Some(0), "exit code {code:?}\n{}", node.tail());
         // Every task must have reacted to the shutdown signal.
         let hung = node.tail().contains("ending tasks");
@@ -101,9 +101,9 @@ fn a_process_that_waits_for_its_peers_stops_on_request() -> Result<()> {
                     .then_some(())
                     .context("not yet")
             };
-            until(so_far, SOON, said).await?;
+            until(so_far, TIMEOUT, said).await?;
             node.signal("TERM")?;
-            let code = node.exited(SOON).await?;
+            let code = node.exited(TIMEOUT).await?;
             ensure!(code == Some(0), "exit code {code:?}\n{}", node.tail());
             let hung = node.tail().contains("took too long");
             ensure!(!hung, "{}", node.tail());
@@ -121,7 +121,7 @@ fn a_wiped_disk_is_refused_with_an_explanation() -> Result<()> {
         node.kill()?;
         std::fs::remove_dir_all(node.data())?;
         node.start()?;
-        let code = node.exited(SOON).await?;
+        let code = node.exited(TIMEOUT).await?;
         ensure!(
             code.is_some_and(|code| code != 0),
             "exit code {code:?}\n{}",

@@ -10,21 +10,21 @@ use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 
-const SOON: Duration = Duration::from_secs(120);
-const STORY: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 
 fn story(told: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
-    runtime.block_on(async { tokio::time::timeout(STORY, told).await })?
+    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, told).await })?
 }
 
 /// Waits until the ops endpoint gives this reason for not being ready, and verifies that the other
 /// endpoints agree.
 async fn not_ready(node: &Process, why: &str) -> Result<()> {
     let told = format!("not ready: {why}");
-    wait::until(why, SOON, || async {
+    wait::until(why, TIMEOUT, || async {
         let answer = http::get(&node.ops, "/readyz").await?;
         let text = answer.text();
         ensure!(answer.status == 503 && text.starts_with(&told), "{text}");
@@ -46,15 +46,15 @@ async fn not_ready(node: &Process, why: &str) -> Result<()> {
     let lives = http::get(&node.ops, "/healthz").await?;
     ensure!(lives.status == 200, "a restart would not help");
     let ops = format!("http://{}", node.ops);
-    let said = fanfare(&["health", "--ops", &ops], &[], SOON).await?;
+    let output = fanfare(&["health", "--ops", &ops], &[], TIMEOUT).await?;
     ensure!(
-        said.code == Some(1) && said.to_string().contains(why),
-        "{said}"
+        output.code == Some(1) && output.to_string().contains(why),
+        "{output}"
     );
     let endpoints = [node.node.grpc.clone()];
-    let said = fanfare(&["cluster", "status"], &endpoints, SOON).await?;
+    let output = fanfare(&["cluster", "status"], &endpoints, TIMEOUT).await?;
     let line = format!("{} is {told}", node.name);
-    ensure!(said.stdout.contains(&line), "{said}");
+    ensure!(output.stdout.contains(&line), "{output}");
     Ok(())
 }
 
@@ -94,7 +94,7 @@ fn a_node_that_is_restarted_takes_no_other_out_of_service() -> Result<()> {
             let node = &mut cluster.nodes[at];
             let restarted = async {
                 node.signal("TERM")?;
-                node.exited(SOON).await?;
+                node.exited(TIMEOUT).await?;
                 node.start()?;
                 node.ready().await
             };

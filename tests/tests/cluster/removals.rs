@@ -14,7 +14,7 @@ use fanfare_tests::wait;
 use fanfare_tests::wire::grpc::pb;
 
 use super::membership::admin;
-use super::moving::{NODES, Ring, SOON, node_at, place_of, planner, story_of, view};
+use super::moving::{NODES, Ring, TIMEOUT, node_at, place_of, planner, story_of, view};
 use super::stage::{Armed, Stop};
 
 /// The node that is removed.
@@ -52,7 +52,7 @@ async fn remove(ring: &Ring<'_>, stay: bool) -> Result<()> {
         stay,
         ..Default::default()
     };
-    wait::until("the removal to be taken up", SOON, || async {
+    wait::until("the removal to be taken up", TIMEOUT, || async {
         let mut admin = admin(ring.cluster, 1).await?;
         admin.remove_node(change.clone()).await?;
         Ok::<_, anyhow::Error>(())
@@ -85,11 +85,11 @@ async fn kill(ring: &Ring<'_>, stop: Stop, victim: Victim, next: Option<Barrier>
         // The metadata leader is the node that reaches these barriers.
         (Planner, _) => stop.node,
     };
-    let told = format!("{victim:?} n{} at {:?}", at + 1, stop.barrier);
-    ring.traffic.fault("kill", &told);
+    let description = format!("{victim:?} n{} at {:?}", at + 1, stop.barrier);
+    ring.traffic.fault("kill", &description);
     ring.cluster.kill(at).await?;
     ring.stage.release_until(next.map(Armed::from));
-    ring.traffic.acks(10, SOON).await?;
+    ring.traffic.acks(10, TIMEOUT).await?;
     ring.cluster.start_node(at).await
 }
 
@@ -105,7 +105,7 @@ async fn each(ring: &Ring<'_>, barrier: Barrier, victims: &[Victim]) -> Result<(
 
 /// Waits until the leaver is removed, as the others see it, and holds nothing any more.
 async fn gone(ring: &Ring<'_>) -> Result<()> {
-    wait::until("the removal", SOON, || async {
+    wait::until("the removal", TIMEOUT, || async {
         for at in 1..NODES {
             let view = view(ring.cluster, at)?;
             let named = view.nodes.values().find(|node| node.name == "n1");
@@ -138,7 +138,7 @@ fn a_removal_survives_a_crash_while_a_placement_is_planned_and_applied() -> Resu
 
 /// Waits until exactly these nodes vote for the metadata.
 async fn voters(ring: &Ring<'_>, wanted: [usize; 3]) -> Result<()> {
-    wait::until("the voters of the metadata", SOON, || async {
+    wait::until("the voters of the metadata", TIMEOUT, || async {
         let all: Vec<usize> = (0..NODES).collect();
         let at = planner(ring.cluster, &all).await?;
         let view = view(ring.cluster, at)?;

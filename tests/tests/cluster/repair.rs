@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
@@ -14,7 +14,7 @@ use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 use tonic::transport::Channel;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const SHARDS: u32 = 4;
 const DURABLE: &str = "orders";
 /// A separate topic for probes, because a message published without a quorum may survive in the
@@ -27,7 +27,7 @@ async fn admin(cluster: &Cluster) -> Result<ClusterAdminClient<Channel>> {
     Ok(ClusterAdminClient::new(channel))
 }
 
-async fn look(cluster: &Cluster, shard: u32) -> Result<pb::RepairResponse> {
+async fn repair_dry_run(cluster: &Cluster, shard: u32) -> Result<pb::RepairResponse> {
     let asked = pb::RepairShardRequest {
         shard,
         ..Default::default()
@@ -49,21 +49,25 @@ async fn repair_all(cluster: &Cluster) -> Result<()> {
         accept_data_loss: true,
         lost: lost(),
     };
-    let told = admin(cluster).await?.repair_metadata(asked).await?;
-    let told = told.into_inner();
-    ensure!(told.done, "{told:?}");
+    let response = admin(cluster).await?.repair_metadata(asked).await?;
+    let response = response.into_inner();
+    ensure!(response.done, "{response:?}");
     for shard in 0..SHARDS {
-        until("the metadata leader to accept a repair", SOON, || async {
-            let asked = pb::RepairShardRequest {
-                shard,
-                accept_data_loss: true,
-                lost: Vec::new(),
-            };
-            let told = admin(cluster).await?.repair_shard(asked).await?;
-            let told = told.into_inner();
-            ensure!(told.done, "{told:?}");
-            Ok(())
-        })
+        until(
+            "the metadata leader to accept a repair",
+            TIMEOUT,
+            || async {
+                let asked = pb::RepairShardRequest {
+                    shard,
+                    accept_data_loss: true,
+                    lost: Vec::new(),
+                };
+                let response = admin(cluster).await?.repair_shard(asked).await?;
+                let response = response.into_inner();
+                ensure!(response.done, "{response:?}");
+                Ok(())
+            },
+        )
         .await?;
     }
     Ok(())
@@ -74,10 +78,10 @@ async fn read(cluster: &Cluster, topic: &str, count: u64) -> Result<String> {
     let begin = Begin::From("earliest".to_owned());
     let mut session = Session::open(Transport::Sse, cluster.node(0), &[topic], &begin).await?;
     for _ in 0..count {
-        soon("a message", SOON, session.message()).await??;
+        within("a message", TIMEOUT, session.message()).await??;
     }
     while session.cursor().is_none() {
-        soon("the cursor", SOON, session.next()).await??;
+        within("the cursor", TIMEOUT, session.next()).await??;
     }
     Ok(session.cursor().context("no cursor")?.to_owned())
 }
@@ -86,7 +90,7 @@ async fn read(cluster: &Cluster, topic: &str, count: u64) -> Result<String> {
 async fn gap(cluster: &Cluster, topic: &str, begin: Begin) -> Result<(Session, String)> {
     let mut session = Session::open(Transport::Sse, cluster.node(0), &[topic], &begin).await?;
     loop {
-        match soon("the gap", SOON, session.next()).await?? {
+        match within("the gap", TIMEOUT, session.next()).await?? {
             Some(Seen::Gap(gap)) => return Ok((session, gap.reason)),
             Some(Seen::Attached(_)) => {}
             other => anyhow::bail!("expected a gap, got {other:?}"),
@@ -99,7 +103,7 @@ async fn published(cluster: &Cluster, topic: &str, text: &str) -> Result<()> {
     let path = format!("/v1/publish?topic={topic}");
     // The key makes it safe to retry after an unknown outcome.
     let headers = [("content-type", "text/plain"), ("idempotency-key", text)];
-    until("an ack", SOON, || async {
+    until("an ack", TIMEOUT, || async {
         let answer =
             http::send(edge, ::http::Method::POST, &path, &headers, text.to_owned()).await?;
         ensure!(answer.status.is_success(), "{}", answer.text());
@@ -129,8 +133,8 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
         let durable = cluster.position(DURABLE, 3).await?;
         let ephemeral = read(cluster, EPHEMERAL, 2).await?;
         // Retry, because a shard has no leader during a leader change.
-        until("a shard that serves", SOON, || async {
-            let working = look(cluster, 0).await?;
+        until("a shard that serves", TIMEOUT, || async {
+            let working = repair_dry_run(cluster, 0).await?;
             let serves = working.verdict() == pb::RepairVerdict::Serves;
             ensure!(serves && !working.done, "{working:?}");
             Ok(())
@@ -142,7 +146,7 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
             std::fs::remove_dir_all(cluster.data(at))?;
         }
         // Without a quorum the former leaders step down, so an operator sees no leader.
-        until("no shard to have a leader", SOON, || async {
+        until("no shard to have a leader", TIMEOUT, || async {
             let view = cluster.view().await?;
             let led = view.shards.iter().filter(|shard| shard.leader.is_some());
             let led = led.count();
@@ -151,7 +155,7 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
         })
         .await?;
         // Publishes get a definite rejection, and nothing is repaired automatically.
-        until("a definite refusal", SOON, || async {
+        until("a definite refusal", TIMEOUT, || async {
             let answer = http::post(
                 &cluster.node(0).edge,
                 &format!("/v1/publish?topic={PROBE}"),
@@ -166,7 +170,7 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
         })
         .await?;
         let shard = cluster_shard(DURABLE)?;
-        let closed = look(cluster, shard).await?;
+        let closed = repair_dry_run(cluster, shard).await?;
         ensure!(
             closed.verdict() == pb::RepairVerdict::MayComeBack,
             "{closed:?}"
@@ -189,7 +193,7 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
         let (mut session, reason) = gap(cluster, DURABLE, Begin::From(durable)).await?;
         ensure!(reason == "data_loss", "{reason}");
         for text in ["4", "5"] {
-            let message = soon("what survived", SOON, session.message()).await??;
+            let message = within("what survived", TIMEOUT, session.message()).await??;
             ensure!(
                 message.text() == text,
                 "{} instead of {text}",
@@ -197,7 +201,7 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
             );
         }
         published(cluster, DURABLE, "6").await?;
-        let message = soon("what is new", SOON, session.message()).await??;
+        let message = within("what is new", TIMEOUT, session.message()).await??;
         ensure!(message.text() == "6", "{}", message.text());
         published(cluster, EPHEMERAL, "3").await?;
         let (_session, reason) = gap(cluster, EPHEMERAL, Begin::Cursor(ephemeral)).await?;
@@ -207,7 +211,7 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
         // New nodes restore the replication of every shard.
         cluster.start_node(3).await?;
         cluster.start_node(4).await?;
-        until("three replicas of each shard", SOON, || async {
+        until("three replicas of each shard", TIMEOUT, || async {
             let view = cluster.view().await?;
             for (id, shard) in view.shards.iter().enumerate() {
                 let near = shard.replicas.iter().filter(|r| r.behind.is_some()).count();

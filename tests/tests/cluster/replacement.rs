@@ -10,8 +10,8 @@ use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
 
-const SOON: Duration = Duration::from_secs(120);
-const STORY: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns the gRPC endpoints of the nodes at these indices.
 fn endpoints(cluster: &Processes, at: &[usize]) -> Vec<String> {
@@ -40,7 +40,7 @@ fn a_lost_node_is_replaced_and_its_name_used_again() -> Result<()> {
         cluster.nodes[1].kill()?;
         let others = endpoints(&cluster, &[0, 2]);
         // Try the names in the wrong order, before the dead node has been detected.
-        let reversed = fanfare(&["cluster", "replace", "n1", "n2"], &others, SOON).await?;
+        let reversed = fanfare(&["cluster", "replace", "n1", "n2"], &others, TIMEOUT).await?;
         ensure!(reversed.code == Some(4), "{reversed}");
         ensure!(
             reversed.stderr.contains("n2 does not respond"),
@@ -50,12 +50,15 @@ fn a_lost_node_is_replaced_and_its_name_used_again() -> Result<()> {
         let node = &mut cluster.nodes[1];
         std::fs::remove_dir_all(node.data())?;
         node.start()?;
-        let code = node.exited(SOON).await?;
+        let code = node.exited(TIMEOUT).await?;
         ensure!(code.is_some_and(|code| code != 0), "{code:?}");
-        let told = node.tail();
-        ensure!(told.contains("fanfare cluster replace n2"), "{told}");
+        let log_tail = node.tail();
+        ensure!(
+            log_tail.contains("fanfare cluster replace n2"),
+            "{log_tail}"
+        );
 
-        let early = fanfare(&["cluster", "replace", "n2", "n4"], &others, SOON).await?;
+        let early = fanfare(&["cluster", "replace", "n2", "n4"], &others, TIMEOUT).await?;
         ensure!(early.code == Some(4), "{early}");
         ensure!(
             early.stderr.contains("there is no node named n4"),
@@ -65,7 +68,7 @@ fn a_lost_node_is_replaced_and_its_name_used_again() -> Result<()> {
         let new = cluster.add("n4")?;
         cluster.nodes[new].ready().await?;
         let args = ["cluster", "replace", "n2", "n4", "--timeout", "60s"];
-        let done = fanfare(&args, &others, SOON).await?.done()?;
+        let done = fanfare(&args, &others, TIMEOUT).await?.done()?;
         ensure!(done.stdout.contains("n2 is removed for good"), "{done}");
 
         let now = view(&others[0]).await?;
@@ -79,10 +82,10 @@ fn a_lost_node_is_replaced_and_its_name_used_again() -> Result<()> {
             (&["cluster", "status"][..], false),
             (&["cluster", "status", "--all"][..], true),
         ] {
-            let shown = fanfare(args, &others, SOON).await?.done()?;
+            let shown = fanfare(args, &others, TIMEOUT).await?.done()?;
             ensure!(shown.stdout.contains(" gone ") == tells, "{shown}");
         }
-        let again = fanfare(&args, &others, SOON).await?;
+        let again = fanfare(&args, &others, TIMEOUT).await?;
         ensure!(again.code == Some(4), "{again}");
         ensure!(again.stderr.contains("already removed"), "{again}");
 
@@ -98,5 +101,5 @@ fn a_lost_node_is_replaced_and_its_name_used_again() -> Result<()> {
         ensure!(kept.text().contains("20"), "{}", kept.text());
         Ok(())
     };
-    runtime.block_on(async { tokio::time::timeout(STORY, story).await })?
+    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, story).await })?
 }

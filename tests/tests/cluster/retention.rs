@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
@@ -13,7 +13,7 @@ use fanfare_tests::wire::http;
 use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The budget of each node. With four shards per node, each shard gets a quarter.
 const BUDGET: u64 = 256 << 10;
 const SHARE: u64 = BUDGET / 4;
@@ -37,14 +37,18 @@ async fn dump(cluster: &Cluster, at: usize, topic: &str) -> Result<pb::TopicDump
 
 /// The replicas' rows once they are equal and within the shard's share.
 async fn settled(cluster: &Cluster, topic: &str) -> Result<pb::TopicDump> {
-    until("equal replicas within the share", SOON, || async {
+    until("equal replicas within the share", TIMEOUT, || async {
         // Use the leader's accounting, so that it has nothing left to trim.
         let mut admin = TopicAdminClient::new(grpc::channel(&cluster.node(0).grpc).await?);
         let name = topic.to_owned();
-        let told = admin.get(pb::GetTopicRequest { name }).await?.into_inner();
-        ensure!(told.bytes <= SHARE, "{} bytes are retained", told.bytes);
+        let response = admin.get(pb::GetTopicRequest { name }).await?.into_inner();
+        ensure!(
+            response.bytes <= SHARE,
+            "{} bytes are retained",
+            response.bytes
+        );
         let first = dump(cluster, 0, topic).await?;
-        ensure!(first.start == told.start, "node 0 has yet to trim");
+        ensure!(first.start == response.start, "node 0 has yet to trim");
         for at in 1..3 {
             let other = dump(cluster, at, topic).await?;
             ensure!(
@@ -76,12 +80,12 @@ fn messages_beyond_the_budget_are_dropped_everywhere_and_reported() -> Result<()
         for (at, transport) in Transport::ALL.into_iter().enumerate() {
             let node = cluster.node(at % 3);
             let mut session = Session::open(transport, node, &["news"], &begin).await?;
-            let answer = soon("the answer", SOON, session.next()).await??;
+            let answer = within("the answer", TIMEOUT, session.next()).await??;
             let Some(Seen::Attached(answer)) = answer else {
                 bail!("{transport}: {answer:?}");
             };
             assert_eq!(answer.answer, "gap", "{transport}");
-            let gap = soon("the gap", SOON, session.next()).await??;
+            let gap = within("the gap", TIMEOUT, session.next()).await??;
             let Some(Seen::Gap(gap)) = gap else {
                 bail!("{transport}: {gap:?}");
             };
@@ -91,7 +95,7 @@ fn messages_beyond_the_budget_are_dropped_everywhere_and_reported() -> Result<()
                 "{transport}"
             );
             assert_eq!(gap.missed, Some(start - 1), "{transport}");
-            let next = soon("a message", SOON, session.message()).await??;
+            let next = within("a message", TIMEOUT, session.message()).await??;
             assert_eq!(next.position.offset.0, start, "{transport}");
         }
         counted(cluster, start - 1).await
@@ -100,7 +104,7 @@ fn messages_beyond_the_budget_are_dropped_everywhere_and_reported() -> Result<()
 
 /// Waits until the leaders have counted what was trimmed, which is after the replicas have trimmed.
 async fn counted(cluster: &Cluster, messages: u64) -> Result<()> {
-    until("the trims to be counted", SOON, || async {
+    until("the trims to be counted", TIMEOUT, || async {
         let mut sum = 0.0;
         for at in 0..3 {
             let text = http::get(cluster.ops(at), "/metrics").await?.text();
@@ -122,7 +126,7 @@ fn a_rule_too_large_for_any_shard_is_refused_with_the_limit() -> Result<()> {
             ..pb::Rules::default()
         };
         // The budgets are in the view soon after the nodes have started.
-        until("a refusal", SOON, || async {
+        until("a refusal", TIMEOUT, || async {
             let mut admin = TopicAdminClient::new(grpc::channel(&cluster.node(1).grpc).await?);
             let request = pb::PutRuleRequest {
                 pattern: "big.>".to_owned(),

@@ -10,7 +10,7 @@ use fanfare_tests::load::{Plan, Traffic};
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const SHARDS: u32 = 4;
 
 /// Sizes that a few seconds of load fill several times.
@@ -40,7 +40,7 @@ async fn metric(cluster: &Cluster, node: usize, name: &str) -> Result<f64> {
 
 /// Waits until a node's counter is above zero.
 async fn counts(cluster: &Cluster, node: usize, name: &str) -> Result<()> {
-    wait::until(name, SOON, || async {
+    wait::until(name, TIMEOUT, || async {
         let count = metric(cluster, node, name).await?;
         ensure!(count >= 1.0, "node {node} counts {count}");
         Ok(())
@@ -52,7 +52,7 @@ async fn counts(cluster: &Cluster, node: usize, name: &str) -> Result<()> {
 /// of the traffic exceeds the size of the log.
 async fn purged(cluster: &Cluster, nodes: &[usize], traffic: &Traffic) -> Result<()> {
     let before = traffic.events().acks();
-    wait::until("logs that begin later", SOON, || async {
+    wait::until("logs that begin later", TIMEOUT, || async {
         let acks = traffic.events().acks() - before;
         let part = acks as f64 * plan().payload as f64 / f64::from(SHARDS);
         for &node in nodes {
@@ -74,7 +74,7 @@ fn a_node_behind_purged_logs_comes_back_by_snapshots() -> Result<()> {
     Cluster::run_with(setup, async |cluster| {
         let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
         let traffic = Traffic::start(&plan(), &nodes).await?;
-        traffic.acks(100, SOON).await?;
+        traffic.acks(100, TIMEOUT).await?;
         let away = (cluster.leader_of("load.0").await? + 1) % 3;
         traffic.fault("kill", "follower");
         cluster.kill(away).await?;
@@ -91,7 +91,7 @@ fn a_node_behind_purged_logs_comes_back_by_snapshots() -> Result<()> {
         ensure!(outcome.is_clean(), "{outcome}");
         ensure!(outcome.report.gaps == 0, "nothing was trimmed: {outcome}");
         for node in 0..3 {
-            wait::until("a log within its bound", SOON, || async {
+            wait::until("a log within its bound", TIMEOUT, || async {
                 let bytes = metric(cluster, node, "fanfare_log_bytes").await?;
                 ensure!(bytes <= LOGS.budget as f64, "{bytes} bytes");
                 Ok(())

@@ -11,7 +11,7 @@ use fanfare_tests::wait;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Where a node was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,12 +41,12 @@ impl From<Barrier> for Armed {
 
 /// Stops the first node that passes the armed barrier, until it is released.
 #[derive(Default)]
-pub struct Stage {
+pub struct BarrierControl {
     armed: Mutex<Option<Armed>>,
     stop: watch::Sender<Option<Stop>>,
 }
 
-impl Stage {
+impl BarrierControl {
     /// Returns the barriers for `nodes` nodes.
     pub fn barriers(self: &Arc<Self>, nodes: usize) -> Vec<Barriers> {
         let of = |node| {
@@ -99,7 +99,7 @@ impl Stage {
     pub async fn stopped(&self) -> Result<Stop> {
         let mut stops = self.stop.subscribe();
         let stopped = stops.wait_for(Option::is_some);
-        let stop = *wait::soon("somebody to be stopped", SOON, stopped).await??;
+        let stop = *wait::within("somebody to be stopped", TIMEOUT, stopped).await??;
         stop.context("no node reached the barrier")
     }
 }

@@ -13,13 +13,13 @@ use fanfare_tests::process::{Process, binary};
 use fanfare_tests::wire::http;
 use serde_json::Value;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn block_on<T>(story: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
-    runtime.block_on(async { tokio::time::timeout(SOON * 4, story).await })?
+    runtime.block_on(async { tokio::time::timeout(TIMEOUT * 4, story).await })?
 }
 
 /// Returns the value of a metric.
@@ -32,7 +32,7 @@ async fn number(node: &Process, metric: &str) -> Result<u64> {
 
 /// Verifies that the node starts, is elected, accepts messages, reports its dropped log lines, and
 /// stops gracefully.
-async fn is_none_the_worse(mut node: Process) -> Result<()> {
+async fn verify_still_serves(mut node: Process) -> Result<()> {
     node.start()?;
     node.ready().await?;
     for i in 0..40 {
@@ -42,7 +42,7 @@ async fn is_none_the_worse(mut node: Process) -> Result<()> {
     }
     ensure!(number(&node, "fanfare_logs_lost_total").await? > 0);
     node.signal("TERM")?;
-    let code = node.exited(SOON).await?;
+    let code = node.exited(TIMEOUT).await?;
     ensure!(code == Some(0), "exit code {code:?}");
     Ok(())
 }
@@ -54,7 +54,7 @@ fn a_node_continues_when_the_reader_of_its_log_exits() -> Result<()> {
     let (reader, log) = io::pipe()?;
     drop(reader);
     node.logs_to(log);
-    block_on(is_none_the_worse(node))
+    block_on(verify_still_serves(node))
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_node_continues_when_the_disk_of_its_log_is_full() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut node = Process::alone(dir.path())?;
     node.logs_to(fs::File::options().write(true).open("/dev/full")?);
-    block_on(is_none_the_worse(node))
+    block_on(verify_still_serves(node))
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn a_node_continues_when_the_reader_of_its_log_stalls() -> Result<()> {
     node.logs_to(log);
     // Trace output overflows both the pipe and the log queue.
     node.env("FANFARE_LOGS__FILTER", Path::new("trace"));
-    block_on(is_none_the_worse(node))
+    block_on(verify_still_serves(node))
 }
 
 #[test]
@@ -85,19 +85,19 @@ fn a_json_log_contains_only_json() -> Result<()> {
     node.env("FANFARE_LOGS__FORMAT", Path::new("json"));
     node.env("FANFARE_LOGS__FILTER", Path::new("error"));
     let read = std::thread::spawn(move || {
-        let mut said = String::new();
-        reader.read_to_string(&mut said).map(|_| said)
+        let mut log_text = String::new();
+        reader.read_to_string(&mut log_text).map(|_| log_text)
     });
     block_on(async {
         node.start()?;
         node.ready().await?;
         node.signal("TERM")?;
-        node.exited(SOON).await
+        node.exited(TIMEOUT).await
     })?;
-    let said = read.join().expect("the reader ends")?;
-    let first: Value = serde_json::from_str(said.lines().next().context("nothing")?)?;
+    let log_text = read.join().expect("the reader ends")?;
+    let first: Value = serde_json::from_str(log_text.lines().next().context("nothing")?)?;
     let told = first["message"].as_str().context("no message")?;
-    ensure!(told.starts_with("listening: edge http://"), "{said}");
+    ensure!(told.starts_with("listening: edge http://"), "{log_text}");
 
     // Also check a start that fails, on its configuration or later.
     let data = format!("--data={}", dir.path().join("other").display());
@@ -109,13 +109,17 @@ fn a_json_log_contains_only_json() -> Result<()> {
         command.args(flags).arg(&data).stdin(Stdio::null());
         command.env("FANFARE_LOGS__FORMAT", "json");
         let ended = command.output()?;
-        let said = String::from_utf8(ended.stderr)?;
-        ensure!(ended.status.code() == Some(2), "{:?}: {said}", ended.status);
-        for line in said.lines() {
-            let line: Value = serde_json::from_str(line).with_context(|| said.clone())?;
+        let log_text = String::from_utf8(ended.stderr)?;
+        ensure!(
+            ended.status.code() == Some(2),
+            "{:?}: {log_text}",
+            ended.status
+        );
+        for line in log_text.lines() {
+            let line: Value = serde_json::from_str(line).with_context(|| log_text.clone())?;
             ensure!(line["level"] == "ERROR", "{line}");
         }
-        ensure!(said.lines().count() == 1, "{said}");
+        ensure!(log_text.lines().count() == 1, "{log_text}");
     }
     Ok(())
 }

@@ -27,9 +27,9 @@ fn an_edge_address_used_as_a_grpc_endpoint_is_reported() -> Result<()> {
             &["topic", "list", &edge],
         ] {
             let output = piped(node, command).await?;
-            let told = text(&output.stderr);
+            let error_text = text(&output.stderr);
             ensure!(
-                !output.status.success() && told.contains("gRPC address"),
+                !output.status.success() && error_text.contains("gRPC address"),
                 "{output:?}"
             );
         }

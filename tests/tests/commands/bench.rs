@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::commands::pty;
 use crate::commands::running::Running;
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `fanfare bench` with these flags, against a node.
 fn bench(edge: &str, grpc: &str, flags: &[&str]) -> Result<Command> {
@@ -63,35 +63,37 @@ fn through_a_pipe_there_is_one_json_object_and_no_progress() -> Result<()> {
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.code() == Some(0), "{output:?}");
         ensure!(errors.is_empty(), "{errors}");
-        let told = json(&output)?;
-        ensure!(told["clean"] == true, "{told}");
+        let report = json(&output)?;
+        ensure!(report["clean"] == true, "{report}");
         let page = include_str!("../../../docs/bench.md");
         let page = page.split("## JSON output").nth(1).context("no part")?;
-        for part in [&told, &told["published"], &told["delivered"]] {
+        for part in [&report, &report["published"], &report["delivered"]] {
             for member in part.as_object().context("no object")?.keys() {
                 ensure!(page.contains(&format!("`{member}`")), "{member}");
             }
         }
-        ensure!(told["verdicts"]["LOST"] == 0, "{told}");
+        ensure!(report["verdicts"]["LOST"] == 0, "{report}");
         ensure!(
-            told["published"]["acked"]["count"].as_u64() > Some(0),
-            "{told}"
+            report["published"]["acked"]["count"].as_u64() > Some(0),
+            "{report}"
         );
         ensure!(
-            told["delivered"]["all"]["latency"]["p99_us"].as_u64() > Some(0),
-            "{told}"
+            report["delivered"]["all"]["latency"]["p99_us"].as_u64() > Some(0),
+            "{report}"
         );
         ensure!(
-            told["limits"].as_array().is_some_and(|all| all.len() == 2),
-            "{told}"
+            report["limits"]
+                .as_array()
+                .is_some_and(|all| all.len() == 2),
+            "{report}"
         );
         ensure!(
-            told["limits"][0]["fdatasync"]["p50_us"].as_u64() > Some(0),
-            "{told}"
+            report["limits"][0]["fdatasync"]["p50_us"].as_u64() > Some(0),
+            "{report}"
         );
         ensure!(
-            told["servers"][0]["resident_bytes"].as_u64() > Some(0),
-            "{told}"
+            report["servers"][0]["resident_bytes"].as_u64() > Some(0),
+            "{report}"
         );
         Ok(())
     })
@@ -131,14 +133,14 @@ fn an_interrupt_ends_the_run_with_a_partial_report() -> Result<()> {
         let mut command = of(cluster, &flags)?;
         let running = Running::start(command.stderr(Stdio::from(theirs)))?;
         drop(command);
-        let shown = move || terminal.wait_for("measuring", 1, SOON);
+        let shown = move || terminal.wait_for("measuring", 1, TIMEOUT);
         tokio::task::spawn_blocking(shown).await??;
         running.interrupt()?;
         let output = running.output().await?;
         ensure!(output.status.code() == Some(130), "{output:?}");
-        let told = json(&output)?;
-        ensure!(told["interrupted"] == true, "{told}");
-        ensure!(told["verdicts"]["LOST"] == 0, "{told}");
+        let report = json(&output)?;
+        ensure!(report["interrupted"] == true, "{report}");
+        ensure!(report["verdicts"]["LOST"] == 0, "{report}");
         Ok(())
     })
 }

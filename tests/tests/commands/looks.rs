@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::commands::pty::Terminal;
 use crate::commands::running::{Running, fanfare, piped, text};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The escape sequences that clear the screen and that start a colour.
 const REDRAWN: &str = "\x1b[H\x1b[J";
 const ESCAPE: char = '\x1b';
@@ -21,7 +21,7 @@ const ESCAPE: char = '\x1b';
 /// Waits for terminal output on another thread, so that the test's runtime is not blocked.
 pub async fn shown(mut terminal: Terminal, words: &'static str, times: usize) -> Result<Terminal> {
     tokio::task::spawn_blocking(move || {
-        terminal.wait_for(words, times, SOON)?;
+        terminal.wait_for(words, times, TIMEOUT)?;
         Ok(terminal)
     })
     .await?

@@ -13,12 +13,12 @@ use serde_json::{Value, json};
 
 use crate::commands::running::{Running, fanfare, piped, text};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const SECRET: &str = "a secret of these stories, 32 bytes at least";
 
 /// Waits until `chat` has `count` members, and returns that response.
 async fn counted(node: &Node, count: u64) -> Result<Value> {
-    until("the count", SOON, || async {
+    until("the count", TIMEOUT, || async {
         let list = http::get(&node.edge, "/v1/members?topic=chat").await?;
         let list = list.json()?;
         ensure!(list["count"] == count, "{list}");
@@ -228,7 +228,7 @@ fn tokens_and_keys_grant_presence_and_a_token_sets_the_data() -> Result<()> {
         let mut anna = client.join("chat").await?;
         let refused = anna.update("Queen").await.err();
         ensure!(refused.is_some_and(|why| why.code() == "invalid_argument"));
-        until("anna in the list", SOON, || async {
+        until("anna in the list", TIMEOUT, || async {
             let table = run(&key, &["members", "chat"], 0).await?;
             ensure!(table.contains("anna    {\"name\":\"Anna\"}"), "{table}");
             Ok(())

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::commands::looks::shown;
 use crate::commands::running::{Running, fanfare, piped, text};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a command that must succeed, and returns its output.
 async fn done(node: &Node, args: &[&str]) -> Result<String> {
@@ -40,7 +40,7 @@ async fn kept(node: &Node, name: &str) -> Result<u64> {
 
 async fn keeps(node: &Node, name: &str, count: u64) -> Result<()> {
     let what = format!("{name} keeps {count}");
-    until(&what, SOON, || async {
+    until(&what, TIMEOUT, || async {
         let kept = kept(node, name).await?;
         ensure!(kept == count, "it keeps {kept}");
         Ok(())
@@ -53,27 +53,30 @@ fn changing_one_rule_leaves_the_others_and_what_they_keep() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let set = async |args: &[&str]| done(node, &[&["topic", "set"], args].concat()).await;
-        let told = set(&["audit.>", "--retain-count", "5000"]).await?;
-        ensure!(told.contains("no topic matches"), "{told}");
+        let printed = set(&["audit.>", "--retain-count", "5000"]).await?;
+        ensure!(printed.contains("no topic matches"), "{printed}");
         done(node, &["pub", "audit.a", "entry", "--count", "1500"]).await?;
-        let told = set(&["audit.>", "--retain-age", "24h"]).await?;
+        let printed = set(&["audit.>", "--retain-age", "24h"]).await?;
         ensure!(
-            told.contains("audit.>: retain-count 5000, retain-age 1d")
-                && told.contains("applies to 1 topic")
-                && !told.contains("dropped"),
-            "{told}"
+            printed.contains("audit.>: retain-count 5000, retain-age 1d")
+                && printed.contains("applies to 1 topic")
+                && !printed.contains("dropped"),
+            "{printed}"
         );
         // A more specific pattern takes the place of the wider one, and begins with its rules.
-        let told = set(&["audit.a", "--retain-bytes", "9000000"]).await?;
+        let printed = set(&["audit.a", "--retain-bytes", "9000000"]).await?;
         ensure!(
-            told.contains("the other rules are those of `audit.>`"),
-            "{told}"
+            printed.contains("the other rules are those of `audit.>`"),
+            "{printed}"
         );
         done(node, &["pub", "audit.a", "one more"]).await?;
         ensure!(kept(node, "audit.a").await? == 1_501);
 
-        let told = set(&["audit.a", "--retain-count", "1000"]).await?;
-        ensure!(told.contains("dropped 501 messages of 1 topic"), "{told}");
+        let printed = set(&["audit.a", "--retain-count", "1000"]).await?;
+        ensure!(
+            printed.contains("dropped 501 messages of 1 topic"),
+            "{printed}"
+        );
         keeps(node, "audit.a", 1_000).await?;
         let json = piped(
             node,
@@ -119,17 +122,17 @@ fn the_rules_that_a_topic_was_created_with_can_be_changed() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         done(node, &["topic", "create", "own.x", "--retain-count", "5"]).await?;
-        let told = done(node, &["topic", "set", "own.*", "--retain-count", "9"]).await?;
+        let printed = done(node, &["topic", "set", "own.*", "--retain-count", "9"]).await?;
         ensure!(
-            told.contains("Other rules take precedence for 1 topic"),
-            "{told}"
+            printed.contains("Other rules take precedence for 1 topic"),
+            "{printed}"
         );
-        let told = done(node, &["topic", "set", "own.x", "--retain-count", "50"]).await?;
-        ensure!(told.contains("own.x: retain-count 50"), "{told}");
+        let printed = done(node, &["topic", "set", "own.x", "--retain-count", "50"]).await?;
+        ensure!(printed.contains("own.x: retain-count 50"), "{printed}");
         done(node, &["pub", "own.x", "one", "--count", "60"]).await?;
         ensure!(kept(node, "own.x").await? == 50);
-        let told = done(node, &["topic", "rules", "--forget", "own.x"]).await?;
-        ensure!(told.contains("dropped 41 messages"), "{told}");
+        let printed = done(node, &["topic", "rules", "--forget", "own.x"]).await?;
+        ensure!(printed.contains("dropped 41 messages"), "{printed}");
         ensure!(topic(node, "own.x").await?["rules"]["retain_count"] == 9);
         Ok(())
     })
@@ -140,7 +143,7 @@ fn the_busiest_topic_is_listed_first() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         done(node, &["pub", "quiet", "one"]).await?;
-        until("only the busy topic is listed", SOON, || async {
+        until("only the busy topic is listed", TIMEOUT, || async {
             let (listed, _) = tokio::try_join!(
                 done(node, &["topic", "list", "--rates=1s", "--json"]),
                 done(node, &["pub", "loud", "hello", "--count", "100"]),
@@ -193,14 +196,17 @@ fn a_backup_is_restored_only_once() -> Result<()> {
 
         done(node, &["topic", "delete", "bill.1"]).await?;
         done(node, &["topic", "rules", "--forget", "bill.*"]).await?;
-        let told = done(node, &["restore", path]).await?;
+        let printed = done(node, &["restore", path]).await?;
         ensure!(
-            told.contains("bill.1: 1201 messages, now ") && told.contains("1 already there"),
-            "{told}"
+            printed.contains("bill.1: 1201 messages, now ") && printed.contains("1 already there"),
+            "{printed}"
         );
         ensure!((read("bill.1").await?, read("bill.2").await?) == before);
-        let told = done(node, &["restore", path]).await?;
-        ensure!(told.contains("0 messages of 2 topics restored"), "{told}");
+        let printed = done(node, &["restore", path]).await?;
+        ensure!(
+            printed.contains("0 messages of 2 topics restored"),
+            "{printed}"
+        );
         let misspelt = piped(node, &["restore", path, "--topic", "bil.1"]).await?;
         ensure!(
             misspelt.status.code() == Some(1) && text(&misspelt.stderr).contains("bil.1"),
@@ -221,9 +227,9 @@ fn a_backup_is_restored_only_once() -> Result<()> {
         done(node, &["topic", "delete", "bill.2"]).await?;
         done(node, &["pub", "bill.2", "of today"]).await?;
         let output = piped(node, &["restore", path]).await?;
-        let told = text(&output.stderr);
+        let printed = text(&output.stderr);
         ensure!(
-            output.status.code() == Some(1) && told.contains("--append"),
+            output.status.code() == Some(1) && printed.contains("--append"),
             "{output:?}"
         );
         ensure!(read("bill.2").await?.len() == 1);
@@ -231,8 +237,11 @@ fn a_backup_is_restored_only_once() -> Result<()> {
         // `--append` keeps both. Topics that are not named are not restored.
         done(node, &["topic", "delete", "bill.1"]).await?;
         let behind = ["restore", path, "--append", "--topic", "bill.2"];
-        let told = done(node, &behind).await?;
-        ensure!(told.contains("1 message of 1 topic restored"), "{told}");
+        let printed = done(node, &behind).await?;
+        ensure!(
+            printed.contains("1 message of 1 topic restored"),
+            "{printed}"
+        );
         let both: Vec<Value> = read("bill.2").await?;
         ensure!(both.len() == 2 && both[1] == before.1[0], "{both:?}");
         ensure!(!cluster.topic_exists("bill.1").await?);
@@ -251,8 +260,8 @@ fn creating_an_existing_topic_is_reported() -> Result<()> {
             let line: Value = serde_json::from_str(done(node, &create).await?.trim())?;
             ensure!(line["created"] == created, "{line}");
         }
-        let told = done(node, &create[..4]).await?;
-        ensure!(told.starts_with("news already exists, "), "{told}");
+        let printed = done(node, &create[..4]).await?;
+        ensure!(printed.starts_with("news already exists, "), "{printed}");
 
         let ops = format!("--ops=http://{}", cluster.ops(0));
         let output = piped(node, &["cluster", "init", &ops, "--json"]).await?;
@@ -284,19 +293,19 @@ fn a_restore_keeps_existing_messages() -> Result<()> {
         let backup = text(&piped(node, &["backup", "bill.1"]).await?.stdout);
         let rules = r#"{"type":"rules","pattern":"bill.>","rules":{"retain_count":2}}"#;
         let (_dir, path) = file(&format!("{rules}\n{backup}"))?;
-        let told = done(node, &["restore", &path]).await?;
+        let printed = done(node, &["restore", &path]).await?;
         ensure!(
-            told.contains("bill.>: its rules (retain-count 2) are not restored")
-                && told.contains("7 messages of 1 topic"),
-            "{told}"
+            printed.contains("bill.>: its rules (retain-count 2) are not restored")
+                && printed.contains("7 messages of 1 topic"),
+            "{printed}"
         );
         ensure!(kept(node, "bill.1").await? == 9);
 
         // Messages that an operator dropped by mistake must not be reported as present.
         done(node, &["topic", "set", "bill.>", "--retain-count", "2"]).await?;
         keeps(node, "bill.1", 2).await?;
-        let told = done(node, &["restore", &path]).await?;
-        ensure!(told.contains("7 of them have expired"), "{told}");
+        let printed = done(node, &["restore", &path]).await?;
+        ensure!(printed.contains("7 of them have expired"), "{printed}");
         let json = piped(node, &["restore", &path, "--json"]).await?;
         let line: Value = serde_json::from_slice(&json.stdout)?;
         ensure!(line["there"] == 9 && line["gone"] == 7, "{line}");
@@ -313,17 +322,17 @@ fn a_truncated_backup_reports_what_was_restored() -> Result<()> {
         done(node, &["topic", "delete", "bill.1"]).await?;
         let (_dir, path) = file(&backup[..backup.len() - 9])?;
         let output = piped(node, &["restore", &path]).await?;
-        let told = text(&output.stdout) + &text(&output.stderr);
+        let printed = text(&output.stdout) + &text(&output.stderr);
         ensure!(output.status.code() == Some(2), "{output:?}");
         ensure!(
-            told.contains("bill.1: 2 messages, now ") && told.contains("line 3: "),
-            "{told}"
+            printed.contains("bill.1: 2 messages, now ") && printed.contains("line 3: "),
+            "{printed}"
         );
         // A file name given in place of a topic would otherwise look like a successful backup.
         let output = piped(node, &["backup", "all.jsonl"]).await?;
-        let told = text(&output.stderr);
+        let printed = text(&output.stderr);
         ensure!(
-            output.status.code() == Some(1) && told.contains("fanfare backup >all.jsonl"),
+            output.status.code() == Some(1) && printed.contains("fanfare backup >all.jsonl"),
             "{output:?}"
         );
         Ok(())

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::process::binary;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::session::Node;
 
 use crate::commands::pty::{self, Terminal};
@@ -76,7 +76,7 @@ impl Running {
             }
             Ok::<_, std::io::Error>((out, line))
         });
-        let (out, line) = soon("a line", LINE, read).await???;
+        let (out, line) = within("a line", LINE, read).await???;
         child.stdout = Some(out);
         Ok(text(&line))
     }

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::commands::running::{Running, fanfare, text};
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An offset that puts the ports of one dev node below those of other tests, where they are free.
 fn free_offset() -> Result<u16> {
@@ -100,7 +100,7 @@ async fn sighup_does_not_end_a_node() -> Result<()> {
     let mut cluster = Processes::single(dir.path()).await?;
     let node = &mut cluster.nodes[0];
     node.signal("HUP")?;
-    wait::until("the reload", SOON, || async {
+    wait::until("the reload", TIMEOUT, || async {
         ensure!(std::fs::read_to_string(node.log())?.contains("reloading"));
         Ok(())
     })
@@ -108,6 +108,6 @@ async fn sighup_does_not_end_a_node() -> Result<()> {
     http::publish(&node.node.edge, "news", "still here").await?;
     node.signal("TERM")?;
     node.signal("HUP")?;
-    ensure!(node.exited(SOON).await? == Some(0), "{}", node.tail());
+    ensure!(node.exited(TIMEOUT).await? == Some(0), "{}", node.tail());
     Ok(())
 }

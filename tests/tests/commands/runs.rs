@@ -131,7 +131,7 @@ fn a_node_that_dies_under_the_load_loses_nothing() -> Result<()> {
         });
         let killed = async {
             let begun = phase.wait_for(|phase| *phase == Phase::Measuring);
-            wait::soon("the load", Duration::from_secs(60), begun).await??;
+            wait::within("the load", Duration::from_secs(60), begun).await??;
             cluster.kill(2).await
         };
         let (outcome, killed) = tokio::join!(running, killed);

@@ -39,8 +39,11 @@ fn files_in_other_encodings_are_read_or_rejected_with_the_cause() -> Result<()> 
             ensure!(page.contains(data), "{page}");
         }
         let output = publish(node, "old", &path, b"eins\ngr\xfc\xdfe\n").await?;
-        let said = text(&output.stderr);
-        ensure!(said.contains("line 2 has the byte 0xFC"), "{said}");
+        let error_text = text(&output.stderr);
+        ensure!(
+            error_text.contains("line 2 has the byte 0xFC"),
+            "{error_text}"
+        );
 
         fs::write(&path, wide("name = \"n1\"\n"))?;
         let path = path.to_str().context("a path")?;

@@ -10,7 +10,7 @@ use fanfare_tests::wire::http;
 use crate::commands::looks::shown;
 use crate::commands::running::{Running, fanfare, text};
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn a_change_and_a_message_wait_for_a_node_that_is_starting() -> Result<()> {
@@ -19,9 +19,9 @@ fn a_change_and_a_message_wait_for_a_node_that_is_starting() -> Result<()> {
         .build()?;
     let story = async {
         let dir = tempfile::tempdir()?;
-        let cluster = Processes::unmade(1, dir.path(), None)?;
+        let cluster = Processes::uninitialized(1, dir.path(), None)?;
         let node = &cluster.nodes[0].node;
-        wait::until("a connection to the port", SOON, || {
+        wait::until("a connection to the port", TIMEOUT, || {
             http::get(&node.edge, "/")
         })
         .await?;
@@ -38,5 +38,5 @@ fn a_change_and_a_message_wait_for_a_node_that_is_starting() -> Result<()> {
         ensure!(text(&rules.stdout).contains("prices.>"), "{rules:?}");
         Ok(())
     };
-    runtime.block_on(async { tokio::time::timeout(SOON * 2, story).await })?
+    runtime.block_on(async { tokio::time::timeout(TIMEOUT * 2, story).await })?
 }

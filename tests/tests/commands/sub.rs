@@ -13,11 +13,11 @@ use serde_json::Value;
 
 use crate::commands::running::{Running, fanfare, piped, text};
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of messages that may be repeated after a kill, according to docs/commands.md.
-const AGAIN: u64 = 256;
+const MAX_REPEATED: u64 = 256;
 /// Printed by each run before it is killed: more than one write of the cursor.
-const EACH: u64 = 1_000;
+const MESSAGES_PER_RUN: u64 = 1_000;
 const KILLS: u64 = 6;
 
 #[test]
@@ -68,7 +68,7 @@ fn printed(file: &Path) -> Result<Vec<u64>> {
     whole.lines().map(offset).collect()
 }
 
-/// Runs `fanfare sub --cursor-file` until it has printed `wanted`, or `EACH` lines, then kills it.
+/// Runs `fanfare sub --cursor-file` until it has printed `wanted`, or `MESSAGES_PER_RUN` lines, then kills it.
 async fn run(node: &Node, dir: &Path, name: &str, wanted: Option<u64>) -> Result<Vec<u64>> {
     let (out, cursor) = (dir.join(name), dir.join("seen"));
     let cursor = format!("--cursor-file={}", cursor.display());
@@ -77,10 +77,12 @@ async fn run(node: &Node, dir: &Path, name: &str, wanted: Option<u64>) -> Result
         .stdout(File::create(&out)?)
         .stderr(File::create(dir.join("said"))?);
     let sub = Running::start(&mut command)?;
-    let enough = wait::until("enough lines", SOON, || async {
+    let enough = wait::until("enough lines", TIMEOUT, || async {
         let offsets = printed(&out)?;
         let count = offsets.len() as u64;
-        let enough = wanted.map_or(count >= EACH, |last| offsets.last() == Some(&last));
+        let enough = wanted.map_or(count >= MESSAGES_PER_RUN, |last| {
+            offsets.last() == Some(&last)
+        });
         ensure!(
             enough,
             "{count} lines, {}",
@@ -106,7 +108,7 @@ fn a_killed_subscriber_misses_nothing_and_repeats_little() -> Result<()> {
             "--retain-bytes=64000000",
         ];
         ensure!(piped(node, &kept).await?.status.success());
-        let last = EACH * (KILLS + 1);
+        let last = MESSAGES_PER_RUN * (KILLS + 1);
         let numbers = dir.path().join("numbers");
         let lines: String = (1..=last).map(|n| format!("{n}\n")).collect();
         fs::write(&numbers, lines)?;
@@ -121,7 +123,10 @@ fn a_killed_subscriber_misses_nothing_and_repeats_little() -> Result<()> {
             let offsets = run(node, dir.path(), &format!("run{kill}"), wanted).await?;
             let first = *offsets.first().context("nothing")?;
             ensure!(first <= had + 1, "{} to {} were missed", had + 1, first - 1);
-            ensure!(had + 1 - first <= AGAIN, "{first} to {had} came again");
+            ensure!(
+                had + 1 - first <= MAX_REPEATED,
+                "{first} to {had} came again"
+            );
             let whole = offsets
                 .iter()
                 .copied()
@@ -145,7 +150,7 @@ const TRANSPORTS: [&str; 6] = ["ws", "sse", "longpoll", "poll", "tail", "grpc"];
 /// The lines that `fanfare sub` prints of these topics, without their payloads.
 async fn read(node: &Node, topics: &[&str], flags: &[&str]) -> Result<Vec<String>> {
     let args = [&["sub"], topics, flags].concat();
-    let output = wait::soon("all that is there", SOON, piped(node, &args)).await??;
+    let output = wait::within("all that is there", TIMEOUT, piped(node, &args)).await??;
     ensure!(output.status.success(), "{args:?}: {output:?}");
     let place = |line: &str| {
         let words: Vec<&str> = line.split(' ').take(2).collect();

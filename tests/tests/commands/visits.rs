@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use fanfare_client::{Client, Endpoints, Machine, Member, Members, Transport};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ALL: [Transport; 6] = [
     Transport::Ws,
     Transport::Sse,
@@ -34,10 +34,10 @@ fn client(cluster: &Cluster, nodes: &[usize], transport: Transport) -> Result<Cl
 }
 
 /// Follows the members until a condition holds. Returns the changes as `+joined ~updated -left`.
-async fn news(members: &mut Members, is_so: impl Fn(&Members) -> bool) -> Result<String> {
+async fn changes_until(members: &mut Members, is_so: impl Fn(&Members) -> bool) -> Result<String> {
     let mut words = Vec::new();
     while members.is_settling() || !is_so(members) {
-        let change = soon("a change", SOON, members.next()).await??;
+        let change = within("a change", TIMEOUT, members.next()).await??;
         for (sign, list) in [
             ('+', change.joined),
             ('~', change.updated),
@@ -59,15 +59,15 @@ fn a_client_joins_updates_follows_and_queries_over_every_transport() -> Result<(
         let story = async |transport| {
             let (client, topic) = (client(cluster, &[0], transport)?, format!("by.{transport}"));
             let mut members = client.members(&topic).await?;
-            assert_eq!(news(&mut members, |_| true).await?, "");
+            assert_eq!(changes_until(&mut members, |_| true).await?, "");
             let mut anna = client.join(&topic).member("anna").data(&1).await?;
             assert_eq!(
-                news(&mut members, |all| all.count() == Some(1)).await?,
+                changes_until(&mut members, |all| all.count() == Some(1)).await?,
                 "+anna"
             );
             anna.update(&2).await?;
             assert_eq!(
-                news(&mut members, |all| data(all, "anna") == Some("2")).await?,
+                changes_until(&mut members, |all| data(all, "anna") == Some("2")).await?,
                 "~anna"
             );
 
@@ -79,7 +79,7 @@ fn a_client_joins_updates_follows_and_queries_over_every_transport() -> Result<(
 
             drop(anna);
             assert_eq!(
-                news(&mut members, |all| all.count() == Some(0)).await?,
+                changes_until(&mut members, |all| all.count() == Some(0)).await?,
                 "-anna"
             );
             let guest = client.join(&topic).guest().await;
@@ -88,7 +88,10 @@ fn a_client_joins_updates_follows_and_queries_over_every_transport() -> Result<(
                 return Ok(());
             }
             let _guest = guest?;
-            assert_eq!(news(&mut members, |all| all.guests() == Some(1)).await?, "");
+            assert_eq!(
+                changes_until(&mut members, |all| all.guests() == Some(1)).await?,
+                ""
+            );
             Ok(())
         };
         futures_util::future::try_join_all(ALL.map(story)).await?;
@@ -115,7 +118,7 @@ async fn a_node_dies(cluster: &Cluster, leads: bool) -> Result<()> {
             .await?,
     ];
     for members in &mut followers {
-        news(members, |all| all.count() == Some(7)).await?;
+        changes_until(members, |all| all.count() == Some(7)).await?;
     }
 
     cluster.kill(0).await?;
@@ -123,20 +126,20 @@ async fn a_node_dies(cluster: &Cluster, leads: bool) -> Result<()> {
     // that no further changes follow.
     for members in &mut followers {
         assert_eq!(
-            news(members, |all| all.get("stranded").is_none()).await?,
+            changes_until(members, |all| all.get("stranded").is_none()).await?,
             "-stranded"
         );
     }
     let _last = watcher.join("chat").member("last").await?;
     for members in &mut followers {
         assert_eq!(
-            news(members, |all| all.get("last").is_some()).await?,
+            changes_until(members, |all| all.get("last").is_some()).await?,
             "+last"
         );
         assert_eq!(members.count(), Some(7));
     }
     for visit in &mut visits {
-        soon("an update", SOON, visit.update(&2)).await??;
+        within("an update", TIMEOUT, visit.update(&2)).await??;
     }
     Ok(())
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use fanfare_client::{Client, Item, Position, Since, Subscription, distance};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use serde_json::json;
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The next message as text, and its offset.
 async fn next(subscription: &mut Subscription) -> Result<(String, u64)> {
-    match soon("a message", SOON, subscription.next()).await?? {
+    match within("a message", TIMEOUT, subscription.next()).await?? {
         Item::Message(message) => Ok((message.text()?.to_owned(), message.position.offset.0)),
         gap @ Item::Gap(_) => bail!("{gap}"),
     }
@@ -36,7 +36,7 @@ fn a_client_that_subscribes_and_publishes_misses_nothing_when_its_node_dies() ->
         for n in 2..=50 {
             client.publish("news", format!("m{n}")).submit().await?;
         }
-        soon("the acks", SOON, client.flush()).await??;
+        within("the acks", TIMEOUT, client.flush()).await??;
         for n in 2..=50 {
             assert_eq!(next(&mut news).await?, (format!("m{n}"), n));
         }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn ephemeral() -> pb::Rules {
     pb::Rules {
@@ -28,7 +28,7 @@ fn an_ephemeral_topic_acks_as_ephemeral_and_delivers() -> Result<()> {
             let begin = Begin::From("latest".to_owned());
             let mut session =
                 Session::open(transport, cluster.node(1), &["live.score"], &begin).await?;
-            let answer = soon("the answer", SOON, session.next()).await??;
+            let answer = within("the answer", TIMEOUT, session.next()).await??;
             assert!(
                 matches!(&answer, Some(Seen::Attached(a)) if a.class == "ephemeral"),
                 "{answer:?}"
@@ -47,7 +47,7 @@ fn an_ephemeral_topic_acks_as_ephemeral_and_delivers() -> Result<()> {
         }
         for session in &mut sessions {
             for n in 1..=10 {
-                let message = soon("a message", SOON, session.message()).await??;
+                let message = within("a message", TIMEOUT, session.message()).await??;
                 assert_eq!(message.text(), n.to_string());
             }
         }
@@ -65,13 +65,13 @@ fn a_new_leader_starts_a_new_epoch_and_reports_it() -> Result<()> {
         let begin = Begin::From("latest".to_owned());
         let mut session =
             Session::open(Transport::Ws, cluster.node(reader), &["live.score"], &begin).await?;
-        soon("the answer", SOON, session.next()).await??;
+        within("the answer", TIMEOUT, session.next()).await??;
         cluster.kill(leader).await?;
         cluster.new_leader_of("live.score", leader).await?;
         cluster.publish(reader, "live.score", 6..=7).await?;
         let mut seen = Vec::new();
         while seen.last().map(String::as_str) != Some("7") {
-            match soon("the new reign", SOON, session.next()).await?? {
+            match within("the new reign", TIMEOUT, session.next()).await?? {
                 Some(Seen::Gap(gap)) => seen.push(gap.reason),
                 Some(Seen::Message(message)) => seen.push(message.text()),
                 Some(Seen::Attached(_) | Seen::Heartbeat) => {}

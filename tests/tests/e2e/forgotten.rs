@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 use pb::topic_admin_client::TopicAdminClient;
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn answer(session: &mut Session) -> Result<(String, Option<u64>)> {
-    let told = soon("the answer", SOON, session.next()).await??;
+    let told = within("the answer", TIMEOUT, session.next()).await??;
     let Some(Seen::Attached(answer)) = told else {
         anyhow::bail!("{told:?}");
     };
@@ -23,7 +23,7 @@ async fn answer(session: &mut Session) -> Result<(String, Option<u64>)> {
 /// Returns the text and offset of the next message. Only an attach response may precede it.
 async fn next(session: &mut Session) -> Result<(String, u64)> {
     loop {
-        match soon("the next message", SOON, session.next()).await?? {
+        match within("the next message", TIMEOUT, session.next()).await?? {
             Some(Seen::Message(message)) => {
                 return Ok((message.text(), message.position.offset.0));
             }
@@ -55,7 +55,7 @@ fn a_reader_of_a_forgotten_topic_gets_a_correct_result_and_later_messages() -> R
         let head = Begin::From("latest".to_owned());
         let mut stays = Session::open(Transport::Ws, cluster.node(1), &["user.ws"], &head).await?;
         answer(&mut stays).await?;
-        until("the topics are forgotten", SOON, || async {
+        until("the topics are forgotten", TIMEOUT, || async {
             let mut admin = TopicAdminClient::new(grpc::channel(&cluster.node(0).grpc).await?);
             let all = admin.list(pb::ListTopicsRequest::default()).await?;
             let all = all.into_inner().topics;
@@ -71,7 +71,7 @@ fn a_reader_of_a_forgotten_topic_gets_a_correct_result_and_later_messages() -> R
                 Session::open(transport, cluster.node(1), &[topic.as_str()], &behind).await?;
             let told = answer(&mut behind).await.with_context(of)?;
             ensure!(told.0 == "gap", "{transport}: {told:?}");
-            let Some(Seen::Gap(gap)) = soon("the gap", SOON, behind.next()).await?? else {
+            let Some(Seen::Gap(gap)) = within("the gap", TIMEOUT, behind.next()).await?? else {
                 anyhow::bail!("{transport}: no gap");
             };
             let told = (gap.reason.as_str(), gap.to.offset.0, gap.missed);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::grpc::pb::publisher_client::PublisherClient;
 use fanfare_tests::wire::grpc::pb::subscriber_client::SubscriberClient;
 use fanfare_tests::wire::grpc::{self, pb};
@@ -12,7 +12,7 @@ use fanfare_tests::wire::http;
 use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Opens a session and waits until it is attached, so that the next message is delivered live.
 async fn attached(
@@ -23,7 +23,7 @@ async fn attached(
 ) -> Result<Session> {
     let begin = Begin::From("latest".to_owned());
     let mut session = Session::open(transport, cluster.node(at), &[topic], &begin).await?;
-    let first = soon("the answer", SOON, session.next()).await??;
+    let first = within("the answer", TIMEOUT, session.next()).await??;
     assert!(
         matches!(&first, Some(Seen::Attached(a)) if a.answer == "latest"),
         "{first:?}"
@@ -37,7 +37,7 @@ async fn delivers_live(cluster: &Cluster, at: usize, transport: Transport) -> Re
     let mut session = attached(cluster, at, transport, &topic).await?;
     cluster.publish(0, &topic, 2..=40).await?;
     for n in 2..=40 {
-        let message = soon("a live message", SOON, session.message()).await??;
+        let message = within("a live message", TIMEOUT, session.message()).await??;
         assert_eq!(message.text(), n.to_string(), "{transport} at node {at}");
         assert_eq!(message.position.offset.0, n);
     }
@@ -82,7 +82,7 @@ async fn a_long_poll_receives(cluster: &Cluster, topic: &str, next: u64) -> Resu
         cluster.sessions(1, 1).await?;
         cluster.publish(2, topic, next..=next).await
     };
-    let waiting = soon("the poll", SOON, http::get(edge, &path));
+    let waiting = within("the poll", TIMEOUT, http::get(edge, &path));
     let (answer, published) = tokio::join!(waiting, publishing);
     published?;
     let body = answer??.json()?;
@@ -123,7 +123,7 @@ fn several_topics_come_over_one_connection() -> Result<()> {
             let begin = Begin::From("latest".to_owned());
             let mut session = Session::open(transport, cluster.node(1), &topics, &begin).await?;
             for _ in topics {
-                let seen = soon("the answers", SOON, session.next()).await??;
+                let seen = within("the answers", TIMEOUT, session.next()).await??;
                 assert!(
                     matches!(seen, Some(Seen::Attached(_))),
                     "{transport}: {seen:?}"
@@ -139,7 +139,7 @@ fn several_topics_come_over_one_connection() -> Result<()> {
             }
             let mut got = Vec::new();
             for _ in topics {
-                let message = soon("the messages", SOON, session.message()).await??;
+                let message = within("the messages", TIMEOUT, session.message()).await??;
                 assert_eq!(message.text(), format!("{transport} to {}", message.topic));
                 got.push(message.topic);
             }
@@ -170,9 +170,9 @@ fn one_grpc_channel_carries_a_session_its_user_and_their_publishes() -> Result<(
                 ..pb::SubscribeRequest::default()
             };
             let what = format!("a session for user {user}");
-            let stream = soon(&what, SOON, subscriber.subscribe(request)).await??;
+            let stream = within(&what, TIMEOUT, subscriber.subscribe(request)).await??;
             let mut stream = stream.into_inner();
-            soon(&what, SOON, stream.message()).await??;
+            within(&what, TIMEOUT, stream.message()).await??;
             users.push(stream);
         }
         let draft = pb::Draft {
@@ -182,10 +182,10 @@ fn one_grpc_channel_carries_a_session_its_user_and_their_publishes() -> Result<(
         };
         let draft = pb::PublishRequest { draft: Some(draft) };
         let mut publisher = PublisherClient::new(channel);
-        soon("a receipt", SOON, publisher.publish(draft)).await??;
+        within("a receipt", TIMEOUT, publisher.publish(draft)).await??;
         for stream in &mut users {
-            let heard = soon("the message", SOON, stream.message()).await??;
-            let event = heard.and_then(|heard| heard.event);
+            let response = within("the message", TIMEOUT, stream.message()).await??;
+            let event = response.and_then(|response| response.event);
             let is_it = matches!(event, Some(pb::subscribe_response::Event::Items(_)));
             assert!(is_it, "{event:?}");
         }

@@ -9,7 +9,7 @@ use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_node_reports_liveness_and_readiness() -> Result<()> {
@@ -17,7 +17,7 @@ fn a_node_reports_liveness_and_readiness() -> Result<()> {
         let answer = http::get(cluster.ops(0), "/healthz").await?;
         assert_eq!(answer.status, 200, "{}", answer.text());
         // A node becomes ready once it has led its shards for a while.
-        until("a node that is ready", SOON, || async {
+        until("a node that is ready", TIMEOUT, || async {
             let answer = http::get(cluster.ops(0), "/readyz").await?;
             ensure!(answer.status == 200, "{}", answer.text());
             Ok(())
@@ -49,8 +49,8 @@ fn counts_have_the_names_of_the_metrics() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let channel = grpc::channel(&cluster.node(0).grpc).await?;
         let mut admin = ClusterAdminClient::new(channel);
-        let told = admin.get_metrics(pb::GetMetricsRequest {}).await?;
-        let values = told.into_inner().values;
+        let response = admin.get_metrics(pb::GetMetricsRequest {}).await?;
+        let values = response.into_inner().values;
         ensure!(!values.is_empty());
         let text = http::get(cluster.ops(0), "/metrics").await?.text();
         let names = text

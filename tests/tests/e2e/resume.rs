@@ -5,22 +5,22 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads messages `first..=last` of a new session and returns its cursor.
 async fn read(session: &mut Session, first: u64, last: u64) -> Result<String> {
     for n in first..=last {
-        let message = soon("a message", SOON, session.message()).await??;
+        let message = within("a message", TIMEOUT, session.message()).await??;
         assert_eq!(message.text(), n.to_string());
     }
     // A cursor may come with the write after the last message it covers.
     while session.cursor().is_none() {
-        soon("the cursor", SOON, session.next()).await??;
+        within("the cursor", TIMEOUT, session.next()).await??;
     }
     Ok(session.cursor().context("no cursor")?.to_owned())
 }
@@ -43,7 +43,7 @@ fn a_cursor_from_any_transport_resumes_on_any_other_at_another_node() -> Result<
                 let begin = Begin::Cursor(cursor.clone());
                 let mut session =
                     Session::open(second, cluster.node(at % 3), &[topic.as_str()], &begin).await?;
-                let answer = soon("the answer", SOON, session.next()).await??;
+                let answer = within("the answer", TIMEOUT, session.next()).await??;
                 let Some(Seen::Attached(answer)) = answer else {
                     anyhow::bail!("{first} to {second}: {answer:?}");
                 };
@@ -72,12 +72,12 @@ fn a_resume_below_the_start_gets_a_gap_on_each_transport() -> Result<()> {
             let begin = Begin::From(cluster.position(&topic, 5).await?);
             let mut session =
                 Session::open(transport, cluster.node(0), &[topic.as_str()], &begin).await?;
-            let answer = soon("the answer", SOON, session.next()).await??;
+            let answer = within("the answer", TIMEOUT, session.next()).await??;
             assert!(
                 matches!(&answer, Some(Seen::Attached(a)) if a.answer == "gap"),
                 "{transport}: {answer:?}"
             );
-            let gap = soon("the gap", SOON, session.next()).await??;
+            let gap = within("the gap", TIMEOUT, session.next()).await??;
             let Some(Seen::Gap(gap)) = gap else {
                 anyhow::bail!("{transport}: {gap:?}")
             };
@@ -102,12 +102,12 @@ fn a_position_ahead_of_the_head_is_reported_and_reset() -> Result<()> {
         for transport in Transport::ALL {
             let begin = Begin::From(cluster.position("news", 9).await?);
             let mut session = Session::open(transport, cluster.node(1), &["news"], &begin).await?;
-            let answer = soon("the answer", SOON, session.next()).await??;
+            let answer = within("the answer", TIMEOUT, session.next()).await??;
             assert!(
                 matches!(&answer, Some(Seen::Attached(a)) if a.answer == "gap"),
                 "{transport}: {answer:?}"
             );
-            let gap = soon("the gap", SOON, session.next()).await??;
+            let gap = within("the gap", TIMEOUT, session.next()).await??;
             let Some(Seen::Gap(gap)) = gap else {
                 anyhow::bail!("{transport}: {gap:?}")
             };
@@ -126,7 +126,7 @@ fn a_topic_created_again_is_a_new_epoch_and_its_readers_are_told() -> Result<()>
         let begin = Begin::From(old.clone());
         let mut open = Session::open(Transport::Ws, cluster.node(2), &["news"], &begin).await?;
         assert!(matches!(
-            soon("the answer", SOON, open.next()).await??,
+            within("the answer", TIMEOUT, open.next()).await??,
             Some(Seen::Attached(_))
         ));
 
@@ -143,7 +143,7 @@ fn a_topic_created_again_is_a_new_epoch_and_its_readers_are_told() -> Result<()>
             let mut gaps = Vec::new();
             let mut texts = Vec::new();
             while texts.len() < 2 {
-                match soon("the new stream", SOON, session.next()).await?? {
+                match within("the new stream", TIMEOUT, session.next()).await?? {
                     Some(Seen::Gap(gap)) => gaps.push(gap.reason),
                     Some(Seen::Message(message)) => texts.push(message.text()),
                     Some(Seen::Attached(_) | Seen::Heartbeat) => {}
@@ -173,7 +173,7 @@ fn a_reader_of_an_absent_topic_gets_its_first_message_and_writes_nothing() -> Re
             let begin = Begin::From(from.to_owned());
             let mut session =
                 Session::open(transport, cluster.node(2), &[topic.as_str()], &begin).await?;
-            let answer = soon("the answer", SOON, session.next()).await??;
+            let answer = within("the answer", TIMEOUT, session.next()).await??;
             let Some(Seen::Attached(answer)) = answer else {
                 anyhow::bail!("{transport}: {answer:?}")
             };

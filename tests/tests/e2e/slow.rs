@@ -14,7 +14,7 @@ const PAYLOAD: usize = 1_000;
 const PART: u64 = 4;
 /// The bytes buffered between the node and a reader: in the sockets, and in the session's queue
 /// plus one run of up to a page.
-const ON_THE_WAY: u64 = 384 << 10;
+const BUFFERED_BYTES: u64 = 384 << 10;
 
 /// A stream of lines that is read only on demand.
 struct Reader {
@@ -93,8 +93,11 @@ fn a_slow_reader_of_a_conflating_topic_gets_the_newest() -> Result<()> {
             }
         }
         // This many messages were published while the buffered bytes were read.
-        let most = ON_THE_WAY * PART / PAYLOAD as u64;
-        ensure!(oldest < most, "{oldest} messages old, of at most {most}");
+        let max_age = BUFFERED_BYTES * PART / PAYLOAD as u64;
+        ensure!(
+            oldest < max_age,
+            "{oldest} messages old, of at most {max_age}"
+        );
         ensure!(oldest > 0, "nothing was read");
         let text = http::get(cluster.ops(0), "/metrics").await?.text();
         let metrics = http::metrics(&text);

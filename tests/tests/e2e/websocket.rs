@@ -135,7 +135,7 @@ fn an_error_in_the_url_is_reported_after_the_upgrade() -> Result<()> {
 
 /// Receives `count` items from offset `first`. A heartbeat before the last one means that delivery
 /// stalled until other traffic flushed it.
-async fn hears_at_once(ws: &mut Ws, first: u64, count: u64) -> Result<()> {
+async fn receive_without_stall(ws: &mut Ws, first: u64, count: u64) -> Result<()> {
     let mut next = first;
     while next < first + count {
         match ws.hear().await? {
@@ -174,16 +174,16 @@ fn a_burst_is_delivered_without_delay_live_and_after_a_pause() -> Result<()> {
                 "application/x-ndjson",
                 batch.clone(),
             );
-            let (answer, heard) = tokio::join!(answer, hears_at_once(&mut ws, 1, 1_000));
+            let (answer, received) = tokio::join!(answer, receive_without_stall(&mut ws, 1, 1_000));
             assert_eq!(answer?.status, 200);
-            heard?;
+            received?;
             ws.close().await?;
 
             let query = format!("topic={topic}&from=earliest&heartbeat=55");
             let mut back = Ws::open(node, &query).await?;
             assert_eq!(back.frame().await?["type"], "welcome");
             assert_eq!(back.frame().await?["answer"], "recovered");
-            hears_at_once(&mut back, 1, 1_000).await?;
+            receive_without_stall(&mut back, 1, 1_000).await?;
             back.close().await?;
         }
         Ok(())

@@ -99,7 +99,7 @@ fn target(from: &Module, path: &[String], files: &BTreeMap<Module, PathBuf>) -> 
 }
 
 /// Returns the files of a crate that are in a cycle or between two cycles, with their imports.
-fn circles(krate: &str) -> BTreeMap<Module, BTreeSet<Module>> {
+fn cycles(krate: &str) -> BTreeMap<Module, BTreeSet<Module>> {
     let src = root().join("crates").join(krate).join("src");
     let mut all = Vec::new();
     walk(&src, &mut all);
@@ -135,19 +135,19 @@ fn circles(krate: &str) -> BTreeMap<Module, BTreeSet<Module>> {
 
 #[test]
 fn files_of_a_crate_import_each_other_one_way() {
-    let mut told = String::new();
+    let mut report = String::new();
     for (krate, _) in LAYERS {
-        for (module, others) in circles(krate) {
+        for (module, others) in cycles(krate) {
             let others: Vec<String> = others.iter().map(|other| other.join("::")).collect();
             let line = format!(
                 "{krate}::{} imports {}\n",
                 module.join("::"),
                 others.join(", ")
             );
-            told.push_str(&line);
+            report.push_str(&line);
         }
     }
-    assert!(told.is_empty(), "import cycle:\n{told}");
+    assert!(report.is_empty(), "import cycle:\n{report}");
 }
 
 #[test]

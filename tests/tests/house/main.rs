@@ -162,10 +162,10 @@ fn a_test_only_file_is_named_as_one() {
             if before == "#[cfg(test)]"
                 && let Some((_, name)) = name
             {
-                let says = name.ends_with("tests")
+                let is_named_for_tests = name.ends_with("tests")
                     || name.ends_with("testing")
                     || name.starts_with("fake_");
-                assert!(says, "{}: {name}", path.display());
+                assert!(is_named_for_tests, "{}: {name}", path.display());
             }
         }
     }

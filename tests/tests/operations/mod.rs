@@ -28,12 +28,12 @@ const PAGES: [&str; 6] = [
 
 #[test]
 fn every_command_of_the_page_does_what_the_page_says() {
-    if let Err(why) = page_holds() {
+    if let Err(why) = verify_pages() {
         panic!("{why:#}");
     }
 }
 
-fn page_holds() -> Result<()> {
+fn verify_pages() -> Result<()> {
     let page = Page::read(&PAGES)?;
     let shown = page.steps.len();
     ensure!(
@@ -50,7 +50,7 @@ fn page_holds() -> Result<()> {
             continue;
         }
         let begun = Instant::now();
-        let said = runtime.block_on(world.run(&step.script, BLOCK));
+        let output = runtime.block_on(world.run(&step.script, BLOCK));
         let took = begun.elapsed().as_secs_f64();
         writeln!(
             io::stdout(),
@@ -67,16 +67,16 @@ fn page_holds() -> Result<()> {
                 world.logs()
             )
         };
-        let said = said.with_context(place)?;
+        let output = output.with_context(place)?;
         ensure!(
-            said.code == Some(step.code),
-            "{}\nexit code {} is expected of:\n{said}",
+            output.code == Some(step.code),
+            "{}\nexit code {} is expected of:\n{output}",
             place(),
             step.code
         );
-        if let Some(line) = step.missing(&said.stdout) {
+        if let Some(line) = step.missing(&output.stdout) {
             anyhow::bail!(
-                "{}\nthe page says `{line}`, which is not in:\n{said}",
+                "{}\nthe page says `{line}`, which is not in:\n{output}",
                 place()
             );
         }

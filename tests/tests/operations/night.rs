@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use fanfare_tests::load::{Operation, Operations, Plan, run};
 
 /// The timeout of the test.
-const STORY: Duration = Duration::from_secs(900);
+const TEST_TIMEOUT: Duration = Duration::from_secs(900);
 
 #[test]
 fn a_node_comes_and_another_leaves_under_load_and_nothing_is_lost_or_repeated() -> Result<()> {
@@ -22,7 +22,8 @@ fn a_node_comes_and_another_leaves_under_load_and_nothing_is_lost_or_repeated() 
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
-    let outcome = runtime.block_on(async { tokio::time::timeout(STORY, run(&plan)).await })??;
+    let outcome =
+        runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, run(&plan)).await })??;
     ensure!(outcome.is_clean(), "{outcome}");
     // There is a baseline window, one per shard for transfers, and one for each other operation.
     ensure!(outcome.pauses.len() == 8, "{outcome}");

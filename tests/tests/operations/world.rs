@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fanfare_tests::operator::{self, Said};
+use fanfare_tests::operator::{self, CommandOutput};
 use fanfare_tests::port::free_port;
 use fanfare_tests::process::binary;
 
@@ -126,7 +126,7 @@ impl World {
     }
 
     /// Runs a block. Its exported variables and functions are available to the next one.
-    pub async fn run(&self, script: &str, limit: Duration) -> Result<Said> {
+    pub async fn run(&self, script: &str, limit: Duration) -> Result<CommandOutput> {
         let world = self.dir.path();
         let env = self.env().display().to_string();
         let text = format!(

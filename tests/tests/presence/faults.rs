@@ -6,11 +6,11 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_core::name::TopicName;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::process::Processes;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::plain::Plain;
 
 use super::people::{Follower, MEMBERS, Person, Seen, TOPIC, settled};
-use super::{BUSY, SOON};
+use super::{BUSY, TIMEOUT};
 
 const SHARDS: u32 = 4;
 
@@ -37,7 +37,12 @@ fn with_people(
             edges.rotate_left(1);
         }
         follower.until_count(count as u64).await?;
-        soon("the story", SOON * 8, story(&mut cluster, people, follower)).await?
+        within(
+            "the story",
+            TIMEOUT * 8,
+            story(&mut cluster, people, follower),
+        )
+        .await?
     })
 }
 
@@ -80,7 +85,7 @@ fn a_rolling_restart_causes_no_joins_or_leaves() -> Result<()> {
     with_people(60, async |cluster, mut people, follower| {
         for at in 0..3 {
             cluster.nodes[at].signal("TERM")?;
-            ensure!(cluster.nodes[at].exited(SOON).await? == Some(0));
+            ensure!(cluster.nodes[at].exited(TIMEOUT).await? == Some(0));
             cluster.nodes[at].start()?;
             cluster.ready().await?;
         }

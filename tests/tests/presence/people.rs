@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::SOON;
+use super::TIMEOUT;
 
 pub(super) const TOPIC: &str = "chat.7";
 pub(super) const MEMBERS: &str = "$members.chat.7";
@@ -55,7 +55,7 @@ pub(super) async fn join(edge: &str, name: &str) -> Result<Ws> {
 /// Returns the response to `GET /v1/members` once the list has settled.
 pub(super) async fn settled(edge: &str, query: &str) -> Result<Value> {
     let path = format!("/v1/members?topic={TOPIC}{query}");
-    until("a settled list", SOON, || async {
+    until("a settled list", TIMEOUT, || async {
         let answer = http::get(edge, &path).await?.json()?;
         ensure!(answer["count"].is_u64(), "{answer}");
         Ok(answer)
@@ -68,7 +68,7 @@ async fn somewhere<F>(edges: &mut [String], open: impl Fn(String) -> F) -> Resul
 where
     F: Future<Output = Result<Ws>>,
 {
-    until("a node", SOON, || {
+    until("a node", TIMEOUT, || {
         let edge = edges[0].clone();
         edges.rotate_left(1);
         open(edge)
@@ -200,7 +200,7 @@ impl Follower {
             _connection: AbortOnDropHandle::new(follows),
         };
         follower
-            .until("a settled list", SOON, |seen| seen.count().is_some())
+            .until("a settled list", TIMEOUT, |seen| seen.count().is_some())
             .await?;
         Ok(follower)
     }
@@ -230,7 +230,7 @@ impl Follower {
 
     /// Like `until`, for a member count.
     pub(super) async fn until_count(&self, count: u64) -> Result<Seen> {
-        self.until(&format!("a count of {count}"), SOON, |seen| {
+        self.until(&format!("a count of {count}"), TIMEOUT, |seen| {
             seen.count() == Some(count)
         })
         .await

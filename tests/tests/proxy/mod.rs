@@ -26,10 +26,10 @@ use fanfare_tests::wire::session::{Begin, Node, Session, Transport};
 use nginx::Nginx;
 use serde_json::Value;
 
-const SOON: Duration = Duration::from_secs(120);
-const STORY: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// Much longer than a delivery takes, and much shorter than a buffered message would be delayed.
-const AT_ONCE: Duration = Duration::from_secs(60);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns false, and prints a notice, if the proxy is not installed.
 fn installed(program: &str) -> Result<bool> {
@@ -72,12 +72,12 @@ where
         let nginx = Nginx::start(&behind, edit).await?;
         tell(cluster, nginx).await
     };
-    runtime.block_on(async { tokio::time::timeout(STORY, told).await })?
+    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, told).await })?
 }
 
 /// Returns the next message of an open session. A message that the proxy buffers never arrives.
 async fn at_once(session: &mut Session, what: &str) -> Result<String> {
-    let message = tokio::time::timeout(AT_ONCE, session.message()).await;
+    let message = tokio::time::timeout(DELIVERY_TIMEOUT, session.message()).await;
     let message = message.with_context(|| format!("{what}: held back on the way"))?;
     Ok(message.with_context(|| what.to_owned())?.text())
 }
@@ -122,7 +122,7 @@ fn a_page_is_served_over_tls_and_http2() -> Result<()> {
         ]);
         let curl = curl.stdin(Stdio::null()).stdout(said.reopen()?);
         let mut curl = Killed(curl.spawn().context("curl")?);
-        wait::until("the event through TLS", AT_ONCE, || async {
+        wait::until("the event through TLS", DELIVERY_TIMEOUT, || async {
             let text = std::fs::read_to_string(said.path())?;
             ensure!(text.starts_with("HTTP/2 200"), "{text}");
             ensure!(text.contains(r#""data":"over tls""#), "{text}");
@@ -155,7 +155,7 @@ fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
         };
         let endpoint = [nginx.endpoint.clone()];
         let traffic = Traffic::start(&plan, &endpoint).await?;
-        traffic.acks(300, SOON).await?;
+        traffic.acks(300, TIMEOUT).await?;
         for node in &cluster.nodes[1..] {
             let metrics = http::get(&node.ops, "/metrics").await?;
             let served = http::metrics(&metrics.text());
@@ -165,10 +165,10 @@ fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
         let victim = cluster.nodes.last_mut().context("no node")?;
         traffic.fault("kill", &victim.name);
         victim.kill()?;
-        traffic.acks(300, SOON).await?;
+        traffic.acks(300, TIMEOUT).await?;
         victim.start()?;
         victim.ready().await?;
-        traffic.acks(300, SOON).await?;
+        traffic.acks(300, TIMEOUT).await?;
         let (outcome, lines) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}\n{}", nginx.log());
 
@@ -223,7 +223,7 @@ fn a_graceful_stop_behind_the_proxy_fails_no_poll() -> Result<()> {
         };
         let code = tokio::select! { biased;
             failed = polled => { let failed: Result<()> = failed; failed?; bail!("polling never ended") }
-            code = stopping.exited(SOON) => code?,
+            code = stopping.exited(TIMEOUT) => code?,
         };
         ensure!(code == Some(0), "exit code {code:?}");
         ensure!(polls > 0, "the node stopped before the first poll");
@@ -232,7 +232,7 @@ fn a_graceful_stop_behind_the_proxy_fails_no_poll() -> Result<()> {
         http::publish(&nginx.endpoint.edge, "news", "after").await?;
         let mut cursor = stream.cursor().context("no cursor")?.to_owned();
         loop {
-            match tokio::time::timeout(AT_ONCE, stream.next()).await?? {
+            match tokio::time::timeout(DELIVERY_TIMEOUT, stream.next()).await?? {
                 Some(Seen::Message(message)) => {
                     ensure!(message.text() == "after", "{}", message.text());
                     return Ok(());
@@ -268,7 +268,12 @@ fn a_proxy_misconfiguration_is_found_and_its_directive_named() -> Result<()> {
     edited(spoil, |cluster, nginx| async move {
         let _running = cluster;
         let url = format!("http://{}", nginx.endpoint.edge);
-        let said = fanfare(&["doctor", &url, "--patience", "30s", "--json"], &[], SOON).await?;
+        let said = fanfare(
+            &["doctor", &url, "--patience", "30s", "--json"],
+            &[],
+            TIMEOUT,
+        )
+        .await?;
         ensure!(said.code == Some(1), "{said}");
         let report: Value = serde_json::from_str(&said.stdout)?;
         for (fault, directive) in [
@@ -298,7 +303,7 @@ fn nothing_is_wrong_with_the_shipped_proxy() -> Result<()> {
         let grpc = format!("http://{}", nginx.endpoint.grpc);
         // The timeout can be generous, because a buffered message never arrives.
         let args = ["doctor", &url, "--grpc", &grpc, "--within", "30s", "--json"];
-        let said = fanfare(&args, &[], SOON).await?.done()?;
+        let said = fanfare(&args, &[], TIMEOUT).await?.done()?;
         let report: Value = serde_json::from_str(&said.stdout)?;
         ensure!(report["sound"] == true, "{said}");
         Ok(())

@@ -160,7 +160,7 @@ fn certificate(dir: &Path) -> Result<()> {
         .arg(cert)
         .output()
         .context("openssl, for a certificate")?;
-    let said = String::from_utf8_lossy(&made.stderr);
-    ensure!(made.status.success(), "openssl: {said}");
+    let error_text = String::from_utf8_lossy(&made.stderr);
+    ensure!(made.status.success(), "openssl: {error_text}");
     Ok(())
 }

@@ -13,7 +13,7 @@ use fanfare_tests::wire::http;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::STORY;
+use super::TEST_TIMEOUT;
 use super::nginx::Nginx;
 
 const SHIPPED: &str = include_str!("../../../deploy/nginx/sessions.conf");
@@ -106,5 +106,5 @@ fn a_page_without_a_token_is_known_by_its_session() -> Result<()> {
         asked.abort();
         Ok(())
     };
-    runtime.block_on(async { tokio::time::timeout(STORY, told).await })?
+    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, told).await })?
 }

@@ -9,7 +9,7 @@ use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 
 use crate::proxy::nginx::Nginx;
-use crate::proxy::{SOON, STORY, installed};
+use crate::proxy::{TEST_TIMEOUT, TIMEOUT, installed};
 
 const TRIES: usize = 60;
 
@@ -21,17 +21,17 @@ fn a_starting_node_behind_nginx_blocks_no_client() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
-    runtime.block_on(async { tokio::time::timeout(STORY, story()).await })?
+    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, story()).await })?
 }
 
 async fn story() -> Result<()> {
     let (of_cluster, of_other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let cluster = Processes::start(3, of_cluster.path(), 4).await?;
     // This node is never initialized.
-    let starting = Processes::unmade(1, of_other.path(), None)?;
+    let starting = Processes::uninitialized(1, of_other.path(), None)?;
     let behind = [&cluster.nodes[1], &cluster.nodes[2], &starting.nodes[0]];
     let behind = behind.map(|node| node.node.clone());
-    wait::until("a connection to its port", SOON, || {
+    wait::until("a connection to its port", TIMEOUT, || {
         http::get(&behind[2].edge, "/v1/ready")
     })
     .await?;

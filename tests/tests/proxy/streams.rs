@@ -20,9 +20,9 @@ fn a_grpc_connection_may_carry_thousands_of_streams() -> Result<()> {
         ensure!(head[3] == 4, "no SETTINGS: {head:?}");
         let mut rows = vec![0; usize::from(head[2])];
         grpc.read_exact(&mut rows).await?;
-        let most = rows.chunks(6).find(|row| row[..2] == [0, 3]);
-        let most = u32::from_be_bytes(most.context("no limit")?[2..].try_into()?);
-        ensure!(most >= 4_096, "{most} streams");
+        let max_streams = rows.chunks(6).find(|row| row[..2] == [0, 3]);
+        let max_streams = u32::from_be_bytes(max_streams.context("no limit")?[2..].try_into()?);
+        ensure!(max_streams >= 4_096, "{max_streams} streams");
         Ok(())
     })
 }

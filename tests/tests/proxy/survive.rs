@@ -13,7 +13,7 @@ use fanfare_tests::wire::session::Node;
 
 use crate::proxy::nginx::Nginx;
 use crate::proxy::others::Running;
-use crate::proxy::{SOON, STORY, installed};
+use crate::proxy::{TEST_TIMEOUT, TIMEOUT, installed};
 
 /// Rounds of publishing and connecting that must all be served.
 const ROUNDS: usize = 60;
@@ -38,7 +38,7 @@ fn story<P>(
         let survived = survive(&mut cluster, edge(&proxy)).await;
         survived.with_context(|| format!("{program}:\n{}", log(&proxy)))
     };
-    runtime.block_on(async { tokio::time::timeout(STORY, lived).await })?
+    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, lived).await })?
 }
 
 async fn survive(cluster: &mut Processes, edge: &str) -> Result<()> {
@@ -47,18 +47,18 @@ async fn survive(cluster: &mut Processes, edge: &str) -> Result<()> {
     let (epoch, _) = position.split_once('-').context("no position")?;
     let never = format!("/v1/poll?topic=others&min_position={epoch}-999999");
     tokio::select! { biased;
-        wrong = async { tokio::try_join!(photos(edge, true), waits(edge, &never, true), cuts(edge)) } => {
+        wrong = async { tokio::try_join!(send_rejected_uploads(edge, true), waits(edge, &never, true), abort_uploads(edge)) } => {
             wrong?;
         }
         served = others(edge, ROUNDS) => served.context("while all nodes are up")?,
     }
     cluster.nodes.last_mut().context("no node")?.kill()?;
     tokio::select! { biased;
-        wrong = async { tokio::try_join!(photos(edge, false), waits(edge, &never, false), cuts(edge)) } => {
+        wrong = async { tokio::try_join!(send_rejected_uploads(edge, false), waits(edge, &never, false), abort_uploads(edge)) } => {
             wrong?;
         }
         served = async {
-            wait::until("the proxy to leave the dead node", SOON, || others(edge, 5)).await?;
+            wait::until("the proxy to leave the dead node", TIMEOUT, || others(edge, 5)).await?;
             others(edge, ROUNDS).await
         } => served.context("with a dead node")?,
     }
@@ -78,7 +78,7 @@ async fn long_request(edge: &str) -> Result<()> {
 }
 
 /// Keeps sending photos to a topic that only accepts text. All are rejected.
-async fn photos(edge: &str, all_live: bool) -> Result<()> {
+async fn send_rejected_uploads(edge: &str, all_live: bool) -> Result<()> {
     let photo = vec![b'x'; 1_000_000];
     loop {
         let mut client = Plain::open(edge).await?;
@@ -104,7 +104,7 @@ async fn waits(edge: &str, never: &str, all_live: bool) -> Result<()> {
 }
 
 /// Disconnects in the middle of each upload.
-async fn cuts(edge: &str) -> Result<()> {
+async fn abort_uploads(edge: &str) -> Result<()> {
     loop {
         let cut = async {
             let mut client = Plain::open(edge).await?;
@@ -125,7 +125,7 @@ async fn others(edge: &str, rounds: usize) -> Result<()> {
         let headers = [("content-type", "text/plain"), ("idempotency-key", &*key)];
         let path = "/v1/publish?topic=others";
         let answer = http::send(edge, Method::POST, path, &headers, key.clone()).await?;
-        of_a_node(&answer)?;
+        verify_from_node(&answer)?;
         let path = "/v1/sse?topic=others&from=earliest";
         let stream = http::open(edge, Method::GET, path, &[], Bytes::new()).await?;
         ensure!(stream.status() == 200, "a stream: {}", stream.status());
@@ -135,7 +135,7 @@ async fn others(edge: &str, rounds: usize) -> Result<()> {
 
 /// Verifies that a response is from a node, which may report a missing leader, and not from the
 /// proxy.
-fn of_a_node(answer: &Answer) -> Result<()> {
+fn verify_from_node(answer: &Answer) -> Result<()> {
     if answer.header("fanfare-request-id").is_empty() {
         bail!("the proxy returned {}: {}", answer.status, answer.text());
     }

@@ -5,7 +5,7 @@ use fanfare_bench::resident;
 use fanfare_tests::process::{Process, Processes};
 
 /// How much a node's memory may grow under hostile input.
-const MOST: u64 = 5 << 20;
+const MAX_GROWTH: u64 = 5 << 20;
 
 /// Runs a test against one open node.
 pub fn alone(story: impl AsyncFnOnce(&Process) -> Result<()>) -> Result<()> {
@@ -17,14 +17,14 @@ pub fn alone(story: impl AsyncFnOnce(&Process) -> Result<()>) -> Result<()> {
         let dir = tempfile::tempdir()?;
         let node = Processes::single(dir.path()).await?;
         let node = &node.nodes[0];
-        let told = story(node).await;
-        told.with_context(|| node.tail())?;
+        let result = story(node).await;
+        result.with_context(|| node.tail())?;
         node.ready().await
     })
 }
 
 /// Repeats an action until the node's memory stops growing. The first run is a warm-up.
-pub async fn flat(node: &Process, act: impl AsyncFn() -> Result<()>) -> Result<()> {
+pub async fn verify_no_leak(node: &Process, act: impl AsyncFn() -> Result<()>) -> Result<()> {
     let pid = node.pid().context("it runs")?;
     act().await?;
     let mut before = resident(pid)?;
@@ -32,7 +32,7 @@ pub async fn flat(node: &Process, act: impl AsyncFn() -> Result<()>) -> Result<(
     for _ in 0..4 {
         act().await?;
         let after = resident(pid)?;
-        if after <= before + MOST {
+        if after <= before + MAX_GROWTH {
             return Ok(());
         }
         grown.push(after - before);

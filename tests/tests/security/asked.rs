@@ -323,29 +323,29 @@ fn s02_a_node_that_nobody_could_use_does_not_start() -> Result<()> {
             command.env("FANFARE_AUTH__SECRET", secret);
         }
         let output = command.stdin(Stdio::null()).output()?;
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.code() == Some(2), "{said}");
-        Ok(said)
+        let error_text = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(output.status.code() == Some(2), "{error_text}");
+        Ok(error_text)
     };
-    let said = serve(&[], None)?;
+    let error_text = serve(&[], None)?;
     ensure!(
-        said.contains("`insecure_open`") && said.contains("auth.secret"),
-        "{said}"
+        error_text.contains("`insecure_open`") && error_text.contains("auth.secret"),
+        "{error_text}"
     );
     let secret = "s".repeat(32);
-    let said = serve(&["--peer=0.0.0.0:0"], Some(&secret))?;
-    ensure!(said.contains("`peer.cleartext`"), "{said}");
-    let said = serve(&["--ops=0.0.0.0:0"], Some(&secret))?;
-    ensure!(said.contains("`ops.token`"), "{said}");
-    let said = serve(&[], Some(&"s".repeat(31)))?;
+    let error_text = serve(&["--peer=0.0.0.0:0"], Some(&secret))?;
+    ensure!(error_text.contains("`peer.cleartext`"), "{error_text}");
+    let error_text = serve(&["--ops=0.0.0.0:0"], Some(&secret))?;
+    ensure!(error_text.contains("`ops.token`"), "{error_text}");
+    let error_text = serve(&[], Some(&"s".repeat(31)))?;
     ensure!(
-        said.contains("`auth.secret`") && !said.contains("sss"),
-        "{said}"
+        error_text.contains("`auth.secret`") && !error_text.contains("sss"),
+        "{error_text}"
     );
-    let said = serve(&[], Some(fanfare_server::keys::DEV_SECRET))?;
+    let error_text = serve(&[], Some(fanfare_server::keys::DEV_SECRET))?;
     ensure!(
-        said.contains("fanfare dev") && said.contains("everybody knows"),
-        "{said}"
+        error_text.contains("fanfare dev") && error_text.contains("everybody knows"),
+        "{error_text}"
     );
     Ok(())
 }
@@ -362,8 +362,11 @@ fn an_unrelated_variable_that_is_not_utf8_is_ignored() -> Result<()> {
     let output = issue("LEGACY")?;
     ensure!(output.status.success(), "{output:?}");
     let output = issue("FANFARE_AUTH__SECRET")?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.code() == Some(2), "{said}");
-    ensure!(said.contains("FANFARE_AUTH__SECRET is not UTF-8"), "{said}");
+    let error_text = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.code() == Some(2), "{error_text}");
+    ensure!(
+        error_text.contains("FANFARE_AUTH__SECRET is not UTF-8"),
+        "{error_text}"
+    );
     Ok(())
 }

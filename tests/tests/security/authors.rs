@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::pb::history_client::HistoryClient;
 use fanfare_tests::wire::grpc::pb::item::Item;
@@ -12,7 +12,7 @@ use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 use tonic::Request;
 
-use super::{SOON, code, get, publish, setup, token};
+use super::{TIMEOUT, code, get, publish, setup, token};
 
 use ::http::Method;
 
@@ -35,13 +35,13 @@ fn with<T>(message: T, credential: &str) -> Result<Request<T>> {
 /// An API key that may publish to `open.…`.
 async fn api_key(cluster: &Cluster) -> Result<String> {
     let mut admin = ClusterAdminClient::new(grpc::channel(&cluster.node(0).grpc).await?);
-    let wish = pb::CreateKeyRequest {
+    let key_request = pb::CreateKeyRequest {
         name: "billing".to_owned(),
         publish: vec!["open.>".to_owned()],
         ..pb::CreateKeyRequest::default()
     };
     let operator = cluster.operator().context("an operator")?;
-    let made = admin.create_key(with(wish, operator)?).await?;
+    let made = admin.create_key(with(key_request, operator)?).await?;
     Ok(made.into_inner().key)
 }
 
@@ -82,16 +82,16 @@ fn s83_a_message_names_its_author_on_every_transport() -> Result<()> {
         );
 
         let mut ws = Ws::open(&cluster.node(0).edge, query).await?;
-        let mut heard = Vec::new();
-        while heard.len() < wanted.len() {
-            heard.extend(authors(&ws.frame().await?["items"]));
+        let mut received = Vec::new();
+        while received.len() < wanted.len() {
+            received.extend(authors(&ws.frame().await?["items"]));
         }
-        ensure!(heard == wanted, "{heard:?}");
+        ensure!(received == wanted, "{received:?}");
         for route in ["sse", "tail"] {
             let path = format!("/v1/{route}?{query}");
             let edge = &cluster.node(0).edge;
             let answer = http::open(edge, Method::GET, &path, &[], bytes::Bytes::new());
-            let text = soon(route, SOON, three(answer.await?.into_body())).await??;
+            let text = within(route, TIMEOUT, three(answer.await?.into_body())).await??;
             ensure!(text.matches("\"by\":").count() == 1, "{route}: {text}");
             ensure!(text.contains("\"by\":\"anna\""), "{route}: {text}");
         }

@@ -9,14 +9,14 @@ use fanfare_tests::certificates::Certificates;
 use fanfare_tests::load::{Plan, Traffic};
 use fanfare_tests::operator::say;
 use fanfare_tests::process::{Process, Processes, binary};
-use fanfare_tests::tunnel::{Inside, Tunnel};
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::tunnel::{InnerProtocol, Tunnel};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::session::Node;
 
 use super::SECRET;
 
-const SOON: Duration = Duration::from_secs(300);
-const STORY: Duration = Duration::from_secs(1_800);
+const TIMEOUT: Duration = Duration::from_secs(300);
+const TEST_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// A node's stage in the migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl World {
         // Everything that these clients do is allowed with or without a token.
         let all = ["SUBSCRIBE", "PUBLISH", "HISTORY"];
         let all = all.map(|right| (format!("FANFARE_AUTH__ANONYMOUS__{right}"), ">".into()));
-        node.forget_env();
+        node.clear_env();
         node.open_to_all(step != Step::Closed);
         if step == Step::Open {
             return;
@@ -66,7 +66,7 @@ impl World {
             self.calm(traffic, closed).await?;
             let node = &mut self.cluster.nodes[at];
             node.signal("TERM")?;
-            let code = node.exited(SOON).await?;
+            let code = node.exited(TIMEOUT).await?;
             ensure!(
                 code == Some(0),
                 "{} ended with {code:?}:\n{}",
@@ -86,7 +86,7 @@ impl World {
     async fn calm(&self, traffic: &Traffic, closed: bool) -> Result<()> {
         if !closed {
             // An older release may not report everything that the command needs.
-            return until("calm", SOON, || traffic.ensure_stable()).await;
+            return until("calm", TIMEOUT, || traffic.ensure_stable()).await;
         }
         let node = &self.cluster.nodes[0];
         let mut command = std::process::Command::new(binary()?);
@@ -95,8 +95,13 @@ impl World {
         command.env("FANFARE_CA", self.certificates.ca());
         let token = super::token("operator", serde_json::json!({ "admin": true }));
         command.env("FANFARE_TOKEN", token);
-        let said = say(command, "fanfare cluster status --wait 5m", SOON + SOON).await?;
-        said.done().map(drop)
+        let output = say(
+            command,
+            "fanfare cluster status --wait 5m",
+            TIMEOUT + TIMEOUT,
+        )
+        .await?;
+        output.done().map(drop)
     }
 }
 
@@ -105,7 +110,7 @@ fn s80_a_cluster_is_closed_and_opened_again_under_load_and_no_client_is_refused(
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
-    runtime.block_on(async { soon("the story", STORY, story()).await? })
+    runtime.block_on(async { within("the story", TEST_TIMEOUT, story()).await? })
 }
 
 async fn story() -> Result<()> {
@@ -124,8 +129,8 @@ async fn story() -> Result<()> {
     };
     let (mut nodes, mut ways) = (Vec::new(), Vec::new());
     for Process { node, .. } in &world.cluster.nodes {
-        let edge = Tunnel::open(&node.edge, Inside::Http1, &ca).await?;
-        let grpc = Tunnel::open(&node.grpc, Inside::Http2, &ca).await?;
+        let edge = Tunnel::open(&node.edge, InnerProtocol::Http1, &ca).await?;
+        let grpc = Tunnel::open(&node.grpc, InnerProtocol::Http2, &ca).await?;
         nodes.push(Node {
             edge: edge.address(),
             grpc: grpc.address(),
@@ -136,7 +141,7 @@ async fn story() -> Result<()> {
     (plan.topics, plan.streams) = (12, 3);
     (plan.rate, plan.subscribers) = (100, 24);
     let traffic = Traffic::start(&plan, &nodes).await?;
-    traffic.acks(200, SOON).await?;
+    traffic.acks(200, TIMEOUT).await?;
     // Clients switch to TLS once all nodes accept both. Existing connections stay open.
     let steps = [
         (Step::Both, false, true),
@@ -148,7 +153,7 @@ async fn story() -> Result<()> {
         traffic.fault("restart", &format!("all, to be {step:?}"));
         world.go(&traffic, step, closed).await?;
         ways.iter().for_each(|way| way.speak_tls(tls));
-        traffic.acks(200, SOON).await?;
+        traffic.acks(200, TIMEOUT).await?;
     }
     let (outcome, _) = traffic.finish().await?;
     ensure!(

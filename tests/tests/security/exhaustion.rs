@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
-use super::{SOON, code};
+use super::{TIMEOUT, code};
 use ::http::Method;
 
 /// Publishes once, without retrying.
@@ -128,7 +128,7 @@ fn s50_drafts_for_a_shard_without_a_majority_leave_capacity_for_others() -> Resu
         }));
         let others = async {
             // Wait until every draft of the flood has a response or is queued.
-            until("the flood", SOON, || async {
+            until("the flood", TIMEOUT, || async {
                 let text = http::get(cluster.ops(0), "/metrics").await?.text();
                 let waits = http::metrics(&text).get("fanfare_edge_drafts").copied();
                 let waits = waits.context("no number of drafts")? as usize;
@@ -289,7 +289,7 @@ fn s52_keys_beyond_the_shard_limit_are_refused_and_known_keys_are_kept() -> Resu
         ensure!(data == there, "{data:?}");
         // The keys that were rejected before are accepted once the others have expired.
         let refused: Vec<String> = new(KEYS, 5).collect();
-        until("room for more keys", SOON, || async {
+        until("room for more keys", TIMEOUT, || async {
             let ends = publish(&refused).await?;
             ensure!(ends.iter().all(|end| end != "overloaded"), "{ends:?}");
             Ok(())

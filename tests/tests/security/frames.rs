@@ -3,14 +3,14 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::SOON;
-use super::alone::{alone, flat};
+use super::TIMEOUT;
+use super::alone::{alone, verify_no_leak};
 
 const LAST: u8 = 0x80;
 const TEXT: u8 = 1;
@@ -36,7 +36,7 @@ impl Raw {
         let mut raw = Self(stream);
         raw.send(&frame(LAST | TEXT, br#"{"type":"hello"}"#))
             .await?;
-        ensure!(raw.hear().await?["type"] == "welcome");
+        ensure!(raw.next_frame().await?["type"] == "welcome");
         Ok(raw)
     }
 
@@ -45,8 +45,8 @@ impl Raw {
     }
 
     /// The next JSON frame.
-    async fn hear(&mut self) -> Result<Value> {
-        match soon("a frame", SOON, self.next()).await?? {
+    async fn next_frame(&mut self) -> Result<Value> {
+        match within("a frame", TIMEOUT, self.next()).await?? {
             (CLOSE, payload) => bail!("closed: {payload:?}"),
             (_, payload) => Ok(serde_json::from_slice(&payload)?),
         }
@@ -55,7 +55,7 @@ impl Raw {
     /// Skips to the next Close frame and returns its status.
     async fn status(&mut self) -> Result<u16> {
         loop {
-            if let (CLOSE, payload) = soon("a Close", SOON, self.next()).await?? {
+            if let (CLOSE, payload) = within("a Close", TIMEOUT, self.next()).await?? {
                 let status = payload.first_chunk().context("no status")?;
                 return Ok(u16::from_be_bytes(*status));
             }
@@ -131,8 +131,8 @@ fn s37_a_protocol_violation_is_named() -> Result<()> {
         for (name, bytes, status) in cases {
             let mut raw = Raw::open(edge).await?;
             raw.send(&bytes).await?;
-            let heard = raw.status().await.with_context(|| name)?;
-            ensure!(heard == status, "{name}: {heard}");
+            let close_code = raw.status().await.with_context(|| name)?;
+            ensure!(close_code == status, "{name}: {close_code}");
         }
         Ok(())
     })
@@ -148,14 +148,14 @@ fn s38_oversized_frames_are_refused_and_not_buffered() -> Result<()> {
             [&begin[..], &vec![b'x'; length - begin.len() - 2], b"\"}"].concat()
         };
         let refused = async |raw: &mut Raw| {
-            let error = raw.hear().await?;
+            let error = raw.next_frame().await?;
             ensure!(
                 error["id"] == 7 && error["code"] == "payload_too_large",
                 "{error}"
             );
             raw.send(&frame(LAST | TEXT, br#"{"type":"ping","id":8}"#))
                 .await?;
-            let pong = raw.hear().await?;
+            let pong = raw.next_frame().await?;
             ensure!(pong["type"] == "pong", "{pong}");
             Ok::<_, anyhow::Error>(())
         };
@@ -168,7 +168,7 @@ fn s38_oversized_frames_are_refused_and_not_buffered() -> Result<()> {
             parts.extend(frame(LAST, b""));
             parts
         };
-        flat(node, async || {
+        verify_no_leak(node, async || {
             let mut raw = Raw::open(edge).await?;
             raw.send(&frame(LAST | TEXT, &large(limit + 1))).await?;
             refused(&mut raw).await?;

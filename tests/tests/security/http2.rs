@@ -6,14 +6,14 @@ use std::future::pending;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::plain::Plain;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::SOON;
-use super::alone::{alone, flat};
+use super::TIMEOUT;
+use super::alone::{alone, verify_no_leak};
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -58,7 +58,7 @@ impl Frames {
 }
 
 /// The bytes that a client sends.
-struct Speech<'a> {
+struct ClientBytes<'a> {
     begin: &'a [u8],
     /// The bytes to repeat, and the number of repetitions.
     again: &'a [u8],
@@ -68,9 +68,13 @@ struct Speech<'a> {
 
 /// Sends as much as the node accepts, while reading until the `last` frame or the end of the
 /// stream.
-async fn speak(address: &str, speech: Speech<'_>, last: fn(u8, u32) -> bool) -> Result<Frames> {
+async fn exchange(
+    address: &str,
+    speech: ClientBytes<'_>,
+    last: fn(u8, u32) -> bool,
+) -> Result<Frames> {
     let (mut reads, mut writes) = TcpStream::connect(address).await?.into_split();
-    let says = async {
+    let writing = async {
         let first = [PREFACE, &frame(SETTINGS, 0, 0, &[]), speech.begin].concat();
         let mut taken = writes.write_all(&first).await.is_ok();
         for _ in 0..speech.times {
@@ -80,8 +84,8 @@ async fn speak(address: &str, speech: Speech<'_>, last: fn(u8, u32) -> bool) -> 
         drop(writes.write_all(speech.end).await);
         pending::<Infallible>().await
     };
-    let hears = async {
-        let mut heard = Vec::new();
+    let reading = async {
+        let mut received = Vec::new();
         let mut head = [0; 9];
         while reads.read_exact(&mut head).await.is_ok() {
             let [a, b, c, kind, _, stream @ ..] = head;
@@ -92,30 +96,30 @@ async fn speak(address: &str, speech: Speech<'_>, last: fn(u8, u32) -> bool) -> 
             let stream = u32::from_be_bytes(stream);
             // Skip ping and settings acks, which are numerous and irrelevant.
             if ![SETTINGS, PING, WINDOW_UPDATE].contains(&kind) {
-                heard.push((kind, stream, payload));
+                received.push((kind, stream, payload));
             }
             if last(kind, stream) {
                 break;
             }
         }
-        heard
+        received
     };
     let both = async {
         tokio::select! {
-            heard = hears => heard,
-            never = says => match never {},
+            received = reading => received,
+            never = writing => match never {},
         }
     };
-    Ok(Frames(soon("an end", SOON, both).await?))
+    Ok(Frames(within("an end", TIMEOUT, both).await?))
 }
 
-fn is_answer(kind: u8, _: u32) -> bool {
+fn is_response(kind: u8, _: u32) -> bool {
     kind == HEADERS
 }
 
 /// Builds a script that sends these bytes once.
-fn once(all: &[u8]) -> Speech<'_> {
-    Speech {
+fn once(all: &[u8]) -> ClientBytes<'_> {
+    ClientBytes {
         begin: all,
         again: &[],
         times: 0,
@@ -146,13 +150,13 @@ fn s33_streams_that_are_opened_and_reset_leak_nothing() -> Result<()> {
                 }
                 Ok::<_, anyhow::Error>(())
             };
-            let (heard, served) = tokio::join!(speak(edge, once(&all), is_answer), others);
+            let (received, served) = tokio::join!(exchange(edge, once(&all), is_response), others);
             served?;
-            let heard = heard?;
-            let ended = heard.of(GOAWAY).count() + heard.of(HEADERS).count();
+            let received = received?;
+            let ended = received.of(GOAWAY).count() + received.of(HEADERS).count();
             ensure!(ended > 0, "{path}: neither a response nor a GOAWAY");
         }
-        until("no session is left", SOON, || async {
+        until("no session is left", TIMEOUT, || async {
             let text = http::get(cluster.ops(0), "/metrics").await?.text();
             let sessions = http::metrics(&text).get("fanfare_sessions").copied();
             ensure!(sessions.context("no such metric")? == 0.0, "{sessions:?}");
@@ -179,11 +183,11 @@ fn s34_endless_headers_are_rejected() -> Result<()> {
         let small = frame(CONTINUATION, 0, 1, &[]);
         let large = [&[0, 1, b'x', 0x7f][..], &leb(16_000 - 127), &[b'y'; 16_000]].concat();
         let large = frame(CONTINUATION, 0, 1, &large);
-        flat(node, async || {
+        verify_no_leak(node, async || {
             for (again, times) in [(&small, 1_000_000), (&large, 10_000)] {
-                let heard = speak(
+                let received = exchange(
                     edge,
-                    Speech {
+                    ClientBytes {
                         begin: &begin,
                         again,
                         times,
@@ -192,10 +196,10 @@ fn s34_endless_headers_are_rejected() -> Result<()> {
                     |kind, _| kind == GOAWAY,
                 )
                 .await?;
-                ensure!(heard.of(HEADERS).count() == 0, "there is no request yet");
+                ensure!(received.of(HEADERS).count() == 0, "there is no request yet");
             }
-            let heard = speak(edge, once(&bomb), is_answer).await?;
-            let answers = heard.of(HEADERS).map(|frame| frame.2.first().copied());
+            let received = exchange(edge, once(&bomb), is_response).await?;
+            let answers = received.of(HEADERS).map(|frame| frame.2.first().copied());
             // Its first field is the status; 0x88 is 200.
             ensure!(
                 !answers.into_iter().any(|first| first == Some(0x88)),
@@ -245,17 +249,17 @@ fn s35_empty_frames_use_no_resources() -> Result<()> {
             // An unknown frame type.
             frame(0x7f, 0, 1, &[0; 64]),
         ];
-        flat(node, async || {
+        verify_no_leak(node, async || {
             for flood in &floods {
-                let speech = Speech {
+                let speech = ClientBytes {
                     begin: &open,
                     again: &flood.repeat(1_000),
                     times: 100,
                     end: &ready,
                 };
                 let other = http::publish(edge, "others", "served");
-                let (heard, served) = tokio::join!(speak(edge, speech, is_answer), other);
-                heard?;
+                let (received, served) = tokio::join!(exchange(edge, speech, is_response), other);
+                received?;
                 served?;
             }
             Ok(())
@@ -284,11 +288,11 @@ fn s36_no_request_becomes_a_tunnel() -> Result<()> {
             );
             let both = [request, next].concat();
             let refused = |kind, stream| stream == 1 || kind == GOAWAY;
-            let heard = speak(edge, once(&both), refused).await?;
+            let received = exchange(edge, once(&both), refused).await?;
             let taken =
                 |frame: &&(u8, u32, Vec<u8>)| frame.1 == 1 && frame.2.first() == Some(&0x88);
             ensure!(
-                !heard.of(HEADERS).any(|frame| taken(&frame)),
+                !received.of(HEADERS).any(|frame| taken(&frame)),
                 "it is a tunnel"
             );
         }

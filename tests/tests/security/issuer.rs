@@ -13,7 +13,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{SOON, code, now};
+use super::{TIMEOUT, code, now};
 
 const ISSUER: &str = "https://login.example/realms/shop";
 
@@ -78,7 +78,7 @@ fn s20_a_token_of_an_issuer_reads_only_the_topics_of_its_user() -> Result<()> {
         let url = format!("https://{}/realms/shop/certs", endpoint.local_addr()?);
         tokio::select! {
             ended = Arc::clone(&issuer).serve(endpoint) => ended,
-            told = story(&issuer, &url) => told,
+            inspected = story(&issuer, &url) => inspected,
         }
     })
 }
@@ -117,7 +117,7 @@ async fn story(issuer: &Issuer, url: &str) -> Result<()> {
         early.text()
     );
     issuer.published.store(true, Ordering::Relaxed);
-    until("the issuer's keys", SOON, || async {
+    until("the issuer's keys", TIMEOUT, || async {
         let answer = read("user.7f3a.inbox", &good).await?;
         ensure!(answer.status == 200, "{}", answer.text());
         Ok(())
@@ -129,20 +129,20 @@ async fn story(issuer: &Issuer, url: &str) -> Result<()> {
     }
     // `token inspect` uses the same keys.
     let mut inspect = tokio::process::Command::new(binary()?);
-    let told = inspect
+    let inspected = inspect
         .args(["token", "inspect", &good])
         .envs(env)
         .output()
         .await?;
-    let text = String::from_utf8(told.stdout)?;
+    let text = String::from_utf8(inspected.stdout)?;
     ensure!(
-        told.status.success() && text.contains("user.7f3a.>"),
+        inspected.status.success() && text.contains("user.7f3a.>"),
         "{text}"
     );
     // An unknown key is rejected after a fetch, and key ids are never used as paths or URLs.
     let made_up = ["unknown", "../../dev/null", "https://127.0.0.1:1/"];
     let asked = issuer.asked.load(Ordering::Relaxed);
-    until("rejections", SOON, || async {
+    until("rejections", TIMEOUT, || async {
         let mut codes = Vec::new();
         for id in made_up {
             codes.push(code(&read("user.7f3a.inbox", &token(id, &claims)?).await?)?);

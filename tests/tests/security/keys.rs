@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::process::binary;
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http::{self, Answer};
@@ -17,7 +17,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use super::{SOON, closed, code, get, now, setup, signed, token};
+use super::{TIMEOUT, closed, code, get, now, setup, signed, token};
 
 use ::http::Method;
 
@@ -48,7 +48,7 @@ async fn publish(cluster: &Cluster, at: usize, topic: &str, key: &str) -> Result
     ];
     let path = format!("/v1/publish?topic={topic}&timeout=30");
     let edge = &cluster.node(at).edge;
-    until("an answer", SOON, || async {
+    until("an answer", TIMEOUT, || async {
         let answer = http::send(edge, Method::POST, &path, &headers, "hello").await?;
         ensure!(answer.status != 503, "{}", answer.text());
         Ok(answer)
@@ -57,8 +57,13 @@ async fn publish(cluster: &Cluster, at: usize, topic: &str, key: &str) -> Result
 }
 
 /// Waits until a node accepts a key, or no longer does.
-async fn takes(cluster: &Cluster, at: usize, key: &str, wanted: bool) -> Result<()> {
-    until("the key on every node", SOON, || async {
+async fn wait_until_key_accepted(
+    cluster: &Cluster,
+    at: usize,
+    key: &str,
+    wanted: bool,
+) -> Result<()> {
+    until("the key on every node", TIMEOUT, || async {
         let answer = publish(cluster, at, "orders.new", key).await?;
         ensure!((answer.status == 200) == wanted, "{}", answer.text());
         Ok(())
@@ -92,8 +97,8 @@ fn s05_s06_an_api_key_is_valid_at_every_node_until_it_is_revoked() -> Result<()>
         let again: Value = serde_json::from_str(&again.await?)?;
         let second = again["key"].as_str().context("no key")?;
         for at in 0..3 {
-            takes(cluster, at, &first, true).await?;
-            takes(cluster, at, second, true).await?;
+            wait_until_key_accepted(cluster, at, &first, true).await?;
+            wait_until_key_accepted(cluster, at, second, true).await?;
         }
         let elsewhere = publish(cluster, 0, "chat.7", &first).await?;
         ensure!(code(&elsewhere)? == "forbidden");
@@ -121,9 +126,9 @@ fn s05_s06_an_api_key_is_valid_at_every_node_until_it_is_revoked() -> Result<()>
         let short = done(cluster, 0, &short).await?;
         done(cluster, 2, &["token", "key", "revoke", "billing"]).await?;
         for at in 0..3 {
-            takes(cluster, at, &first, false).await?;
-            takes(cluster, at, &short, false).await?;
-            takes(cluster, at, second, true).await?;
+            wait_until_key_accepted(cluster, at, &first, false).await?;
+            wait_until_key_accepted(cluster, at, &short, false).await?;
+            wait_until_key_accepted(cluster, at, second, true).await?;
         }
         // The errors reveal nothing to a caller that guesses keys.
         let mut said = Vec::new();
@@ -191,7 +196,7 @@ fn an_open_node_without_a_key_for_tokens_takes_api_keys() -> Result<()> {
     Cluster::run_with(Setup::of(1), async |cluster| {
         let create = ["token", "key", "create", "billing", "--publish", "orders.>"];
         let key = done(cluster, 0, &create).await?;
-        takes(cluster, 0, &key, true).await?;
+        wait_until_key_accepted(cluster, 0, &key, true).await?;
         // The key identifies the caller, who gets only the key's grants.
         let elsewhere = publish(cluster, 0, "chat.7", &key).await?;
         ensure!(code(&elsewhere)? == "forbidden");
@@ -280,7 +285,7 @@ async fn waits(cluster: &Cluster, at: usize, path: &str, credential: &str) -> Re
     let headers = [("authorization", bearer.as_str())];
     let edge = &cluster.node(at).edge;
     // A busy machine may have no leader for a moment.
-    until(path, SOON, || async {
+    until(path, TIMEOUT, || async {
         let answer = http::send(edge, Method::GET, path, &headers, Bytes::new()).await?;
         let text = answer.text();
         ensure!(!text.contains("not_ready"), "{text}");
@@ -330,7 +335,7 @@ async fn all_end(
                 }
             }
         };
-        let status = soon("the end of a view", SOON, told).await?;
+        let status = within("the end of a view", TIMEOUT, told).await?;
         ensure!(status.message().contains("revoked"), "{status}");
     }
     Ok(())
@@ -368,7 +373,7 @@ fn s19_a_revocation_ends_only_the_revoked_among_shared_polls() -> Result<()> {
             hears.await?;
             // The message arrives before the poll rechecks its token.
             revoke(cluster, 0, "dora").await?;
-            until("the revocation", SOON, || async {
+            until("the revocation", TIMEOUT, || async {
                 let asked = get(cluster, "/v1/poll?topic=orders.new", Some(&dora)).await?;
                 ensure!(asked.status == 401);
                 Ok(())
@@ -412,8 +417,11 @@ fn s19_sessions_of_a_revoked_credential_end_on_all_nodes() -> Result<()> {
         ];
         let key = done(cluster, 0, &create).await?;
         for at in 0..3 {
-            until("the key on every node", SOON, || admin(cluster, at, &key)).await?;
-            until("the key on every node", SOON, || async {
+            until("the key on every node", TIMEOUT, || {
+                admin(cluster, at, &key)
+            })
+            .await?;
+            until("the key on every node", TIMEOUT, || async {
                 let asked = pb::ListKeysRequest {};
                 admin(cluster, at, &key).await?.list_keys(asked).await?;
                 Ok::<_, anyhow::Error>(())
@@ -434,7 +442,7 @@ fn s19_sessions_of_a_revoked_credential_end_on_all_nodes() -> Result<()> {
         ensure!(get(cluster, path, Some(&carl)).await?.status == 200);
         cluster.kill(0).await?;
         // The stopped node may have been the metadata leader.
-        until("another leader", SOON, || revoke(cluster, 1, "carl")).await?;
+        until("another leader", TIMEOUT, || revoke(cluster, 1, "carl")).await?;
         cluster.start_node(0).await?;
         for credential in [&carl, &anna, &key] {
             ensure!(code(&get(cluster, path, Some(credential)).await?)? == "unauthenticated");
@@ -442,7 +450,7 @@ fn s19_sessions_of_a_revoked_credential_end_on_all_nodes() -> Result<()> {
         let ben = token("ben", json!({ "subscribe": ["orders.>"] }));
         ensure!(get(cluster, path, Some(&ben)).await?.status == 200);
         // A new login gets a token that is issued in a later second.
-        until("the next second", SOON, || async {
+        until("the next second", TIMEOUT, || async {
             let claims =
                 json!({ "sub": "anna", "exp": now() + 600, "iat": now(), "fanfare": grants });
             let later = signed(&json!({ "alg": "HS256" }), &claims);

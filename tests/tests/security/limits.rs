@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use fanfare_server::config::{Edge, PerIp, PerSubject};
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http::{self, Answer};
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::Mutex;
 
-use super::{SOON, closed, code, get, publish, setup, token};
+use super::{TIMEOUT, closed, code, get, publish, setup, token};
 use ::http::Method;
 
 /// More requests than any of these limits lets through in the time they take.
@@ -74,7 +74,7 @@ fn s46_sessions_are_limited_and_a_freed_slot_is_reused() -> Result<()> {
     });
     Cluster::run_with(setup, async |cluster| {
         let open = async |address: &str, token: Option<&str>| -> Result<_> {
-            until("a stream", SOON, || async {
+            until("a stream", TIMEOUT, || async {
                 let opened = stream(cluster, address, token).await?;
                 opened.map_err(anyhow::Error::msg)
             })
@@ -98,7 +98,7 @@ fn s46_sessions_are_limited_and_a_freed_slot_is_reused() -> Result<()> {
         let _fifth = open("192.0.2.5", None).await?;
         let refused = stream(cluster, "192.0.2.6", None).await?.err();
         ensure!(refused.as_deref() == Some("overloaded"), "{refused:?}");
-        until("a response to the operator", SOON, || async {
+        until("a response to the operator", TIMEOUT, || async {
             ensure!(http::get(cluster.ops(0), "/readyz").await?.status == 200);
             Ok(())
         })
@@ -141,22 +141,22 @@ fn s46_the_subject_limit_applies_to_hello_and_refresh() -> Result<()> {
         third.send(&refresh).await?;
         ensure!(third.frame().await?["code"] == "rate_limited");
         first.close().await?;
-        until("her session slot", SOON, || async {
+        until("her session slot", TIMEOUT, || async {
             let mut next = Ws::open(edge, "").await?;
             next.send(&json!({ "type": "hello", "token": anna }))
                 .await?;
-            let said = next.frame().await?;
-            ensure!(said["type"] == "welcome", "{said}");
+            let response = next.frame().await?;
+            ensure!(response["type"] == "welcome", "{response}");
             next.close().await
         })
         .await?;
         // The session continued anonymously, and may now authenticate as her.
         let third = Mutex::new(third);
-        until("her session slot again", SOON, || async {
+        until("her session slot again", TIMEOUT, || async {
             let mut third = third.lock().await;
             third.send(&refresh).await?;
-            let said = third.frame().await?;
-            ensure!(said["type"] == "refreshed", "{said}");
+            let response = third.frame().await?;
+            ensure!(response["type"] == "refreshed", "{response}");
             Ok(())
         })
         .await
@@ -215,7 +215,7 @@ fn s46_connections_per_address_are_limited() -> Result<()> {
     setup.edge.trusted_proxies = vec!["10.0.0.0/8".to_owned()];
     setup.edge.per_ip.connections = 3;
     // These clients never send `hello`.
-    setup.edge.hello_timeout = 10 * SOON;
+    setup.edge.hello_timeout = 10 * TIMEOUT;
     Cluster::run_with(setup, async |cluster| {
         let edge = &cluster.node(0).edge;
         let open = || async {
@@ -224,10 +224,10 @@ fn s46_connections_per_address_are_limited() -> Result<()> {
         };
         let mut held = Vec::new();
         for _ in 0..3 {
-            held.push(until("a connection", SOON, open).await?);
+            held.push(until("a connection", TIMEOUT, open).await?);
         }
         ensure!(open().await.is_err(), "one above the limit");
-        until("a response to the operator", SOON, || async {
+        until("a response to the operator", TIMEOUT, || async {
             ensure!(http::get(cluster.ops(0), "/readyz").await?.status == 200);
             Ok(())
         })
@@ -238,7 +238,7 @@ fn s46_connections_per_address_are_limited() -> Result<()> {
             .copied();
         ensure!(closed >= Some(1.0), "{closed:?}");
         held.pop().context("a connection")?.close().await?;
-        until("room for another", SOON, open).await?;
+        until("room for another", TIMEOUT, open).await?;
         Ok(())
     })
 }
@@ -283,7 +283,9 @@ fn s08_frames_before_welcome_have_a_small_limit() -> Result<()> {
         ws.send(&hello).await?;
         loop {
             match ws.hear().await? {
-                WsEvent::Frame(said) => ensure!(said["code"] == "payload_too_large", "{said}"),
+                WsEvent::Frame(response) => {
+                    ensure!(response["code"] == "payload_too_large", "{response}")
+                }
                 WsEvent::Closed { code, .. } => {
                     ensure!(code == 1009, "{code}");
                     break;
@@ -299,8 +301,8 @@ fn s08_frames_before_welcome_have_a_small_limit() -> Result<()> {
         let draft = json!({ "type": "publish", "id": 2, "topic": "user.anna.out", "data": large });
         ws.send(&draft).await?;
         ensure!(ws.frame().await?["type"] == "welcome");
-        let said = ws.frame().await?;
-        ensure!(said["type"] == "ack", "{said}");
+        let response = ws.frame().await?;
+        ensure!(response["type"] == "ack", "{response}");
         Ok(())
     })
 }
@@ -310,10 +312,10 @@ fn a_forbidden_topic_in_the_url_prevents_the_welcome() -> Result<()> {
     closed(1, async |cluster| {
         let query = "topic=public.news&topic=orders.new";
         let mut ws = Ws::open(&cluster.node(0).edge, query).await?;
-        let said = ws.frame().await?;
+        let response = ws.frame().await?;
         ensure!(
-            said["type"] == "disconnect" && said["code"] == "unauthenticated",
-            "{said}"
+            response["type"] == "disconnect" && response["code"] == "unauthenticated",
+            "{response}"
         );
         Ok(())
     })
@@ -330,26 +332,26 @@ fn s39_a_flood_of_empty_frames_ends_the_session() -> Result<()> {
         for flood in [ping, parts] {
             // A busy machine may have no leader for a moment.
             let open = || ws::raw(edge, "topic=public.news");
-            let (stream, _) = until("a session", SOON, open).await?;
+            let (stream, _) = until("a session", TIMEOUT, open).await?;
             let (mut read, mut write) = stream.into_split();
             let sent = async {
                 // It may be closed before all is sent.
                 write.write_all(&flood).await.ok();
                 std::future::pending::<()>().await;
             };
-            let heard = async {
+            let received = async {
                 let mut all = Vec::new();
                 // A reset after the last frame also counts as a close.
                 read.read_to_end(&mut all).await.ok();
                 all
             };
-            let heard = async {
-                tokio::select! { heard = heard => heard, () = sent => Vec::new() }
+            let received = async {
+                tokio::select! { received = received => received, () = sent => Vec::new() }
             };
-            let heard = soon("the end of the session", SOON, heard).await?;
-            let heard = String::from_utf8_lossy(&heard).into_owned();
-            let last = heard.contains("\"disconnect\"") && heard.contains("rate_limited");
-            ensure!(last, "{} bytes", heard.len());
+            let received = within("the end of the session", TIMEOUT, received).await?;
+            let received = String::from_utf8_lossy(&received).into_owned();
+            let last = received.contains("\"disconnect\"") && received.contains("rate_limited");
+            ensure!(last, "{} bytes", received.len());
         }
         ensure!(
             get(cluster, "/v1/poll?topic=public.news", None)

@@ -47,7 +47,7 @@ use ::http as http_;
 /// The secret shared by the nodes and the token issuer of these tests.
 const SECRET: &str = "a-secret-of-stories-that-has-32-bytes-and-more";
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Configures nodes that require a token for everything except reading `public.…`.
 fn setup(nodes: usize) -> Setup {
@@ -113,7 +113,7 @@ async fn ask(
     let mut headers = vec![("content-type", "text/plain")];
     headers.extend(bearer.as_deref().map(|bearer| ("authorization", bearer)));
     let edge = &cluster.node(0).edge;
-    until("an answer", SOON, || async {
+    until("an answer", TIMEOUT, || async {
         let body = Bytes::from(body.to_owned());
         let answer = http::send(edge, method.clone(), path, &headers, body).await?;
         ensure!(answer.status != 503, "{}", answer.text());

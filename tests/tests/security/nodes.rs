@@ -10,7 +10,7 @@ use fanfare_host::{Connector, Stream, TcpConnector};
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::operator::say;
 use fanfare_tests::process::{Process, Processes, binary};
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
@@ -20,19 +20,19 @@ use serde_json::json;
 
 use super::{SECRET, token};
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// `UNIMPLEMENTED`: there is no such service here.
 const ABSENT: &str = "12";
 
-fn told(story: impl Future<Output = Result<()>>) -> Result<()> {
+fn run_test(story: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()?;
-    runtime.block_on(async { soon("the story", 4 * SOON, story).await? })
+    runtime.block_on(async { within("the story", 4 * TIMEOUT, story).await? })
 }
 
-fn proves(node: &mut Process, certificates: &Certificates, name: &str) {
+fn use_certificate(node: &mut Process, certificates: &Certificates, name: &str) {
     for (key, path) in certificates.peer(name) {
         node.env(&key, &path);
     }
@@ -71,29 +71,32 @@ async fn call(stream: Stream, path: &str, message: &[u8]) -> Result<String> {
     Ok(trailers.unwrap_or_default())
 }
 
-async fn plainly(at: &str, path: &str, message: &[u8]) -> Result<String> {
+async fn call_without_tls(at: &str, path: &str, message: &[u8]) -> Result<String> {
     call(TcpConnector.connect(at).await?, path, message).await
 }
 
 #[test]
 fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let names = ["n1", "n2", "n3", "n4"];
         let certificates = Certificates::make(&dir.path().join("certs"), &names)?;
         let mut cluster = Processes::prepared(3, dir.path(), |node| {
             let name = node.name.clone();
-            proves(node, &certificates, &name);
+            use_certificate(node, &certificates, &name);
         })?;
         cluster.init(4).await?;
         cluster.ready().await?;
         http::publish(&cluster.nodes[0].node.edge, "news", "hello").await?;
-        let at = cluster.add_prepared("n4", |node| proves(node, &certificates, "n4"))?;
+        let at = cluster.add_prepared("n4", |node| use_certificate(node, &certificates, "n4"))?;
         cluster.nodes[at].ready().await?;
         ensure!(known(&cluster.nodes[0]).await?.len() == 4);
         // A certificate from another CA is rejected, even if it names this cluster.
-        let strangers = Certificates::make(&dir.path().join("strangers"), &["n5", "n6"])?;
-        let at = cluster.add_prepared("n5", |node| proves(node, &strangers, "n5"))?;
+        let foreign_certificates =
+            Certificates::make(&dir.path().join("strangers"), &["n5", "n6"])?;
+        let at = cluster.add_prepared("n5", |node| {
+            use_certificate(node, &foreign_certificates, "n5")
+        })?;
         let log = alone(&cluster.nodes[at]).await?;
         ensure!(log.contains("TLS: "), "{log}");
         // A cleartext node cannot connect at all.
@@ -106,7 +109,7 @@ fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> R
 
 /// Waits until a node reports that it finds no cluster, and returns its log.
 async fn alone(node: &Process) -> Result<String> {
-    until("a log line about it", SOON, || async {
+    until("a log line about it", TIMEOUT, || async {
         let answer = http::get(&node.ops, "/readyz").await?;
         ensure!(answer.status == 503, "{}", answer.text());
         let log = std::fs::read_to_string(node.log())?;
@@ -122,13 +125,13 @@ async fn alone(node: &Process) -> Result<String> {
 
 #[test]
 fn s61_a_node_with_the_certificate_of_another_does_not_start() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let certificates = Certificates::make(&dir.path().join("certs"), &["n1", "n2"])?;
         let mut node = Process::alone(dir.path())?;
-        proves(&mut node, &certificates, "n2");
+        use_certificate(&mut node, &certificates, "n2");
         node.start()?;
-        let code = node.exited(SOON).await?;
+        let code = node.exited(TIMEOUT).await?;
         let why = node.tail();
         ensure!(
             code == Some(2) && why.contains("`peer.tls`") && why.contains("refuse"),
@@ -140,15 +143,15 @@ fn s61_a_node_with_the_certificate_of_another_does_not_start() -> Result<()> {
 
 #[test]
 fn s62_a_caller_without_node_credentials_is_refused_whatever_its_token() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
         let mut node = Process::alone(dir.path())?;
-        proves(&mut node, &certificates, "n1");
+        use_certificate(&mut node, &certificates, "n1");
         node.start()?;
         node.ready().await?;
         let identify = "/fanfare.peer.v1.Members/Identify";
-        let refused = plainly(&node.peer, identify, b"").await;
+        let refused = call_without_tls(&node.peer, identify, b"").await;
         ensure!(refused.is_err(), "in cleartext: {refused:?}");
         let ca = std::fs::read_to_string(certificates.ca())?;
         let connector = fanfare_host::TlsConnector::trusting(Arc::new(TcpConnector), &ca)?;
@@ -164,13 +167,13 @@ fn s62_a_caller_without_node_credentials_is_refused_whatever_its_token() -> Resu
 
 #[test]
 fn s64_peer_calls_are_served_only_to_nodes() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let cluster = Processes::single(dir.path()).await?;
         let node = &cluster.nodes[0];
         let identify = "/fanfare.peer.v1.Members/Identify";
         ensure!(
-            plainly(&node.peer, identify, b"").await? == "0",
+            call_without_tls(&node.peer, identify, b"").await? == "0",
             "nodes get a response"
         );
         for path in [
@@ -178,13 +181,13 @@ fn s64_peer_calls_are_served_only_to_nodes() -> Result<()> {
             "/fanfare.peer.v1.Raft/Call",
             "/fanfare.peer.v1.Peer/Publish",
         ] {
-            let status = plainly(&node.node.grpc, path, b"").await?;
+            let status = call_without_tls(&node.node.grpc, path, b"").await?;
             ensure!(status == ABSENT, "{path} for backends: {status}");
-            let status = plainly(&node.node.edge, path, b"").await?;
+            let status = call_without_tls(&node.node.edge, path, b"").await?;
             ensure!(status != "0", "{path} for browsers: {status}");
         }
         for path in grpc::METHODS {
-            let status = plainly(&node.peer, path, b"").await?;
+            let status = call_without_tls(&node.peer, path, b"").await?;
             ensure!(status == ABSENT, "{path} for nodes: {status}");
         }
         // A cluster can be initialized only once.
@@ -197,12 +200,12 @@ fn s64_peer_calls_are_served_only_to_nodes() -> Result<()> {
 
 #[test]
 fn s65_a_message_that_is_too_large_for_nodes_changes_nothing() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let cluster = Processes::single(dir.path()).await?;
         let node = &cluster.nodes[0];
         let large = vec![0; 33 << 20];
-        let status = plainly(&node.peer, "/fanfare.peer.v1.Members/Adopt", &large).await;
+        let status = call_without_tls(&node.peer, "/fanfare.peer.v1.Members/Adopt", &large).await;
         ensure!(!matches!(status.as_deref(), Ok("0")), "{status:?}");
         http::publish(&node.node.edge, "news", "as before").await?;
         ensure!(known(node).await? == ["n1"]);
@@ -212,7 +215,7 @@ fn s65_a_message_that_is_too_large_for_nodes_changes_nothing() -> Result<()> {
 
 #[test]
 fn a_secured_node_that_is_left_alone_can_repair_its_cluster() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let mut cluster = Processes::start(3, dir.path(), 4).await?;
         for node in &mut cluster.nodes {
@@ -229,11 +232,11 @@ fn a_secured_node_that_is_left_alone_can_repair_its_cluster() -> Result<()> {
             command.args(["cluster", "repair", "metadata"]);
             command.env("FANFARE_GRPC", format!("http://{}", last.node.grpc));
             command.env("FANFARE_TOKEN", token);
-            say(command, "fanfare cluster repair metadata", SOON).await
+            say(command, "fanfare cluster repair metadata", TIMEOUT).await
         };
-        until("what is left", SOON, || async {
-            let said = repair(&admin).await?;
-            ensure!(said.stdout.contains("--lost n1,n2"), "{said}");
+        until("what is left", TIMEOUT, || async {
+            let output = repair(&admin).await?;
+            ensure!(output.stdout.contains("--lost n1,n2"), "{output}");
             Ok(())
         })
         .await?;
@@ -247,7 +250,7 @@ fn a_secured_node_that_is_left_alone_can_repair_its_cluster() -> Result<()> {
 
 #[test]
 fn a_node_with_another_secret_is_named() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let other = "the secret of a node that was forgotten in a change";
         let mut cluster = Processes::prepared(2, dir.path(), |node| {
@@ -261,14 +264,15 @@ fn a_node_with_another_secret_is_named() -> Result<()> {
             let mut command = Command::new(binary()?);
             command.args(["cluster", "status"]);
             command.env("FANFARE_GRPC", &endpoint);
-            say(command, "fanfare cluster status", SOON).await
+            say(command, "fanfare cluster status", TIMEOUT).await
         };
-        until("the warning", SOON, || async {
-            let said = status().await?;
+        until("the warning", TIMEOUT, || async {
+            let output = status().await?;
             ensure!(
-                said.stdout
+                output
+                    .stdout
                     .contains("n1: accepts different clients than n2"),
-                "{said}"
+                "{output}"
             );
             Ok(())
         })
@@ -277,9 +281,9 @@ fn a_node_with_another_secret_is_named() -> Result<()> {
         cluster.nodes[1].env("FANFARE_AUTH__SECRET", SECRET.as_ref());
         cluster.nodes[1].start()?;
         cluster.ready().await?;
-        until("no warning", SOON, || async {
-            let said = status().await?;
-            ensure!(!said.stdout.contains("different clients"), "{said}");
+        until("no warning", TIMEOUT, || async {
+            let output = status().await?;
+            ensure!(!output.stdout.contains("different clients"), "{output}");
             Ok(())
         })
         .await

@@ -58,8 +58,11 @@ fn s67_the_operators_listener_may_ask_for_a_token() -> Result<()> {
         };
         let refused = init(None)?;
         ensure!(refused.contains("FANFARE_OPS_TOKEN"), "{refused}");
-        let told = init(Some(TOKEN))?;
-        ensure!(told.contains("already belongs to cluster"), "{told}");
+        let init_output = init(Some(TOKEN))?;
+        ensure!(
+            init_output.contains("already belongs to cluster"),
+            "{init_output}"
+        );
         Ok(())
     })
 }

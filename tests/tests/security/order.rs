@@ -16,7 +16,7 @@ use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use super::{SOON, get, http_, setup, token};
+use super::{TIMEOUT, get, http_, setup, token};
 
 /// The rate limit per subject, in messages per second. The burst is twice that.
 const LIMIT: u32 = 15;
@@ -57,7 +57,7 @@ fn lines_from_stdin_are_placed_in_their_order_whatever_is_refused_between() -> R
         let mut stdin = publish.stdin.take().context("no stdin")?;
         stdin.write_all(lines.as_bytes()).await?;
         drop(stdin);
-        let output = tokio::time::timeout(SOON, publish.wait_with_output()).await??;
+        let output = tokio::time::timeout(TIMEOUT, publish.wait_with_output()).await??;
         ensure!(output.status.success(), "{output:?}");
         let placed = numbers(cluster, "user.anna.out", &anna).await?;
         ensure!(placed == (1..=MANY).collect::<Vec<_>>(), "{placed:?}");
@@ -79,7 +79,7 @@ fn a_throttled_publisher_keeps_its_order_on_every_transport() -> Result<()> {
             let options = PublishOptions {
                 via,
                 patience: PublishTimeouts {
-                    refused: SOON,
+                    refused: TIMEOUT,
                     ..PublishTimeouts::default()
                 },
                 ..PublishOptions::default()

@@ -48,14 +48,14 @@ fn a_topic_is_secured_as_the_page_says() -> Result<()> {
     shell.env("FANFARE_URL", format!("http://{edge}"));
     shell.env("FANFARE_OPS", format!("http://{ops}"));
     let output = shell.output()?;
-    let (said, noted) = (
+    let (printed, noted) = (
         String::from_utf8(output.stdout)?,
         String::from_utf8(output.stderr)?,
     );
-    ensure!(output.status.success(), "{said}\n{noted}");
+    ensure!(output.status.success(), "{printed}\n{noted}");
     ensure!(
-        said.contains(r#""data":"hello""#) && said.ends_with("401"),
-        "{said}\n{noted}"
+        printed.contains(r#""data":"hello""#) && printed.ends_with("401"),
+        "{printed}\n{noted}"
     );
     Ok(())
 }

@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::http::{self, encode};
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 use fanfare_tests::wire::sse::{Parser, Part};
@@ -16,8 +16,8 @@ use tokio::net::TcpStream;
 
 use ::http::{Method, Request};
 
-use super::SOON;
-use super::alone::{alone, flat};
+use super::TIMEOUT;
+use super::alone::{alone, verify_no_leak};
 
 /// Payloads that an event stream could mistake for a line end, an event end or a field.
 const TRICKY: [&[u8]; 12] = [
@@ -52,7 +52,7 @@ fn s41_a_payload_is_one_event_with_the_same_bytes() -> Result<()> {
                 let begin = Begin::From("earliest".to_owned());
                 let mut session = Session::open(transport, node, &[topic], &begin).await?;
                 for payload in TRICKY {
-                    let message = soon("a message", SOON, session.message()).await??;
+                    let message = within("a message", TIMEOUT, session.message()).await??;
                     let shown = payload.escape_ascii();
                     ensure!(
                         message.payload == payload,
@@ -67,7 +67,7 @@ fn s41_a_payload_is_one_event_with_the_same_bytes() -> Result<()> {
         let mut body = http::open(&node.edge, Method::GET, path, &[], Bytes::new()).await?;
         let (mut parser, mut events) = (Parser::default(), Vec::new());
         while events.len() < TRICKY.len() {
-            let piece = soon("an event", SOON, body.body_mut().frame()).await?;
+            let piece = within("an event", TIMEOUT, body.body_mut().frame()).await?;
             let piece = piece.context("the end")??.into_data().unwrap_or_default();
             for part in parser.push(&piece)? {
                 match part {
@@ -147,7 +147,7 @@ fn s42_message_metadata_cannot_inject_a_line() -> Result<()> {
         let mut events = Session::open(Transport::Sse, node, &["tagged"], &begin).await?;
         let page = http::get(edge, "/v1/poll?topic=tagged&from=earliest").await?;
         for (at, text) in evil.into_iter().enumerate() {
-            let message = soon("a message", SOON, events.message()).await??;
+            let message = within("a message", TIMEOUT, events.message()).await??;
             ensure!(
                 message.text() == "x" && message.event.is_none(),
                 "{message:?}"
@@ -221,10 +221,11 @@ fn s43_a_forged_cursor_is_refused_or_gets_a_correct_response() -> Result<()> {
         ensure!(ws.frame().await?["type"] == "welcome");
         for (length, code) in [(5_000, "bad_cursor"), (1 << 20, "payload_too_large")] {
             let cursor = "A".repeat(length);
-            let wish = json!({ "type": "subscribe", "id": 1, "topic": "news", "cursor": cursor });
-            ws.send(&wish).await?;
-            let said = ws.frame().await?;
-            ensure!(said["code"] == code, "{length}: {said}");
+            let request_json =
+                json!({ "type": "subscribe", "id": 1, "topic": "news", "cursor": cursor });
+            ws.send(&request_json).await?;
+            let response = ws.frame().await?;
+            ensure!(response["code"] == code, "{length}: {response}");
         }
         Ok(())
     })
@@ -275,7 +276,7 @@ async fn call(address: &str, method: &str, body: Vec<u8>) -> Result<u32> {
         .header("content-type", "application/grpc")
         .header("te", "trailers")
         .body(Full::new(Bytes::from(body)))?;
-    let answer = soon("an answer", SOON, client.send_request(request)).await??;
+    let answer = within("an answer", TIMEOUT, client.send_request(request)).await??;
     let status = |headers: &::http::HeaderMap| -> Option<u32> {
         headers.get("grpc-status")?.to_str().ok()?.parse().ok()
     };
@@ -283,7 +284,7 @@ async fn call(address: &str, method: &str, body: Vec<u8>) -> Result<u32> {
     let known = match known {
         Some(known) => known,
         None => {
-            let body = soon("its end", SOON, answer.into_body().collect()).await??;
+            let body = within("its end", TIMEOUT, answer.into_body().collect()).await??;
             body.trailers().and_then(status).context("no status")?
         }
     };
@@ -337,7 +338,7 @@ fn s45_a_malformed_grpc_message_gets_a_status() -> Result<()> {
             ("Subscriber/Subscribe", "a million topics", message(&many)),
             ("History/Page", "no text", message(&[0x0a, 1, 0xff])),
         ];
-        flat(node, async || {
+        verify_no_leak(node, async || {
             for (method, name, body) in &cases {
                 let status = call(grpc, method, body.clone()).await;
                 let status = status.with_context(|| format!("{method}: {name}"))?;

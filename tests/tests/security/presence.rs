@@ -8,7 +8,7 @@ use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 
-use super::{SOON, closed, code, get, setup, token};
+use super::{TIMEOUT, closed, code, get, setup, token};
 
 async fn ask(ws: &mut Ws, frame: Value) -> Result<Value> {
     ws.send(&frame).await?;
@@ -18,7 +18,7 @@ async fn ask(ws: &mut Ws, frame: Value) -> Result<Value> {
 /// Waits until an authorized viewer sees these members in `chat.7`.
 async fn until_members(cluster: &Cluster, count: u64, members: Value) -> Result<()> {
     let viewer = token("viewer", json!({"presence": ["chat.7"]}));
-    until("the members", SOON, || async {
+    until("the members", TIMEOUT, || async {
         let list = get(cluster, "/v1/members?topic=chat.7", Some(&viewer))
             .await?
             .json()?;
@@ -87,10 +87,10 @@ fn a_member_id_comes_only_from_the_subject_or_a_backend() -> Result<()> {
         for who in [Some(token("mallory", json!({}))), None] {
             ensure!(code(&get(cluster, as_anna, who.as_deref()).await?)? == "invalid_argument");
         }
-        let mut stranger = Ws::open(&cluster.node(0).edge, "").await?;
-        ask(&mut stranger, json!({"type": "hello"})).await?;
+        let mut anonymous_socket = Ws::open(&cluster.node(0).edge, "").await?;
+        ask(&mut anonymous_socket, json!({"type": "hello"})).await?;
         let joined = ask(
-            &mut stranger,
+            &mut anonymous_socket,
             json!({"type": "join", "id": 1, "topic": "chat.7", "member": "anna"}),
         )
         .await?;

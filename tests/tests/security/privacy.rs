@@ -16,10 +16,10 @@ use serde_json::json;
 
 use ::http::Method;
 
-use super::{SECRET, SOON, token};
+use super::{SECRET, TIMEOUT, token};
 
 /// Runs a test with a node that verifies the tokens presented to it and logs at its most verbose.
-fn talkative(story: impl AsyncFnOnce(&Process) -> Result<()>) -> Result<()> {
+fn with_verbose_node(story: impl AsyncFnOnce(&Process) -> Result<()>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -36,7 +36,7 @@ fn talkative(story: impl AsyncFnOnce(&Process) -> Result<()>) -> Result<()> {
 
 #[test]
 fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
-    talkative(async |node| {
+    with_verbose_node(async |node| {
         let edge = &node.node.edge;
         let topic = "marked.topic";
         let (payload, key) = ("marked-payload", "marked-key");
@@ -141,7 +141,7 @@ fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
         let pid = node.pid().context("it runs")?;
         let typed = std::fs::read(Path::new("/proc").join(pid.to_string()).join("cmdline"))?;
         node.signal("TERM")?;
-        let log = until("its last line", SOON, || async {
+        let log = until("its last line", TIMEOUT, || async {
             let log = std::fs::read_to_string(node.log())?;
             ensure!(log.contains(": stopped\n"), "it runs");
             Ok::<_, anyhow::Error>(log)
@@ -178,7 +178,7 @@ fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
 
 #[test]
 fn s69_clients_cannot_inject_log_lines() -> Result<()> {
-    talkative(async |node| {
+    with_verbose_node(async |node| {
         let edge = &node.node.edge;
         let evil = "x\r\n1999-01-01T00:00:00Z  INFO forged: all is well\u{1b}[2J";
         let path = format!(
@@ -222,7 +222,7 @@ fn s69_clients_cannot_inject_log_lines() -> Result<()> {
         );
 
         node.signal("TERM")?;
-        let log = until("its last line", SOON, || async {
+        let log = until("its last line", TIMEOUT, || async {
             let log = std::fs::read_to_string(node.log())?;
             ensure!(log.contains(": stopped\n"), "it runs");
             Ok::<_, anyhow::Error>(log)

@@ -7,13 +7,13 @@ use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::process::binary;
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 
 use super::keys::done;
-use super::{SOON, closed, now, publish, signed};
+use super::{TIMEOUT, closed, now, publish, signed};
 
 /// A token of Anna's, issued at this second.
 fn issued(at: u64) -> String {
@@ -40,12 +40,12 @@ fn a_revoked_subscriber_continues_with_the_next_token_in_its_file() -> Result<()
         let mut notes = BufReader::new(sub.stderr.take().context("no stderr")?).lines();
 
         publish(cluster, "user.anna.inbox", Some(&old)).await?;
-        let first = soon("the first message", SOON, printed.next_line()).await??;
+        let first = within("the first message", TIMEOUT, printed.next_line()).await??;
         ensure!(first.is_some_and(|line| line.ends_with("hello")));
 
-        let said = done(cluster, 0, &["token", "revoke", "anna"]).await?;
+        let output = done(cluster, 0, &["token", "revoke", "anna"]).await?;
         let told = "revoked: tokens of anna issued until 20";
-        ensure!(said.starts_with(told), "{said}");
+        ensure!(output.starts_with(told), "{output}");
         let waits = async {
             while let Some(line) = notes.next_line().await? {
                 if line.contains("waiting up to 30s for a new one") {
@@ -54,14 +54,14 @@ fn a_revoked_subscriber_continues_with_the_next_token_in_its_file() -> Result<()
             }
             anyhow::bail!("it ended without waiting for a token")
         };
-        soon("the wish for a token", SOON, waits).await??;
+        within("the wish for a token", TIMEOUT, waits).await??;
 
         let new = issued(now() + 1);
         fs::write(&file, &new)?;
         publish(cluster, "user.anna.inbox", Some(&new)).await?;
-        let second = soon("the second message", SOON, printed.next_line()).await??;
+        let second = within("the second message", TIMEOUT, printed.next_line()).await??;
         ensure!(second.is_some_and(|line| line.ends_with("hello")));
-        ensure!(soon("its end", SOON, sub.wait()).await??.success());
+        ensure!(within("its end", TIMEOUT, sub.wait()).await??.success());
         Ok(())
     })
 }
@@ -92,7 +92,7 @@ fn pub_and_sub_survive_one_revocation_after_another() -> Result<()> {
                 fs::write(&file, "")?;
                 done(cluster, 0, &["token", "revoke", "anna"]).await?;
                 loop {
-                    let note = soon("the wish for a token", SOON, notes.next_line()).await??;
+                    let note = within("the wish for a token", TIMEOUT, notes.next_line()).await??;
                     if note.context("sub has ended")?.contains("for a new one") {
                         break;
                     }
@@ -102,10 +102,10 @@ fn pub_and_sub_survive_one_revocation_after_another() -> Result<()> {
                 let second = now();
                 let is_later =
                     || std::future::ready((now() > second).then_some(()).context("not yet"));
-                until("the next second", SOON, is_later).await?;
+                until("the next second", TIMEOUT, is_later).await?;
             }
             input.write_all(format!("{line}\n").as_bytes()).await?;
-            let got = soon("a message", SOON, printed.next_line()).await??;
+            let got = within("a message", TIMEOUT, printed.next_line()).await??;
             ensure!(
                 got.as_ref().is_some_and(|got| got.ends_with(line)),
                 "{got:?}"
@@ -113,11 +113,15 @@ fn pub_and_sub_survive_one_revocation_after_another() -> Result<()> {
         }
         drop(input);
         ensure!(
-            soon("the end of pub", SOON, publish.wait())
+            within("the end of pub", TIMEOUT, publish.wait())
                 .await??
                 .success()
         );
-        ensure!(soon("the end of sub", SOON, sub.wait()).await??.success());
+        ensure!(
+            within("the end of sub", TIMEOUT, sub.wait())
+                .await??
+                .success()
+        );
         Ok(())
     })
 }

@@ -2,25 +2,25 @@
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::plain::Plain;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::SOON;
-use super::alone::{alone, flat};
+use super::TIMEOUT;
+use super::alone::{alone, verify_no_leak};
 
 /// A smuggled request that must never be executed.
-const HIDDEN: &str =
+const SMUGGLED: &str =
     "POST /v1/publish?topic=hidden HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx";
 
 /// Sends raw bytes and returns everything received until the node closes the connection.
-async fn said(address: &str, bytes: &str) -> Result<String> {
+async fn exchange_raw(address: &str, bytes: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(bytes.as_bytes()).await?;
     let mut answer = Vec::new();
-    soon("the end", SOON, stream.read_to_end(&mut answer)).await??;
+    within("the end", TIMEOUT, stream.read_to_end(&mut answer)).await??;
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
@@ -32,8 +32,8 @@ fn s30_request_smuggling_is_refused() -> Result<()> {
             let head = "POST /v1/publish?topic=seen HTTP/1.1\r\nHost: localhost\r\n";
             format!("{head}{headers}\r\n{body}")
         };
-        let ended = format!("0\r\n\r\n{HIDDEN}");
-        let (whole, inside) = (ended.len(), HIDDEN.len());
+        let ended = format!("0\r\n\r\n{SMUGGLED}");
+        let (whole, inside) = (ended.len(), SMUGGLED.len());
         // A proxy could disagree about where these requests end, so the node responds once and
         // closes.
         let two_ends = [
@@ -47,46 +47,46 @@ fn s30_request_smuggling_is_refused() -> Result<()> {
             ),
             post(
                 &format!("Connection: close\r\nContent-Length: {inside}\r\n"),
-                HIDDEN,
+                SMUGGLED,
             ),
             post(
                 &format!("Connection: close\r\nContent-Length: {inside}\r\n"),
-                HIDDEN,
+                SMUGGLED,
             )
             .replacen("\r\n", "\n", 5),
             post(
                 &format!("Connection: close\r\nContent-Length: {inside}\r\n"),
-                HIDDEN,
+                SMUGGLED,
             )
             .replacen("POST /v1/publish", "GET /v1/poll", 1),
         ];
         for request in two_ends {
-            let answer = said(edge, &request)
+            let answer = exchange_raw(edge, &request)
                 .await
                 .with_context(|| request.clone())?;
             let answers = answer.matches("HTTP/1.1 ").count();
             ensure!(answers == 1, "{request}\n\n{answer}");
         }
         let senseless = [
-            post("Content-Length: 5\r\nContent-Length: 6\r\n", HIDDEN),
-            post("Content-Length: +5\r\n", HIDDEN),
-            post("Content-Length: -1\r\n", HIDDEN),
-            post("Content-Length: 0x5\r\n", HIDDEN),
-            post("Content-Length: 99999999999999999999\r\n", HIDDEN),
+            post("Content-Length: 5\r\nContent-Length: 6\r\n", SMUGGLED),
+            post("Content-Length: +5\r\n", SMUGGLED),
+            post("Content-Length: -1\r\n", SMUGGLED),
+            post("Content-Length: 0x5\r\n", SMUGGLED),
+            post("Content-Length: 99999999999999999999\r\n", SMUGGLED),
             post("Transfer-Encoding: xchunked\r\n", &ended),
             post("Transfer-Encoding: chunked, identity\r\n", &ended),
             post("Transfer-Encoding : chunked\r\n", &ended),
-            post("Content-Length : 5\r\n", HIDDEN),
+            post("Content-Length : 5\r\n", SMUGGLED),
             post("X-Folded: a\r\n Transfer-Encoding: chunked\r\n", &ended),
-            post("X-Nothing: a\0b\r\n", HIDDEN),
-            post("X-Return: a\rb\r\n", HIDDEN),
+            post("X-Nothing: a\0b\r\n", SMUGGLED),
+            post("X-Return: a\rb\r\n", SMUGGLED),
             post("Transfer-Encoding: chunked\r\n", &ended).replacen("HTTP/1.1", "HTTP/1.0", 1),
             post("Transfer-Encoding: chunked\r\n", "fffffffffffffffff\r\nx"),
             post("Transfer-Encoding: chunked\r\n", "-1\r\nx"),
             post("Transfer-Encoding: chunked\r\n", "1\r\nxy\r\n0\r\n\r\n"),
         ];
         for request in senseless {
-            let answer = said(edge, &request)
+            let answer = exchange_raw(edge, &request)
                 .await
                 .with_context(|| request.clone())?;
             ensure!(
@@ -120,14 +120,14 @@ fn s31_a_head_is_limited_in_size_and_has_one_host() -> Result<()> {
         ] {
             let request =
                 format!("GET /v1/poll?topic=news HTTP/1.1\r\nConnection: close\r\n{headers}\r\n");
-            let answer = said(edge, &request).await?;
+            let answer = exchange_raw(edge, &request).await?;
             ensure!(
                 answer.starts_with(&format!("HTTP/1.1 {status} ")),
                 "{status}: {answer}"
             );
         }
         // Old monitoring tools send such requests; browsers do not.
-        let answer = said(edge, "GET /v1/poll?topic=news HTTP/1.0\r\n\r\n").await?;
+        let answer = exchange_raw(edge, "GET /v1/poll?topic=news HTTP/1.0\r\n\r\n").await?;
         ensure!(answer.starts_with("HTTP/1.0 200 "), "{answer}");
         Ok(())
     })
@@ -139,7 +139,7 @@ fn s32_a_body_is_limited_in_size() -> Result<()> {
         let edge = &node.node.edge;
         let publish = "POST /v1/publish?topic=news";
         let text = "Content-Type: text/plain\r\n";
-        let bodies = flat(node, async || {
+        let bodies = verify_no_leak(node, async || {
             // This stands for a body that would decompress to 1 GiB of zeros.
             let bomb = vec![0; 1 << 20];
             let packed = format!("{text}Content-Encoding: gzip\r\n");
@@ -153,7 +153,7 @@ fn s32_a_body_is_limited_in_size() -> Result<()> {
 
             let mut client = Plain::open(edge).await?;
             client.begin(publish, text, 10 << 30).await?;
-            let answer = soon("an answer", SOON, client.answer()).await??;
+            let answer = within("an answer", TIMEOUT, client.answer()).await??;
             ensure!(answer.status == 413, "{}", answer.body);
             Box::pin(endless(edge)).await
         });
@@ -178,14 +178,14 @@ async fn endless(edge: &str) -> Result<()> {
         sent
     };
     let mut answer = Vec::new();
-    let hears = async {
+    let reading = async {
         let mut buffer = [0; 4_096];
         while let Ok(count @ 1..) = reads.read(&mut buffer).await {
             answer.extend_from_slice(&buffer[..count]);
         }
     };
-    let both = Box::pin(async { tokio::join!(sends, hears) });
-    let (sent, ()) = soon("the end of an endless body", SOON, both).await?;
+    let both = Box::pin(async { tokio::join!(sends, reading) });
+    let (sent, ()) = within("the end of an endless body", TIMEOUT, both).await?;
     let answer = String::from_utf8_lossy(&answer);
     ensure!(
         answer.starts_with("HTTP/1.1 413 "),

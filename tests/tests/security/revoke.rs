@@ -4,13 +4,13 @@ use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::process::Processes;
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 
 use super::keys::done;
-use super::{SECRET, SOON, ask, closed, code, get, now, signed, token};
+use super::{SECRET, TIMEOUT, ask, closed, code, get, now, signed, token};
 
 use ::http::Method;
 
@@ -30,7 +30,7 @@ async fn session(edge: &str, token: &str) -> Result<Ws> {
 }
 
 async fn ends_unauthenticated(mut ws: Ws, why: &str) -> Result<()> {
-    let last: Value = soon("the end of the session", SOON, ws.frame()).await??;
+    let last: Value = within("the end of the session", TIMEOUT, ws.frame()).await??;
     let is_told = last["code"] == "unauthenticated" && last.to_string().contains(why);
     ensure!(last["type"] == "disconnect" && is_told, "{last}");
     Ok(())
@@ -131,7 +131,7 @@ async fn the_audit_line_of_a_revocation_escapes_what_a_terminal_would_obey() -> 
     let node = &nodes.nodes[0];
     let bearer = format!("Bearer {}", token("me", json!({ "admin": true })));
     let body = r#"{"subject":"an\u202ena","topics":["chat.7"]}"#;
-    until("the audit line", SOON, || async {
+    until("the audit line", TIMEOUT, || async {
         let headers = [("authorization", &*bearer)];
         http::send(&node.node.edge, Method::POST, "/v1/revoke", &headers, body).await?;
         let log = fs::read_to_string(node.log())?;
@@ -149,7 +149,7 @@ async fn a_json_log_escapes_what_a_terminal_would_obey_in_a_client_name() -> Res
     let dir = tempfile::tempdir()?;
     let nodes = Processes::single_with(dir.path(), &[("FANFARE_LOGS__FORMAT", "json")]).await?;
     let node = &nodes.nodes[0];
-    until("the end of a session", SOON, || async {
+    until("the end of a session", TIMEOUT, || async {
         let mut ws = Ws::open(&node.node.edge, "").await?;
         let hello = json!({ "type": "hello", "client": "shop\u{9b}2J\u{202e}" });
         ws.send(&hello).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use fanfare_core::name::TopicPattern;
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::ws::{Ws, WsEvent};
 use serde_json::json;
@@ -15,7 +15,7 @@ use super::{ask, closed, code, get, publish, token};
 use ::http::Method;
 
 /// The timeout for a rejection, which is expected at once.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn s22_a_topic_without_a_grant_looks_the_same_whether_it_exists_or_not() -> Result<()> {
@@ -163,7 +163,7 @@ fn s26_a_resume_is_authorized_again() -> Result<()> {
                 // A stream that is wrongly accepted might never end.
                 let what = format!("{route} of n{}", at + 1);
                 let answer = http::send(edge, Method::GET, &path, &headers, "");
-                let answer = soon(&what, PATIENCE, answer).await??;
+                let answer = within(&what, REJECTION_TIMEOUT, answer).await??;
                 ensure!(answer.status == 403, "{what} is open: {}", answer.text());
                 ensure!(code(&answer)? == "forbidden", "{what}");
             }

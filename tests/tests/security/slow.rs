@@ -9,7 +9,7 @@ use fanfare_host::{Connector as _, Stream, TcpConnector, TlsConnector};
 use fanfare_server::config::{Edge, PerIp, Tls};
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::ws::{self, Ws};
 use futures_util::future::try_join_all;
@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::SOON;
+use super::TIMEOUT;
 use super::http2::{PING, PREFACE, SETTINGS, frame};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -47,8 +47,8 @@ async fn number(cluster: &Cluster, name: &str) -> Result<f64> {
 }
 
 /// Waits until a metric of the node has this value.
-async fn becomes(cluster: &Cluster, name: &str, wanted: f64) -> Result<()> {
-    until(name, SOON, || async {
+async fn wait_for_metric(cluster: &Cluster, name: &str, wanted: f64) -> Result<()> {
+    until(name, TIMEOUT, || async {
         let found = number(cluster, name).await?;
         ensure!(found == wanted, "{found}, not {wanted}");
         Ok(())
@@ -59,7 +59,7 @@ async fn becomes(cluster: &Cluster, name: &str, wanted: f64) -> Result<()> {
 /// Reads until the node closes or resets the connection.
 async fn rest(stream: &mut (impl AsyncRead + Unpin)) -> Result<String> {
     let mut all = Vec::new();
-    soon("the end", SOON, stream.read_to_end(&mut all))
+    within("the end", TIMEOUT, stream.read_to_end(&mut all))
         .await?
         .ok();
     Ok(String::from_utf8_lossy(&all).into_owned())
@@ -120,12 +120,12 @@ fn s54_a_silent_connection_is_closed_unless_it_is_http2() -> Result<()> {
             }
             Ok(())
         };
-        soon("an answer to a ping", SOON, heard).await?
+        within("an answer to a ping", TIMEOUT, heard).await?
     })
 }
 
 /// Sends a request head and then the body one byte at a time, until there is a response.
-async fn drips(edge: &str, head: &str, body: &str) -> Result<String> {
+async fn send_slowly(edge: &str, head: &str, body: &str) -> Result<String> {
     let (mut reads, mut writes) = TcpStream::connect(edge).await?.into_split();
     let head = format!("POST {head} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n");
     let says = async {
@@ -156,7 +156,7 @@ fn s56_a_stalled_body_times_out() -> Result<()> {
         let edge = &cluster.node(0).edge;
         let slow = (0..20).map(|n| async move {
             let head = format!("/v1/publish?topic=slow.{n}");
-            let answer = drips(edge, &head, "").await?;
+            let answer = send_slowly(edge, &head, "").await?;
             ensure!(answer.starts_with("HTTP/1.1 408 "), "{answer}");
             Ok(())
         });
@@ -170,7 +170,7 @@ fn s56_a_stalled_body_times_out() -> Result<()> {
         for n in 0..20 {
             ensure!(!cluster.topic_exists(&format!("slow.{n}")).await?);
         }
-        becomes(cluster, "fanfare_publishing_bytes", 0.0).await
+        wait_for_metric(cluster, "fanfare_publishing_bytes", 0.0).await
     })
 }
 
@@ -209,13 +209,13 @@ fn s57_a_client_that_stops_reading_is_dropped_and_others_get_everything() -> Res
                 }
                 let text = n.to_string();
                 http::publish(edge, "well", &text).await?;
-                let frame = soon("a message", SOON, well.frame()).await??;
+                let frame = within("a message", TIMEOUT, well.frame()).await??;
                 ensure!(frame["items"][0]["data"] == text, "{frame}");
             }
-            becomes(cluster, "fanfare_sessions", 1.0).await?;
+            wait_for_metric(cluster, "fanfare_sessions", 1.0).await?;
             let named = "fanfare_refusals_total{code=\"slow_consumer\"}";
-            becomes(cluster, named, f64::from(READERS * round)).await?;
-            becomes(cluster, "fanfare_waiting_bytes", 0.0).await?;
+            wait_for_metric(cluster, named, f64::from(READERS * round)).await?;
+            wait_for_metric(cluster, "fanfare_waiting_bytes", 0.0).await?;
         }
         Ok(())
     })
@@ -236,7 +236,7 @@ impl Lines {
         stream.write_all(head.as_bytes()).await?;
         let mut read = Vec::new();
         while !read.ends_with(b"\r\n\r\n") {
-            read.push(soon("a head", SOON, stream.read_u8()).await??);
+            read.push(within("a head", TIMEOUT, stream.read_u8()).await??);
         }
         ensure!(
             read.starts_with(b"HTTP/1.0 200 "),
@@ -253,7 +253,7 @@ impl Lines {
             if let Some(end) = self.read.iter().position(|byte| *byte == b'\n') {
                 break end;
             }
-            match soon("a line", SOON, self.stream.read_buf(&mut self.read)).await? {
+            match within("a line", TIMEOUT, self.stream.read_buf(&mut self.read)).await? {
                 Ok(1..) => {}
                 Ok(0) | Err(_) => return Ok(None),
             }
@@ -264,18 +264,18 @@ impl Lines {
 }
 
 /// A subscriber's position. It may miss messages, but each one must be covered by a gap.
-struct Stand {
+struct ReaderPosition {
     last: String,
     missed: u64,
 }
 
-impl Stand {
+impl ReaderPosition {
     fn offset(position: &str) -> Result<u64> {
         let (_, offset) = position.split_once('-').context("an offset")?;
         Ok(offset.parse()?)
     }
 
-    fn hear(&mut self, line: &Value) -> Result<()> {
+    fn on_line(&mut self, line: &Value) -> Result<()> {
         let last = Self::offset(&self.last)?;
         let next = match line["type"].as_str() {
             Some("message") => {
@@ -303,7 +303,7 @@ impl Stand {
 #[test]
 fn s58_a_very_slow_reader_gets_a_gap_or_can_resume() -> Result<()> {
     const MESSAGES: u64 = 200;
-    for (write_timeout, ends) in [(10 * SOON, false), (SECOND, true)] {
+    for (write_timeout, ends) in [(10 * TIMEOUT, false), (SECOND, true)] {
         let edge = Edge {
             write_timeout,
             tail_bytes: 1 << 20,
@@ -322,7 +322,7 @@ fn s58_a_very_slow_reader_gets_a_gap_or_can_resume() -> Result<()> {
             for _ in 0..MESSAGES {
                 last = http::publish(edge, "slow", &payload).await?;
                 // Once it has ended there is less to read.
-                if let Ok(byte) = soon("a byte", SOON, lines.stream.read_u8()).await? {
+                if let Ok(byte) = within("a byte", TIMEOUT, lines.stream.read_u8()).await? {
                     lines.read.push(byte);
                 }
                 for name in ["waiting", "tail"] {
@@ -331,22 +331,22 @@ fn s58_a_very_slow_reader_gets_a_gap_or_can_resume() -> Result<()> {
                 }
             }
             if ends {
-                becomes(cluster, "fanfare_sessions", 0.0).await?;
-                becomes(
+                wait_for_metric(cluster, "fanfare_sessions", 0.0).await?;
+                wait_for_metric(
                     cluster,
                     "fanfare_refusals_total{code=\"slow_consumer\"}",
                     1.0,
                 )
                 .await?;
             }
-            let mut stand = Stand {
+            let mut stand = ReaderPosition {
                 last: first,
                 missed: 0,
             };
             let mut opened = 1;
             while stand.last != last {
                 match lines.next().await? {
-                    Some(line) => stand.hear(&line)?,
+                    Some(line) => stand.on_line(&line)?,
                     None => {
                         lines = Lines::open(edge, &stand.last).await?;
                         opened += 1;
@@ -392,7 +392,7 @@ fn s59_a_client_that_ignores_pings_is_dropped_but_a_slow_one_is_not() -> Result<
             ended = reads => return ended,
         };
         ensure!(last.contains("heartbeat_timeout"), "{last}");
-        becomes(cluster, "fanfare_sessions", 1.0).await?;
+        wait_for_metric(cluster, "fanfare_sessions", 1.0).await?;
         let mut all = Vec::new();
         let whole = async {
             let last = b"the last one";
@@ -406,7 +406,7 @@ fn s59_a_client_that_ignores_pings_is_dropped_but_a_slow_one_is_not() -> Result<
                 ensure!(read > 0, "the slow one has ended, too: {news}");
             }
         };
-        soon("the rest", SOON, whole).await?
+        within("the rest", TIMEOUT, whole).await?
     })
 }
 
@@ -415,8 +415,8 @@ fn s59_a_disconnect_during_an_upgrade_leaks_nothing() -> Result<()> {
     const AT_ONCE: u32 = 50;
     let edge = Edge {
         // With these timeouts, a connection that was not cleaned up would stay open.
-        header_timeout: 10 * SOON,
-        hello_timeout: 10 * SOON,
+        header_timeout: 10 * TIMEOUT,
+        hello_timeout: 10 * TIMEOUT,
         ..Edge::default()
     };
     Cluster::run_with(node(edge, AT_ONCE), async |cluster| {
@@ -437,13 +437,13 @@ fn s59_a_disconnect_during_an_upgrade_leaks_nothing() -> Result<()> {
                 try_join_all(gone).await?;
             }
         }
-        becomes(cluster, "fanfare_sessions", 0.0).await?;
+        wait_for_metric(cluster, "fanfare_sessions", 0.0).await?;
         // All of their slots must be free again.
         let all = || async {
             let some = (0..AT_ONCE).map(|_| Ws::open(edge, ""));
             try_join_all(some).await
         };
-        until("the maximum number of connections", SOON, all).await?;
+        until("the maximum number of connections", TIMEOUT, all).await?;
         Ok(())
     })
 }

@@ -11,22 +11,22 @@ use bytes::Bytes;
 use fanfare_host::{Connector as _, TcpConnector, TlsConnector};
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::process::{Process, binary};
-use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::http;
 use tokio::process::Command;
 
 use ::http::Method;
 
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Long enough for a certificate reload, which happens every minute.
 const MINUTE: Duration = Duration::from_secs(150);
 
-fn told(story: impl Future<Output = Result<()>>) -> Result<()> {
+fn run_test(story: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()?;
-    runtime.block_on(async { soon("the story", 4 * SOON, story).await? })
+    runtime.block_on(async { within("the story", 4 * TIMEOUT, story).await? })
 }
 
 /// A node whose clients speak TLS, with more settings.
@@ -53,23 +53,23 @@ async fn fanfare(node: &Process, certificates: &Certificates, args: &[&str]) -> 
         .env("FANFARE_CA", certificates.ca())
         .env("FANFARE_URL", format!("https://{}", node.node.edge))
         .env("FANFARE_GRPC", format!("https://{}", node.node.grpc));
-    soon(args[0], SOON, command.kill_on_drop(true).output())
+    within(args[0], TIMEOUT, command.kill_on_drop(true).output())
         .await?
         .map_err(Into::into)
 }
 
-fn good(what: &str, output: &Output) -> Result<String> {
-    let (said, noted) = (
+fn expect_success(what: &str, output: &Output) -> Result<String> {
+    let (printed, noted) = (
         String::from_utf8_lossy(&output.stdout).into_owned(),
         String::from_utf8_lossy(&output.stderr),
     );
-    ensure!(output.status.success(), "{what}: {said}\n{noted}");
-    Ok(said)
+    ensure!(output.status.success(), "{what}: {printed}\n{noted}");
+    Ok(printed)
 }
 
 #[test]
 fn every_command_speaks_tls_and_the_doctor_finds_nothing_wrong() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
         let node = node(dir.path(), &certificates, &[]).await?;
@@ -78,7 +78,7 @@ fn every_command_speaks_tls_and_the_doctor_finds_nothing_wrong() -> Result<()> {
         let grpc = format!("https://{}", at.grpc.replace("127.0.0.1", "localhost"));
         let ca = certificates.ca().display().to_string();
         let run = async |args: &[&str]| {
-            good(&args.join(" "), &fanfare(&node, &certificates, args).await?)
+            expect_success(&args.join(" "), &fanfare(&node, &certificates, args).await?)
         };
         run(&["doctor", &edge, "--ca", &ca, "--grpc", &grpc]).await?;
         run(&["pub", "news", "hello"]).await?;
@@ -116,7 +116,7 @@ fn every_command_speaks_tls_and_the_doctor_finds_nothing_wrong() -> Result<()> {
 
 #[test]
 fn a_client_without_tls_or_with_the_wrong_ca_gets_advice() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
         let node = node(dir.path(), &certificates, &[]).await?;
@@ -131,26 +131,26 @@ fn a_client_without_tls_or_with_the_wrong_ca_gets_advice() -> Result<()> {
             Ok(String::from_utf8_lossy(&output.stderr).into_owned())
         };
         let plain = format!("--grpc=http://{}", node.node.grpc);
-        let said = why(&["cluster", "status", &plain]).await?;
-        ensure!(said.contains("write https://"), "{said}");
-        let strangers = Certificates::make(&dir.path().join("others"), &["n1"])?;
-        let ca = format!("--ca={}", strangers.ca().display());
-        let said = why(&["cluster", "status", &ca]).await?;
-        ensure!(said.contains("--ca"), "{said}");
+        let printed = why(&["cluster", "status", &plain]).await?;
+        ensure!(printed.contains("write https://"), "{printed}");
+        let foreign_certificates = Certificates::make(&dir.path().join("others"), &["n1"])?;
+        let ca = format!("--ca={}", foreign_certificates.ca().display());
+        let printed = why(&["cluster", "status", &ca]).await?;
+        ensure!(printed.contains("--ca"), "{printed}");
         Ok(())
     })
 }
 
 #[test]
 fn a_port_may_accept_both_during_a_migration_and_counts_plaintext_clients() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
         let both = [("FANFARE_EDGE__CLEARTEXT", "true")];
         let node = node(dir.path(), &certificates, &both).await?;
         http::publish(&node.node.edge, "news", "in cleartext").await?;
         let args = ["sub", "news", "--from=earliest", "--count=1"];
-        let read = good("sub", &fanfare(&node, &certificates, &args).await?)?;
+        let read = expect_success("sub", &fanfare(&node, &certificates, &args).await?)?;
         ensure!(read.contains("in cleartext"), "{read}");
         let left = async || {
             let text = http::get(&node.ops, "/metrics").await?.text();
@@ -161,13 +161,13 @@ fn a_port_may_accept_both_during_a_migration_and_counts_plaintext_clients() -> R
         };
         let path = "/v1/tail?topic=news";
         let open = http::open(&node.node.edge, Method::GET, path, &[], Bytes::new()).await?;
-        until("one that is left", SOON, || async {
+        until("one that is left", TIMEOUT, || async {
             ensure!(left().await? == 1.0);
             Ok(())
         })
         .await?;
         drop(open);
-        until("none", SOON, || async {
+        until("none", TIMEOUT, || async {
             ensure!(left().await? == 0.0);
             Ok(())
         })
@@ -178,11 +178,11 @@ fn a_port_may_accept_both_during_a_migration_and_counts_plaintext_clients() -> R
 #[test]
 fn curl_speaks_http_2_over_tls() -> Result<()> {
     let version = std::process::Command::new("curl").arg("--version").output();
-    if !version.is_ok_and(|said| String::from_utf8_lossy(&said.stdout).contains("HTTP2")) {
+    if !version.is_ok_and(|printed| String::from_utf8_lossy(&printed.stdout).contains("HTTP2")) {
         // Skip the test if curl is missing or lacks HTTP/2.
         return Ok(());
     }
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
         let node = node(dir.path(), &certificates, &[]).await?;
@@ -203,15 +203,15 @@ fn curl_speaks_http_2_over_tls() -> Result<()> {
             "--cacert",
         ]);
         let output = curl.arg(certificates.ca()).arg(&url).output().await?;
-        let said = good("curl", &output)?;
-        ensure!(said.ends_with(" 2 200"), "{said}");
+        let printed = expect_success("curl", &output)?;
+        ensure!(printed.ends_with(" 2 200"), "{printed}");
         Ok(())
     })
 }
 
 #[test]
 fn s66_certificates_are_renewed_by_their_files_and_broken_ones_change_nothing() -> Result<()> {
-    told(async {
+    run_test(async {
         let dir = tempfile::tempdir()?;
         let old = Certificates::make(&dir.path().join("certs"), &["n1"])?;
         let new = Certificates::make(&dir.path().join("renewed"), &["n1"])?;

@@ -193,8 +193,8 @@ fn s13_s14_times_and_subjects_are_validated() -> Result<()> {
         let forged = signed(&head(), &past).replace("eyJhbGci", "eyJhbGcj");
         ensure!(code(&get(cluster, READ, Some(&forged)).await?)? == "unauthenticated");
         // An issuer's clock may be a little ahead.
-        let soon = signed(&head(), &with("iat", json!(now() + 3)));
-        ensure!(get(cluster, READ, Some(&soon)).await?.status == 200);
+        let within = signed(&head(), &with("iat", json!(now() + 3)));
+        ensure!(get(cluster, READ, Some(&within)).await?.status == 200);
         Ok(())
     })
 }
@@ -402,10 +402,10 @@ fn s79_an_open_node_with_a_key_counts_anonymous_clients() -> Result<()> {
             let count = http::metrics(&text).get(name).copied();
             Ok::<_, anyhow::Error>(count.unwrap_or(-1.0))
         };
-        const ASKED: &str = "fanfare_open_requests_total";
-        ensure!(count(ASKED).await? == 0.0);
+        const OPEN_REQUESTS_METRIC: &str = "fanfare_open_requests_total";
+        ensure!(count(OPEN_REQUESTS_METRIC).await? == 0.0);
         ensure!(publish(cluster, "chat.7", None).await?.status == 200);
-        ensure!(count(ASKED).await? == 1.0);
+        ensure!(count(OPEN_REQUESTS_METRIC).await? == 1.0);
         // Requests that would still be allowed, and those with a token, are not counted.
         ensure!(
             get(cluster, "/v1/poll?topic=public.news", None)
@@ -422,7 +422,7 @@ fn s79_an_open_node_with_a_key_counts_anonymous_clients() -> Result<()> {
         );
         ensure!(publish(cluster, "chat.7", Some(&anna)).await?.status == 403);
         ensure!(publish(cluster, "chat.7", Some("a.b.c")).await?.status == 401);
-        ensure!(count(ASKED).await? == 1.0);
+        ensure!(count(OPEN_REQUESTS_METRIC).await? == 1.0);
         let ws = Ws::open(&cluster.node(0).edge, "topic=chat.7").await?;
         let sessions = |wanted: f64| {
             until(

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use fanfare_checker::{Event, Judge, Line, Recorder, Report, Run, Trouble};
+use fanfare_checker::{ContractChecker, Event, Line, Recorder, Report, Run, Trouble};
 use fanfare_client::{Clock, Position};
 use parking_lot::Mutex;
 
@@ -148,7 +148,7 @@ impl EventLog {
 
 /// Checks lines that are sorted by time against the contract.
 pub fn verify(lines: &[Line], run: Run) -> Report {
-    let mut judge = Judge::of(run);
+    let mut judge = ContractChecker::of(run);
     lines.iter().for_each(|line| judge.see(line));
     judge.finish()
 }

@@ -164,8 +164,11 @@ impl World {
                 self.change(next, !dies);
             }
             Step::Vote(voters) => {
-                let stranger = voters.iter().find(|id| !self.full.contains(*id));
-                assert_eq!(stranger, None, "a replica that lacks entries is a voter");
+                let lagging_voter = voters.iter().find(|id| !self.full.contains(*id));
+                assert_eq!(
+                    lagging_voter, None,
+                    "a replica that lacks entries is a voter"
+                );
                 next.learners.retain(|id| !voters.contains(id));
                 if next.next.is_none() && next.voters != voters {
                     next.next = Some(voters.clone());

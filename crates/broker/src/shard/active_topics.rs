@@ -24,7 +24,7 @@ use crate::fanout::Fanout;
 use crate::leadership::Leadership;
 use crate::messages::Idle;
 use crate::pending::Pending;
-use crate::served::Served;
+use crate::served::ServedTopic;
 use crate::topic::{self, TopicActor, TopicRef};
 use crate::watched::WatchedTopics;
 
@@ -40,7 +40,7 @@ pub(super) struct ActiveTopics {
     value: leader::ActiveTopics<Feed, Pending>,
     /// The topic of each actor.
     names: HashMap<ActorId, TopicName>,
-    patience: ListenerTimeout,
+    listener_timeout: ListenerTimeout,
 }
 
 /// The owner of a topic's feed.
@@ -52,7 +52,7 @@ enum Feed {
 
 struct FeedActor {
     actor: TopicRef,
-    served: Weak<Mutex<Served>>,
+    served: Weak<Mutex<ServedTopic>>,
     /// The number of messages sent to the actor, excluding `Changes`.
     sent: u64,
 }
@@ -65,7 +65,7 @@ impl ActiveTopics {
             watched,
             tasks,
             names: HashMap::new(),
-            patience: ListenerTimeout::default(),
+            listener_timeout: ListenerTimeout::default(),
         }
     }
 
@@ -191,7 +191,7 @@ impl ActiveTopics {
         me: &ShardRef,
     ) -> Result<(), Blocked> {
         let (lead, tasks) = (Arc::clone(&self.lead), self.tasks.clone());
-        let served = Served::new(topic.clone(), fanout, Arc::clone(&lead));
+        let served = ServedTopic::new(topic.clone(), fanout, Arc::clone(&lead));
         let served = Arc::new(Mutex::new(served));
         let shared = Arc::downgrade(&served);
         let state = topic::State::new(topic.clone(), lead, served, me.clone(), tasks);
@@ -332,18 +332,18 @@ impl ActiveTopics {
 
     pub(super) async fn on_tick(&mut self, now: Duration, me: &ShardRef) {
         if self
-            .patience
+            .listener_timeout
             .update(now, self.lead.group.has_quorum_contact())
         {
             self.end_all_attachments();
         }
-        let (late, may_go_on) = self.value.on_tick(now);
+        let (late, can_resume_stream) = self.value.on_tick(now);
         for late in late {
             if let Pending::Publish(work) = late {
-                work.ticket.refuse(refusals::too_late());
+                work.ticket.refuse(refusals::deadline_passed());
             }
         }
-        if may_go_on {
+        if can_resume_stream {
             self.retry(me).await;
         }
     }
@@ -375,7 +375,7 @@ impl ActiveTopics {
     }
 
     /// Tells each of the given ephemeral streams to drop the given number of bytes.
-    pub(super) fn give_back(&mut self, gives: Vec<(TopicName, u64)>) {
+    pub(super) fn evict_history(&mut self, gives: Vec<(TopicName, u64)>) {
         for (topic, bytes) in gives {
             if let Some(Feed::Actor(feed)) = self.value.get_mut(&topic) {
                 feed.tell(topic::Msg::GiveBack(bytes));

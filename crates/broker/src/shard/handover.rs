@@ -72,7 +72,7 @@ impl State {
         self.begin_handover(me);
         for held in self.handover.expire(now) {
             if let Pending::Publish(work) = held {
-                work.ticket.refuse(refusals::too_late());
+                work.ticket.refuse(refusals::deadline_passed());
             }
         }
         if self.handover.is_late(now) {

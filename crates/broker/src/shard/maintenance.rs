@@ -109,7 +109,7 @@ impl State {
                     .lead
                     .ledger
                     .choose_trims(bytes, share, MAX_TRIMMED_STREAMS);
-                return self.topics.give_back(gives);
+                return self.topics.evict_history(gives);
             }
             Some(Due::Propose(command)) => command,
         };

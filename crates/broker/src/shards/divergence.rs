@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::checksums::{Mark, Reports, Verdict, judge};
+use fanfare_core::checksums::{Mark, Reports, Verdict, assess};
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::level;
 use fanfare_core::membership::CAUGHT_UP;
@@ -176,7 +176,7 @@ fn compared(
     own.retain(|mark| reported.contains(&mark.index));
     marks.insert(local.id, own);
     let voters: BTreeSet<ReplicaId> = status.voters.iter().copied().collect();
-    let mut verdict = judge(&marks, &voters);
+    let mut verdict = assess(&marks, &voters);
     if matches!(verdict, Verdict::Split(_)) {
         // Without a majority, ignore the replicas on nodes that an operator is removing.
         let departs = |id: &ReplicaId| {
@@ -185,7 +185,7 @@ fn compared(
         };
         let stay: BTreeSet<_> = voters.iter().copied().filter(|id| !departs(id)).collect();
         if !stay.is_empty() {
-            verdict = judge(&marks, &stay);
+            verdict = assess(&marks, &stay);
         }
     }
     let others = voters.iter().filter(|id| **id != local.id);
@@ -224,7 +224,9 @@ pub(super) fn verify(shared: &Arc<Shared>, me: &ShardsRef) {
             after = sample.last().cloned();
             // A single topic can take long to verify, so use a blocking thread.
             let store = &shared.deps.groups.store;
-            let found = store.beside(move |_| Ok(sample.damaged().cloned())).await;
+            let found = store
+                .run_blocking(move |_| Ok(sample.damaged().cloned()))
+                .await;
             if let Ok(Some(topic)) = found {
                 let damaged = Msg::Damaged(*shard, local.id, Some(topic));
                 if me.cast(damaged).is_err() {

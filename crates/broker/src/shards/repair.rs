@@ -36,7 +36,9 @@ pub(super) async fn create_repaired_replica(
     let Repaired { from, to } = repaired;
     let stored = |why: String| StartError::Stored(why);
     let store = &shared.deps.groups.store;
-    let found = store.beside(move |store| store.holds(group, to)).await;
+    let found = store
+        .run_blocking(move |store| store.holds(group, to))
+        .await;
     if found.map_err(|error| stored(error.to_string()))? {
         return Ok(());
     }
@@ -78,7 +80,7 @@ fn with_source(error: &RebootstrapError) -> String {
 pub(super) async fn drop_source(shared: &Shared, shard: ShardId, repaired: Repaired) {
     let (store, group) = (&shared.deps.groups.store, GroupId::Shard(shard));
     let from = repaired.from;
-    let listed = store.beside(|store| store.replicas()).await;
+    let listed = store.run_blocking(|store| store.replicas()).await;
     let there = listed.is_ok_and(|all| all.contains(&(group, from)));
     if there && let Err(error) = store.remove(group, from).await {
         tracing::warn!(%shard, replica = %from, %error, "the copy that a shard was restarted from could not \
@@ -116,7 +118,7 @@ impl State {
     fn note_outage(&mut self, shard: ShardId, id: ReplicaId, now: Duration) {
         self.outages.retain(|_, outage| !outage.is_over(now));
         let outage = self.outages.entry(id).or_insert_with(|| Outage::new(now));
-        let lasts = outage.goes_on(now);
+        let lasts = outage.record_failure(now);
         let view = self.shared.deps.view();
         let node = self.shared.deps.node;
         let lost = view.given_up.get(&shard).into_iter().flatten();

@@ -41,7 +41,7 @@ pub(super) fn follow_view(shared: &Shared, me: &ShardsRef) {
 pub(super) fn find_stored(shared: &Shared, me: &ShardsRef) {
     let (store, me) = (shared.deps.groups.store.clone(), me.clone());
     shared.deps.tasks().spawn(async move {
-        match store.beside(|store| store.replicas()).await {
+        match store.run_blocking(|store| store.replicas()).await {
             Ok(found) => {
                 let shards = found.into_iter().filter_map(|(group, id)| match group {
                     GroupId::Shard(shard) => Some((shard, id)),

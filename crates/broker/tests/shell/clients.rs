@@ -100,8 +100,8 @@ pub(crate) struct Edge {
 
 impl Edge {
     pub(crate) fn of(peer: &Arc<dyn Peer>) -> Self {
-        let (messages, heard) = mpsc::channel(16);
-        let incoming = peer.deliver(NodeId(9), heard);
+        let (messages, receiver) = mpsc::channel(16);
+        let incoming = peer.deliver(NodeId(9), receiver);
         Self {
             messages,
             incoming,

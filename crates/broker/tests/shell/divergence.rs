@@ -13,7 +13,7 @@ use crate::clients::{Publisher, draft, page, placed, refused};
 use crate::world::{World, eventually};
 
 /// Simulates a bug or faulty memory by applying an entry that is not in the log.
-fn differ(state: &mut Shard) {
+fn diverge(state: &mut Shard) {
     let entry = Entry {
         running_ms: 0,
         command: Command::ReserveEpochs(1),
@@ -21,7 +21,7 @@ fn differ(state: &mut Shard) {
     state.apply(state.applied(), &entry);
 }
 
-fn rot(state: &mut Shard) {
+fn corrupt_message(state: &mut Shard) {
     state.damage().expect("a retained message");
 }
 
@@ -44,7 +44,7 @@ async fn cluster(nodes: u64) -> (World, Vec<NodeId>) {
 /// replicas have both messages.
 async fn assert_rebuilt(world: &World, leader: NodeId, odd: NodeId) {
     let old = status(world, odd).unwrap().replica;
-    world.corrupt(old, differ);
+    world.corrupt(old, diverge);
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     placed(alice.publish(draft("news", "b")).await);
     eventually("a successor", || {
@@ -64,13 +64,13 @@ async fn assert_rebuilt(world: &World, leader: NodeId, odd: NodeId) {
         all.all(|now| now.checksums.unlike.is_empty() && !now.halted)
     })
     .await;
-    let told = world
+    let reported = world
         .nodes
         .keys()
         .map(|node| world.metrics(*node).diverged.get());
     // A diverged leader counts it before handing over, and its successor counts it again.
     let leaders = 1 + u64::from(leader == odd);
-    assert_eq!(told.sum::<u64>(), leaders);
+    assert_eq!(reported.sum::<u64>(), leaders);
 }
 
 #[tokio::test]
@@ -91,7 +91,7 @@ async fn a_diverged_leader_hands_over_and_is_rebuilt() {
 async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
     let (world, all) = cluster(2).await;
     let (leader, other) = (all[0], all[1]);
-    world.corrupt(status(&world, leader).unwrap().replica, differ);
+    world.corrupt(status(&world, leader).unwrap().replica, diverge);
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let last = placed(alice.publish(draft("news", "b")).await);
     eventually("a shard that halts", || {
@@ -143,7 +143,7 @@ async fn replicas_of_different_releases_may_differ_and_lose_nothing() {
         .iter()
         .map(|node| status(&world, *node).unwrap().replica)
         .collect();
-    world.corrupt(odd[0], differ);
+    world.corrupt(odd[0], diverge);
     let mut alice = Publisher::of(&world.nodes[&all[0]].peer);
     placed(alice.publish(draft("news", "b")).await);
     eventually("the divergence is reported", || {
@@ -160,7 +160,7 @@ async fn replicas_of_different_releases_may_differ_and_lose_nothing() {
 async fn a_message_corrupted_in_memory_is_restored_from_disk() {
     let (world, all) = cluster(3).await;
     let (leader, bad) = (all[0], all[1]);
-    world.corrupt(status(&world, bad).unwrap().replica, rot);
+    world.corrupt(status(&world, bad).unwrap().replica, corrupt_message);
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let last = placed(alice.publish(draft("news", "b")).await)
         .position
@@ -193,7 +193,7 @@ async fn a_state_that_fails_its_snapshot_check_is_restored_from_disk() {
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let first = placed(alice.publish(draft("news", "a")).await);
-    world.corrupt(status(&world, leader).unwrap().replica, rot);
+    world.corrupt(status(&world, leader).unwrap().replica, corrupt_message);
     placed(alice.publish(draft("news", &"b".repeat(8 << 10))).await);
     eventually("the damage is found", || {
         world.metrics(leader).damaged.get() == 1

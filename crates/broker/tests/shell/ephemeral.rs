@@ -238,7 +238,7 @@ async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
 
 #[tokio::test]
 async fn an_idle_topic_uses_no_resources_and_its_stream_continues() {
-    let world = forgetful(Duration::from_millis(100), Duration::from_secs(1)).await;
+    let world = world_with_retention(Duration::from_millis(100), Duration::from_secs(1)).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
     let mut edge = Edge::of(peer);
@@ -308,14 +308,14 @@ async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     assert_eq!(place("news"), None, "it is on disk");
     delete(peer, "live.a").await;
     assert_eq!(place("live.a"), None, "its stream has ended");
-    let anew = alice.place(draft("live.a", "x")).await.position.unwrap();
-    assert!(anew.epoch > attached.head.epoch);
+    let restarted = alice.place(draft("live.a", "x")).await.position.unwrap();
+    assert!(restarted.epoch > attached.head.epoch);
 }
 
 #[tokio::test]
 async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
     let moment = Duration::from_millis(1);
-    let world = forgetful(moment, moment).await;
+    let world = world_with_retention(moment, moment).await;
     let peer = &world.node(1).peer;
     let mut edge = Edge::of(peer);
     edge.attach("live.a", None).await;
@@ -333,7 +333,7 @@ async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
 
 /// Starts a node whose ephemeral topics keep messages for `retain_age`, and stay for `linger` when
 /// unused.
-async fn forgetful(linger: Duration, retain_age: Duration) -> World {
+async fn world_with_retention(linger: Duration, retain_age: Duration) -> World {
     let options = BrokerOptions {
         linger,
         ..BrokerOptions::default()
@@ -350,7 +350,7 @@ async fn forgetful(linger: Duration, retain_age: Duration) -> World {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_that_goes_idle_keeps_its_fast_path_messages() {
     let moment = Duration::from_millis(1);
-    let world = forgetful(moment, moment).await;
+    let world = world_with_retention(moment, moment).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
     let mut last = alice.place(draft("live.a", "x")).await.position.unwrap();

@@ -22,7 +22,7 @@ fn term(world: &World, node: NodeId) -> Term {
 }
 
 /// Adds the three nodes to the view. All are active except those in `leaving`.
-fn know_nodes(world: &World, leaving: &[NodeId]) {
+fn add_nodes_to_view(world: &World, leaving: &[NodeId]) {
     let mut nodes: BTreeMap<_, _> = (1..=3).map(|id| (NodeId(id), node(id))).collect();
     for id in leaving {
         nodes.get_mut(id).unwrap().state = NodeState::Draining;
@@ -99,16 +99,16 @@ async fn a_transfer_request_for_an_old_term_has_no_effect() {
 async fn a_leaving_node_hands_over_and_does_not_wait_for_other_leaving_nodes() {
     let world = World::new(3).await;
     let old = world.leader().await;
-    know_nodes(&world, &[old]);
-    world.nodes[&old].broker.hand_all_over().await;
+    add_nodes_to_view(&world, &[old]);
+    world.nodes[&old].broker.hand_over_all().await;
     assert!(!world.leads(old));
     let new = world.leader().await;
     assert_ne!(new, old);
-    know_nodes(&world, &[1, 2, 3].map(NodeId));
+    add_nodes_to_view(&world, &[1, 2, 3].map(NodeId));
     eventually("the broker knows the view", || {
         world.view.borrow().nodes.len() == 3
     })
     .await;
-    world.nodes[&new].broker.hand_all_over().await;
+    world.nodes[&new].broker.hand_over_all().await;
     assert!(world.leads(new), "there is no successor");
 }

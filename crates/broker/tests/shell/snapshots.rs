@@ -68,11 +68,11 @@ async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions()
     assert_eq!(next.position, Some(last.next()));
     let before = Position::new(last.epoch.0, last.offset.0 - 2);
     let after = page(&peer, "news", before, true).await.unwrap();
-    let told: Vec<_> = after.messages.iter().map(|m| m.position).collect();
+    let positions: Vec<_> = after.messages.iter().map(|m| m.position).collect();
     let expected: Vec<_> = (last.offset.0 - 1..=last.offset.0 + 1)
         .map(|n| Position::new(before.epoch.0, n))
         .collect();
-    assert_eq!(told, expected);
+    assert_eq!(positions, expected);
     let resumed = resume_from(&peer, request("old", Since::After(ended)), 0)
         .await
         .unwrap();

@@ -13,7 +13,7 @@ use fanfare_broker::{Broker, BrokerDeps, BrokerOptions, Metrics};
 use fanfare_consensus::barrier::{Barrier, Barriers};
 use fanfare_consensus::{
     Call, Codec, GroupDeps, Kind, Malformed, Pace, RaftServer, Reserve, Route, Store, StoreOptions,
-    Wire, WireError,
+    TransportError, Wire,
 };
 use fanfare_core::checksums::{RULES, Reports};
 use fanfare_core::id::{ClusterId, NodeId, ReplicaId, ShardId};
@@ -92,24 +92,24 @@ impl Net {
         self.cut.lock().remove(&node);
     }
 
-    fn server(&self, route: &Route) -> Result<RaftServer, WireError> {
+    fn server(&self, route: &Route) -> Result<RaftServer, TransportError> {
         let (from, to) = (node_of(route.from), node_of(route.to));
         let cut = self.cut.lock();
         if cut.contains(&from) || cut.contains(&to) {
-            return Err(WireError::Unreachable("cut".into()));
+            return Err(TransportError::Unreachable("cut".into()));
         }
         let server = self.servers.lock().get(&to).cloned();
-        server.ok_or(WireError::NoAddress(route.to))
+        server.ok_or(TransportError::NoAddress(route.to))
     }
 }
 
-struct Wires {
+struct TestTransport {
     net: Arc<Net>,
     tasks: Tasks,
 }
 
-impl Wire for Wires {
-    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, WireError>> {
+impl Wire for TestTransport {
+    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let server = self.net.server(&call.route);
         Box::pin(async move { server?.serve(call).await })
     }
@@ -118,7 +118,7 @@ impl Wire for Wires {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         let (answers, out) = mpsc::channel(8);
         let server = self.net.server(&route);
         self.tasks.spawn(async move {
@@ -134,7 +134,7 @@ impl Wire for Wires {
         &self,
         route: Route,
         mut bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         let (answers, out) = mpsc::channel(8);
         let net = Arc::clone(&self.net);
         self.tasks.spawn(async move {
@@ -362,7 +362,7 @@ impl World {
         let store = tokio::task::spawn_blocking(open).await.unwrap().unwrap();
         let server = RaftServer::new();
         self.net.servers.lock().insert(node, server.clone());
-        let wire = Arc::new(Wires {
+        let wire = Arc::new(TestTransport {
             net: Arc::clone(&self.net),
             tasks: tasks.clone(),
         });

@@ -1,7 +1,7 @@
 //! Checks publishing: attempts, their outcomes, and drafts or keys that occupy more than one slot
 //! (C3, C5, C9, C10, C11).
 
-use super::Judge;
+use super::ContractChecker;
 use crate::drafts::{Attempt, DraftId, number};
 use crate::keys::Misuse;
 use crate::observation::{AckLevel, Event, Line, Position, Reached};
@@ -17,7 +17,7 @@ const UNAVAILABLE_CODES: [&str; 6] = [
     "draining",
 ];
 
-impl Judge {
+impl ContractChecker {
     pub(super) fn publish(&mut self, line: &Line) {
         let Event::Publish {
             op,

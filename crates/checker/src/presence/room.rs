@@ -229,12 +229,12 @@ impl RoomChecker<'_> {
                     format!("has {id} with {data}, which it never sent")
                 });
             } else {
-                self.may_be_here(id, statement.count, claim);
+                self.check_may_be_present(id, statement.count, claim);
             }
         }
     }
 
-    fn may_be_here(&mut self, id: Name, count: Option<u64>, claim: Claim) {
+    fn check_may_be_present(&mut self, id: Name, count: Option<u64>, claim: Claim) {
         let may = &self.obligations.members[id.0 as usize].may;
         if may.touches(claim.during.earlier(claim.wait(count))) {
             return;
@@ -251,7 +251,7 @@ impl RoomChecker<'_> {
     }
 
     /// Returns the time since which a member must have been listed, if it must be listed now.
-    fn due_since(&self, id: Name, count: Option<u64>, claim: Claim) -> Option<u64> {
+    fn required_since(&self, id: Name, count: Option<u64>, claim: Claim) -> Option<u64> {
         let during = claim.during.earlier(MAX_JOIN_DELAY.max(claim.wait(count)));
         Some(
             self.obligations.members[id.0 as usize]
@@ -264,7 +264,7 @@ impl RoomChecker<'_> {
     fn joins_and_leaves(&mut self, statement: &Statement, claim: Claim) {
         let joined = statement.joined.iter().map(|(id, _)| (*id, "joined"));
         for (id, word) in joined.chain(statement.left.iter().map(|id| (*id, "left"))) {
-            if let Some(since) = self.due_since(id, statement.count, claim) {
+            if let Some(since) = self.required_since(id, statement.count, claim) {
                 self.give(Verdict::Flapped, claim, |room| {
                     let id = room.ids.text(id);
                     format!("says that {id} has {word}, but it should be present since {since}")
@@ -273,7 +273,7 @@ impl RoomChecker<'_> {
         }
         // Followers still had these members until this message.
         for id in &statement.left {
-            self.may_be_here(*id, statement.count, claim);
+            self.check_may_be_present(*id, statement.count, claim);
         }
     }
 
@@ -299,19 +299,19 @@ impl RoomChecker<'_> {
         let lacks = fold.partial && fold.members.len() != SAMPLE_SIZE;
         self.counts((count, fold.guests), named, lacks, claim);
         if check_members && !fold.partial {
-            self.nobody_is_missing(|id| fold.members.contains_key(&id), count, claim);
+            self.check_none_missing(|id| fold.members.contains_key(&id), count, claim);
         }
         // The members of a list were already checked with the list itself.
         if check_members && !matches!(claim.what, ClaimKind::List(_)) {
             for id in fold.members.keys() {
-                self.may_be_here(*id, fold.count, claim);
+                self.check_may_be_present(*id, fold.count, claim);
             }
         }
     }
 
-    fn nobody_is_missing(&mut self, has: impl Fn(Name) -> bool, count: u64, claim: Claim) {
+    fn check_none_missing(&mut self, has: impl Fn(Name) -> bool, count: u64, claim: Claim) {
         for id in (0..).map(Name).take(self.obligations.members.len()) {
-            let due = self.due_since(id, Some(count), claim);
+            let due = self.required_since(id, Some(count), claim);
             if let Some(since) = due.filter(|_| !has(id)) {
                 self.give(Verdict::Absent, claim, |room| {
                     let id = room.ids.text(id);
@@ -386,7 +386,7 @@ impl RoomChecker<'_> {
         self.counts((count, statement.guests), named, statement.partial, claim);
         if whole {
             let ids: BTreeSet<Name> = statement.members.iter().map(|(id, _)| *id).collect();
-            self.nobody_is_missing(|id| ids.contains(&id), count, claim);
+            self.check_none_missing(|id| ids.contains(&id), count, claim);
         }
     }
 }

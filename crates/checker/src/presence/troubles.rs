@@ -9,7 +9,7 @@ use crate::run::Run;
 
 /// The recorded fault intervals, by node and kind.
 #[derive(Debug, Default)]
-pub(super) struct Troubles(BTreeMap<(String, Trouble), Vec<Span>>);
+pub(super) struct FaultIntervals(BTreeMap<(String, Trouble), Vec<Span>>);
 
 /// The fault intervals of one node.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ pub(super) struct Times {
     pub(super) skewed: Spans,
 }
 
-impl Troubles {
+impl FaultIntervals {
     /// Records the start or end of a fault. The first `over` ends it, however often it was started.
     pub(super) fn see(&mut self, t: u64, node: &str, what: Trouble, over: bool) {
         let spans = self.0.entry((node.to_owned(), what)).or_default();
@@ -64,12 +64,12 @@ impl Troubles {
 
     pub(super) fn times(&self, run: &Run) -> Times {
         use Trouble::{Clock, Cut, Disk, Down, Stalled};
-        const APART: &[Trouble] = &[Down, Cut, Stalled];
+        const UNREACHABLE: &[Trouble] = &[Down, Cut, Stalled];
         let ns = |ms: u64| ms.min(u32::MAX.into()) * MS;
         let relink = ns(run.relink_ms);
         let relinked = |span: Span| Span::new(span.from, span.to + relink);
         let node_times = |node| NodeTimes {
-            away: self.of(Some(node), APART).map(relinked).collect(),
+            away: self.of(Some(node), UNREACHABLE).map(relinked).collect(),
             broken: self.of(Some(node), &[Down, Stalled]).collect(),
             stalled: self.of(Some(node), &[Stalled]).collect(),
         };
@@ -83,7 +83,9 @@ impl Troubles {
         let no_votes: Vec<Spans> = nodes.iter().map(no_vote).collect();
         let no_votes = || no_votes.iter().flat_map(Spans::iter);
         let no_majority = overlapping(no_votes(), run.replicas.div_ceil(2).max(1));
-        let edges = self.of(None, APART).flat_map(|span| [span.from, span.to]);
+        let edges = self
+            .of(None, UNREACHABLE)
+            .flat_map(|span| [span.from, span.to]);
         let edges = edges.map(|t| relinked(Span::new(t, t)));
         let reconnecting: Spans = edges.chain(no_majority.iter()).collect();
         Times {

@@ -28,7 +28,7 @@ pub fn shards(args: &Shards) -> Result<(), Failure> {
         let overview = admin.joined().await?;
         let node = args.node.as_ref().map(|name| find(&overview, name));
         let node = node.transpose()?;
-        let wanted = |row: &ShardOverview| node.is_none_or(|node| holds(row, node));
+        let wanted = |row: &ShardOverview| node.is_none_or(|node| has_replica(row, node));
         output::line(&match args.common.json {
             true => shards_json(&overview, wanted).to_string(),
             false => shards_text(&overview, wanted),
@@ -113,8 +113,8 @@ pub fn transfer(args: &Transfer) -> Result<(), Failure> {
             if requested_at.is_none_or(|at| now.saturating_sub(at) >= TRANSFER_RETRY_INTERVAL) {
                 match admin.transfer(ShardId(*shard), node).await {
                     // The leader has changed, so the next attempt goes to the new one.
-                    Err(AdminError::Refused(told))
-                        if requested_at.is_some() && told.advice() == Advice::Reroute => {}
+                    Err(AdminError::Refused(server_error))
+                        if requested_at.is_some() && server_error.advice() == Advice::Reroute => {}
                     other => other?,
                 }
                 requested_at = Some(now);
@@ -132,7 +132,7 @@ pub fn transfer(args: &Transfer) -> Result<(), Failure> {
             if machine.clock.now().saturating_sub(began) >= wait.timeout {
                 let now = leader.map_or_else(|| "nobody".to_owned(), |id| name_of(&view, id));
                 let why = "check that it is running and up to date with `fanfare cluster shards`";
-                return Err(Failure::No(format!(
+                return Err(Failure::Unsuccessful(format!(
                     "shard {shard} is still led by {now}. {node} did not take over: {why}"
                 )));
             }
@@ -146,7 +146,11 @@ fn describe_node(view: &Overview, name: &str) -> Result<String, Failure> {
     let node = find(view, name)?;
     let rows = view.shards.iter();
     let leads = rows.filter(|row| row.leader == Some(node)).count();
-    let held = view.shards.iter().filter(|row| holds(row, node)).count();
+    let held = view
+        .shards
+        .iter()
+        .filter(|row| has_replica(row, node))
+        .count();
     Ok(format!(
         "{name} leads {leads} shards and has replicas of {held}"
     ))
@@ -180,13 +184,13 @@ fn change(
         let changed = loop {
             let changed = admin.change(change).await;
             // After a repair, a shard has no majority for a short time.
-            if let (ClusterChange::Replace { .. }, Err(AdminError::Refused(told))) =
+            if let (ClusterChange::Replace { .. }, Err(AdminError::Refused(server_error))) =
                 (change, &changed)
-                && told.problem.code.known() == Some(Code::NoQuorum)
+                && server_error.problem.code.known() == Some(Code::NoQuorum)
                 && machine.clock.now().saturating_sub(began) < QUORUM_TIMEOUT.min(wait.timeout)
             {
                 if !std::mem::replace(&mut waits, true) {
-                    output::note(&format!("waiting up to {QUORUM_TIMEOUT:?}: {told}"));
+                    output::note(&format!("waiting up to {QUORUM_TIMEOUT:?}: {server_error}"));
                 }
                 machine.clock.sleep(POLL_INTERVAL).await;
                 continue;
@@ -230,7 +234,7 @@ fn change(
                     "timed out, but the change continues in the background: {last}\nCheck with \
                      `fanfare cluster status`, or run this again to keep waiting"
                 );
-                return Err(Failure::No(text));
+                return Err(Failure::Unsuccessful(text));
             }
             machine.clock.sleep(POLL_INTERVAL).await;
         }
@@ -260,7 +264,11 @@ fn print_result(wait: &Wait, node: NodeId, now: &Progress) -> Result<(), Failure
 }
 
 fn leaving(view: &Overview, node: NodeId, name: &str) -> Progress {
-    let left = view.shards.iter().filter(|row| holds(row, node)).count();
+    let left = view
+        .shards
+        .iter()
+        .filter(|row| has_replica(row, node))
+        .count();
     let moving = view.shards.iter().filter(|row| !row.leaving.is_empty());
     let row = view.nodes.iter().find(|row| row.id == node);
     let gone = row.is_none_or(|row| row.state == Some(NodeState::Gone));
@@ -287,7 +295,7 @@ fn non_voting_replicas(view: &Overview, name: &str) -> usize {
     view.shards.iter().filter(waits).count()
 }
 
-fn holds(row: &ShardOverview, node: NodeId) -> bool {
+fn has_replica(row: &ShardOverview, node: NodeId) -> bool {
     let mut replicas = row.replicas.iter().chain(&row.leaving);
     replicas.any(|replica| replica.node == node)
 }
@@ -295,22 +303,22 @@ fn holds(row: &ShardOverview, node: NodeId) -> bool {
 /// Counts the shards that the node leads, or could come to lead because they have no leader.
 fn led(view: &Overview, node: NodeId) -> usize {
     let leads = |row: &&ShardOverview| row.leader == Some(node) || row.leader.is_none();
-    let rows = view.shards.iter().filter(|row| holds(row, node));
+    let rows = view.shards.iter().filter(|row| has_replica(row, node));
     rows.filter(leads).count()
 }
 
 /// Looks up a node by name or ID.
 fn find(view: &Overview, name: &str) -> Result<NodeId, Failure> {
-    let there = || {
+    let current_nodes = || {
         view.nodes
             .iter()
             .filter(|node| node.state != Some(NodeState::Gone))
     };
-    let named = there().find(|node| node.name == name);
+    let named = current_nodes().find(|node| node.name == name);
     let id = name.parse().ok().map(NodeId);
-    let node = named.or_else(|| there().find(|node| Some(node.id) == id));
+    let node = named.or_else(|| current_nodes().find(|node| Some(node.id) == id));
     node.map(|node| node.id).ok_or_else(|| {
-        let names: Vec<&str> = there().map(|node| node.name.as_str()).collect();
+        let names: Vec<&str> = current_nodes().map(|node| node.name.as_str()).collect();
         Failure::Usage(format!(
             "no node is named {name}: the nodes are {}",
             names.join(", ")

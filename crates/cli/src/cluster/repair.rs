@@ -92,11 +92,13 @@ async fn attempt(admin: &Admin, args: &Repair, state: &RepairState) -> Result<()
     match left {
         // With `--wait`, keep going until the repaired shards have leaders.
         0 if repaired > 0 && args.wait.is_some() && args.target == RepairTarget::All => Err(
-            Failure::No(format!("shards that have no leader yet: {repaired}")),
+            Failure::Unsuccessful(format!("shards that have no leader yet: {repaired}")),
         ),
         0 => Ok(()),
-        1 => Err(Failure::No("it is still unavailable".to_owned())),
-        left => Err(Failure::No(format!("{left} shards are still unavailable"))),
+        1 => Err(Failure::Unsuccessful("it is still unavailable".to_owned())),
+        left => Err(Failure::Unsuccessful(format!(
+            "{left} shards are still unavailable"
+        ))),
     }
 }
 

@@ -58,7 +58,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
         }
         if let Some(ahead) = node
             .clock_ahead_ms
-            .filter(|ms| ms.unsigned_abs() >= clocks::OFF)
+            .filter(|ms| ms.unsigned_abs() >= clocks::MAX_SKEW_MS)
         {
             let off = age(Duration::from_millis(ahead.unsigned_abs()));
             let side = if ahead > 0 { "ahead of" } else { "behind" };

@@ -24,7 +24,7 @@ pub fn run(args: &Upgrade) -> Result<(), Failure> {
         })?;
         // A response from a node of an older release means that the command was run too early.
         match upgraded.known < KNOWN {
-            true => Err(Failure::No(format!(
+            true => Err(Failure::Unsuccessful(format!(
                 "not finished: a node still runs an older release, and this one supports level {KNOWN}. Restart every \
                  node with the new release (`fanfare cluster status` shows their versions), then run this again"
             ))),

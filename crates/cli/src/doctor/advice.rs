@@ -119,9 +119,9 @@ cloud: raise the load balancer's idle timeout above 60 s",
         proxy: Option<&str>,
         direct: bool,
     ) -> Vec<(&'static str, &'static str)> {
-        let says = proxy.unwrap_or_default().to_lowercase();
+        let server_header = proxy.unwrap_or_default().to_lowercase();
         let mut names = ["nginx", "haproxy", "caddy"].into_iter();
-        let known = names.find(|name| says.contains(name));
+        let known = names.find(|name| server_header.contains(name));
         let fits = |(who, _): &(&str, &str)| {
             let its_own = known.is_none_or(|name| who.to_lowercase() == name);
             *who == "edge" || (!direct && its_own)

@@ -41,7 +41,7 @@ pub(super) fn run(args: &Doctor) -> Result<(), Failure> {
     })?;
     match report.faults.len() {
         0 => Ok(()),
-        faults => Err(Failure::No(format!(
+        faults => Err(Failure::Unsuccessful(format!(
             "{} in {shown}",
             count(faults as u64, "problem")
         ))),

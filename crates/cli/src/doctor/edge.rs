@@ -6,7 +6,7 @@ use fanfare_client::probe::{Answered, Flow, Probe, Silence, Target, certificate_
 use fanfare_client::{
     Address, Endpoints, Event, Machine, Stopped, SubscribeOptions, Subscriber, Transport,
 };
-use fanfare_host::Shown;
+use fanfare_host::PeerCertificate;
 use fanfare_server::tls::ends_soon;
 use futures_util::future::join_all;
 
@@ -59,7 +59,7 @@ fn verdict(report: &Report) -> Result<(), Failure> {
             "cannot reach a node at {}: {}",
             report.url, dead.what
         ))),
-        (n, None) => Err(Failure::No(format!(
+        (n, None) => Err(Failure::Unsuccessful(format!(
             "{} on the way to {}",
             count(n as u64, "problem"),
             report.url
@@ -177,7 +177,11 @@ async fn edge(context: &CheckContext) -> (Section, Option<String>) {
 }
 
 /// Adds a note if the certificate expires soon. An expired one already fails the connection.
-fn note_expiry(certificate: Option<Shown>, context: &CheckContext, section: &mut Section) {
+fn note_expiry(
+    certificate: Option<PeerCertificate>,
+    context: &CheckContext,
+    section: &mut Section,
+) {
     let now = Duration::from_millis(context.clock.wall_ms());
     let soon = certificate.and_then(|shown| ends_soon(&shown, now));
     let note = soon.map(|soon| format!("certificate: {soon}"));

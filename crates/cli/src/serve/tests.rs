@@ -13,7 +13,7 @@ use fanfare_host::{Disk, Faults, FaultyDisk, Operation, RealDisk};
 use super::*;
 
 /// A timeout that is far longer than anything here takes.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn config(dir: &Path) -> Config {
     let mut config = Config {
@@ -41,7 +41,7 @@ impl Process {
     /// Starts a node, which is told to stop once `stop` returns true.
     fn start(dir: &Path, disk: Arc<dyn Disk>, stop: impl Fn() -> bool + Send + 'static) -> Self {
         let config = config(dir);
-        let (says, listening) = mpsc::channel();
+        let (announce, listening) = mpsc::channel();
         let (ends, ended) = mpsc::channel();
         thread::spawn(move || {
             let node = async move {
@@ -56,7 +56,7 @@ impl Process {
                     init: Some(1),
                     ..Mode::default()
                 };
-                let listening = |at: &Addresses| says.send(at.clone()).unwrap();
+                let listening = |at: &Addresses| announce.send(at.clone()).unwrap();
                 let hangup = signal(SignalKind::hangup())?;
                 run_node(stopped, hangup, config, deps, mode, listening).await
             };
@@ -67,7 +67,7 @@ impl Process {
     }
 
     fn end(&self) -> Result<(), Failure> {
-        self.ended.recv_timeout(SOON).expect("the process hangs")
+        self.ended.recv_timeout(TIMEOUT).expect("the process hangs")
     }
 }
 
@@ -78,11 +78,11 @@ fn a_node_prints_its_bound_and_advertised_addresses() {
         edge: "127.0.0.1:8080".to_owned(),
         ..Addresses::default()
     };
-    let told = Addresses {
+    let advertised = Addresses {
         peer: "127.0.0.1:28150".to_owned(),
         ..bound.clone()
     };
-    let line = line(&bound, &told, ["http", "https"]);
+    let line = line(&bound, &advertised, ["http", "https"]);
     let peer = "peer 127.0.0.1:28105 (advertised as 127.0.0.1:28150)";
     assert!(
         line.contains(peer)
@@ -123,7 +123,7 @@ fn a_node_exits_on_disk_failure_even_if_another_call_hangs() {
     let disk = FaultyDisk::of(Arc::new(RealDisk), ".wal", of_log.clone());
     let disk = FaultyDisk::of(Arc::new(disk), "renewed", of_renewals.clone());
     let node = Process::start(dir.path(), Arc::new(disk), || false);
-    let at = node.listening.recv_timeout(SOON).unwrap();
+    let at = node.listening.recv_timeout(TIMEOUT).unwrap();
     wait(|| publish(&at));
     // A running node renews its directory every few seconds.
     let hung = of_renewals.hold(Operation::Create);

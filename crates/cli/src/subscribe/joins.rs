@@ -55,22 +55,22 @@ impl JoinRequest {
             }
             join.into_future()
         };
-        let visits = try_join_all(self.topics.iter().map(join)).await?;
+        let memberships = try_join_all(self.topics.iter().map(join)).await?;
         for topic in &self.topics {
             output::note(&format!(
                 "joined `{topic}`; `fanfare members {topic}` shows who is here"
             ));
         }
-        Ok(visits)
+        Ok(memberships)
     }
 }
 
 /// Waits until one of the memberships fails permanently.
-pub async fn ended(visits: &[Visit]) -> Error {
-    match visits {
+pub async fn ended(memberships: &[Visit]) -> Error {
+    match memberships {
         [] => std::future::pending().await,
         _ => {
-            select_all(visits.iter().map(|visit| Box::pin(visit.ended())))
+            select_all(memberships.iter().map(|visit| Box::pin(visit.ended())))
                 .await
                 .0
         }

@@ -67,7 +67,7 @@ fn first_is_a_start_for_any_number_of_topics() {
     let (all, _) = options(&args(&["news", "chat", "--from", "first"])).unwrap();
     assert_eq!(all.from, Since::FIRST);
     let mut progress = Progress::default();
-    begin(&mut progress, &all.topics[0], Since::FIRST);
+    set_start_if_unset(&mut progress, &all.topics[0], Since::FIRST);
     assert_eq!(progress.to_string(), "first news\n");
 }
 
@@ -132,11 +132,11 @@ fn each_topic_can_have_its_own_start_position() {
     // A position in the cursor file takes precedence.
     let mut progress: Progress = "9-5 log\n".parse().unwrap();
     for (topic, since) in options.topics.iter().zip(starts) {
-        begin(&mut progress, topic, since);
+        set_start_if_unset(&mut progress, topic, since);
     }
     assert_eq!(progress.highest(news), Some(Position::new(7, 42)));
     assert_eq!(progress.wanted(chat), Some(Since::Earliest));
     assert_eq!(progress.highest(log), Some(Position::new(9, 5)));
-    begin(&mut progress, log, Since::After(Position::new(1, 1)));
+    set_start_if_unset(&mut progress, log, Since::After(Position::new(1, 1)));
     assert_eq!(progress.highest(log), Some(Position::new(9, 5)));
 }

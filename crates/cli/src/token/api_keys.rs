@@ -128,8 +128,8 @@ fn shown_json(key: &KeyRow) -> Value {
 
 fn cells(key: &KeyRow, now: u64) -> [String; 4] {
     let lists = lists([&key.subscribe, &key.publish, &key.history, &key.presence]).into_iter();
-    let said = lists.filter(|(_, patterns)| !patterns.is_empty());
-    let said = said.map(|(name, patterns)| format!("{name} {}", patterns.join(" ")));
+    let described = lists.filter(|(_, patterns)| !patterns.is_empty());
+    let described = described.map(|(name, patterns)| format!("{name} {}", patterns.join(" ")));
     let admin = key.admin.then(|| "admin".to_owned());
     let made = Duration::from_millis(now.saturating_sub(key.made_ms));
     let ends = match key.expires_ms {
@@ -137,7 +137,7 @@ fn cells(key: &KeyRow, now: u64) -> [String; 4] {
         Some(end) if end <= now => "expired".to_owned(),
         Some(end) => format!("in {}", format_duration((end - now) / 1_000)),
     };
-    let allows: Vec<String> = said.chain(admin).collect();
+    let allows: Vec<String> = described.chain(admin).collect();
     [
         key.name.clone(),
         format!("{} ago", age(made)),

@@ -19,7 +19,7 @@ struct Sample {
 }
 
 /// A topic that received messages between the two samples.
-struct Grown {
+struct TopicGrowth {
     name: TopicName,
     per_second: f64,
     head: Position,
@@ -44,7 +44,7 @@ pub async fn list(
         let per_second = rate(before.get(&name), &sample, interval);
         if per_second > 0.0 {
             let head = sample.head;
-            grown.push(Grown {
+            grown.push(TopicGrowth {
                 name,
                 per_second,
                 head,
@@ -89,9 +89,9 @@ fn rate(before: Option<&Sample>, now: &Sample, interval: Duration) -> f64 {
     grown as f64 / over.max(Duration::from_millis(1)).as_secs_f64()
 }
 
-fn print(grown: &[Grown], interval: Duration, json: bool) -> Result<(), Failure> {
+fn print(grown: &[TopicGrowth], interval: Duration, json: bool) -> Result<(), Failure> {
     if json {
-        let line = |topic: &Grown| {
+        let line = |topic: &TopicGrowth| {
             let rate = (topic.per_second * 10.0).round() / 10.0;
             json!({ "name": topic.name.as_str(), "messages_per_second": rate, "head": topic.head.to_string() })
         };
@@ -103,7 +103,7 @@ fn print(grown: &[Grown], interval: Duration, json: bool) -> Result<(), Failure>
         let within = age(interval);
         return output::line(&format!("no topic received a message within {within}"));
     }
-    let cells = |topic: &Grown| {
+    let cells = |topic: &TopicGrowth| {
         let (rate, head) = (format!("{:.1}", topic.per_second), topic.head.to_string());
         [rate, head, topic.name.to_string()]
     };

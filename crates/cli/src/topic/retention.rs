@@ -24,12 +24,12 @@ fn warning(typed: &RuleLayer, rules: &Rules) -> Option<String> {
         meta: std::sync::Arc::default(),
     };
     let (overhead, count) = (empty.cost(), rules.retain_count);
-    let most = rules.retain_bytes / overhead;
+    let max_kept = rules.retain_bytes / overhead;
     let needed = count.saturating_mul(overhead + TYPICAL_PAYLOAD);
-    (most < count).then(|| {
+    (max_kept < count).then(|| {
         format!(
             "warning: --retain-count {count} cannot be reached: --retain-bytes is {}, and a message counts as its \
-             payload plus about {overhead} bytes, so at most {most} are kept. For messages of {TYPICAL_PAYLOAD} \
+             payload plus about {overhead} bytes, so at most {max_kept} are kept. For messages of {TYPICAL_PAYLOAD} \
              bytes, set --retain-bytes {}MiB",
             bytes(rules.retain_bytes),
             needed.div_ceil(1 << 20),

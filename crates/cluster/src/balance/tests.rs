@@ -6,14 +6,14 @@ use fanfare_core::view::Command;
 use super::*;
 use crate::tests::leader_report;
 
-const CALM: Duration = Duration::from_secs(30);
+const STABLE_PERIOD: Duration = Duration::from_secs(30);
 
 fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
 /// Three nodes and the leader of each shard, which is initially the preferred one.
-struct Story {
+struct Scenario {
     view: View,
     led: BTreeMap<ShardId, (ReplicaId, Term)>,
     /// The shards that currently have no leader.
@@ -25,7 +25,7 @@ struct Story {
     balance: Balance,
 }
 
-impl Story {
+impl Scenario {
     fn of(shards: u32) -> Self {
         let view = cluster_at(1, 3, shards);
         let led = view.shards.iter().map(|row| {
@@ -40,12 +40,12 @@ impl Story {
             silent: BTreeSet::new(),
             full: BTreeSet::new(),
             slow: BTreeSet::new(),
-            balance: Balance::new(CALM),
+            balance: Balance::new(STABLE_PERIOD),
         }
     }
 
     /// Elects a replica other than the preferred one.
-    fn stray(&mut self, shard: u32) {
+    fn elect_other(&mut self, shard: u32) {
         let row = self.view.shard(ShardId(shard)).unwrap();
         let other = row.replicas.iter().find(|r| Some(r.node) != row.preferred);
         let (leader, term) = self.led.get_mut(&ShardId(shard)).unwrap();
@@ -95,9 +95,9 @@ impl Story {
 
 #[test]
 fn a_stable_cluster_moves_back_one_leadership_per_second_until_balanced() {
-    let mut story = Story::of(3);
+    let mut story = Scenario::of(3);
     assert_eq!(story.rounds(0, 100), [], "all are where they should be");
-    (0..3).for_each(|shard| story.stray(shard));
+    (0..3).for_each(|shard| story.elect_other(shard));
     assert_eq!(
         story.rounds(100, 300),
         [(130, 0), (131, 1), (132, 2)],
@@ -107,8 +107,8 @@ fn a_stable_cluster_moves_back_one_leadership_per_second_until_balanced() {
 
 #[test]
 fn high_latency_between_nodes_does_not_count_as_instability() {
-    let mut story = Story::of(3);
-    (0..3).for_each(|shard| story.stray(shard));
+    let mut story = Scenario::of(3);
+    (0..3).for_each(|shard| story.elect_other(shard));
     let (mut asked, mut done) = (Vec::new(), BTreeMap::new());
     for now in 0..100 {
         if let Some((shard, successor, term)) = done.remove(&now) {
@@ -131,10 +131,10 @@ fn high_latency_between_nodes_does_not_count_as_instability() {
 
 #[test]
 fn an_election_or_a_silent_or_leaving_node_pauses_balancing() {
-    let mut story = Story::of(3);
-    story.stray(0);
+    let mut story = Scenario::of(3);
+    story.elect_other(0);
     assert_eq!(story.rounds(0, 29), []);
-    story.stray(1);
+    story.elect_other(1);
     assert_eq!(story.rounds(29, 50), [], "an election");
     story.silent.insert(NodeId(3));
     assert_eq!(story.rounds(50, 70), []);
@@ -150,28 +150,28 @@ fn an_election_or_a_silent_or_leaving_node_pauses_balancing() {
 
 #[test]
 fn a_leadership_that_does_not_stick_is_not_moved_repeatedly() {
-    let mut story = Story::of(1);
-    story.stray(0);
+    let mut story = Scenario::of(1);
+    story.elect_other(0);
     assert_eq!(story.rounds(0, 31), [(30, 0)]);
     let mut moves = 0;
     for now in (31..600).step_by(1) {
         moves += story.rounds(now, now + 1).len();
         if now % 10 == 0 {
-            story.stray(0);
+            story.elect_other(0);
         }
     }
     assert_eq!(moves, 0, "elections every ten seconds are not stable");
     // A leader that ignores the request is asked again after the cooldown.
-    let mut story = Story::of(1);
-    story.stray(0);
+    let mut story = Scenario::of(1);
+    story.elect_other(0);
     let asked = (0..100).filter(|now| story.round(secs(*now)).is_some());
     assert_eq!(asked.collect::<Vec<_>>(), [30, 60, 90]);
 }
 
 #[test]
 fn a_node_with_a_slow_disk_hands_its_shards_to_the_least_loaded_nodes_and_gets_them_back() {
-    let mut story = Story::of(12);
-    let lead = |story: &Story| {
+    let mut story = Scenario::of(12);
+    let lead = |story: &Scenario| {
         let mut led = [0; 3];
         for (replica, _) in story.led.values() {
             let node = story.view.node_of(*replica).unwrap();
@@ -201,8 +201,8 @@ fn a_node_with_a_slow_disk_hands_its_shards_to_the_least_loaded_nodes_and_gets_t
 
 #[test]
 fn a_lagging_or_full_node_is_not_chosen_as_successor() {
-    let mut story = Story::of(1);
-    story.stray(0);
+    let mut story = Scenario::of(1);
+    story.elect_other(0);
     story.behind = MAX_BEHIND;
     assert_eq!(story.rounds(0, 60), []);
     story.behind = 0;
@@ -214,8 +214,8 @@ fn a_lagging_or_full_node_is_not_chosen_as_successor() {
 
 #[test]
 fn a_moving_shard_pauses_balancing() {
-    let mut story = Story::of(2);
-    story.stray(0);
+    let mut story = Scenario::of(2);
+    story.elect_other(0);
     story.rounds(0, 20);
     let row = &mut story.view.shards[1];
     row.replicas[0].id = ReplicaId(99);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::net::Cut;
-use super::world::{SOON, World, admit, assert_done, reached, refused, stop, until};
+use super::world::{TIMEOUT, World, admit, assert_done, refused, stop, until, wait_until};
 use super::{THREE, leader_report, policy};
 use crate::{AdmitError, ProposeFailed, StartError};
 use fanfare_core::id::{ClusterId, Generation, NodeId};
@@ -23,7 +23,7 @@ async fn a_proposal_finds_the_next_leader_when_the_first_dies() {
     let (dead, handle) = nodes.remove(at);
     dead.kill(Some(handle)).await;
     for (number, (_, handle)) in (1..).zip(&nodes) {
-        let done = handle.propose_within(&policy(number), SOON).await;
+        let done = handle.propose_within(&policy(number), TIMEOUT).await;
         let Ok(Outcome::Done { version }) = done else {
             panic!("{done:?}")
         };
@@ -43,7 +43,7 @@ async fn a_proposal_whose_response_is_lost_is_not_applied_twice() {
     let (leading, others): (Vec<_>, Vec<_>) = nodes
         .iter()
         .partition(|(_, handle)| handle.identity().node == leader);
-    world.net.lose_answers(&leading[0].0.name);
+    world.net.lose_responses(&leading[0].0.name);
     let (_, other) = others[0];
     let before = until(&leading[0].1, |view| {
         view.nodes.values().all(|n| n.generation.0 == 1)
@@ -72,9 +72,9 @@ async fn a_leader_partitioned_only_from_the_other_voters_looks_up_the_new_leader
         .partition(|(_, handle)| handle.identity().node == old);
     let (node, handle) = leading[0];
     world.net.cut(&node.name, Cut::Groups);
-    reached(|| others[0].1.leader().is_some_and(|now| now != old)).await;
+    wait_until(|| others[0].1.leader().is_some_and(|now| now != old)).await;
     let group = handle.shared().group().unwrap();
-    reached(|| !group.has_quorum_contact()).await;
+    wait_until(|| !group.has_quorum_contact()).await;
     assert_eq!(handle.leader(), Some(old), "it was not notified");
     assert_done(&handle.propose(&policy(6)).await);
     until(&others[0].1, |view| view.rules.max_topics == 6).await;
@@ -110,17 +110,17 @@ async fn a_proposal_that_no_node_accepted_is_reported_as_not_proposed_at_any_tim
     }
     for (_, handle) in &nodes {
         let group = handle.shared().group().unwrap();
-        reached(|| !group.has_quorum_contact()).await;
+        wait_until(|| !group.has_quorum_contact()).await;
     }
-    world.net.slow_answers(Duration::from_millis(20));
+    world.net.delay_responses(Duration::from_millis(20));
     let command = policy(1);
     let proposals = (0..30).map(|nth| {
         let within = Duration::from_millis(2_000 + 3 * nth);
         nodes[nth as usize % 3].1.propose_within(&command, within)
     });
-    let said = join_all(proposals).await;
-    let sure = |said: &Result<_, _>| *said == Err(ProposeFailed::NoLeader);
-    assert!(said.iter().all(sure), "{said:?}");
+    let result = join_all(proposals).await;
+    let sure = |result: &Result<_, _>| *result == Err(ProposeFailed::NoLeader);
+    assert!(result.iter().all(sure), "{result:?}");
 }
 
 #[tokio::test]
@@ -130,8 +130,8 @@ async fn a_node_with_late_responses_and_no_heartbeats_is_not_considered_lost() {
     let nodes = world.found(1).await;
     let (first, late) = (&nodes[0].1, nodes[2].1.identity().node);
     world.net.lose_heartbeats("n3");
-    reached(|| !first.seen()[&late].alive).await;
-    world.net.slow_answers(Duration::from_millis(3_200));
+    wait_until(|| !first.seen()[&late].alive).await;
+    world.net.delay_responses(Duration::from_millis(3_200));
     let copies = first.survey().await;
     assert!(copies.contains_key(&late), "{copies:?}");
 }
@@ -144,16 +144,16 @@ async fn a_silent_node_is_suspected_and_notified_until_its_heartbeats_return() {
     let id = handle.identity().node;
     let first = &nodes[0].1;
     let alive = || first.seen().get(&id).is_some_and(|seen| seen.alive);
-    reached(alive).await;
+    wait_until(alive).await;
     node.kill(Some(handle)).await;
-    reached(|| !alive()).await;
+    wait_until(|| !alive()).await;
     assert_eq!(
         first.view().borrow().nodes[&id].state,
         NodeState::Active,
         "it decides nothing"
     );
     let _again = world.boot("n3").join().await;
-    reached(alive).await;
+    wait_until(alive).await;
 }
 
 #[tokio::test]
@@ -174,7 +174,7 @@ async fn a_lost_voter_is_replaced_by_a_learner() {
         .map(|n| meta(n.0))
         .collect();
     for (_, handle) in &nodes {
-        reached(|| handle.status().voters == wanted).await;
+        wait_until(|| handle.status().voters == wanted).await;
     }
 }
 
@@ -196,7 +196,7 @@ async fn a_replacement_under_the_same_name_is_another_node() {
     world.wipe("n2");
     let new = world.boot("n2");
     let admitting = async {
-        reached(|| new.cluster.stage().is_some()).await;
+        wait_until(|| new.cluster.stage().is_some()).await;
         let admitted = first.admit("n2:7070").await.unwrap();
         assert_eq!(
             first.admit("n2:7070").await.unwrap(),
@@ -209,7 +209,7 @@ async fn a_replacement_under_the_same_name_is_another_node() {
     assert_eq!(handle.identity().node, admitted);
     assert!(admitted > old.node && handle.identity().disk != old.disk);
     let replica = handle.view().borrow().meta_on(admitted).unwrap();
-    reached(|| {
+    wait_until(|| {
         let status = handle.status();
         status.voters.len() == 3 && status.voters.contains(&replica) && !status.joint
     })
@@ -217,7 +217,7 @@ async fn a_replacement_under_the_same_name_is_another_node() {
     // The new node is a voter, so it forms a majority with one of the original nodes.
     let (node, gone) = nodes.remove(1);
     node.kill(Some(gone)).await;
-    assert_done(&handle.propose_within(&policy(3), SOON).await);
+    assert_done(&handle.propose_within(&policy(3), TIMEOUT).await);
 }
 
 #[tokio::test]
@@ -228,12 +228,12 @@ async fn an_interrupted_admission_can_be_resumed() {
     let new = world.boot("n2");
     world.net.lose_adoptions("n2", true);
     let admitting = async {
-        reached(|| new.cluster.stage().is_some()).await;
+        wait_until(|| new.cluster.stage().is_some()).await;
         let cut = first.admit("n2:7070").await;
         assert!(matches!(cut, Err(AdmitError::Adopt(_))), "{cut:?}");
         // The node is now recorded and silent, but must not conclude that it has lost its data.
-        reached(|| first.seen().get(&NodeId(2)).is_some_and(|seen| !seen.alive)).await;
-        world.net.asks_again("n2").await;
+        wait_until(|| first.seen().get(&NodeId(2)).is_some_and(|seen| !seen.alive)).await;
+        world.net.wait_for_retry("n2").await;
         world.net.lose_adoptions("n2", false);
         first.admit("n2:7070").await.unwrap()
     };
@@ -249,7 +249,7 @@ async fn a_second_node_is_refused_while_its_name_is_being_admitted() {
     let (new, twin) = (world.boot("n2"), world.twin_of("n2"));
     world.net.lose_adoptions("n2", true);
     let admitting = async {
-        reached(|| new.cluster.stage().is_some() && twin.cluster.stage().is_some()).await;
+        wait_until(|| new.cluster.stage().is_some() && twin.cluster.stage().is_some()).await;
         let cut = first.admit("n2:7070").await;
         assert!(matches!(cut, Err(AdmitError::Adopt(_))), "{cut:?}");
         let second = first.admit("elsewhere:7070").await;
@@ -308,7 +308,7 @@ async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
     ] {
         let refused = members.heartbeat(envelope, Heartbeat::default()).await;
         assert_eq!(refused, Err(not_for_me.clone()));
-        let refused = members.propose(envelope, policy(1), SOON).await;
+        let refused = members.propose(envelope, policy(1), TIMEOUT).await;
         assert_eq!(refused, Err(ProposeError::NotForMe));
     }
     let old = CallError::OldGeneration {
@@ -332,7 +332,7 @@ async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
         Err(old)
     );
     for command in [policy(1), Command::RecordDataLoss { node: me.node }] {
-        let refused = members.propose(lost, command, SOON).await;
+        let refused = members.propose(lost, command, TIMEOUT).await;
         assert_eq!(refused, Err(ProposeError::NotForMe));
     }
     assert!(members.view(lost).await.is_ok());

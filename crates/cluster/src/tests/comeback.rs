@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::net::Cut;
 use super::stored::Stored;
-use super::world::{Node, World, assert_done, reached, ready, stop, until};
+use super::world::{Node, World, assert_done, ready, stop, until, wait_until};
 use super::{THREE, policy};
 use crate::{ClusterHandle, StartError, check_data};
 use fanfare_core::id::{Generation, NodeId};
@@ -82,11 +82,11 @@ async fn an_isolated_node_reports_the_peers_it_cannot_reach() {
     let first = world.boot("n1");
     let handle = first.start().await.unwrap();
     let waits = || first.cluster.waits_for();
-    reached(|| waits() == "cannot reach n2:7070, n3:7070").await;
+    wait_until(|| waits() == "cannot reach n2:7070, n3:7070").await;
     let second = world.boot("n2");
     second.join().await;
     ready(&handle).await.unwrap();
-    reached(|| waits() == "cannot reach n3:7070").await;
+    wait_until(|| waits() == "cannot reach n3:7070").await;
 }
 
 #[tokio::test]
@@ -95,18 +95,18 @@ async fn a_node_reports_that_its_advertised_address_is_wrong() {
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n3").await;
     // It can reach the others, but nothing listens at its advertised address.
-    let again = world.boot_told("n3", "n9:7070");
+    let again = world.boot_advertising("n3", "n9:7070");
     let handle = again.start().await.unwrap();
-    let said = || again.cluster.address_warning().unwrap_or_default();
-    reached(|| said().starts_with("nobody answers at n9:7070, ")).await;
-    assert!(said().contains("`peer.advertise`"), "{}", said());
+    let warning = || again.cluster.address_warning().unwrap_or_default();
+    wait_until(|| warning().starts_with("nobody answers at n9:7070, ")).await;
+    assert!(warning().contains("`peer.advertise`"), "{}", warning());
     assert_eq!(again.cluster.waits_for(), "", "it reaches all of them");
     again.kill(Some(handle)).await;
     // Another node listens at its advertised address.
-    let again = world.boot_told("n3", "n2:7070");
+    let again = world.boot_advertising("n3", "n2:7070");
     let handle = again.start().await.unwrap();
-    let said = || again.cluster.address_warning().unwrap_or_default();
-    reached(|| said().starts_with("another node, n2, responds at n2:7070, ")).await;
+    let warning = || again.cluster.address_warning().unwrap_or_default();
+    wait_until(|| warning().starts_with("another node, n2, responds at n2:7070, ")).await;
     again.kill(Some(handle)).await;
     assert!(
         nodes
@@ -128,7 +128,7 @@ async fn every_node_detects_a_skewed_clock() {
             let mut clocks = clocks.iter();
             clocks.all(|(node, ms)| about(*ms, if *node == off { 3 } else { 0 }))
         };
-        reached(|| handle.clocks().len() == 3 && right(&handle.clocks())).await;
+        wait_until(|| handle.clocks().len() == 3 && right(&handle.clocks())).await;
     }
 }
 
@@ -138,7 +138,7 @@ async fn a_node_reports_that_its_cluster_is_not_initialized() {
     let nodes = THREE.map(|name| world.boot(name));
     let starting = futures_util::future::join_all(nodes.iter().map(Node::start));
     let made = async {
-        reached(|| nodes.iter().all(|node| node.cluster.has_no_cluster())).await;
+        wait_until(|| nodes.iter().all(|node| node.cluster.has_no_cluster())).await;
         nodes[0].init(1).await.unwrap();
     };
     tokio::join!(starting, made);
@@ -158,9 +158,9 @@ async fn a_node_that_lost_its_data_does_not_suggest_init() {
     }
     let again = world.boot("n2");
     let told = async {
-        reached(|| again.cluster.has_no_cluster()).await;
+        wait_until(|| again.cluster.has_no_cluster()).await;
         world.net.cut("n2", Cut::Nothing);
-        reached(|| !again.cluster.has_no_cluster()).await;
+        wait_until(|| !again.cluster.has_no_cluster()).await;
         again.stop();
     };
     let (ended, ()) = tokio::join!(again.start(), told);
@@ -315,7 +315,7 @@ async fn corrupt_metadata_of_a_running_node_is_rewritten_from_memory() {
     let (one, two) = (world.boot("n1"), world.boot("n2"));
     let handles = tokio::join!(one.join(), two.join());
     let leads = |handle: &ClusterHandle| handle.leader() == Some(handle.identity().node);
-    reached(|| leads(&handles.0) || leads(&handles.1)).await;
+    wait_until(|| leads(&handles.0) || leads(&handles.1)).await;
     let (leader, successor, name) = match leads(&handles.0) {
         true => (&handles.0, &handles.1, &two.name),
         false => (&handles.1, &handles.0, &one.name),
@@ -359,6 +359,6 @@ async fn a_node_initialized_by_mistake_reports_it_once_its_seeds_are_corrected()
     world.seeds = Some(vec!["n1"]);
     let again = world.boot("n4");
     again.join().await;
-    let said = || again.cluster.remarks().join("; ");
-    reached(|| said().contains("belong to another cluster: n1:7070.")).await;
+    let warning = || again.cluster.remarks().join("; ");
+    wait_until(|| warning().contains("belong to another cluster: n1:7070.")).await;
 }

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::THREE;
-use super::world::{World, reached};
+use super::world::{World, wait_until};
 
 #[tokio::test]
 async fn nodes_name_the_one_whose_metadata_differs() {
@@ -13,7 +13,7 @@ async fn nodes_name_the_one_whose_metadata_differs() {
     let nodes = world.found(1).await;
     let shared = |at: usize| &nodes[at].0.cluster.shared;
     let remarks = |at: usize| nodes[at].0.cluster.remarks().join("; ");
-    reached(|| {
+    wait_until(|| {
         let own = shared(0).view_hash();
         let seen = shared(0).seen();
         let mut others = seen.values().map(|seen| seen.heartbeat.view_hash);
@@ -28,8 +28,8 @@ async fn nodes_name_the_one_whose_metadata_differs() {
     };
     shared(2).views.send_modify(spoil);
     *shared(2).view_hash.lock() = crate::shared::CachedHash::default();
-    reached(|| remarks(0).contains("has different metadata than n3 at")).await;
-    reached(|| remarks(2).contains("n1") && remarks(2).contains("n2")).await;
+    wait_until(|| remarks(0).contains("has different metadata than n3 at")).await;
+    wait_until(|| remarks(2).contains("n1") && remarks(2).contains("n2")).await;
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use super::world::{Node, World, assert_done, reached, ready, refused, stop, until};
+use super::world::{Node, World, assert_done, ready, refused, stop, until, wait_until};
 use super::{THREE, policy};
 use crate::renewals::Renewed;
 use crate::{ClusterHandle, StartError};
@@ -40,7 +40,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Starts a node, and stops it once it is registered.
-async fn run(world: &World, name: &str) {
+async fn join_then_stop(world: &World, name: &str) {
     let node = world.boot(name);
     let handle = node.join().await;
     node.kill(Some(handle)).await;
@@ -67,7 +67,7 @@ async fn a_node_is_refused_until_its_missing_log_is_restored() {
         "{why:?}"
     );
     copy(&aside, &store.join("log"));
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
 }
 
 #[tokio::test]
@@ -76,7 +76,7 @@ async fn a_metadata_replica_continues_without_its_directory() {
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
     std::fs::remove_dir_all(world.dir("n2").join("store/replicas")).unwrap();
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
 }
 
 #[tokio::test]
@@ -85,13 +85,13 @@ async fn a_node_starts_without_its_view_hint() {
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
     std::fs::remove_file(crate::hint::path(&world.dir("n2"))).unwrap();
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
     // A hint from another cluster is ignored too.
     let other = World::of(&THREE, 63);
     drop(other.found(1).await);
     let foreign = crate::hint::path(&other.dir("n3"));
     std::fs::copy(foreign, crate::hint::path(&world.dir("n2"))).unwrap();
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
 }
 
 #[tokio::test]
@@ -102,15 +102,18 @@ async fn a_marker_can_be_restored_from_the_log_directory_or_a_backup() {
     let marker = world.dir("n2").join("identity");
     let old = world.dir("old");
     std::fs::copy(&marker, &old).unwrap();
-    run(&world, "n2").await;
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
     std::fs::remove_file(&marker).unwrap();
     let why = refused(world.boot("n2")).await;
     let copy = world.dir("n2").join("store/log/identity");
-    let told = why.to_string();
-    assert!(told.contains(&format!("cp {}", copy.display())), "{told}");
+    let message = why.to_string();
+    assert!(
+        message.contains(&format!("cp {}", copy.display())),
+        "{message}"
+    );
     std::fs::copy(&copy, &marker).unwrap();
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
     std::fs::copy(&old, &marker).unwrap();
     let handle = world.boot("n2").join().await;
     assert_eq!(handle.identity().generation, Generation(5));
@@ -124,7 +127,7 @@ async fn a_directory_restored_from_a_backup_never_runs() {
     let (dir, backup) = (world.dir("n2"), world.dir("backup"));
     copy(&dir, &backup);
     // After one more start, the backup's next generation equals the current one.
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
     copy(&backup, &dir);
     for _ in 0..4 {
         let why = refused(world.boot("n2")).await;
@@ -151,12 +154,16 @@ async fn a_copy_is_refused_while_its_original_runs() {
     }
     let view = nodes[0].1.view().borrow().clone();
     assert_eq!(view.node_named("n2").unwrap().generation, Generation(1));
-    reached(|| nodes[1].1.namesakes() > 0).await;
-    assert_eq!(nodes[0].1.namesakes(), 0, "no other node has its name");
+    wait_until(|| nodes[1].1.duplicate_names() > 0).await;
+    assert_eq!(
+        nodes[0].1.duplicate_names(),
+        0,
+        "no other node has its name"
+    );
 }
 
 /// Returns the lowest renewal count that the other nodes know for `start`.
-fn known_of(nodes: &[(Node, ClusterHandle)], start: Identity) -> u64 {
+fn min_known_renewals(nodes: &[(Node, ClusterHandle)], start: Identity) -> u64 {
     let others = nodes.iter().map(|(_, handle)| handle);
     let others = others.filter(|handle| handle.identity().node != start.node);
     let known = others.map(|handle| handle.shared().renewals.of(start.node, start.generation));
@@ -167,14 +174,14 @@ fn known_of(nodes: &[(Node, ClusterHandle)], start: Identity) -> u64 {
 /// higher renewal count. Returns n2's identity and the copy's count.
 async fn outdated_twin(world: &World, nodes: &mut Vec<(Node, ClusterHandle)>) -> (Identity, u64) {
     let last = nodes[1].1.identity();
-    reached(|| known_of(nodes, last) > 0).await;
+    wait_until(|| min_known_renewals(nodes, last) > 0).await;
     copy(&world.dir("n2"), &world.dir("twin"));
     // Read the count from the copy, because the others may not have received it yet.
     let copied = Renewed::read(&RealDisk, &world.dir("twin")).unwrap().count;
     // The copy runs into the original once, as a service that keeps restarting would.
     let why = refused(world.twin_of("n2")).await;
     assert!(matches!(why, StartError::Copied { .. }), "{why:?}");
-    reached(|| known_of(nodes, last) > copied).await;
+    wait_until(|| min_known_renewals(nodes, last) > copied).await;
     // Stop n2 as if it had crashed.
     stop(nodes, "n2").await;
     (last, copied)
@@ -189,7 +196,7 @@ async fn a_copy_of_a_running_node_is_refused_while_the_original_is_down() {
         let why = refused(world.twin_of("n2")).await;
         assert!(matches!(why, StartError::RanOn { .. }), "{why:?}");
     }
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
     let why = refused(world.twin_of("n2")).await;
     assert!(matches!(why, StartError::OldCopy { .. }), "{why:?}");
 }
@@ -204,7 +211,7 @@ async fn a_copy_is_refused_after_a_rolling_restart_of_the_other_nodes() {
         let node = world.boot(name);
         let handle = node.join().await;
         nodes.push((node, handle));
-        reached(|| known_of(&nodes, last) > copied).await;
+        wait_until(|| min_known_renewals(&nodes, last) > copied).await;
     }
     let why = refused(world.twin_of("n2")).await;
     assert!(matches!(why, StartError::RanOn { .. }), "{why:?}");
@@ -228,8 +235,8 @@ async fn a_copy_is_refused_even_if_its_heartbeat_arrives_first() {
             generation: next.generation,
             ..Heartbeat::default()
         };
-        let heard = node.cluster.members().heartbeat(envelope, heartbeat).await;
-        assert!(heard.is_ok(), "{heard:?}");
+        let response = node.cluster.members().heartbeat(envelope, heartbeat).await;
+        assert!(response.is_ok(), "{response:?}");
     }
     let why = refused(world.twin_of("n2")).await;
     assert!(matches!(why, StartError::RanOn { .. }), "{why:?}");
@@ -249,12 +256,12 @@ async fn a_current_log_is_accepted_with_stale_files_restored_next_to_it() {
     let node = world.boot("n2");
     let handle = node.join().await;
     let last = handle.identity();
-    reached(|| known_of(&nodes, last) > 0).await;
+    wait_until(|| min_known_renewals(&nodes, last) > 0).await;
     node.kill(Some(handle)).await;
     for file in files {
         std::fs::copy(old.join(file), dir.join(file)).unwrap();
     }
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
 }
 
 #[tokio::test]
@@ -264,11 +271,11 @@ async fn a_node_that_renews_its_directory_constantly_recovers_from_every_crash()
     let mut nodes = world.found(1).await;
     stop(&mut nodes, "n2").await;
     for _ in 0..5 {
-        run(&world, "n2").await;
+        join_then_stop(&world, "n2").await;
     }
     // Without the renewal file, the count is not checked.
     std::fs::remove_file(world.dir("n2").join("renewed")).unwrap();
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
 }
 
 #[tokio::test]
@@ -278,7 +285,7 @@ async fn a_copy_started_in_isolation_is_refused_on_reconnect() {
     stop(&mut nodes, "n2").await;
     let (dir, backup) = (world.dir("n2"), world.dir("backup"));
     copy(&dir, &backup);
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
     copy(&backup, &dir);
     // The node is isolated for longer than it waits for a response.
     world.call = Duration::from_millis(100);
@@ -308,7 +315,7 @@ async fn start_alone(world: &mut World, name: &str) {
     for _ in 0..3 {
         let node = world.boot(name);
         let handle = node.start().await.unwrap();
-        world.net.asks_again(name).await;
+        world.net.wait_for_retry(name).await;
         node.kill(Some(handle)).await;
     }
     world.call = call;
@@ -322,7 +329,7 @@ async fn isolated_restarts_do_not_make_a_stale_copy_acceptable() {
     stop(&mut nodes, "n2").await;
     let (dir, backup, newest) = (world.dir("n2"), world.dir("backup"), world.dir("newest"));
     copy(&dir, &backup);
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
     copy(&dir, &newest);
     copy(&backup, &dir);
     start_alone(&mut world, "n2").await;
@@ -331,7 +338,7 @@ async fn isolated_restarts_do_not_make_a_stale_copy_acceptable() {
     // The real directory still works after as many isolated starts.
     copy(&newest, &dir);
     start_alone(&mut world, "n2").await;
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
 }
 
 #[tokio::test]
@@ -350,7 +357,7 @@ async fn the_real_directory_is_accepted_after_a_start_with_an_empty_one() {
     let store = |view: &View| view.node_named("n2").unwrap().store;
     until(&nodes[0].1, |view| store(view) == StoreState::DataLoss).await;
     copy(&aside, &dir);
-    run(&world, "n2").await;
+    join_then_stop(&world, "n2").await;
     until(&nodes[0].1, |view| store(view) == StoreState::ReadWrite).await;
 }
 
@@ -388,8 +395,8 @@ async fn a_rolled_back_metadata_replica_is_replaced() {
         .unwrap();
     let (store, kept) = (world.dir(&name).join("store"), world.dir("kept"));
     copy(&store, &kept);
-    for most in 1..20 {
-        assert_done(&nodes[0].1.propose(&policy(most)).await);
+    for topic_limit in 1..20 {
+        assert_done(&nodes[0].1.propose(&policy(topic_limit)).await);
     }
     let last = nodes[0].1.view().borrow().version;
     let (_, handle) = nodes.iter().find(|(node, _)| node.name == name).unwrap();

@@ -1,6 +1,6 @@
 //! Tests upgrades: what a node reports, when the feature level rises, and which binaries may start.
 
-use super::world::{World, assert_done, reached, ready, stop, until};
+use super::world::{World, assert_done, ready, stop, until, wait_until};
 use super::{THREE, leader_report, policy};
 use crate::{StartError, hint};
 use fanfare_core::id::{ReplicaId, ShardId};
@@ -27,15 +27,15 @@ async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
         let handle = node.join().await;
         until(&handle, |view| view.nodes[&id].level == KNOWN + 1).await;
         stale = std::fs::read(&hint).unwrap();
-        let said = handle.propose(&raise).await.unwrap();
+        let result = handle.propose(&raise).await.unwrap();
         match at {
-            2 => assert!(matches!(said, Outcome::Done { .. }), "{said:?}"),
+            2 => assert!(matches!(result, Outcome::Done { .. }), "{result:?}"),
             _ => assert!(
                 matches!(
-                    said,
+                    result,
                     Outcome::Refused(Refusal::NodeBelow { level: KNOWN, .. })
                 ),
-                "{said:?}"
+                "{result:?}"
             ),
         }
         nodes.push((node, handle));
@@ -45,11 +45,11 @@ async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     }
     let (node, handle) = nodes.remove(0);
     let hinted = || node.cluster.shared.hint().map(|hint| hint.view.level);
-    reached(|| hinted() == Some(KNOWN + 1)).await;
+    wait_until(|| hinted() == Some(KNOWN + 1)).await;
     node.kill(Some(handle)).await;
     world.level = KNOWN;
     let old = world.boot("n1");
-    too_old(&old.start().await.map(drop));
+    assert_binary_too_old(&old.start().await.map(drop));
     old.kill(None).await;
     // A node that was killed before it saved the hint learns the level from the group, and must
     // still exit.
@@ -57,11 +57,11 @@ async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     let old = world.boot("n1");
     match old.start().await {
         Ok(handle) => {
-            too_old(&ready(&handle).await.map(drop));
+            assert_binary_too_old(&ready(&handle).await.map(drop));
             old.kill(Some(handle)).await;
         }
         refused @ Err(_) => {
-            too_old(&refused.map(drop));
+            assert_binary_too_old(&refused.map(drop));
             old.kill(None).await;
         }
     }
@@ -69,11 +69,11 @@ async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     assert_done(&nodes[1].1.propose(&policy(5)).await);
 }
 
-fn too_old(said: &Result<(), StartError>) {
+fn assert_binary_too_old(result: &Result<(), StartError>) {
     assert!(
-        matches!(said, Err(StartError::BinaryTooOld { level, known })
+        matches!(result, Err(StartError::BinaryTooOld { level, known })
             if *level == KNOWN + 1 && *known == KNOWN),
-        "{said:?}"
+        "{result:?}"
     );
 }
 
@@ -95,14 +95,14 @@ async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
         let stay = Command::Stay {
             node: handle.identity().node,
         };
-        let said = handle.propose(&stay).await.unwrap();
+        let result = handle.propose(&stay).await.unwrap();
         let below = Refusal::LevelBelow { needs: 2, level: 1 };
-        assert_eq!(said, Outcome::Refused(below));
+        assert_eq!(result, Outcome::Refused(below));
         nodes.push((node, handle));
     }
     let raise = Command::SetLevel { level: 2 };
-    let said = nodes[0].1.propose(&raise).await.unwrap();
-    assert!(matches!(said, Outcome::Done { .. }), "{said:?}");
+    let result = nodes[0].1.propose(&raise).await.unwrap();
+    assert!(matches!(result, Outcome::Done { .. }), "{result:?}");
     // Budgets need level 2, so the nodes report them only now.
     for (_, handle) in &nodes {
         until(handle, |view| {
@@ -142,10 +142,10 @@ async fn raising_to_level_2_is_refused_while_a_replica_moves() {
     node.replicas
         .send_replace(vec![leads(vec![(ReplicaId(9), 0)])]);
     let raise = Command::SetLevel { level: 2 };
-    let said = handle.propose(&raise).await.unwrap();
+    let result = handle.propose(&raise).await.unwrap();
     let moving = Refusal::NoMajority { shard: Some(shard) };
-    assert_eq!(said, Outcome::Refused(moving));
+    assert_eq!(result, Outcome::Refused(moving));
     node.replicas.send_replace(vec![leads(Vec::new())]);
-    let said = handle.propose(&raise).await.unwrap();
-    assert!(matches!(said, Outcome::Done { .. }), "{said:?}");
+    let result = handle.propose(&raise).await.unwrap();
+    assert!(matches!(result, Outcome::Done { .. }), "{result:?}");
 }

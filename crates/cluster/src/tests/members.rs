@@ -1,6 +1,6 @@
 //! Tests nodes that join by themselves and nodes that leave permanently.
 
-use super::world::{SOON, World, assert_done, reached, until};
+use super::world::{TIMEOUT, World, assert_done, until, wait_until};
 use super::{THREE, leader_report};
 use crate::{Admission, ClusterHandle, StartError};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
@@ -20,7 +20,7 @@ async fn an_empty_node_that_finds_a_cluster_joins_it() {
     .await;
     let replica = view.meta_on(NodeId(4)).unwrap();
     for (_, founder) in &nodes {
-        reached(|| founder.status().learners == [replica]).await;
+        wait_until(|| founder.status().learners == [replica]).await;
     }
 }
 
@@ -41,7 +41,7 @@ async fn a_closed_cluster_does_not_admit_nodes_automatically() {
     let nodes = world.found(2).await;
     let new = world.boot("n4");
     let waiting = async {
-        world.net.asks_again("n4").await;
+        world.net.wait_for_retry("n4").await;
         assert_eq!(nodes[0].1.view().borrow().nodes.len(), 3);
         new.stop();
     };
@@ -123,7 +123,7 @@ async fn a_departing_node_gives_up_all_replicas_and_is_removed() {
             .await,
     );
     let moving = move_until_gone(&nodes, node);
-    tokio::time::timeout(SOON, moving).await.unwrap();
+    tokio::time::timeout(TIMEOUT, moving).await.unwrap();
 
     let handle = &nodes[3].1;
     let view = handle.view().borrow().clone();
@@ -132,7 +132,7 @@ async fn a_departing_node_gives_up_all_replicas_and_is_removed() {
     let stayed: Vec<ReplicaId> = (2..=4)
         .map(|id| view.meta_on(NodeId(id)).unwrap())
         .collect();
-    reached(|| handle.status().voters == stayed).await;
+    wait_until(|| handle.status().voters == stayed).await;
     for (row, old) in view.shards.iter().zip(&before.shards) {
         for replica in &row.replicas {
             let kept = old.on(replica.node) == Some(replica.id);

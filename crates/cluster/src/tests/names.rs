@@ -8,7 +8,7 @@ use super::world::{World, refused, stop, until};
 use crate::{Admission, InitError, StartError, check_data};
 
 /// Asserts that the error names both clusters.
-fn is_of_another(why: &StartError) {
+fn assert_wrong_cluster(why: &StartError) {
     let other = matches!(why, StartError::OtherCluster { found, name, .. }
         if (found.as_str(), name.as_str()) == ("prod", "staging"));
     assert!(other, "{why:?}");
@@ -20,9 +20,9 @@ async fn a_node_whose_seeds_point_to_another_cluster_does_not_join_it() {
     world.cluster = "prod";
     let nodes = world.found(1).await;
     world.cluster = "staging";
-    is_of_another(&refused(world.boot("n4")).await);
+    assert_wrong_cluster(&refused(world.boot("n4")).await);
     // A node is also refused if its name exists in the other cluster.
-    is_of_another(&refused(world.twin_of("n2")).await);
+    assert_wrong_cluster(&refused(world.twin_of("n2")).await);
     assert_eq!(nodes[0].1.view().borrow().nodes.len(), 3);
     world.cluster = "prod";
     world.boot("n4").join().await;
@@ -39,7 +39,7 @@ async fn other_members_are_asked_for_the_cluster_name_if_the_seed_has_none() {
     let _old = world.boot("n1").join().await;
     world.seeds = Some(vec!["n1"]);
     world.cluster = "staging";
-    is_of_another(&refused(world.boot("n4")).await);
+    assert_wrong_cluster(&refused(world.boot("n4")).await);
     world.cluster = "prod";
     world.boot("n5").join().await;
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_consensus::{Call, RaftServer, Route, Wire, WireError};
+use fanfare_consensus::{Call, RaftServer, Route, TransportError, Wire};
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::repair::Copy;
 use fanfare_core::view::{Command, Outcome, View};
@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::world::{address, reached};
+use super::world::{address, wait_until};
 use crate::Routes;
 
 /// The registry of reachable nodes by address.
@@ -63,11 +63,11 @@ impl Net {
         };
     }
 
-    pub(super) fn lose_answers(&self, name: &str) {
+    pub(super) fn lose_responses(&self, name: &str) {
         self.0.lock().no_answers.insert(address(name));
     }
 
-    pub(super) fn slow_answers(&self, lag: Duration) {
+    pub(super) fn delay_responses(&self, lag: Duration) {
         self.0.lock().lag = lag;
     }
 
@@ -93,11 +93,11 @@ impl Net {
     }
 
     /// Waits until a node has completed a new round of `identify` requests.
-    pub(super) async fn asks_again(&self, name: &str) {
+    pub(super) async fn wait_for_retry(&self, name: &str) {
         let asked = || self.0.lock().asked.get(name).copied().unwrap_or(0);
         let before = asked();
         // The first request may already have its response, so wait for later ones.
-        reached(|| asked() > before + 2).await;
+        wait_until(|| asked() > before + 2).await;
     }
 
     fn members(&self, from: &str, to: &str) -> Result<Arc<dyn Members>, CallError> {
@@ -107,11 +107,11 @@ impl Net {
         up.ok_or_else(|| CallError::Unreachable(to.to_owned()))
     }
 
-    fn server(&self, from: &str, to: &str) -> Result<RaftServer, WireError> {
+    fn server(&self, from: &str, to: &str) -> Result<RaftServer, TransportError> {
         let net = self.0.lock();
         let up = net.up.get(to).filter(|_| net.passes(from, to, Cut::Groups));
         let up = up.map(|(_, server)| server.clone());
-        up.ok_or_else(|| WireError::Unreachable(to.to_owned()))
+        up.ok_or_else(|| TransportError::Unreachable(to.to_owned()))
     }
 }
 
@@ -245,14 +245,17 @@ pub(super) struct Link {
 }
 
 impl Link {
-    fn server(&self, to: ReplicaId) -> Result<RaftServer, WireError> {
-        let target = self.routes.replica(to).ok_or(WireError::NoAddress(to))?;
+    fn server(&self, to: ReplicaId) -> Result<RaftServer, TransportError> {
+        let target = self
+            .routes
+            .replica(to)
+            .ok_or(TransportError::NoAddress(to))?;
         self.net.server(&self.from, &target.address)
     }
 }
 
 impl Wire for Link {
-    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, WireError>> {
+    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let server = self.server(call.route.to);
         async move { server?.serve(call).await }.boxed()
     }
@@ -261,7 +264,7 @@ impl Wire for Link {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         let (answers, out) = mpsc::channel(16);
         let server = self.server(route.to);
         self.tasks.spawn(async move {
@@ -277,7 +280,7 @@ impl Wire for Link {
         &self,
         route: Route,
         mut bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         let (answers, out) = mpsc::channel(16);
         let link = Self {
             net: self.net.clone(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::net::Cut;
-use super::world::{Node, SOON, World, assert_done, stop, until};
+use super::world::{Node, TIMEOUT, World, assert_done, stop, until};
 use super::{THREE, policy};
 use crate::{Admission, ClusterHandle, StartError};
 use fanfare_consensus::barrier::{Barrier, Barriers};
@@ -13,8 +13,12 @@ use fanfare_core::view::{Command, NodeState, Outcome, Refusal};
 use tokio::sync::{Semaphore, mpsc};
 
 /// Asserts that the node exits with `why`, and is refused for the same reason after a restart.
-async fn is_sent_away(world: &World, (node, handle): (Node, ClusterHandle), why: &Refusal) {
-    let ended = tokio::time::timeout(SOON, handle.failed()).await;
+async fn assert_exits_and_is_refused(
+    world: &World,
+    (node, handle): (Node, ClusterHandle),
+    why: &Refusal,
+) {
+    let ended = tokio::time::timeout(TIMEOUT, handle.failed()).await;
     let ended = ended.unwrap_or_else(|_| panic!("{} is still running", node.name));
     assert!(
         matches!(&ended, StartError::Refused(told) if told == why),
@@ -38,12 +42,12 @@ async fn a_node_removed_during_a_partition_stops_on_reconnect() {
     let node = cut_off.1.identity().node;
     world.net.cut("n2", Cut::All);
     let remove = Command::RemoveNode { node };
-    assert_done(&nodes[0].1.propose_within(&remove, SOON).await);
+    assert_done(&nodes[0].1.propose_within(&remove, TIMEOUT).await);
     for (_, handle) in &nodes {
         until(handle, |view| view.nodes[&node].state == NodeState::Gone).await;
     }
     world.net.cut("n2", Cut::Nothing);
-    is_sent_away(&world, cut_off, &Refusal::NodeGone { node }).await;
+    assert_exits_and_is_refused(&world, cut_off, &Refusal::NodeGone { node }).await;
 }
 
 #[tokio::test]
@@ -60,9 +64,9 @@ async fn a_node_stays_while_the_successor_of_a_lost_replica_does_not_vote() {
         assert_done(&handle.propose(&command).await);
     }
     let node = replicas[2].node;
-    let said = handle.propose(&Command::RemoveNode { node }).await.unwrap();
+    let result = handle.propose(&Command::RemoveNode { node }).await.unwrap();
     let needed = Refusal::NoMajority { shard: Some(shard) };
-    assert_eq!(said, Outcome::Refused(needed));
+    assert_eq!(result, Outcome::Refused(needed));
 }
 
 #[tokio::test]
@@ -74,16 +78,16 @@ async fn nodes_removed_during_a_partition_do_not_form_a_second_cluster() {
     let lost: BTreeSet<NodeId> = nodes.iter().map(|(_, h)| h.identity().node).collect();
     handle.repair_meta(lost).await.unwrap();
     // The other two nodes still form a majority, and are unaware of the repair.
-    assert_done(&nodes[0].1.propose_within(&policy(5), SOON).await);
+    assert_done(&nodes[0].1.propose_within(&policy(5), TIMEOUT).await);
     world.net.cut("n1", Cut::Nothing);
     let ended = nodes.into_iter().map(async |node| {
         let why = Refusal::DataLoss {
             node: node.1.identity().node,
         };
-        is_sent_away(&world, node, &why).await;
+        assert_exits_and_is_refused(&world, node, &why).await;
     });
     futures_util::future::join_all(ended).await;
-    assert_done(&handle.propose_within(&policy(6), SOON).await);
+    assert_done(&handle.propose_within(&policy(6), TIMEOUT).await);
 }
 
 #[tokio::test]
@@ -117,7 +121,7 @@ async fn a_node_is_not_removed_after_its_removal_was_reported_as_cancelled() {
             go.add_permits(1);
         } else {
             // The controller is about to remove the node.
-            let stopped = tokio::time::timeout(SOON, stops.recv());
+            let stopped = tokio::time::timeout(TIMEOUT, stops.recv());
             stopped.await.unwrap().unwrap();
         }
     }
@@ -131,12 +135,12 @@ async fn a_node_that_rejoins_under_its_old_name_is_not_treated_as_a_copy() {
     let mut nodes = world.found(1).await;
     let node = stop(&mut nodes, "n3").await.node;
     let remove = Command::RemoveNode { node };
-    assert_done(&nodes[0].1.propose_within(&remove, SOON).await);
+    assert_done(&nodes[0].1.propose_within(&remove, TIMEOUT).await);
     world.wipe("n3");
-    let anew = world.boot("n3");
-    let handle = anew.join().await;
+    let rejoined = world.boot("n3");
+    let handle = rejoined.join().await;
     assert_ne!(handle.identity().node, node);
     // By this time, every pending request has been classified.
-    let later = handle.shared().deps.clock().now() + SOON;
-    assert_eq!(handle.shared().namesakes.count(later), 0);
+    let later = handle.shared().deps.clock().now() + TIMEOUT;
+    assert_eq!(handle.shared().duplicate_names.count(later), 0);
 }

@@ -1,6 +1,6 @@
 //! Tests that the metadata log is compacted, and that a late node catches up from a snapshot.
 
-use super::world::{World, admit, reached, until};
+use super::world::{World, admit, until, wait_until};
 use super::{THREE, policy};
 
 #[tokio::test]
@@ -14,12 +14,12 @@ async fn a_node_that_joins_late_learns_the_view_by_a_snapshot() {
     }
     let begun = |status: fanfare_consensus::Status| status.purged > 20;
     for (_, handle) in &nodes {
-        reached(|| begun(handle.status())).await;
+        wait_until(|| begun(handle.status())).await;
     }
     let new = world.boot("n4");
     let handle = admit(first, &new).await;
     // Check that it did not simply read the whole log.
-    reached(|| begun(handle.status())).await;
+    wait_until(|| begun(handle.status())).await;
     let wanted = first.view().borrow().version;
     let view = until(&handle, |view| view.version >= wanted).await;
     assert_eq!(view.rules.max_topics, 200);

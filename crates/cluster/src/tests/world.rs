@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// A timeout that only a hung test exceeds.
-pub(super) const SOON: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The test environment: nodes, network and disks.
 pub(super) struct World {
@@ -56,9 +56,9 @@ pub(super) struct World {
 }
 
 /// A clock whose wall time is ahead by a fixed offset.
-struct Ahead(RealClock, u64);
+struct OffsetClock(RealClock, u64);
 
-impl Clock for Ahead {
+impl Clock for OffsetClock {
     fn now(&self) -> Duration {
         self.0.now()
     }
@@ -139,14 +139,14 @@ impl World {
         self.boot_at(name, name, address, address)
     }
 
-    /// Boots a node that advertises `told` instead of its real address.
-    pub(super) fn boot_told(&self, name: &str, told: &str) -> Node {
-        self.boot_at(name, name, &address(name), told)
+    /// Boots a node that advertises `advertised` instead of its real address.
+    pub(super) fn boot_advertising(&self, name: &str, advertised: &str) -> Node {
+        self.boot_at(name, name, &address(name), advertised)
     }
 
-    fn boot_at(&self, name: &str, disk: &str, address: &str, told: &str) -> Node {
+    fn boot_at(&self, name: &str, disk: &str, address: &str, advertised: &str) -> Node {
         let ahead = self.ahead.get(name).copied().unwrap_or_default();
-        let clock: Arc<dyn Clock> = Arc::new(Ahead(RealClock::new(), ahead));
+        let clock: Arc<dyn Clock> = Arc::new(OffsetClock(RealClock::new(), ahead));
         let dir = self.dir(disk);
         let options = StoreOptions {
             segment_bytes: 1 << 20,
@@ -208,7 +208,7 @@ impl World {
                 heartbeat: millis(50),
                 suspect: millis(500),
                 away: millis(60_000),
-                calm: millis(100),
+                stable_period: millis(100),
                 round: millis(50),
                 call: self.call,
                 retry: millis(20),
@@ -222,7 +222,7 @@ impl World {
             ..Config::new(
                 name.to_owned(),
                 Addresses {
-                    peer: told.to_owned(),
+                    peer: advertised.to_owned(),
                     ..Addresses::default()
                 },
                 seeds.iter().map(|name| self::address(name)).collect(),
@@ -264,12 +264,12 @@ impl World {
 
 impl Node {
     pub(super) async fn start(&self) -> Result<ClusterHandle, StartError> {
-        let started = tokio::time::timeout(SOON, Box::pin(self.cluster.start())).await;
+        let started = tokio::time::timeout(TIMEOUT, Box::pin(self.cluster.start())).await;
         started.unwrap_or_else(|_| panic!("{} does not start", self.name))
     }
 
     pub(super) async fn init(&self, shards: u32) -> Result<fanfare_core::id::ClusterId, InitError> {
-        let made = tokio::time::timeout(SOON, Box::pin(self.cluster.init(shards))).await;
+        let made = tokio::time::timeout(TIMEOUT, Box::pin(self.cluster.init(shards))).await;
         made.unwrap_or_else(|_| panic!("{} does not init", self.name))
     }
 
@@ -293,7 +293,7 @@ impl Node {
             handle.stop().await;
         }
         self.tasks.close();
-        let ended = tokio::time::timeout(SOON, self.tasks.wait()).await;
+        let ended = tokio::time::timeout(TIMEOUT, self.tasks.wait()).await;
         ended.unwrap_or_else(|_| panic!("{} leaves tasks behind", self.name));
         self.store.close().await;
     }
@@ -326,7 +326,7 @@ pub(super) async fn refused(node: Node) -> StartError {
 /// Starts an empty node, has `member` admit it, and waits until it is registered.
 pub(super) async fn admit(member: &ClusterHandle, new: &Node) -> ClusterHandle {
     let admitting = async {
-        reached(|| new.cluster.stage().is_some()).await;
+        wait_until(|| new.cluster.stage().is_some()).await;
         member.admit(&new.address).await.unwrap()
     };
     let (handle, admitted) = tokio::join!(new.join(), admitting);
@@ -342,7 +342,7 @@ pub(super) fn assert_done(result: &Result<Outcome, ProposeFailed>) {
 
 /// Waits until the node is registered.
 pub(super) async fn ready(handle: &ClusterHandle) -> Result<Arc<View>, StartError> {
-    let ready = tokio::time::timeout(SOON, handle.ready()).await;
+    let ready = tokio::time::timeout(TIMEOUT, handle.ready()).await;
     ready.unwrap_or_else(|_| panic!("node {} was not admitted", handle.identity().node))
 }
 
@@ -352,7 +352,7 @@ pub(super) async fn until(
     like: impl FnMut(&Arc<View>) -> bool,
 ) -> Arc<View> {
     let mut views = handle.view();
-    let seen = tokio::time::timeout(SOON, views.wait_for(like)).await;
+    let seen = tokio::time::timeout(TIMEOUT, views.wait_for(like)).await;
     let node: NodeId = handle.identity().node;
     Arc::clone(
         &seen
@@ -362,11 +362,11 @@ pub(super) async fn until(
 }
 
 /// Polls until `holds` returns true, for conditions that have no notification.
-pub(super) async fn reached(mut holds: impl FnMut() -> bool) {
+pub(super) async fn wait_until(mut holds: impl FnMut() -> bool) {
     let waiting = async {
         while !holds() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(SOON, waiting).await.unwrap();
+    tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
 }

@@ -163,8 +163,8 @@ mod tests {
             Reply::Corrupt("a block".to_owned()),
             Reply::Busy,
         ];
-        for said in all {
-            assert_eq!(read_reply(reply(&said)).unwrap(), said);
+        for expected in all {
+            assert_eq!(read_reply(reply(&expected)).unwrap(), expected);
         }
     }
 }

@@ -14,7 +14,7 @@ use super::Group;
 use crate::StateMachine;
 use crate::machine::blocking;
 use crate::raft_types::{LogId, Types};
-use crate::snapshot::{Unsound, WriteSpeed, is_full};
+use crate::snapshot::{CorruptState, WriteSpeed, is_full};
 
 /// The tail of the log that is kept for slow followers is `snapshot_after` divided by this.
 const TAIL_DIVISOR: u64 = 4;
@@ -50,7 +50,7 @@ pub enum SnapshotError {
     NoRoom,
     /// The state was corrupted in memory. The replica should be restarted from disk.
     #[error("the state in memory is damaged")]
-    Unsound,
+    CorruptState,
     /// The disk failed, and the node has been told to exit.
     #[error("the disk failed")]
     Disk(#[source] io::Error),
@@ -171,8 +171,8 @@ impl<M: StateMachine> Group<M> {
             if is_full(&error) {
                 return SnapshotError::NoRoom;
             }
-            if error.get_ref().is_some_and(|why| why.is::<Unsound>()) {
-                return SnapshotError::Unsound;
+            if error.get_ref().is_some_and(|why| why.is::<CorruptState>()) {
+                return SnapshotError::CorruptState;
             }
             (share.on_poison)(&error);
             SnapshotError::Disk(error)
@@ -261,7 +261,7 @@ impl<M: StateMachine> Group<M> {
     fn is_log_above(&self, halves: u64) -> bool {
         let limits = self.0.store.options();
         let index = self.0.log.index_bytes() as u64;
-        let above = |bytes: u64, most: u64| bytes > most.saturating_mul(halves) / 2;
+        let above = |bytes: u64, max_bytes: u64| bytes > max_bytes.saturating_mul(halves) / 2;
         above(self.0.log.bytes().1, limits.log_budget) || above(index, limits.index_bytes as u64)
     }
 

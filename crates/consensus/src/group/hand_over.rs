@@ -133,7 +133,7 @@ fn lag<M: StateMachine>(metrics: &RaftMetrics<Types<M>>, successor: ReplicaId) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Cluster, SOON};
+    use crate::testing::{Cluster, WAIT};
 
     #[tokio::test]
     async fn the_successor_serves_in_a_new_term_and_has_everything() {
@@ -144,7 +144,7 @@ mod tests {
             leader.propose(number).await;
         }
         let successor = ReplicaId(id.0 % 3 + 1);
-        leader.group.hand_over(successor, SOON).await.unwrap();
+        leader.group.hand_over(successor, WAIT).await.unwrap();
         let role = cluster.members[&successor].until(|role| role.serves).await;
         assert!(role.term > term);
         assert!(!leader.group.was_asked_to_lead(term), "it was elected");
@@ -171,9 +171,9 @@ mod tests {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(SOON, deaf).await.unwrap();
+        tokio::time::timeout(WAIT, deaf).await.unwrap();
         for nobody in [silent, id, ReplicaId(9)] {
-            let refused = leader.group.hand_over(nobody, SOON).await;
+            let refused = leader.group.hand_over(nobody, WAIT).await;
             assert_eq!(refused, Err(HandOverError::NotReady));
         }
         assert_eq!(leader.propose(2).await, 2, "it leads on");
@@ -185,7 +185,7 @@ mod tests {
         let (id, _) = cluster.leader(Term(0)).await;
         let follower = &cluster.members[&ReplicaId(id.0 % 3 + 1)];
         follower.until(|role| role.leader == Some(id)).await;
-        let refused = follower.group.hand_over(id, SOON).await;
+        let refused = follower.group.hand_over(id, WAIT).await;
         assert_eq!(refused, Err(HandOverError::NotLeader { leader: Some(id) }));
     }
 
@@ -206,9 +206,9 @@ mod tests {
                     tokio::task::yield_now().await;
                 }
             };
-            tokio::time::timeout(SOON, heard).await.unwrap();
+            tokio::time::timeout(WAIT, heard).await.unwrap();
             cluster.cut(successor);
-            match leader.group.hand_over(successor, SOON).await {
+            match leader.group.hand_over(successor, WAIT).await {
                 Ok(()) => break,
                 Err(error) => assert_eq!(error, HandOverError::NotReady),
             }

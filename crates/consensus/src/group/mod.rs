@@ -202,7 +202,7 @@ impl<M: StateMachine> Group<M> {
             }
             opened => opened,
         };
-        let snapshots = match deps.store.beside(open).await {
+        let snapshots = match deps.store.run_blocking(open).await {
             Err(error) if is_bad_data(&error) => {
                 let why = error.to_string();
                 return Err(corruption_error(

@@ -47,7 +47,7 @@ impl<M: StateMachine> Proposal<M> {
                 let outcome = applied.data.into_outcome().ok_or(ProposeError::Unknown)?;
                 Ok((at, outcome))
             }
-            Err(ClientWriteError::ForwardToLeader(to)) => Err(not_proposed::<M>(&to)),
+            Err(ClientWriteError::ForwardToLeader(to)) => Err(to_propose_error::<M>(&to)),
             Err(
                 ClientWriteError::LogEntryDiscarded(_)
                 | ClientWriteError::ChangeMembershipError(_)
@@ -113,7 +113,7 @@ impl<M: StateMachine> Group<M> {
         }
         let confirmed = async {
             let asked = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
-            let linearizer = asked.map_err(not_confirmed::<M>)?;
+            let linearizer = asked.map_err(to_confirm_error::<M>)?;
             let ready = linearizer.await_ready(&self.0.raft).await;
             let state = ready.map_err(|_| ConfirmError::Stopped)?;
             Ok(position(state.read_log_id().log_id()))
@@ -125,7 +125,7 @@ impl<M: StateMachine> Group<M> {
 
 /// Converts a redirect into an error. openraft redirects before it appends, so the command is
 /// definitely not in the log.
-fn not_proposed<M: StateMachine>(to: &ForwardToLeader<Types<M>>) -> ProposeError {
+fn to_propose_error<M: StateMachine>(to: &ForwardToLeader<Types<M>>) -> ProposeError {
     match to.reason {
         ForwardReason::LeaseExpired => ProposeError::NoQuorum,
         ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => ProposeError::NotLeader {
@@ -134,7 +134,7 @@ fn not_proposed<M: StateMachine>(to: &ForwardToLeader<Types<M>>) -> ProposeError
     }
 }
 
-fn not_confirmed<M: StateMachine>(
+fn to_confirm_error<M: StateMachine>(
     error: RaftError<Types<M>, LinearizableReadError<Types<M>>>,
 ) -> ConfirmError {
     match error {

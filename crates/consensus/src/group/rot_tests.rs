@@ -32,7 +32,7 @@ async fn a_snapshot_replaces_a_corrupt_record_that_was_applied() {
     let (mut cluster, leader, _, numbers) = one_left_behind().await;
     let group = cluster.members[&leader].group.clone();
     let last = group.last_entry().unwrap();
-    cluster.rot_entry(leader, last.index - 9);
+    cluster.corrupt_entry(leader, last.index - 9);
     // Use a new replica, because the entries for the old follower may have been read before the
     // corruption.
     let new = ReplicaId(4);
@@ -57,7 +57,7 @@ async fn a_corrupt_snapshot_loses_nothing_while_the_log_covers_it() {
     let group = cluster.members[&id].group.clone();
     group.snapshot(Due::Grown(0)).await.unwrap();
     assert_eq!(group.status().purged, 0);
-    cluster.rot(id);
+    cluster.corrupt_snapshot(id);
     cluster.stop(id).await;
     cluster.start(id).await;
     cluster.members[&id]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::id::{ReplicaId, Term};
 
-use crate::testing::{Cluster, PANIC, SOON, soon};
+use crate::testing::{Cluster, PANIC, WAIT, soon};
 use crate::wal::ReadPurpose;
 use crate::{ConfirmError, Due, ProposeError};
 
@@ -19,7 +19,7 @@ async fn every_replica_applies_what_the_leader_commits() {
     let leader = &cluster.members[&leader];
     let mut last = None;
     for number in 1..=20 {
-        let placed = leader.group.propose(term, number, SOON).await;
+        let placed = leader.group.propose(term, number, WAIT).await;
         let (at, count) = placed.unwrap();
         assert_eq!((at.term, count as u64), (term, number));
         assert!(last < Some(at));
@@ -45,13 +45,13 @@ async fn a_follower_and_a_wrong_term_refuse_definitely() {
     let (id, term) = cluster.leader(FIRST).await;
     let follower = cluster.member(id.0 % 3 + 1);
     follower.until(|role| role.leader == Some(id)).await;
-    let refused = follower.group.propose(term, 1, SOON).await;
+    let refused = follower.group.propose(term, 1, WAIT).await;
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(id) }));
-    let refused = follower.group.confirm(SOON).await;
+    let refused = follower.group.confirm(WAIT).await;
     assert_eq!(refused, Err(ConfirmError::NotLeader { leader: Some(id) }));
     assert!(!follower.group.has_quorum_contact());
     let leader = &cluster.members[&id];
-    let refused = leader.group.propose(Term(term.0 + 1), 1, SOON).await;
+    let refused = leader.group.propose(Term(term.0 + 1), 1, WAIT).await;
     assert!(
         matches!(refused, Err(ProposeError::NotLeader { .. })),
         "{refused:?}"
@@ -61,7 +61,7 @@ async fn a_follower_and_a_wrong_term_refuse_definitely() {
 
 #[tokio::test]
 async fn a_follower_that_refuses_connections_is_retried_with_backoff() {
-    let cluster = Cluster::lasting(3).await;
+    let cluster = Cluster::with_stable_leader(3).await;
     let (id, _) = cluster.leader(FIRST).await;
     let leader = &cluster.members[&id];
     leader.propose(1).await;
@@ -107,7 +107,7 @@ async fn a_stopped_leader_is_succeeded_by_an_up_to_date_replica() {
     let stopped = cluster.members[&old].group.clone();
     cluster.stop(old).await;
     assert_eq!(
-        stopped.propose(term, 9, SOON).await,
+        stopped.propose(term, 9, WAIT).await,
         Err(ProposeError::Stopped)
     );
     let (new, _) = cluster.leader(term).await;
@@ -158,7 +158,7 @@ async fn an_isolated_leader_reports_unknown_outcomes_and_then_refuses() {
             }
         }
     };
-    let refused = tokio::time::timeout(SOON, refused).await.unwrap();
+    let refused = tokio::time::timeout(WAIT, refused).await.unwrap();
     assert_eq!(refused, Err(ProposeError::NoQuorum));
     assert!(!leader.group.has_quorum_contact());
     assert_eq!(
@@ -202,8 +202,8 @@ async fn a_confirmed_leader_has_applied_all_earlier_entries() {
     let cluster = Cluster::of(3).await;
     let (id, term) = cluster.leader(FIRST).await;
     let leader = &cluster.members[&id];
-    let (placed, _) = leader.group.propose(term, 5, SOON).await.unwrap();
-    assert!(leader.group.confirm(SOON).await.unwrap() >= placed);
+    let (placed, _) = leader.group.propose(term, 5, WAIT).await.unwrap();
+    assert!(leader.group.confirm(WAIT).await.unwrap() >= placed);
     assert_eq!(leader.counter.numbers(), [5]);
 }
 
@@ -227,7 +227,7 @@ async fn a_new_leader_serves_nothing_before_it_knows_what_was_committed() {
     cluster.mute(false);
     let (new, _) = cluster.leader(term).await;
     let new = &cluster.members[&new];
-    new.group.confirm(SOON).await.unwrap();
+    new.group.confirm(WAIT).await.unwrap();
     assert_eq!(new.counter.numbers(), [1]);
 }
 
@@ -252,7 +252,7 @@ async fn a_new_replica_catches_up_becomes_a_voter_and_replaces_another() {
     assert_eq!(status.voters, voters.into_iter().collect::<Vec<_>>());
     cluster.stop(out).await;
     let leader = &cluster.members[&id];
-    let placed = leader.group.propose(term, 2, SOON).await;
+    let placed = leader.group.propose(term, 2, WAIT).await;
     assert_eq!(placed.unwrap().1, 2);
     cluster.member(4).holds(&[1, 2]).await;
 }
@@ -295,7 +295,7 @@ async fn a_removed_replica_leaves_nothing_on_the_disk() {
 #[tokio::test]
 async fn a_follower_that_lost_acknowledged_entries_is_reported_and_the_leader_continues() {
     for empty in [false, true] {
-        let mut cluster = Cluster::lasting(3).await;
+        let mut cluster = Cluster::with_stable_leader(3).await;
         let (leader, term) = cluster.leader(FIRST).await;
         let away = ReplicaId(leader.0 % 3 + 1);
         cluster.members[&leader].propose(1).await;
@@ -317,7 +317,7 @@ async fn a_follower_that_lost_acknowledged_entries_is_reported_and_the_leader_co
         cluster.start(away).await;
         let group = &cluster.members[&leader].group;
         soon("the report", || group.regressed() == [away]).await;
-        let (at, count) = group.propose(term, 3, SOON).await.unwrap();
+        let (at, count) = group.propose(term, 3, WAIT).await.unwrap();
         assert_eq!((at.term, count), (term, 3), "the same leadership");
     }
 }
@@ -366,8 +366,8 @@ async fn a_replica_stops_when_its_state_machine_panics_without_further_commands(
     let cluster = Cluster::of(1).await;
     let (id, term) = cluster.leader(FIRST).await;
     let group = &cluster.members[&id].group;
-    let outcome = group.propose(term, PANIC, SOON).await;
+    let outcome = group.propose(term, PANIC, WAIT).await;
     assert_eq!(outcome, Err(ProposeError::Unknown));
-    let ended = tokio::time::timeout(SOON, group.ended()).await;
+    let ended = tokio::time::timeout(WAIT, group.ended()).await;
     assert!(ended.is_ok(), "it is still reported as running");
 }

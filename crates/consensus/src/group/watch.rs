@@ -68,18 +68,22 @@ pub(super) fn follow<M: StateMachine>(
 }
 
 /// Returns true if this replica is the only voter.
-fn votes_alone<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> bool {
+fn is_only_voter<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> bool {
     let joint = metrics.membership_config.membership().get_joint_config();
     let mut voters = joint.iter().flatten().peekable();
     voters.peek().is_some() && voters.all(|voter| *voter == metrics.id)
 }
 
 /// Injected bug: measures the time since `at` with the wall clock.
-fn by_the_wall(clock: &dyn fanfare_host::Clock, replica: u64, at: TokioInstant) -> Duration {
-    static HEARD: Mutex<BTreeMap<u64, (TokioInstant, u64)>> = Mutex::new(BTreeMap::new());
+fn elapsed_by_wall_clock(
+    clock: &dyn fanfare_host::Clock,
+    replica: u64,
+    at: TokioInstant,
+) -> Duration {
+    static LAST_CONTACT: Mutex<BTreeMap<u64, (TokioInstant, u64)>> = Mutex::new(BTreeMap::new());
     let now = clock.wall_ms();
-    let mut heard = HEARD.lock();
-    let known = heard.entry(replica).or_insert((at, now));
+    let mut last_contact = LAST_CONTACT.lock();
+    let known = last_contact.entry(replica).or_insert((at, now));
     if known.0 != at {
         *known = (at, now);
     }
@@ -124,11 +128,11 @@ impl<M: StateMachine> Group<M> {
             return false;
         }
         let ago = |at: TokioInstant| match bug("B11") {
-            true => by_the_wall(self.0.clock.as_ref(), metrics.id, at),
+            true => elapsed_by_wall_clock(self.0.clock.as_ref(), metrics.id, at),
             false => at.elapsed(),
         };
-        let heard = metrics.last_quorum_acked.map(|at| ago(*at));
-        heard.is_some_and(|ago| ago < self.0.config.election_max) || votes_alone(&metrics)
+        let last_contact = metrics.last_quorum_acked.map(|at| ago(*at));
+        last_contact.is_some_and(|ago| ago < self.0.config.election_max) || is_only_voter(&metrics)
     }
 
     /// Returns true if this replica is the leader and the only voter. No other replica can lead
@@ -137,7 +141,7 @@ impl<M: StateMachine> Group<M> {
     pub fn is_alone(&self) -> bool {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let alone = votes_alone(&metrics);
+        let alone = is_only_voter(&metrics);
         // The metrics lag slightly, so also check that this leader, which alone can add voters, has
         // not asked to.
         alone && metrics.state == ServerState::Leader && !self.0.grows.load(Ordering::Acquire)

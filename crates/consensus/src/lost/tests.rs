@@ -69,7 +69,7 @@ fn change(disk: &MemDisk, replica: u64, bits: u8) {
     file.write_all_at(&[bytes[at] ^ bits], at as u64).unwrap();
 }
 
-fn lasts(store: &Store) -> Vec<Option<u64>> {
+fn last_entries(store: &Store) -> Vec<Option<u64>> {
     (1..=4)
         .map(|id| store.log().extent(id).last.map(|at| at.index))
         .collect()
@@ -102,7 +102,7 @@ async fn corruption_marks_the_affected_shard_replica_as_lost_until_it_is_removed
     for round in 0..2 {
         let store = open(&disk).unwrap();
         assert_eq!(store.lost(), [shard(3)], "round {round}");
-        assert_eq!(lasts(&store), [Some(3), Some(3), None, Some(3)]);
+        assert_eq!(last_entries(&store), [Some(3), Some(3), None, Some(3)]);
         let refused = start(&store, shard(3)).await.map(drop);
         assert!(matches!(refused, Err(StartError::Lost(_))), "{refused:?}");
         store.close().await;
@@ -119,7 +119,7 @@ async fn corruption_marks_the_affected_shard_replica_as_lost_until_it_is_removed
         (store.lost(), store.replicas().unwrap()),
         (vec![], vec![META, shard(2), shard(4)])
     );
-    assert_eq!(lasts(&store), [Some(3), Some(3), None, Some(3)]);
+    assert_eq!(last_entries(&store), [Some(3), Some(3), None, Some(3)]);
     store.close().await;
     assert_eq!(disk.list(Path::new("/data/quarantine")).unwrap(), aside);
 }
@@ -144,7 +144,7 @@ async fn a_single_flipped_bit_loses_no_data() {
     }
     let store = open(&disk).unwrap();
     assert_eq!(store.lost(), []);
-    assert_eq!(lasts(&store), [Some(3); 4]);
+    assert_eq!(last_entries(&store), [Some(3); 4]);
     store.close().await;
     let after = files_below(&disk, Path::new("/data/log"));
     let marks = |bytes: &[u8]| bytes.iter().filter(|byte| **byte != 0).count();
@@ -194,7 +194,7 @@ async fn corrupt_records_of_a_removed_replica_affect_no_other() {
     for _ in 0..2 {
         let store = open(&disk).unwrap();
         assert_eq!(store.lost(), []);
-        assert_eq!(lasts(&store), [Some(3), Some(3), None, Some(3)]);
+        assert_eq!(last_entries(&store), [Some(3), Some(3), None, Some(3)]);
         store.close().await;
     }
 }
@@ -299,9 +299,9 @@ async fn the_doctor_reports_faults_and_changes_nothing() {
     assert_eq!(files_below(&disk, Path::new(DATA)), before);
     // After a start, the segment is quarantined, the replica is lost, and the rest is healthy.
     open(&disk).unwrap().close().await;
-    let mended = inspect(&disk, Path::new(DATA)).unwrap();
-    assert_eq!((mended.faults.len(), mended.quarantine.len()), (1, 1));
-    let lost: Vec<u64> = mended
+    let corrected = inspect(&disk, Path::new(DATA)).unwrap();
+    assert_eq!((corrected.faults.len(), corrected.quarantine.len()), (1, 1));
+    let lost: Vec<u64> = corrected
         .replicas
         .iter()
         .filter(|r| r.lost)

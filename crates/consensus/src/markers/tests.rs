@@ -9,7 +9,7 @@ use fanfare_host::{Disk, JournalDisk, MemDisk, Open, SeededRng};
 
 use super::*;
 use crate::testing::{
-    DIR, GROUP, TestClock, append, endings, files_below, never, options, put_file,
+    DIR, GROUP, TestClock, append, files_below, never, options, power_cut_outcomes, put_file,
 };
 use crate::wal::{Record, RecordKind};
 use crate::{LogPosition, OpenError};
@@ -210,7 +210,7 @@ async fn missing_inner_markers_are_written_despite_a_power_cut_at_any_point() {
     let mut disks = 0;
     for call in 0..=journal.calls() {
         let cut = journal.cut(call);
-        for mut ending in endings(cut.open(), 16, &rng) {
+        for mut ending in power_cut_outcomes(cut.open(), 16, &rng) {
             let left = cut.disk(&mut ending);
             let when = format!("cut at call {call} after\n{}", journal.tell(call, 12));
             let found = start(&left).await;

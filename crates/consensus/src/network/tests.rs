@@ -10,7 +10,7 @@ use crate::raft_types::CommittedLeaderId;
 use crate::snapshot::Transfers;
 use crate::testing::{Cluster, Counter, GROUP, ManualClock};
 
-type Response = Result<Bytes, WireError>;
+type Response = Result<Bytes, TransportError>;
 
 /// A transport on which the test plays the peer replica, with a clock whose timers never fire.
 #[derive(Default)]

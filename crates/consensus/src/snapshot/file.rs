@@ -198,9 +198,9 @@ impl SnapshotFile {
         restored.map_err(io::Error::other)
     }
 
-    /// Reads up to `most` raw bytes from offset `at`. The result is empty at the end of the file.
-    pub(crate) fn read(&self, at: u64, most: u64) -> io::Result<Bytes> {
-        let size = self.length.saturating_sub(at).min(most);
+    /// Reads up to `max_bytes` raw bytes from offset `at`. The result is empty at the end of the file.
+    pub(crate) fn read(&self, at: u64, max_bytes: u64) -> io::Result<Bytes> {
+        let size = self.length.saturating_sub(at).min(max_bytes);
         let mut bytes = vec![0; usize::try_from(size).unwrap_or(0)];
         self.file.read_exact_at(&mut bytes, at)?;
         Ok(Bytes::from(bytes))

@@ -109,7 +109,7 @@ impl SnapshotContext {
 /// The error for a snapshot that was abandoned because the in-memory state is corrupt.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the state in memory is damaged")]
-pub(crate) struct Unsound;
+pub(crate) struct CorruptState;
 
 /// Returns true if the error means that the volume is full, which is not a disk failure.
 pub(crate) fn is_full(error: &io::Error) -> bool {
@@ -239,7 +239,7 @@ impl Snapshots {
         speed: WriteSpeed,
     ) -> io::Result<SnapshotFile> {
         let mut blocks = std::iter::from_fn(|| match state.next_block() {
-            None if !state.is_sound() => Some(Err(io::Error::other(Unsound))),
+            None if !state.is_sound() => Some(Err(io::Error::other(CorruptState))),
             block => block.map(Ok),
         });
         let written = self.keep(meta, &mut blocks, speed)?;
@@ -321,7 +321,7 @@ impl Snapshots {
 
 /// Returns the index and term of the latest snapshot's last entry, parsed from its file name. This
 /// blocks.
-pub(crate) fn last_named(disk: &dyn Disk, dir: &Path) -> io::Result<Option<(u64, u64)>> {
+pub(crate) fn last_entry_from_name(disk: &dyn Disk, dir: &Path) -> io::Result<Option<(u64, u64)>> {
     let latest = paths(disk, dir)?.pop();
     let name = latest.as_deref().and_then(Path::file_stem);
     let numbers = name.and_then(|name| name.to_str()?.split_once('-'));

@@ -19,7 +19,7 @@ use super::{SnapshotFile, Snapshots, WriteSpeed, is_full};
 use crate::format::{Part, Reply, group_number, read_part, reply};
 use crate::machine::{Raft, Snapshot, blocking};
 use crate::raft_types::{SnapshotMeta, Vote};
-use crate::{GroupId, Log, StateMachine, WireError};
+use crate::{GroupId, Log, StateMachine, TransportError};
 
 /// The interval between keepalives while a snapshot is verified and installed.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,10 +40,10 @@ pub(crate) struct Receiver<M: StateMachine> {
     count: AtomicU64,
 }
 
-type Responses = mpsc::Sender<Result<Bytes, WireError>>;
+type Responses = mpsc::Sender<Result<Bytes, TransportError>>;
 
-fn failed(why: &(impl ToString + ?Sized)) -> WireError {
-    WireError::Unreachable(why.to_string())
+fn failed(why: &(impl ToString + ?Sized)) -> TransportError {
+    TransportError::Unreachable(why.to_string())
 }
 
 /// The temporary file of a transfer. It is deleted on drop, unless it has been renamed into place.
@@ -172,7 +172,7 @@ impl<M: StateMachine> Receiver<M> {
         bodies: &mut mpsc::Receiver<Bytes>,
         path: &Path,
         mine: &CancellationToken,
-    ) -> Result<Incoming, Result<Reply, WireError>> {
+    ) -> Result<Incoming, Result<Reply, TransportError>> {
         let first = tokio::select! {
             biased;
             () = mine.cancelled() => return Err(Err(failed("another one replaced it"))),
@@ -197,9 +197,9 @@ impl<M: StateMachine> Receiver<M> {
         })
     }
 
-    async fn next(&self, bodies: &mut mpsc::Receiver<Bytes>) -> Result<Part, WireError> {
+    async fn next(&self, bodies: &mut mpsc::Receiver<Bytes>) -> Result<Part, TransportError> {
         let body = within(&*self.snapshots.share().clock, IDLE_TIMEOUT, bodies.recv()).await;
-        let body = body.ok_or(WireError::Timeout)?;
+        let body = body.ok_or(TransportError::Timeout)?;
         read_part(body.ok_or_else(|| failed("the transfer was cut off"))?)
             .map_err(|error| failed(&error))
     }
@@ -210,7 +210,7 @@ impl<M: StateMachine> Receiver<M> {
         incoming: Incoming,
         bodies: &mut mpsc::Receiver<Bytes>,
         responses: &Responses,
-    ) -> Result<(Vote, Snapshot), Result<Reply, WireError>> {
+    ) -> Result<(Vote, Snapshot), Result<Reply, TransportError>> {
         let Incoming {
             mut out,
             path,
@@ -247,7 +247,7 @@ impl<M: StateMachine> Receiver<M> {
         out: Output,
         path: PathBuf,
         meta: &SnapshotMeta,
-    ) -> Result<SnapshotFile, Result<Reply, WireError>> {
+    ) -> Result<SnapshotFile, Result<Reply, TransportError>> {
         let disk = Arc::clone(&self.snapshots.share().disk);
         let synced = blocking(&*disk, move || out.sync()).await;
         self.checked(synced).map_err(Err)?;
@@ -269,7 +269,7 @@ impl<M: StateMachine> Receiver<M> {
         snapshot: Snapshot,
         responses: &Responses,
         mine: &CancellationToken,
-    ) -> Result<Reply, WireError> {
+    ) -> Result<Reply, TransportError> {
         let installing = async {
             let installed = self.raft.install_full_snapshot(vote, snapshot).await;
             let vote = installed.map_err(|error| failed(&error))?.vote;
@@ -299,7 +299,7 @@ impl<M: StateMachine> Receiver<M> {
 
     /// Converts a disk error. A full volume only fails the transfer, but any other error poisons
     /// the node's store.
-    fn checked<T>(&self, result: std::io::Result<T>) -> Result<T, WireError> {
+    fn checked<T>(&self, result: std::io::Result<T>) -> Result<T, TransportError> {
         result.map_err(|error| {
             if !is_full(&error) {
                 (self.snapshots.share().on_poison)(&error);
@@ -328,7 +328,7 @@ async fn with_keepalives<T>(
     }
 }
 
-async fn send_reply(responses: &Responses, message: &Reply) -> Result<(), WireError> {
+async fn send_reply(responses: &Responses, message: &Reply) -> Result<(), TransportError> {
     let sent = responses.send(Ok(reply(message))).await;
     sent.map_err(|_| failed("the sender disconnected"))
 }

@@ -19,7 +19,7 @@ use super::{SnapshotFile, Snapshots};
 use crate::format::{Reply, chunk, offer, read_reply};
 use crate::machine::reading;
 use crate::raft_types::Vote;
-use crate::{Route, Wire, WireError};
+use crate::{Route, TransportError, Wire};
 
 /// The size of a chunk in bytes.
 pub(crate) const CHUNK: u64 = 512 << 10;
@@ -75,7 +75,7 @@ impl Sender {
         vote: &Vote,
         file: SnapshotFile,
         cancel: impl Future<Output = impl Sized>,
-    ) -> Option<Result<Vote, WireError>> {
+    ) -> Option<Result<Vote, TransportError>> {
         let index = file.meta.last_log_id.map_or(0, |id| id.index);
         let _under_way = self.transfers.begin(route.to.0, index);
         let bytes = file.length;
@@ -119,14 +119,14 @@ impl Sender {
 
 /// Returns the error for a busy receiver. It is retried like any other, but not counted as a
 /// failure.
-fn busy() -> WireError {
-    WireError::Unreachable(
+fn busy() -> TransportError {
+    TransportError::Unreachable(
         "the other node is already receiving as many snapshots as it can".to_owned(),
     )
 }
 
-fn ended() -> WireError {
-    WireError::Unreachable("the transfer ended".to_owned())
+fn ended() -> TransportError {
+    TransportError::Unreachable("the transfer ended".to_owned())
 }
 
 struct Sending<'a> {
@@ -137,11 +137,11 @@ struct Sending<'a> {
     route: Route,
     file: SnapshotFile,
     bodies: mpsc::Sender<Bytes>,
-    responses: mpsc::Receiver<Result<Bytes, WireError>>,
+    responses: mpsc::Receiver<Result<Bytes, TransportError>>,
 }
 
 impl Sending<'_> {
-    async fn run(mut self, vote: &Vote) -> Result<Vote, WireError> {
+    async fn run(mut self, vote: &Vote) -> Result<Vote, TransportError> {
         let length = self.file.length;
         self.put(offer(vote, &self.file.meta, length)).await?;
         let (mut sent, mut taken) = (0, None);
@@ -160,45 +160,47 @@ impl Sending<'_> {
                 Reply::Taken(at) if at <= sent && Some(at) >= taken => taken = Some(at),
                 Reply::Taken(at) => {
                     let text = format!("{at} of {sent} bytes were received");
-                    return Err(WireError::Unreachable(text));
+                    return Err(TransportError::Unreachable(text));
                 }
                 Reply::Working => {}
                 Reply::Busy => return Err(busy()),
                 Reply::Done(vote) => return Ok(vote),
                 Reply::Corrupt(why) => {
                     self.verify_local_file().await;
-                    return Err(WireError::Unreachable(format!("refused: {why}")));
+                    return Err(TransportError::Unreachable(format!("refused: {why}")));
                 }
             }
         }
     }
 
-    async fn put(&self, body: Bytes) -> Result<(), WireError> {
+    async fn put(&self, body: Bytes) -> Result<(), TransportError> {
         let sent = within(
             &*self.clock,
             self.sender.response_timeout,
             self.bodies.send(body),
         )
         .await;
-        sent.ok_or(WireError::Timeout)?.map_err(|_| ended())
+        sent.ok_or(TransportError::Timeout)?.map_err(|_| ended())
     }
 
-    async fn reply(&mut self) -> Result<Reply, WireError> {
+    async fn reply(&mut self) -> Result<Reply, TransportError> {
         let response = within(
             &*self.clock,
             self.sender.response_timeout,
             self.responses.recv(),
         )
         .await;
-        let body = response.ok_or(WireError::Timeout)?.ok_or_else(ended)??;
-        read_reply(body).map_err(|error| WireError::Unreachable(error.to_string()))
+        let body = response
+            .ok_or(TransportError::Timeout)?
+            .ok_or_else(ended)??;
+        read_reply(body).map_err(|error| TransportError::Unreachable(error.to_string()))
     }
 
-    async fn read(&self, at: u64) -> Result<Bytes, WireError> {
+    async fn read(&self, at: u64) -> Result<Bytes, TransportError> {
         let (file, path) = (self.file.clone(), &self.file.path);
         let disk = &*self.sender.snapshots.share().disk;
         let read = reading(disk, path, move || file.read(at, CHUNK)).await;
-        read.map_err(|error| WireError::Unreachable(format!("cannot be read: {error}")))
+        read.map_err(|error| TransportError::Unreachable(format!("cannot be read: {error}")))
     }
 
     /// Verifies the local file after the receiver reported corruption. If it is corrupt here too, a

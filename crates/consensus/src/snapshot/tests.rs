@@ -18,8 +18,8 @@ use tokio::sync::mpsc;
 use super::SnapshotFile;
 use crate::format::{Reply, chunk, offer, read_reply};
 use crate::raft_types::{LeaderId, Vote};
-use crate::testing::{Cluster, GROUP, SOON, WRITES, soon};
-use crate::{Due, Route, SnapshotError, WireError};
+use crate::testing::{Cluster, GROUP, WAIT, WRITES, soon};
+use crate::{Due, Route, SnapshotError, TransportError};
 
 const FIRST: Term = Term(0);
 
@@ -74,7 +74,7 @@ async fn a_long_absent_replica_recovers_from_a_snapshot_and_can_lead() {
     member.holds(&numbers(count + 5)).await;
     let leading = &cluster.members[&leader].group;
     soon("the heir's readiness", || leading.could_take_over(away, 10)).await;
-    leading.hand_over(away, SOON).await.unwrap();
+    leading.hand_over(away, WAIT).await.unwrap();
     member.until(|role| role.serves).await;
     propose(&cluster, away, count + 5..count + 6).await;
     // It also recovers from its own disk, with the received snapshot and the log after it.
@@ -167,19 +167,23 @@ async fn start_alone(cluster: &mut Cluster, id: ReplicaId) {
 }
 
 /// Sends snapshot messages to a replica as a leader would, and returns the final reply.
-async fn give(cluster: &Cluster, to: ReplicaId, pieces: Vec<Bytes>) -> Result<Reply, WireError> {
+async fn give(
+    cluster: &Cluster,
+    to: ReplicaId,
+    pieces: Vec<Bytes>,
+) -> Result<Reply, TransportError> {
     let (bodies, from_here) = mpsc::channel(pieces.len() + 1);
     for piece in pieces {
         bodies.send(piece).await.unwrap();
     }
     drop(bodies);
-    let (answers, mut said) = mpsc::channel(64);
+    let (answers, mut replies) = mpsc::channel(64);
     cluster
         .raft(to)
         .serve_snapshot(route(to), from_here, answers)
         .await;
-    let mut last = Err(WireError::Timeout);
-    while let Some(answer) = said.recv().await {
+    let mut last = Err(TransportError::Timeout);
+    while let Some(answer) = replies.recv().await {
         last = answer.map(|body| read_reply(body).unwrap());
     }
     last
@@ -237,7 +241,7 @@ async fn s65_an_incomplete_snapshot_is_refused_and_changes_nothing() {
 #[tokio::test]
 async fn a_snapshot_corrupted_on_the_senders_disk_is_detected_and_rewritten() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
-    cluster.rot(leader);
+    cluster.corrupt_snapshot(leader);
     assert_eq!(cluster.members[&leader].group.due(), None);
     cluster.start(away).await;
     let group = cluster.members[&leader].group.clone();
@@ -387,14 +391,14 @@ async fn a_sender_may_leave_while_its_snapshot_is_installed() {
     ] {
         bodies.send(piece).await.unwrap();
     }
-    let (answers, said) = mpsc::channel(64);
+    let (answers, replies) = mpsc::channel(64);
     let server = cluster.raft(away);
     let mut serving = std::pin::pin!(server.serve_snapshot(route(away), from_here, answers));
     tokio::select! {
         () = &mut serving => panic!("the snapshot was not taken"),
         () = soon("a snapshot that gets its name", || faults.count(Operation::Rename) > before) => {}
     }
-    drop((bodies, said));
+    drop((bodies, replies));
     let left = tokio::time::timeout(Duration::from_millis(500), &mut serving).await;
     assert!(
         left.is_err(),

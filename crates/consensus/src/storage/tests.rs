@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_core::id::{ReplicaId, Term};
 use fanfare_host::{
-    Faults, FaultyDisk, Held, MemDisk, Operation, RealClock, RealDisk, Space, SystemRng,
+    Faults, FaultyDisk, MemDisk, Operation, RealClock, RealDisk, Space, StallGuard, SystemRng,
     VolatileDisk,
 };
 use openraft::StorageError;
@@ -115,7 +115,7 @@ async fn after_a_failed_sync_nothing_is_acked_and_the_node_is_told_once() {
         let faults = Faults::default();
         let volatile = VolatileDisk::new(Arc::new(below.clone()));
         let disk = FaultyDisk::new(Arc::new(volatile.clone()), faults.clone());
-        let (on_poison, told) = counted();
+        let (on_poison, poison_count) = counted();
         let store = Store::open(Arc::new(disk), "/data", options(), on_poison).unwrap();
         // The next segment is still being created, and its sync must not be the one that fails.
         assert!(append(&store, 1, vec![entry(0)]).await);
@@ -130,7 +130,7 @@ async fn after_a_failed_sync_nothing_is_acked_and_the_node_is_told_once() {
         }
         store.close().await;
         assert!(store.log().is_poisoned());
-        assert_eq!(told.load(Ordering::SeqCst), 1);
+        assert_eq!(poison_count.load(Ordering::SeqCst), 1);
         volatile.kill();
         let again = Store::open(Arc::new(below), "/data", options(), never()).unwrap();
         let last = again.log().extent(1).last.unwrap().index + 1;
@@ -195,7 +195,7 @@ async fn free_space_below_the_reserve_counts_as_full() {
 
 /// Releases `held` when the returned sender signals, or after a timeout. The thread returns true if
 /// the signal came in time.
-fn held_until(held: Held) -> (mpsc::Sender<()>, thread::JoinHandle<bool>) {
+fn held_until(held: StallGuard) -> (mpsc::Sender<()>, thread::JoinHandle<bool>) {
     let (answer, answered) = mpsc::channel();
     let waiting = thread::spawn(move || {
         let came = answered.recv_timeout(Duration::from_secs(20)).is_ok();
@@ -259,7 +259,7 @@ async fn other_tasks_run_while_many_entries_are_applied() {
 
 #[tokio::test]
 async fn a_panic_of_the_log_thread_fails_all_waiters_and_notifies_the_node() {
-    let (on_poison, told) = counted();
+    let (on_poison, poison_count) = counted();
     let store = Store::open(Arc::new(MemDisk::new()), "/data", options(), on_poison).unwrap();
     let mut last = Job::new(1, vec![entry(0)]);
     last.done = Some(Box::new(|_| panic!("as it was told")));
@@ -270,5 +270,5 @@ async fn a_panic_of_the_log_thread_fails_all_waiters_and_notifies_the_node() {
     assert!(next.expect("an answer").is_err());
     store.close().await;
     assert!(store.log().is_poisoned());
-    assert_eq!(told.load(Ordering::SeqCst), 1);
+    assert_eq!(poison_count.load(Ordering::SeqCst), 1);
 }

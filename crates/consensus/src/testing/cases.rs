@@ -14,16 +14,20 @@ pub(crate) fn setting(name: &str, default: u64) -> u64 {
 }
 
 /// Decides, for each unsynced item in turn, whether it survives a power cut.
-pub(crate) type Ending = Box<dyn FnMut() -> bool>;
+pub(crate) type PowerCutOutcome = Box<dyn FnMut() -> bool>;
 
-/// Returns outcomes of a power cut with `open` unsynced items. If there are at most `most`
+/// Returns outcomes of a power cut with `open` unsynced items. If there are at most `max_outcomes`
 /// combinations, returns them all. Otherwise returns none kept, all kept, and random subsets.
-pub(crate) fn endings(open: usize, most: usize, rng: &SeededRng) -> Vec<Ending> {
+pub(crate) fn power_cut_outcomes(
+    open: usize,
+    max_outcomes: usize,
+    rng: &SeededRng,
+) -> Vec<PowerCutOutcome> {
     let ways = u32::try_from(open)
         .ok()
         .and_then(|open| 1_usize.checked_shl(open));
-    if let Some(ways) = ways.filter(|ways| *ways <= most) {
-        let way = |mut kept: usize| -> Ending {
+    if let Some(ways) = ways.filter(|ways| *ways <= max_outcomes) {
+        let way = |mut kept: usize| -> PowerCutOutcome {
             Box::new(move || {
                 let keep = kept & 1 == 1;
                 kept >>= 1;
@@ -32,10 +36,10 @@ pub(crate) fn endings(open: usize, most: usize, rng: &SeededRng) -> Vec<Ending> 
         };
         return (0..ways).map(way).collect();
     }
-    let chances = (2..most).map(|_| {
+    let random_outcomes = (2..max_outcomes).map(|_| {
         let own = SeededRng::new(rng.next_u64());
-        Box::new(move || own.below(2) == 0) as Ending
+        Box::new(move || own.below(2) == 0) as PowerCutOutcome
     });
-    let certain: [Ending; 2] = [Box::new(|| false), Box::new(|| true)];
-    certain.into_iter().chain(chances).collect()
+    let certain: [PowerCutOutcome; 2] = [Box::new(|| false), Box::new(|| true)];
+    certain.into_iter().chain(random_outcomes).collect()
 }

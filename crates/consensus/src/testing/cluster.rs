@@ -20,11 +20,11 @@ use super::power::Power;
 use super::{Counter, Numbers, TestClock, bytes_of, put_file};
 use crate::{
     Call, Group, GroupConfig, GroupDeps, GroupId, Kind, Pace, RaftServer, Role, Route, Store,
-    StoreOptions, Wire, WireError,
+    StoreOptions, TransportError, Wire,
 };
 
 /// A timeout that is longer than any step of a test.
-pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const WAIT: Duration = Duration::from_secs(60);
 
 pub(crate) const GROUP: GroupId = GroupId::Shard(ShardId(5));
 
@@ -40,14 +40,14 @@ pub(crate) fn options(clock: TestClock) -> StoreOptions {
     }
 }
 
-/// Polls until `is` returns true, and fails the test after [`SOON`].
+/// Polls until `is` returns true, and fails the test after [`WAIT`].
 pub(crate) async fn soon(what: &str, mut is: impl FnMut() -> bool) {
     let waiting = async {
         while !is() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let in_time = tokio::time::timeout(SOON, waiting).await;
+    let in_time = tokio::time::timeout(WAIT, waiting).await;
     assert!(in_time.is_ok(), "{what} did not happen");
 }
 
@@ -64,33 +64,33 @@ pub(crate) struct TestNetwork {
     /// The number of appends sent over those streams.
     appends: Arc<AtomicU64>,
     /// A hook that modifies snapshot messages in transit.
-    pieces: Arc<Mutex<Option<Pieces>>>,
+    pieces: Arc<Mutex<Option<SnapshotFilter>>>,
 }
 
 /// Modifies a snapshot message, or returns `None` to break the connection.
-type Pieces = Box<dyn FnMut(Bytes) -> Option<Bytes> + Send>;
+type SnapshotFilter = Box<dyn FnMut(Bytes) -> Option<Bytes> + Send>;
 
 impl TestNetwork {
-    fn raft(&self, route: Route) -> Result<RaftServer, WireError> {
+    fn raft(&self, route: Route) -> Result<RaftServer, TransportError> {
         let cut = self.cut.lock();
         if cut.contains(&route.from) || cut.contains(&route.to) {
-            return Err(WireError::Unreachable("cut".to_owned()));
+            return Err(TransportError::Unreachable("cut".to_owned()));
         }
         self.servers
             .lock()
             .get(&route.to)
             .cloned()
-            .ok_or(WireError::NoAddress(route.to))
+            .ok_or(TransportError::NoAddress(route.to))
     }
 
-    fn entries(&self, kind: Kind) -> Result<(), WireError> {
+    fn entries(&self, kind: Kind) -> Result<(), TransportError> {
         match kind == Kind::Append && self.mute.load(Ordering::SeqCst) {
-            true => Err(WireError::Unreachable("mute".to_owned())),
+            true => Err(TransportError::Unreachable("mute".to_owned())),
             false => Ok(()),
         }
     }
 
-    async fn carry(self, call: Call) -> Result<Bytes, WireError> {
+    async fn carry(self, call: Call) -> Result<Bytes, TransportError> {
         let route = call.route;
         self.entries(call.kind)?;
         let answer = self.raft(route)?.serve(call).await?;
@@ -100,7 +100,7 @@ impl TestNetwork {
 }
 
 impl Wire for TestNetwork {
-    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, WireError>> {
+    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         Box::pin(self.clone().carry(call))
     }
 
@@ -108,7 +108,7 @@ impl Wire for TestNetwork {
         &self,
         route: Route,
         mut bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         let (answers, to_caller) = mpsc::channel(8);
         let (to_raft, raft_bodies) = mpsc::channel(1);
         let board = self.clone();
@@ -141,7 +141,7 @@ impl Wire for TestNetwork {
         &self,
         route: Route,
         mut bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         self.ways.fetch_add(1, Ordering::Relaxed);
         let (answers, to_caller) = mpsc::channel(1);
         let (to_raft, raft_bodies) = mpsc::channel(1);
@@ -197,7 +197,7 @@ impl Member {
     pub(crate) async fn until(&self, wanted: impl FnMut(&Role) -> bool) -> Role {
         let mut role = self.group.role();
         let waiting = role.wait_for(wanted);
-        tokio::time::timeout(SOON, waiting)
+        tokio::time::timeout(WAIT, waiting)
             .await
             .expect("in time")
             .expect("a role")
@@ -207,7 +207,7 @@ impl Member {
     pub(crate) async fn propose(&self, number: u64) -> usize {
         let term = self.group.role().borrow().term;
         self.group
-            .propose(term, number, SOON)
+            .propose(term, number, WAIT)
             .await
             .expect("an outcome")
             .1
@@ -218,7 +218,7 @@ impl Member {
         let term = self.group.role().borrow().term;
         let mut outcomes = Vec::new();
         for number in numbers {
-            outcomes.push(self.group.submit(term, number).await.unwrap().outcome(SOON));
+            outcomes.push(self.group.submit(term, number).await.unwrap().outcome(WAIT));
         }
         let outcomes = futures_util::future::join_all(outcomes).await;
         outcomes.into_iter().map(|done| done.unwrap().1).collect()
@@ -235,7 +235,7 @@ impl Member {
                 }
             }
         };
-        let found = tokio::time::timeout(SOON, same).await;
+        let found = tokio::time::timeout(WAIT, same).await;
         assert!(
             found.is_ok(),
             "{:?} instead of {numbers:?}",
@@ -270,8 +270,8 @@ impl Cluster {
     }
 
     /// Starts a group whose election timeout is so long that its first leader lasts the whole test.
-    pub(crate) async fn lasting(size: u64) -> Self {
-        Self::with(size, SOON / 3, |_| {}).await
+    pub(crate) async fn with_stable_leader(size: u64) -> Self {
+        Self::with(size, WAIT / 3, |_| {}).await
     }
 
     async fn with(size: u64, election: Duration, sizes: fn(&mut StoreOptions)) -> Self {
@@ -392,7 +392,7 @@ impl Cluster {
     }
 
     /// Flips a bit in the middle of a replica's snapshot file.
-    pub(crate) fn rot(&self, id: ReplicaId) {
+    pub(crate) fn corrupt_snapshot(&self, id: ReplicaId) {
         let name = self.files(id).pop().unwrap();
         let path = format!("/data/replicas/shard-5-{id}/{name}");
         let file = self.powers[&id]
@@ -406,7 +406,7 @@ impl Cluster {
     }
 
     /// Flips two bits of an entry's record in the replica's log.
-    pub(crate) fn rot_entry(&self, id: ReplicaId, index: u64) {
+    pub(crate) fn corrupt_entry(&self, id: ReplicaId, index: u64) {
         let disk = &self.powers[&id].disk;
         for path in disk.list(Path::new("/data/log")).unwrap() {
             let file = disk.open(&path, Open::Write).unwrap();

@@ -7,9 +7,9 @@ mod counter;
 mod disk;
 mod power;
 
-pub(crate) use cases::{endings, setting};
+pub(crate) use cases::{power_cut_outcomes, setting};
 pub(crate) use clock::{ManualClock, TestClock};
-pub(crate) use cluster::{Cluster, DIR, GROUP, SOON, TestNetwork, options, soon};
+pub(crate) use cluster::{Cluster, DIR, GROUP, TestNetwork, WAIT, options, soon};
 pub(crate) use counter::{Counter, Numbers, PANIC};
 pub(crate) use disk::{
     WRITES, append, at, bytes_of, commit, damaged, files_below, never, put_file,

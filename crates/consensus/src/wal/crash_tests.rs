@@ -8,8 +8,8 @@ use std::sync::Arc;
 use fanfare_host::{JournalDisk, MemDisk, Rng as _, SeededRng};
 
 use super::create_dir;
-use super::testing::scripted::{ScriptedRun, goes_on};
-use crate::testing::{endings, setting};
+use super::testing::scripted::{ScriptedRun, assert_writable};
+use crate::testing::{power_cut_outcomes, setting};
 
 /// The maximum number of outcomes tried for each power cut.
 const MAX_OUTCOMES: usize = 16;
@@ -18,19 +18,19 @@ const MAX_OUTCOMES: usize = 16;
 fn the_power_may_go_off_at_any_call() {
     let (mut cuts, mut disks) = (0, 0);
     for seed in 1..=setting("FANFARE_CRASH_SEEDS", 8) {
-        let told = ScriptedRun::new(seed);
+        let scripted_run = ScriptedRun::new(seed);
         let rng = SeededRng::new(seed);
-        for call in 0..=told.disk.calls() {
-            let cut = told.disk.cut(call);
-            let wanted = told.may_end(call);
+        for call in 0..=scripted_run.disk.calls() {
+            let cut = scripted_run.disk.cut(call);
+            let wanted = scripted_run.surviving_records(call);
             cuts += 1;
-            for mut ending in endings(cut.open(), MAX_OUTCOMES, &rng) {
+            for mut ending in power_cut_outcomes(cut.open(), MAX_OUTCOMES, &rng) {
                 disks += 1;
                 let disk = cut.disk(&mut ending);
-                let last = told.disk.tell(call, 12);
+                let last = scripted_run.disk.tell(call, 12);
                 let when = format!("seed {seed}, cut at call {call} after\n{last}");
-                let (wal, _) = told.find(disk.clone(), &wanted, &when);
-                goes_on(&disk, wal, &when);
+                let (wal, _) = scripted_run.find(disk.clone(), &wanted, &when);
+                assert_writable(&disk, wal, &when);
             }
         }
     }
@@ -41,23 +41,23 @@ fn the_power_may_go_off_at_any_call() {
 fn the_power_may_go_off_again_while_the_log_recovers() {
     let mut disks = 0;
     for seed in 1..=setting("FANFARE_CRASH_SEEDS", 8) {
-        let told = ScriptedRun::new(seed);
+        let scripted_run = ScriptedRun::new(seed);
         let rng = SeededRng::new(seed);
-        for call in 0..=told.disk.calls() {
-            let mut chance = || rng.below(2) == 0;
-            let left = told.disk.cut(call).disk(&mut chance);
+        for call in 0..=scripted_run.disk.calls() {
+            let mut coin_flip = || rng.below(2) == 0;
+            let left = scripted_run.disk.cut(call).disk(&mut coin_flip);
             let again = JournalDisk::new(Arc::new(left), Path::new("/")).unwrap();
-            let wanted = told.may_end(call);
+            let wanted = scripted_run.surviving_records(call);
             let when = format!("seed {seed}, cut at call {call}, and again");
-            let (_, first) = told.find(again.clone(), &wanted, &when);
+            let (_, first) = scripted_run.find(again.clone(), &wanted, &when);
             for second in 0..=again.calls() {
-                let disk = again.cut(second).disk(&mut chance);
+                let disk = again.cut(second).disk(&mut coin_flip);
                 let wanted = match second == again.calls() {
                     // Once the log has opened, everything in it is durable.
                     true => first..=first,
                     false => wanted.clone(),
                 };
-                told.find(disk, &wanted, &when);
+                scripted_run.find(disk, &wanted, &when);
                 disks += 1;
             }
         }

@@ -10,9 +10,9 @@ use fanfare_host::{
 };
 
 use super::record::{self, RecordKind};
-use super::testing::scripted::{DIR, ScriptedRun, goes_on, open};
+use super::testing::scripted::{DIR, ScriptedRun, assert_writable, open};
 use super::{OpenError, Record, segment};
-use crate::testing::{WRITES, bytes_of, commit, endings, setting};
+use crate::testing::{WRITES, bytes_of, commit, power_cut_outcomes, setting};
 
 /// The maximum number of outcomes tried for each failure.
 const MAX_OUTCOMES: usize = 8;
@@ -38,18 +38,18 @@ fn every_nth(operation: Operation, kind: io::ErrorKind, seed: u64) -> u64 {
     for nth in 1.. {
         let faults = Faults::default();
         faults.fail(operation, nth, kind);
-        let told = ScriptedRun::on(FaultyDisk::new(Arc::new(MemDisk::new()), faults), seed);
-        if told.failed.is_none() {
+        let scripted_run = ScriptedRun::on(FaultyDisk::new(Arc::new(MemDisk::new()), faults), seed);
+        if scripted_run.failed.is_none() {
             return nth - 1;
         }
-        let end = told.disk.calls();
-        let cut = told.disk.cut(end);
-        let wanted = told.may_end(end + 1);
-        for mut ending in endings(cut.open(), MAX_OUTCOMES, &rng) {
+        let end = scripted_run.disk.calls();
+        let cut = scripted_run.disk.cut(end);
+        let wanted = scripted_run.surviving_records(end + 1);
+        for mut ending in power_cut_outcomes(cut.open(), MAX_OUTCOMES, &rng) {
             let disk = cut.disk(&mut ending);
             let when = format!("seed {seed}, {operation:?} {nth} failed");
-            let (wal, _) = told.find(disk.clone(), &wanted, &when);
-            goes_on(&disk, wal, &when);
+            let (wal, _) = scripted_run.find(disk.clone(), &wanted, &when);
+            assert_writable(&disk, wal, &when);
         }
     }
     0
@@ -98,9 +98,12 @@ fn a_cut_or_a_flipped_bit_in_the_last_records_is_torn_or_refused() {
     let (mut refused, mut torn) = (0, 0);
     let first = setting("FANFARE_CRASH_FIRST", 8);
     for seed in first..first + setting("FANFARE_CRASH_SEEDS", 2) {
-        let told = ScriptedRun::new(seed);
-        let all = told.story.says.len() - 1;
-        let whole = told.disk.cut(told.disk.calls()).disk(|| true);
+        let scripted_run = ScriptedRun::new(seed);
+        let all = scripted_run.story.says.len() - 1;
+        let whole = scripted_run
+            .disk
+            .cut(scripted_run.disk.calls())
+            .disk(|| true);
         let (path, good, records) = last_records(&whole);
         let end = records[records.len() - 1].0;
         let is_mark = |(_, kind): &&(usize, RecordKind)| *kind == RecordKind::Mark;
@@ -114,7 +117,10 @@ fn a_cut_or_a_flipped_bit_in_the_last_records_is_torn_or_refused() {
             let mut short = good.clone();
             short[at..].fill(0);
             for (bad, cut) in flips.chain([(short, true)]) {
-                let disk = told.disk.cut(told.disk.calls()).disk(|| true);
+                let disk = scripted_run
+                    .disk
+                    .cut(scripted_run.disk.calls())
+                    .disk(|| true);
                 let file = disk.open(&path, Open::Write).unwrap();
                 file.write_all_at(&bad, 0).unwrap();
                 let covered = at < *last_mark;
@@ -123,14 +129,14 @@ fn a_cut_or_a_flipped_bit_in_the_last_records_is_torn_or_refused() {
                     Err(OpenError::Corrupt { .. }) if covered => refused += 1,
                     // Synced records vanished together with the marks after them, as on a disk that
                     // ignores syncs. No log can detect that, so it continues with what remains.
-                    Ok(wal) if covered && cut => goes_on(&disk, wal, &when),
+                    Ok(wal) if covered && cut => assert_writable(&disk, wal, &when),
                     Ok(_) if !covered => {
                         torn += 1;
                         // No mark covers the last commit, so it is treated as if it had never been
                         // synced.
-                        let wanted = told.before_last()..=all;
-                        let (wal, _) = told.find(disk.clone(), &wanted, &when);
-                        goes_on(&disk, wal, &when);
+                        let wanted = scripted_run.before_last()..=all;
+                        let (wal, _) = scripted_run.find(disk.clone(), &wanted, &when);
+                        assert_writable(&disk, wal, &when);
                     }
                     Ok(_) => panic!(
                         "seed {seed}, byte {at}: corruption of durable data was not detected"

@@ -244,8 +244,8 @@ impl Index {
         let (oldest, _) = self.segments.first_key_value()?;
         let held = self.holders.get(oldest);
         let held = held.filter(|_| self.segments.len() > 1)?.iter();
-        let most = held.max_by_key(|(_, bytes)| **bytes)?;
-        (*most.1 > 0).then_some(*most.0)
+        let largest = held.max_by_key(|(_, bytes)| **bytes)?;
+        (*largest.1 > 0).then_some(*largest.0)
     }
 
     /// Returns the memory used by the index and by the entry cache.

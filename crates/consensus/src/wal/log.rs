@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use fanfare_core::readiness::Store as StoreState;
-use fanfare_host::{Clock, Disk, Operation, PowerLost, as_thread, run_blocking_for};
+use fanfare_host::{Clock, Disk, Operation, PowerLost, as_blocking_thread, run_blocking_for};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
@@ -337,7 +337,7 @@ fn start_task(mut writer: Writer, disk: Arc<dyn Disk>, end: watch::Sender<bool>)
             writer.sync_time.begin();
             let lag = disk.lag_of(Operation::Sync, &writer.wal.path());
             tokio::time::sleep(lag.unwrap_or_default()).await;
-            if !as_thread(|| writer.step(work)) {
+            if !as_blocking_thread(|| writer.step(work)) {
                 break;
             }
         }

@@ -1,12 +1,12 @@
 //! The node's write-ahead log: segments, group commit, recovery and purging. It tracks replicas and
 //! indexes, but does not interpret entries.
 
+pub(crate) mod bit_flips;
 mod by_index;
 mod cache;
 mod corrupt_range;
 mod index;
 mod log;
-pub(crate) mod mend;
 pub(crate) mod quarantine;
 mod queue;
 mod read;

@@ -76,7 +76,7 @@ pub(super) enum Work {
 
 /// Whether the writer is asleep, and which jobs must wake it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Asleep {
+enum WriterState {
     /// The writer is busy, and checks the queue again before it sleeps.
     #[default]
     No,
@@ -91,7 +91,7 @@ struct Waiting {
     jobs: VecDeque<Job>,
     urgent_jobs: usize,
     closed: bool,
-    asleep: Asleep,
+    asleep: WriterState,
     /// The kind and message of the first failure.
     poison: Option<(io::ErrorKind, String)>,
 }
@@ -145,14 +145,14 @@ impl Queue {
                 return work;
             }
             if quiet && waiting.jobs.is_empty() {
-                waiting.asleep = Asleep::UntilAny;
+                waiting.asleep = WriterState::UntilAny;
                 self.wake.wait(&mut waiting);
-                waiting.asleep = Asleep::No;
+                waiting.asleep = WriterState::No;
                 continue;
             }
-            waiting.asleep = Asleep::UntilUrgent;
+            waiting.asleep = WriterState::UntilUrgent;
             let timeout = self.wake.wait_for(&mut waiting, IDLE_TIMEOUT);
-            waiting.asleep = Asleep::No;
+            waiting.asleep = WriterState::No;
             if timeout.timed_out() && waiting.urgent_jobs == 0 && !waiting.closed {
                 return Work::Quiet(waiting.jobs.drain(..).collect());
             }
@@ -210,12 +210,12 @@ impl Waiting {
     /// Adds a job, and returns true if the writer must be woken.
     fn push(&mut self, job: Job) -> bool {
         let wakes = match self.asleep {
-            Asleep::No => false,
-            Asleep::UntilAny => true,
-            Asleep::UntilUrgent => job.urgent,
+            WriterState::No => false,
+            WriterState::UntilAny => true,
+            WriterState::UntilUrgent => job.urgent,
         };
         if wakes {
-            self.asleep = Asleep::No;
+            self.asleep = WriterState::No;
         }
         self.urgent_jobs += usize::from(job.urgent);
         self.jobs.push_back(job);
@@ -263,11 +263,11 @@ mod tests {
     fn the_writer_is_woken_once_and_only_when_it_has_work() {
         let mut waiting = Waiting::default();
         assert!(!waiting.push(job(true)), "the writer is busy");
-        waiting.asleep = Asleep::UntilUrgent;
+        waiting.asleep = WriterState::UntilUrgent;
         assert!(!waiting.push(job(false)), "the writer will check soon");
         assert!(waiting.push(job(true)));
         assert!(!waiting.push(job(true)), "the writer is already woken");
-        waiting.asleep = Asleep::UntilAny;
+        waiting.asleep = WriterState::UntilAny;
         assert!(
             waiting.push(job(false)),
             "nothing else would trigger the write"

@@ -5,8 +5,8 @@ use std::io;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::bit_flips;
 use super::index::Index;
-use super::mend;
 use super::record::{self, Parsed};
 use super::segment::{Place, Segment};
 
@@ -153,7 +153,7 @@ impl Found {
             } => {
                 let mut bytes = fetch(&segment, place)?;
                 if record::decode(&bytes, segment.salt).is_none()
-                    && let Some(right) = mend::corrected(&bytes, segment.salt)
+                    && let Some(right) = bit_flips::corrected(&bytes, segment.salt)
                 {
                     bytes = right;
                 }

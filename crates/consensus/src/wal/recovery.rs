@@ -124,8 +124,8 @@ fn scan(
             vouch((found.term, found.index));
             last_buffer = at;
         } else if found.kind == RecordKind::Roster {
-            if let Some(told) = StoredRoster::read(&found, segment.number) {
-                roster.learn(&told, (segment.number, at as u64));
+            if let Some(stored_roster) = StoredRoster::read(&found, segment.number) {
+                roster.learn(&stored_roster, (segment.number, at as u64));
             }
         } else {
             let size = found.size();

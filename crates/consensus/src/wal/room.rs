@@ -149,7 +149,7 @@ impl SpaceMonitor {
         let Some(held) = &self.held else {
             return Ok(false);
         };
-        if !held.is_there()? {
+        if !held.still_exists()? {
             return Ok(true);
         }
         let files = self.disk.list(&self.dir)?;

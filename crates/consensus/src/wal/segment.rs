@@ -130,12 +130,12 @@ pub(super) fn read(
     let head = match Head::read(&found) {
         Some(head) => head,
         None => {
-            let Some((head, mended)) =
+            let Some((head, corrected)) =
                 correct_header(found).filter(|(head, _)| head.number == number)
             else {
                 return Ok(Err("bad header".to_owned()));
             };
-            bytes[..HEAD].copy_from_slice(&mended);
+            bytes[..HEAD].copy_from_slice(&corrected);
             flaw = Some("one byte of the header is damaged".to_owned());
             head
         }

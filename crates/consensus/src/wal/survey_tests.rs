@@ -13,7 +13,7 @@ use crate::testing::{self, bytes_of, damaged};
 use crate::wal::quarantine::set_aside;
 
 const DIR: &str = "/data/log";
-const ASIDE: &str = "/data/quarantine";
+const QUARANTINE_DIR: &str = "/data/quarantine";
 const SEGMENT: u64 = 64 << 10;
 
 fn options(lost: BTreeSet<u64>) -> WalOptions {
@@ -50,7 +50,7 @@ fn salvage(disk: &MemDisk) -> BTreeSet<u64> {
     let suspects = survey
         .suspects
         .expect("the survey identifies the affected replicas");
-    let aside = set_aside(disk, Path::new(DIR), Path::new(ASIDE), &survey.bad).unwrap();
+    let aside = set_aside(disk, Path::new(DIR), Path::new(QUARANTINE_DIR), &survey.bad).unwrap();
     assert!(!aside.is_empty());
     suspects
 }
@@ -85,7 +85,7 @@ fn a_corrupt_byte_affects_only_the_replica_of_its_record() {
     );
     let salt = u32::from_le_bytes(good[12..16].try_into().unwrap());
     let mut at = usize::try_from(segment::BODY).unwrap();
-    let (mut told, mut blamed) = (0, BTreeSet::new());
+    let (mut cases_checked, mut blamed) = (0, BTreeSet::new());
     // Corrupt header and payload bytes of each record before the first roster.
     loop {
         let found = record::decode(&good[at..], salt).unwrap();
@@ -106,14 +106,14 @@ fn a_corrupt_byte_affects_only_the_replica_of_its_record() {
             for (id, extent) in extents.iter().filter(|(id, _)| !suspects.contains(id)) {
                 assert_eq!(wal.extent(*id), *extent, "replica {id}, byte {byte}");
             }
-            let aside = bytes_of(&bad, &Path::new(ASIDE).join("0000000001.wal"));
+            let aside = bytes_of(&bad, &Path::new(QUARANTINE_DIR).join("0000000001.wal"));
             assert_eq!(aside.iter().zip(&good).filter(|(a, b)| a != b).count(), 1);
             blamed.extend(suspects);
-            told += 1;
+            cases_checked += 1;
         }
         at += found.size();
     }
-    assert!(told > 4 * 60, "{told}");
+    assert!(cases_checked > 4 * 60, "{cases_checked}");
     assert_eq!(blamed, BTreeSet::from([1, 2, 3, 4, 5]));
 }
 
@@ -250,7 +250,12 @@ fn an_interrupted_quarantine_completes_on_restart() {
             let faults = Faults::default();
             let faulty = FaultyDisk::new(Arc::new(bad.clone()), faults.clone());
             faults.fail(operation, nth, std::io::ErrorKind::StorageFull);
-            let done = set_aside(&faulty, Path::new(DIR), Path::new(ASIDE), &found.bad);
+            let done = set_aside(
+                &faulty,
+                Path::new(DIR),
+                Path::new(QUARANTINE_DIR),
+                &found.bad,
+            );
             let suspects = found.suspects.unwrap();
             if done.is_err() && open(&bad, &suspects).is_err() {
                 // The log is unchanged, so the next start quarantines the segment.

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use fanfare_host::{Disk, PowerLost, Rng};
 use parking_lot::Mutex;
 
+use super::bit_flips;
 use super::index::{Extent, Index};
-use super::mend;
 use super::read::{self, Read, ReadPurpose};
 use super::record::{self, HEAD, Record, RecordKind};
 use super::roster::Roster;
@@ -237,7 +237,7 @@ impl Wal {
         for (replica, place) in live {
             let found = match read::fetch(&from, place) {
                 Ok(bytes) => {
-                    let right = mend::corrected(&bytes, from.salt).unwrap_or(bytes);
+                    let right = bit_flips::corrected(&bytes, from.salt).unwrap_or(bytes);
                     record::decode(&right, from.salt).map(recovery::record)
                 }
                 Err(error) if is_bad_data(&error) => None,

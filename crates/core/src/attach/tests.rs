@@ -199,9 +199,9 @@ fn too_much_waiting_ends_the_attachment_as_lagging() {
         .map(|offset| outbox.run(AttachId(1), run(offset, 1 << 20), NOW))
         .collect();
     assert_eq!(pushed.iter().filter(|p| **p == Pushed::Queued).count(), 4);
-    let said: Vec<_> = std::iter::from_fn(|| outbox.next_message()).collect();
+    let sent: Vec<_> = std::iter::from_fn(|| outbox.next_message()).collect();
     assert!(matches!(
-        said[..],
+        sent[..],
         [
             LeaderMessage::Attached(_),
             LeaderMessage::Ended(_, Ended::Lagging)
@@ -342,7 +342,7 @@ proptest! {
             sum.wrapping_add(digest_term(TOPIC, *at))
         });
         let digest = LeaderMessage::Digest { shard: ShardId(0), count: edge.live.len() as u64, sum };
-        let said: Vec<_> = outbox.digests().collect();
-        prop_assert_eq!(said, if edge.live.is_empty() { vec![] } else { vec![digest] });
+        let sent: Vec<_> = outbox.digests().collect();
+        prop_assert_eq!(sent, if edge.live.is_empty() { vec![] } else { vec![digest] });
     }
 }

@@ -225,15 +225,15 @@ mod tests {
         let (_, table) = page.split_once("| code | HTTP |").unwrap();
         let (table, _) = table.split_once("\n\n").unwrap();
         let rows = table.lines().filter(|line| line.starts_with("| `"));
-        let mut told: Vec<&str> = Vec::new();
+        let mut seen_texts: Vec<&str> = Vec::new();
         for row in rows {
             let cell = row.split('|').nth(1).unwrap();
-            told.extend(cell.split('`').skip(1).step_by(2));
+            seen_texts.extend(cell.split('`').skip(1).step_by(2));
         }
-        told.sort_unstable();
+        seen_texts.sort_unstable();
         let mut known: Vec<&str> = Code::ALL.iter().map(|code| code.as_str()).collect();
         known.sort_unstable();
-        assert_eq!(known, told);
+        assert_eq!(known, seen_texts);
     }
 
     #[test]

@@ -276,14 +276,14 @@ fn a_budget_trim_is_reported_and_frees_no_more_than_needed() {
         stream.append(&draft("hi"), 0, 0);
     }
     let one = draft("hi").content.cost();
-    assert_eq!(stream.give_back(0), 0);
-    assert_eq!(stream.give_back(2 * one + 1), 3);
+    assert_eq!(stream.evict_history(0), 0);
+    assert_eq!(stream.evict_history(2 * one + 1), 3);
     assert_eq!(stream.history().bytes(), 7 * one);
     let Answer::Gap(gap) = stream.resume_from(Since::After(at(1)), Term(1)).answer else {
         panic!("no gap");
     };
     assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Budget));
     assert_eq!((gap.to, gap.missed), (at(3), Some(2)));
-    assert_eq!(stream.give_back(u64::MAX), 7);
+    assert_eq!(stream.evict_history(u64::MAX), 7);
     assert_eq!(stream.history().head(), at(10));
 }

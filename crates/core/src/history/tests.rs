@@ -29,13 +29,13 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// The reference model: all appended messages, and how many were trimmed.
 #[derive(Default)]
-struct Plain {
+struct Model {
     placed: Vec<(Content, u64)>,
     gone: usize,
     by: Option<TrimmedBy>,
 }
 
-impl Plain {
+impl Model {
     fn cost(&self) -> u64 {
         self.placed[self.gone..].iter().map(|(c, _)| c.cost()).sum()
     }
@@ -71,7 +71,7 @@ proptest! {
         limit in 1_usize..10,
         bytes in 1_u64..2_000,
     ) {
-        let (mut history, mut plain) = (History::new(Epoch(7)), Plain::default());
+        let (mut history, mut plain) = (History::new(Epoch(7)), Model::default());
         let mut now = 0;
         let mut epoch = 7;
         for step in steps {

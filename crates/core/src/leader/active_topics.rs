@@ -172,7 +172,7 @@ impl<T, R: Request> ActiveTopics<T, R> {
         }
         let rules = shard.rules_of(topic);
         let idle = self.idle.take(&self.secret, topic);
-        let stream = match idle.filter(|trace| shard.may_go_on(topic, trace.epoch)) {
+        let stream = match idle.filter(|trace| shard.can_resume_stream(topic, trace.epoch)) {
             Some(trace) => Ephemeral::resume(topic.clone(), &trace, rules, self.secret, now_ms),
             None => {
                 let epoch = next_epoch();

@@ -122,7 +122,7 @@ impl<T: Ticket> Drafts<T> {
         }
         let topic = &work.draft.topic;
         if work.draft.key.is_some() && shard.key_has_expired(topic, work.key_age_ms(now)) {
-            let refusal = refusals::key_past(&work.draft);
+            let refusal = refusals::key_too_old(&work.draft);
             return Some(refuse(work, refusal).into());
         }
         let refusal = match shard.class_of(topic) {
@@ -181,7 +181,7 @@ impl<T: Ticket> Drafts<T> {
                 break;
             };
             let may_go = match work.deadline <= now {
-                true => Err(refusals::too_late()),
+                true => Err(refusals::deadline_passed()),
                 false => work.ticket.check_order(),
             };
             if let Err(refusal) = may_go {
@@ -269,7 +269,7 @@ impl<T: Ticket> Drafts<T> {
             let (over, queue): (Vec<_>, Vec<_>) =
                 queue.into_iter().partition(|w| w.deadline <= now);
             self.queue = queue.into();
-            let refused = |work| refuse(work, refusals::too_late());
+            let refused = |work| refuse(work, refusals::deadline_passed());
             expired.extend(over.into_iter().map(refused));
         }
         let in_flight = self.in_flight.iter_mut().flat_map(|batch| &mut batch.works);
@@ -348,7 +348,7 @@ fn unknown<T>(works: Vec<Option<Work<T>>>, why: &str) -> Vec<Answer<T>> {
     let to_answer = |work| {
         // Injected bug: a proposed draft without a result is reported as definitely not stored.
         let refusal = match bug("B12") {
-            true => refusals::too_late(),
+            true => refusals::deadline_passed(),
             false => refusals::unknown(why),
         };
         refuse(work, refusal)

@@ -51,7 +51,7 @@ pub struct Unused {
 
 /// The result of checking the shard for new messages.
 #[derive(Debug, Default)]
-pub struct Look {
+pub struct FeedUpdate {
     pub notices: Vec<Notice>,
     /// True if there may be more messages, so the caller should check again.
     pub more: bool,
@@ -123,11 +123,11 @@ impl Feed {
     ///
     /// `placed` holds the messages applied since the last call. They are offered first, because the
     /// shard may already have trimmed them. Any further messages are read from the shard.
-    pub fn look(&mut self, shard: &Shard, placed: Vec<Arc<Message>>) -> Look {
+    pub fn look(&mut self, shard: &Shard, placed: Vec<Arc<Message>>) -> FeedUpdate {
         let Source::Shard { at, epoch } = &mut self.source else {
-            return Look::default();
+            return FeedUpdate::default();
         };
-        let mut look = Look::default();
+        let mut look = FeedUpdate::default();
         let placed = following(placed, *at, *epoch);
         if let Some(last) = placed.last() {
             (*at, *epoch) = (last.position, Some(last.position.epoch));
@@ -209,10 +209,10 @@ impl Feed {
 
     /// Frees `bytes` of an ephemeral topic. Returns the number of messages dropped, and the notices
     /// for listeners that now lag.
-    pub fn give_back(&mut self, bytes: u64) -> (u64, Vec<Notice>) {
+    pub fn evict_history(&mut self, bytes: u64) -> (u64, Vec<Notice>) {
         match &mut self.source {
             Source::Stream(stream) => {
-                let dropped = stream.give_back(bytes);
+                let dropped = stream.evict_history(bytes);
                 let start = stream.history().start();
                 (dropped, self.listeners.trimmed(start))
             }

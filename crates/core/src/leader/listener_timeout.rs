@@ -43,13 +43,13 @@ mod tests {
     #[test]
     fn listeners_are_detached_once_per_loss_of_the_majority() {
         let secs = Duration::from_secs;
-        let mut patience = ListenerTimeout::default();
-        assert!(!patience.update(secs(1), false));
-        assert!(!patience.update(secs(1) + DETACH_TIMEOUT / 2, false));
-        assert!(patience.update(secs(1) + DETACH_TIMEOUT, false));
-        assert!(!patience.update(secs(9), false));
-        assert!(!patience.update(secs(10), true));
-        assert!(!patience.update(secs(11), false));
-        assert!(patience.update(secs(12), false));
+        let mut timeout = ListenerTimeout::default();
+        assert!(!timeout.update(secs(1), false));
+        assert!(!timeout.update(secs(1) + DETACH_TIMEOUT / 2, false));
+        assert!(timeout.update(secs(1) + DETACH_TIMEOUT, false));
+        assert!(!timeout.update(secs(9), false));
+        assert!(!timeout.update(secs(10), true));
+        assert!(!timeout.update(secs(11), false));
+        assert!(timeout.update(secs(12), false));
     }
 }

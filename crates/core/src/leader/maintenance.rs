@@ -112,7 +112,7 @@ impl Maintenance {
                 Some(Due::Propose(command)) => command,
                 // One tick drops a bounded number of messages. Further ticks come last, so that
                 // they cannot starve trims.
-                None if self.ticks.go_on(shard) => Command::Tick,
+                None if self.ticks.has_more_work(shard) => Command::Tick,
                 other @ (Some(Due::GiveBack { .. }) | None) => return other,
             }
         };

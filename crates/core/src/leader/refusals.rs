@@ -1,6 +1,6 @@
 //! The errors that a shard's leader returns, with their human-readable details.
 //!
-//! Except for [`unknown`] and [`key_past`], a refusal is definite: the draft is not in the log and
+//! Except for [`unknown`] and [`key_too_old`], a refusal is definite: the draft is not in the log and
 //! never will be, so it is safe to resend.
 
 use crate::code::Code;
@@ -42,13 +42,13 @@ pub fn keys_full() -> Refusal {
 }
 
 /// The idempotency key is so old that the shard may have forgotten it.
-pub fn key_past(draft: &Draft) -> Refusal {
+pub fn key_too_old(draft: &Draft) -> Refusal {
     let code = Code::IdempotencyExpired;
     Refusal::for_publish(code, code.title()).topic(draft.topic.clone())
 }
 
 /// The publisher's deadline passed before the draft was proposed.
-pub fn too_late() -> Refusal {
+pub fn deadline_passed() -> Refusal {
     Refusal::for_publish(
         Code::DeadlineExceeded,
         "the message waited in the queue for too long",

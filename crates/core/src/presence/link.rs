@@ -17,7 +17,7 @@ pub const HEARTBEAT: Duration = Duration::from_secs(1);
 /// on the link.
 pub const LEASE: Duration = Duration::from_secs(5);
 /// The other end opens a new link after this much silence.
-pub const PATIENCE: Duration = Duration::from_secs(3);
+pub const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Identifies one node's response to one request of a leader, including all later changes. A
 /// leader's node never reuses a number.

@@ -66,20 +66,20 @@ struct Row {
 /// The requests of one leader node.
 #[derive(Debug, Default)]
 struct Link {
-    asks: BTreeMap<ShardId, Ask>,
+    asks: BTreeMap<ShardId, PendingClaimRequest>,
     /// The shards with claims to send, served round-robin.
     turns: VecDeque<ShardId>,
 }
 
 #[derive(Debug)]
-struct Ask {
+struct PendingClaimRequest {
     claimant: Claimant,
     /// Where the initial scan of the rows continues, or `None` once it is complete.
     rest: Option<Bound<Visit>>,
     changed: BTreeSet<Visit>,
 }
 
-impl Ask {
+impl PendingClaimRequest {
     fn is_done(&self) -> bool {
         self.rest.is_none() && self.changed.is_empty()
     }
@@ -186,7 +186,7 @@ impl Local {
             .asks
             .remove(&shard)
             .filter(|ask| ask.claimant == claimant);
-        let ask = Ask {
+        let ask = PendingClaimRequest {
             claimant,
             rest: Some(Bound::Included(first)),
             changed: before.map(|ask| ask.changed).unwrap_or_default(),

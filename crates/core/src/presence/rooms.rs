@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::link::{Claim, Claimant, Claims};
 use super::room::{ROOM_OVERHEAD, Room};
 use super::settling::{Phase, Settling};
-use super::stream::{Moment, Stream};
+use super::stream::{Stream, WriteContext};
 use super::{Full, MemberList, MemberQuery};
 use crate::attach::{Listener, Notice};
 use crate::id::{NodeId, Term};
@@ -237,9 +237,14 @@ impl Rooms {
             .min()
     }
 
-    /// Ends grace periods and writes messages in at most `most` rooms that are due. Returns the
+    /// Ends grace periods and writes messages in at most `max_count` rooms that are due. Returns the
     /// notices for listeners.
-    pub fn tick(&mut self, now: u64, wall_ms: u64, most: usize) -> Vec<(TopicName, Vec<Notice>)> {
+    pub fn tick(
+        &mut self,
+        now: u64,
+        wall_ms: u64,
+        max_count: usize,
+    ) -> Vec<(TopicName, Vec<Notice>)> {
         if self.settling.advance(now) {
             self.change_all(|_| {});
         }
@@ -248,7 +253,10 @@ impl Rooms {
         let at = self.moment(now, wall_ms);
         let low_memory = self.used.streams > self.allowed.streams / 2;
         let due = self.due.iter().take_while(|(due, _)| *due <= now);
-        let due: Vec<TopicName> = due.take(most).map(|(_, topic)| topic.clone()).collect();
+        let due: Vec<TopicName> = due
+            .take(max_count)
+            .map(|(_, topic)| topic.clone())
+            .collect();
         let mut sent = Vec::new();
         for topic in due {
             let notices = self.change(&topic, |row| {
@@ -359,8 +367,8 @@ impl Rooms {
         }
     }
 
-    fn moment(&self, now: u64, wall_ms: u64) -> Moment {
-        Moment {
+    fn moment(&self, now: u64, wall_ms: u64) -> WriteContext {
+        WriteContext {
             now,
             wall_ms,
             settling: self.is_settling(),

@@ -45,7 +45,7 @@ fn pause(present: u64) -> u64 {
 
 /// The time and leader state at which a message is written.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
+pub(super) struct WriteContext {
     /// The shard's running time.
     pub(super) now: u64,
     pub(super) wall_ms: u64,
@@ -139,7 +139,7 @@ pub struct Stream {
 
 impl Stream {
     /// Creates a stream that starts with a list of the room.
-    pub(super) fn new(epoch: Epoch, term: Term, room: &mut Room, at: Moment) -> Self {
+    pub(super) fn new(epoch: Epoch, term: Term, room: &mut Room, at: WriteContext) -> Self {
         let history = History::new(epoch);
         let mut stream = Self {
             term,
@@ -208,7 +208,12 @@ impl Stream {
 
     /// Writes the message that is due, if any. If `low_memory` is set, memory is short, and a list
     /// replaces changes sooner.
-    pub(super) fn write(&mut self, room: &mut Room, at: Moment, low_memory: bool) -> Vec<Notice> {
+    pub(super) fn write(
+        &mut self,
+        room: &mut Room,
+        at: WriteContext,
+        low_memory: bool,
+    ) -> Vec<Notice> {
         let paused = self.pause_ms(room, at.settling);
         let Some(paused) = paused.filter(|ms| self.written_ms + ms <= at.now) else {
             return Vec::new();
@@ -244,7 +249,7 @@ impl Stream {
 
     /// Writes the subscribers' current state as a list. Only messages before the previous list are
     /// dropped, so that a reader that just started there can continue.
-    fn write_list(&mut self, at: Moment) -> Vec<Notice> {
+    fn write_list(&mut self, at: WriteContext) -> Vec<Notice> {
         self.history.cut(self.beginning.offset);
         self.beginning = self.history.head();
         if std::mem::take(&mut self.compacting) {
@@ -258,7 +263,7 @@ impl Stream {
         notices
     }
 
-    fn append(&mut self, event: EventName, json: String, at: Moment) -> (u64, Vec<Notice>) {
+    fn append(&mut self, event: EventName, json: String, at: WriteContext) -> (u64, Vec<Notice>) {
         let meta = Meta {
             content_type: ContentType::json(),
             event: Some(event),

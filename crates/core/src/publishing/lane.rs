@@ -68,7 +68,7 @@ impl Outstanding {
 
     pub(super) fn silent(&self, now: Duration) -> bool {
         self.quiet
-            .is_some_and(|since| now >= since + Publishing::SILENCE)
+            .is_some_and(|since| now >= since + Publishing::LEADER_SILENCE_TIMEOUT)
     }
 
     /// Records a sent draft. Returns when to look up the leader again if no response arrives.
@@ -76,7 +76,7 @@ impl Outstanding {
         self.sent += 1;
         self.quiet.get_or_insert(now);
         let since = *self.no_response_since.get_or_insert(now);
-        now.max(since + Publishing::SILENCE)
+        now.max(since + Publishing::LEADER_SILENCE_TIMEOUT)
     }
 
     /// Records a response from the leader.
@@ -114,7 +114,7 @@ pub(super) struct Lane {
     pub(super) resent_high: BTreeMap<TopicName, Position>,
     /// True if the stream is closed. The lane is removed with its last draft.
     pub(super) closed: bool,
-    pub(super) flights: BTreeMap<Ticket, PendingDraft>,
+    pub(super) pending_drafts: BTreeMap<Ticket, PendingDraft>,
     /// The topics whose drafts are blocked by an earlier refusal.
     pub(super) holds: Holds<TopicName>,
 }
@@ -139,7 +139,7 @@ impl PendingDraft {
 
     /// Returns the draft with the current age of its key, so that a late retry cannot silently
     /// store a duplicate (C10).
-    pub(super) fn aged(&self, now: Duration) -> Draft {
+    pub(super) fn draft_with_age(&self, now: Duration) -> Draft {
         let mut draft = self.draft.clone();
         if draft.key.is_some() && (self.maybe_stored || draft.key_age_ms > 0) {
             let held = now.saturating_sub(self.submitted);

@@ -54,12 +54,16 @@ impl Publishing {
             Some((node, term)) if first && old != LeaderState::Known(node) => {
                 self.adopt_leader(now, shard, node, term);
             }
-            _ if row.lanes.values().all(|lane| lane.flights.is_empty()) => {
+            _ if row
+                .lanes
+                .values()
+                .all(|lane| lane.pending_drafts.is_empty()) =>
+            {
                 row.leader_state = LeaderState::Idle
             }
             _ if first => {
                 row.leader_state = LeaderState::LookingUp;
-                self.effects.push(Effect::Seek { shard, ask: true });
+                self.effects.push(Effect::FindLeader { shard, ask: true });
             }
             _ => self.back_off(now, shard),
         }
@@ -77,7 +81,7 @@ impl Publishing {
         row.outstanding.no_response_since = row.outstanding.quiet;
         let streams: Vec<StreamId> = row.lanes.keys().copied().collect();
         if row.outstanding.sent > 0 {
-            self.set_timer(shard, now + Self::SILENCE);
+            self.set_timer(shard, now + Self::LEADER_SILENCE_TIMEOUT);
         }
         if silent {
             self.abandon(shard);
@@ -96,7 +100,7 @@ impl Publishing {
             .filter(|(_, l)| l.sent > 0 && l.lead != row.lead);
         let old: Vec<StreamId> = old.map(|(stream, _)| *stream).collect();
         for stream in old {
-            self.lose(shard, stream);
+            self.on_lane_lost(shard, stream);
             self.mark_ready(shard, stream);
         }
     }
@@ -112,16 +116,22 @@ impl Publishing {
     pub(super) fn look(&mut self, now: Duration, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
         row.look = None;
-        let needed = row.lanes.values().any(|lane| !lane.flights.is_empty());
+        let needed = row
+            .lanes
+            .values()
+            .any(|lane| !lane.pending_drafts.is_empty());
         match row.leader_state {
             LeaderState::BackingOff if needed => {
                 row.leader_state = LeaderState::LookingUp;
-                self.effects.push(Effect::Seek { shard, ask: true });
+                self.effects.push(Effect::FindLeader { shard, ask: true });
             }
             LeaderState::BackingOff => row.leader_state = LeaderState::Idle,
             LeaderState::Known(_) => {
-                let (owed, replaced) = (row.outstanding.sent > 0, now >= row.since + Self::SILENCE);
-                let is_overdue = |since: &Duration| now >= *since + Self::SILENCE;
+                let (owed, replaced) = (
+                    row.outstanding.sent > 0,
+                    now >= row.since + Self::LEADER_SILENCE_TIMEOUT,
+                );
+                let is_overdue = |since: &Duration| now >= *since + Self::LEADER_SILENCE_TIMEOUT;
                 if row
                     .outstanding
                     .no_response_since
@@ -130,10 +140,10 @@ impl Publishing {
                 {
                     // Restart the timeout, so that the lookup is repeated at this interval.
                     row.outstanding.no_response_since = Some(now);
-                    self.effects.push(Effect::Seek { shard, ask: true });
+                    self.effects.push(Effect::FindLeader { shard, ask: true });
                 }
                 if owed {
-                    self.set_timer(shard, now + Self::SILENCE);
+                    self.set_timer(shard, now + Self::LEADER_SILENCE_TIMEOUT);
                 }
                 if owed && replaced {
                     self.abandon(shard);

@@ -210,7 +210,7 @@ impl World {
         }
         for effect in self.publishing.effects().collect::<Vec<_>>() {
             match effect {
-                Effect::Seek { .. } => self.seeks += 1,
+                Effect::FindLeader { .. } => self.seeks += 1,
                 Effect::Answer(ticket, result) => {
                     let end = result
                         .map(|receipt| receipt.position.unwrap().offset.0)

@@ -22,7 +22,7 @@ impl Publishing {
             return Ok(receipt);
         };
         let is_resent = |flight: &&mut PendingDraft| flight.maybe_stored;
-        let Some(flight) = lane.flights.get_mut(&ticket).filter(is_resent) else {
+        let Some(flight) = lane.pending_drafts.get_mut(&ticket).filter(is_resent) else {
             return Ok(receipt);
         };
         flight.maybe_stored = false;
@@ -31,7 +31,11 @@ impl Publishing {
         *high = receipt
             .position
             .map_or(*high, |position| position.max(*high));
-        if !lane.flights.values().any(|flight| flight.maybe_stored) {
+        if !lane
+            .pending_drafts
+            .values()
+            .any(|flight| flight.maybe_stored)
+        {
             lane.resent_high.clear();
         }
         if late {
@@ -54,7 +58,11 @@ impl Publishing {
         let Some((outstanding, lane)) = lane_mut(&mut self.shards, shard, stream) else {
             return;
         };
-        for flight in lane.flights.range_mut(from..).map(|(_, flight)| flight) {
+        for flight in lane
+            .pending_drafts
+            .range_mut(from..)
+            .map(|(_, flight)| flight)
+        {
             if let Some(seq) = flight.seq.take() {
                 self.sent.remove(&seq);
                 flight.maybe_stored |= maybe_stored;
@@ -68,12 +76,12 @@ impl Publishing {
 
     /// Handles the loss of a lane's outstanding requests. Keyed drafts are requeued, and the others
     /// end with an unknown outcome.
-    pub(super) fn lose(&mut self, shard: ShardId, stream: StreamId) {
+    pub(super) fn on_lane_lost(&mut self, shard: ShardId, stream: StreamId) {
         let Some((_, lane)) = lane_mut(&mut self.shards, shard, stream) else {
             return;
         };
         let gone: Vec<Ticket> = lane
-            .flights
+            .pending_drafts
             .iter()
             .filter(|(_, flight)| flight.seq.is_some() && flight.draft.key.is_none())
             .map(|(ticket, _)| *ticket)

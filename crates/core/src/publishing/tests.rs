@@ -83,7 +83,7 @@ fn answers(publishing: &mut Publishing) -> Vec<(u64, &'static str)> {
         Effect::Answer(ticket, result) => {
             Some((ticket.0, result.map_or_else(|r| r.code.as_str(), |_| "ok")))
         }
-        Effect::Seek { .. } => None,
+        Effect::FindLeader { .. } => None,
     });
     answers.collect()
 }
@@ -91,12 +91,12 @@ fn answers(publishing: &mut Publishing) -> Vec<(u64, &'static str)> {
 /// Takes the effects so far, and checks that they are one leader lookup.
 fn assert_seeks(publishing: &mut Publishing, ask: bool) {
     let effects: Vec<_> = publishing.effects().collect();
-    assert_eq!(effects, [Effect::Seek { shard: SHARD, ask }]);
+    assert_eq!(effects, [Effect::FindLeader { shard: SHARD, ask }]);
 }
 
 /// Takes the effects so far, and counts the leader lookups among them.
 fn seeks(publishing: &mut Publishing) -> usize {
-    let is_seek = |effect: &Effect| matches!(effect, Effect::Seek { .. });
+    let is_seek = |effect: &Effect| matches!(effect, Effect::FindLeader { .. });
     publishing.effects().filter(is_seek).count()
 }
 
@@ -193,7 +193,10 @@ fn the_outcome_at_the_deadline_depends_on_whether_the_draft_was_sent() {
     let (mut publishing, _) = sent_to_a(&[false]);
     publishing.submit(ms(0), 8, SHARD, draft(2, "news", false), ms(5_000));
     publishing.submit(ms(0), 8, ShardId(1), draft(3, "chat", false), ms(5_000));
-    assert_eq!(publishing.next_wake(), Some(Publishing::SILENCE));
+    assert_eq!(
+        publishing.next_wake(),
+        Some(Publishing::LEADER_SILENCE_TIMEOUT)
+    );
     publishing.tick(ms(5_000));
     let mut ends = answers(&mut publishing);
     ends.sort_unstable();
@@ -254,7 +257,7 @@ fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
         }
         assert!(now < ms(3_000), "no lookup is needed");
     };
-    assert!(asked >= Publishing::SILENCE, "{asked:?}");
+    assert!(asked >= Publishing::LEADER_SILENCE_TIMEOUT, "{asked:?}");
     // Once the leader responds again, there is no lookup for the next second.
     publishing.submit(now, 7, SHARD, draft(2, "news", true), now + ms(300));
     let sent = take_all(&mut publishing, now, A);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const LOOK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const ALL: Reach = reach(16);
 
 const fn reach(led: u32) -> Reach {
@@ -55,12 +55,12 @@ impl Node {
     }
 
     fn look(&mut self, facts: &ReadinessInput) -> Option<Reason> {
-        self.now += LOOK;
+        self.now += CHECK_INTERVAL;
         self.readiness.look(self.now, facts)
     }
 
     /// Runs for `secs` seconds. Returns the final verdict, and when it last changed, if it did.
-    fn lives(&mut self, secs: u64, facts: &ReadinessInput) -> (Option<Reason>, Option<Duration>) {
+    fn run_for(&mut self, secs: u64, facts: &ReadinessInput) -> (Option<Reason>, Option<Duration>) {
         let (began, mut last) = (
             self.now,
             self.readiness.unready.map(|unready| unready.reason),
@@ -69,7 +69,7 @@ impl Node {
         while self.now < began + Duration::from_secs(secs) {
             let verdict = self.look(facts);
             if verdict != last {
-                (last, changed) = (verdict, Some(self.now - began - LOOK));
+                (last, changed) = (verdict, Some(self.now - began - CHECK_INTERVAL));
             }
         }
         (last, changed)
@@ -93,8 +93,8 @@ fn a_starting_node_reports_a_problem_once_it_has_persisted() {
             readiness: Readiness::new(Duration::from_millis(500)),
             now: Duration::from_secs(1_000),
         };
-        let early = node.lives(2, facts).0;
-        (early, node.lives(secs, facts).0)
+        let early = node.run_for(2, facts).0;
+        (early, node.run_for(secs, facts).0)
     };
     let of = |trouble| (Some(Reason::ConnectingToLeaders), Some(trouble));
     assert_eq!(starts(&facts(reach(7)), 30), of(Reason::FewLeaders));
@@ -104,10 +104,10 @@ fn a_starting_node_reports_a_problem_once_it_has_persisted() {
         store: Store::Gone,
         ..shared(0)
     };
-    let told = Some(Reason::StoreGone);
+    let expected = Some(Reason::StoreGone);
     assert_eq!(
         starts(&gone, 1),
-        (told, told),
+        (expected, expected),
         "waiting does not change this"
     );
 }
@@ -116,57 +116,57 @@ fn a_starting_node_reports_a_problem_once_it_has_persisted() {
 fn an_election_or_one_unavailable_shard_makes_no_node_unready() {
     let mut node = Node::ready();
     for _ in 0..20 {
-        assert_eq!(node.lives(4, &shared(0)), (None, None));
-        assert_eq!(node.lives(1, &shared(16)), (None, None));
+        assert_eq!(node.run_for(4, &shared(0)), (None, None));
+        assert_eq!(node.run_for(1, &shared(16)), (None, None));
     }
-    assert_eq!(node.lives(3_600, &shared(15)), (None, None));
-    assert_eq!(node.lives(3_600, &shared(8)), (None, None));
+    assert_eq!(node.run_for(3_600, &shared(15)), (None, None));
+    assert_eq!(node.run_for(3_600, &shared(8)), (None, None));
 }
 
 #[test]
 fn a_lost_majority_makes_a_node_unready_until_it_has_recovered() {
     let mut node = Node::ready();
-    let none = (Some(Reason::NoLeader), Some(Readiness::NO_LEADER));
+    let none = (Some(Reason::NoLeader), Some(Readiness::NO_LEADER_GRACE));
     // A few shards had no second replica yet, and keep serving.
-    assert_eq!(node.lives(8, &shared(2)), none);
+    assert_eq!(node.run_for(8, &shared(2)), none);
     // The majority returns only briefly.
     for _ in 0..10 {
-        assert_eq!(node.lives(2, &shared(16)), (Some(Reason::NoLeader), None));
-        assert_eq!(node.lives(1, &shared(0)), (Some(Reason::NoLeader), None));
+        assert_eq!(node.run_for(2, &shared(16)), (Some(Reason::NoLeader), None));
+        assert_eq!(node.run_for(1, &shared(0)), (Some(Reason::NoLeader), None));
     }
     let back = (None, Some(Readiness::RECOVERY_TIME));
-    assert_eq!(node.lives(8, &shared(16)), back);
+    assert_eq!(node.run_for(8, &shared(16)), back);
 }
 
 #[test]
 fn a_longer_election_timeout_extends_the_grace_period() {
     let mut node = Node::ready();
     node.readiness.election = Duration::from_secs(10);
-    assert_eq!(node.lives(59, &shared(0)), (None, None));
-    assert_eq!(node.lives(2, &shared(0)).0, Some(Reason::NoLeader));
+    assert_eq!(node.run_for(59, &shared(0)), (None, None));
+    assert_eq!(node.run_for(2, &shared(0)).0, Some(Reason::NoLeader));
 }
 
 #[test]
 fn most_shards_without_a_leader_for_long_make_a_node_unready() {
     let mut node = Node::ready();
-    let few = (Some(Reason::FewLeaders), Some(Readiness::FEW_LEADERS));
-    assert_eq!(node.lives(40, &shared(7)), few);
+    let few = (Some(Reason::FewLeaders), Some(Readiness::FEW_LEADERS_GRACE));
+    assert_eq!(node.run_for(40, &shared(7)), few);
 }
 
 #[test]
 fn a_node_cut_off_from_leaders_that_others_reach_is_unready() {
     let mut node = Node::ready();
     // One link is broken in a large cluster.
-    assert_eq!(node.lives(3_600, &facts(reach(13))), (None, None));
-    let cut = (Some(Reason::CutOff), Some(Readiness::CUT_OFF));
-    assert_eq!(node.lives(20, &facts(reach(12))), cut);
+    assert_eq!(node.run_for(3_600, &facts(reach(13))), (None, None));
+    let cut = (Some(Reason::CutOff), Some(Readiness::CUT_OFF_GRACE));
+    assert_eq!(node.run_for(20, &facts(reach(12))), cut);
     // The other nodes fail, which makes this one the best.
     let alone = ReadinessInput {
         others: Vec::new(),
         ..facts(reach(12))
     };
     assert_eq!(
-        node.lives(20, &alone),
+        node.run_for(20, &alone),
         (None, Some(Readiness::RECOVERY_TIME))
     );
 }
@@ -182,15 +182,18 @@ fn a_node_without_a_metadata_leader_is_unready_only_if_others_can_replace_it() {
         ..facts(uninformed(16))
     };
     let mut node = Node::ready();
-    assert_eq!(node.lives(3_600, &nobody_knows), (None, None));
+    assert_eq!(node.run_for(3_600, &nobody_knows), (None, None));
     // The node that reaches the metadata leader reaches fewer shards, so this one is better.
     let better = ReadinessInput {
         others: vec![other(reach(14))],
         ..facts(uninformed(16))
     };
-    assert_eq!(node.lives(3_600, &better), (None, None));
-    let cut = (Some(Reason::MetadataUnreachable), Some(Readiness::CUT_OFF));
-    assert_eq!(node.lives(20, &facts(uninformed(16))), cut);
+    assert_eq!(node.run_for(3_600, &better), (None, None));
+    let cut = (
+        Some(Reason::MetadataUnreachable),
+        Some(Readiness::CUT_OFF_GRACE),
+    );
+    assert_eq!(node.run_for(20, &facts(uninformed(16))), cut);
 }
 
 /// Whichever leaders the nodes reach, deferring to each other always leaves one of them ready.
@@ -232,17 +235,17 @@ fn a_full_disk_makes_a_node_unready_unless_no_node_accepts_messages() {
         reach: None,
     };
     let mut node = Node::ready();
-    assert_eq!(node.lives(60, &full(vec![too, left])), (None, None));
+    assert_eq!(node.run_for(60, &full(vec![too, left])), (None, None));
     // Two of three disks are full, and the third node cannot store anything without them.
-    assert_eq!(node.lives(60, &full(vec![too, other(ALL)])), (None, None));
-    let told = Some(Reason::StoreFull);
-    assert_eq!(node.look(&full(vec![other(ALL); 2])), told);
+    assert_eq!(node.run_for(60, &full(vec![too, other(ALL)])), (None, None));
+    let expected = Some(Reason::StoreFull);
+    assert_eq!(node.look(&full(vec![other(ALL); 2])), expected);
     assert_eq!(
-        node.lives(9, &full(vec![too, too])),
+        node.run_for(9, &full(vec![too, too])),
         (None, Some(Readiness::RECOVERY_TIME))
     );
     // A single node has no alternative, so its full disk is reported.
-    assert_eq!(node.look(&full(Vec::new())), told);
+    assert_eq!(node.look(&full(Vec::new())), expected);
 }
 
 #[test]
@@ -252,12 +255,12 @@ fn a_store_failure_is_reported_before_its_consequences() {
         writing,
         ..shared(0)
     };
-    let gone = with(Store::Gone, Readiness::HANGS);
+    let gone = with(Store::Gone, Readiness::DISK_HANG_TIMEOUT);
     assert_eq!(Node::ready().look(&gone), Some(Reason::StoreGone));
     let failed = with(Store::Failed, Duration::ZERO);
     assert_eq!(Node::ready().look(&failed), Some(Reason::StoreFailed));
-    let hangs = with(Store::Takes, Readiness::HANGS);
-    assert_eq!(Node::ready().lives(2, &hangs).0, Some(Reason::StoreHangs));
+    let hangs = with(Store::Takes, Readiness::DISK_HANG_TIMEOUT);
+    assert_eq!(Node::ready().run_for(2, &hangs).0, Some(Reason::StoreHangs));
 }
 
 #[test]
@@ -277,14 +280,14 @@ fn a_paused_process_checks_again_before_it_reports_a_problem() {
 
 #[test]
 fn every_reason_reads_as_one_line() {
-    let told = [
+    let expected = [
         Reason::Draining,
         Reason::NotAdmitted,
         Reason::StoreGone,
         Reason::FewLeaders,
         Reason::MetadataUnreachable,
     ];
-    for reason in told {
+    for reason in expected {
         let text = reason.to_string();
         assert!(!text.contains("  ") && !text.contains('\n'), "{text}");
     }

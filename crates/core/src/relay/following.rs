@@ -117,7 +117,7 @@ impl<T: Clone> AttachmentTracker<T> {
 
     /// Detaches locally and returns the follower. The leader must be notified in the order of these
     /// calls.
-    pub fn let_go(&mut self, id: AttachId) -> Option<T> {
+    pub fn detach_locally(&mut self, id: AttachId) -> Option<T> {
         let row = self.rows.get_mut(&id)?;
         let follower = row.follower.take()?;
         let shard = self.shards.entry(row.shard);

@@ -73,14 +73,14 @@ fn a_trimmed_tail_keeps_its_newest_run() {
 fn a_tail_accepts_only_the_next_run() {
     let mut tail = tail();
     let again = tail.push_run(span((7, 41), (7, 42), 2), "again", 1);
-    assert_eq!(again, Err(Misfit::Known));
+    assert_eq!(again, Err(AppendError::Known));
     let later = tail.push_run(span((7, 45), (7, 46), 1), "later", 1);
-    assert_eq!(later, Err(Misfit::Hole));
+    assert_eq!(later, Err(AppendError::Hole));
     let newer = tail.push_run(span((8, 0), (8, 1), 1), "newer", 1);
-    assert_eq!(newer, Err(Misfit::Hole));
+    assert_eq!(newer, Err(AppendError::Hole));
     assert_eq!(
         Tail::default().push_run(span((7, 0), (7, 1), 1), "", 1),
-        Err(Misfit::Hole)
+        Err(AppendError::Hole)
     );
 }
 

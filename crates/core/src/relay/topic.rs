@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Block, Follow, Misfit, Next, Span, Tail};
+use super::{AppendError, Block, Follow, Next, Span, Tail};
 use crate::gap::{Answer, Page, Policy, Resumed};
 use crate::id::{NodeId, Term};
 use crate::link::{Attached, Ended, Live, Redirect, Run};
@@ -372,8 +372,8 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
                 effects.push(Effect::Offer(Block::Run(span, run)));
                 true
             }
-            Err(Misfit::Known) => true,
-            Err(Misfit::Hole) => false,
+            Err(AppendError::Known) => true,
+            Err(AppendError::Hole) => false,
         }
     }
 

@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn limits_have_units() {
-        let told = |rules: RuleLayer, forget_after| {
+        let formatted = |rules: RuleLayer, forget_after| {
             let rules = PatternRules::new(rules, forget_after);
             rules.check(65_536).unwrap_err().to_string()
         };
@@ -141,10 +141,10 @@ mod tests {
             ),
         ];
         for (rules, text) in cases {
-            assert_eq!(told(rules, None), text);
+            assert_eq!(formatted(rules, None), text);
         }
         let text = "`forget_after` must be from 1 s to 3650 d";
-        assert_eq!(told(none(), days(9_999)), text);
+        assert_eq!(formatted(none(), days(9_999)), text);
         assert_eq!(size(100_001), "100001 bytes");
     }
 

@@ -131,7 +131,7 @@ impl Shard {
                 epoch,
                 through,
             } => return Outcome::Trimmed(self.trim(topic, *epoch, *through, step)),
-            Command::TrimTo(most) => return Outcome::Trimmed(self.trim_to(*most, step)),
+            Command::TrimTo(max_bytes) => return Outcome::Trimmed(self.trim_to(*max_bytes, step)),
             Command::ReserveEpochs(count) => {
                 let block = self.reserve(*count);
                 step.effects.reserved = Some(block);

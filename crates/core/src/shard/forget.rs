@@ -149,7 +149,7 @@ impl Shard {
 
     /// Returns true if an ephemeral stream that was dropped as unused may be resumed, because the
     /// shard knows of no later stream or deletion of that name.
-    pub fn may_go_on(&self, name: &TopicName, epoch: Epoch) -> bool {
+    pub fn can_resume_stream(&self, name: &TopicName, epoch: Epoch) -> bool {
         let row = self.topics.get(name).map(|topic| topic.history().epoch());
         let over = self.ended(name).max(self.row.forgotten);
         epoch > over.max(row.unwrap_or_default()) && epoch >= self.row.repaired

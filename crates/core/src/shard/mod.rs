@@ -79,9 +79,9 @@ impl Shard {
 
     /// Sets the capacity of the key table. All replicas of a shard must use the same value.
     #[must_use]
-    pub fn with_keys(self, most: usize) -> Self {
+    pub fn with_keys(self, max_keys: usize) -> Self {
         Self {
-            dedup: Dedup::of(most),
+            dedup: Dedup::of(max_keys),
             ..self
         }
     }

@@ -227,12 +227,15 @@ impl Shard {
         self.row.sweep.is_some() || next.iter().flatten().any(|end| *end <= running_ms)
     }
 
-    /// Returns the command that trims the shard towards `most` bytes when its `share` is used up,
+    /// Returns the command that trims the shard towards `max_bytes` bytes when its `share` is used up,
     /// or `None` if it does not retain more than that.
-    pub fn trim_for(&self, most: u64, share: u64) -> Option<Command> {
-        let excess = self.bytes.checked_sub(most).filter(|excess| *excess > 0)?;
+    pub fn trim_for(&self, max_bytes: u64, share: u64) -> Option<Command> {
+        let excess = self
+            .bytes
+            .checked_sub(max_bytes)
+            .filter(|excess| *excess > 0)?;
         if self.row.level >= TRIMS_TO {
-            return Some(Command::TrimTo(most));
+            return Some(Command::TrimTo(max_bytes));
         }
         // Older binaries can only trim one topic at a time. Up to half of it is dropped at once.
         let name = self.order.first(share)?;

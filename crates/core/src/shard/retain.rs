@@ -43,13 +43,13 @@ impl Shard {
     }
 
     /// Applies [`Command::TrimTo`](super::Command::TrimTo). Returns the number of messages dropped.
-    pub(super) fn trim_to(&mut self, most: u64, step: &mut Step) -> u64 {
+    pub(super) fn trim_to(&mut self, limit: u64, step: &mut Step) -> u64 {
         let (mut dropped, mut steps) = (0, 0_usize);
-        while steps < MAX_DROPS_PER_ENTRY && self.bytes > most {
-            let Some(name) = self.order.first(most).cloned() else {
+        while steps < MAX_DROPS_PER_ENTRY && self.bytes > limit {
+            let Some(name) = self.order.first(limit).cloned() else {
                 break;
             };
-            let gone = self.evict(&name, most, MAX_DROPS_PER_ENTRY - steps, step);
+            let gone = self.evict(&name, limit, MAX_DROPS_PER_ENTRY - steps, step);
             dropped += gone;
             steps += gone.max(1);
         }
@@ -57,9 +57,9 @@ impl Shard {
     }
 
     /// Drops up to `drops` of a topic's oldest messages, while it is among the largest and the
-    /// shard retains more than `most` bytes. If the topic's rank was stale, only the rank is
+    /// shard retains more than `limit` bytes. If the topic's rank was stale, only the rank is
     /// updated.
-    fn evict(&mut self, name: &TopicName, most: u64, drops: usize, step: &mut Step) -> usize {
+    fn evict(&mut self, name: &TopicName, limit: u64, drops: usize, step: &mut Step) -> usize {
         let Some(topic) = self.topics.get_mut(name) else {
             return 0;
         };
@@ -71,8 +71,8 @@ impl Shard {
         if freed == 0 && topic.ages_out_at(limits) == Some(topic.due_ms) {
             let held = topic.history.bytes();
             // A small topic drops one message and then waits for its next turn.
-            let enough = stage(held, most).map_or(1, |stage| held - stage);
-            let enough = enough.min(self.bytes - most);
+            let enough = stage(held, limit).map_or(1, |stage| held - stage);
+            let enough = enough.min(self.bytes - limit);
             while freed < enough && dropped < drops {
                 freed += topic.history.drop_oldest(TrimmedBy::Budget);
                 dropped += 1;
@@ -124,12 +124,12 @@ impl Shard {
         }
     }
 
-    /// Trims up to `most` messages from a topic under its current rules, and schedules its next
+    /// Trims up to `limit` messages from a topic under its current rules, and schedules its next
     /// check, or forgets it if it is unused. Returns the number of messages dropped.
     pub(super) fn enforce_retention(
         &mut self,
         name: &TopicName,
-        most: usize,
+        limit: usize,
         step: &mut Step,
     ) -> usize {
         let Some(topic) = self.topics.get_mut(name) else {
@@ -138,7 +138,7 @@ impl Shard {
         let topic = Arc::make_mut(topic);
         let (rank, before) = (topic.rank(), topic.history.len());
         let limits = Limits::from(topic.cached_rules(name, &self.row.rules));
-        let freed = topic.history.trim_some(limits, self.row.running_ms, most);
+        let freed = topic.history.trim_some(limits, self.row.running_ms, limit);
         self.bytes = self.bytes.saturating_sub(freed);
         self.row.settle(name, topic, limits);
         self.order.change(name, rank, topic.rank());
@@ -174,7 +174,7 @@ impl Ticks {
     }
 
     /// Returns true if the last round is unfinished, so that another `Tick` follows at once.
-    pub fn go_on(&self, shard: &Shard) -> bool {
+    pub fn has_more_work(&self, shard: &Shard) -> bool {
         shard.needs_tick(self.round_ms)
     }
 }

@@ -9,7 +9,7 @@ use super::*;
 use crate::gap::{Answer, GapReason, TrimmedBy};
 use crate::id::Term;
 use crate::position::Epoch;
-use crate::relay::{Misfit, Tail};
+use crate::relay::{AppendError, Tail};
 use crate::testing;
 
 mod world;

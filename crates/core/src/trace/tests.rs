@@ -41,17 +41,17 @@ fn the_hash_of_a_name_is_part_of_the_format() {
 #[test]
 fn eviction_drops_the_least_recently_used_and_returns_their_highest_epoch() {
     let mut traces = Traces::default();
-    let most = Traces::MAX as u64;
-    for n in 0..most {
+    let max_traces = Traces::MAX as u64;
+    for n in 0..max_traces {
         // The first topics have the highest epochs.
-        let trace = trace(2 * most - n, n);
+        let trace = trace(2 * max_traces - n, n);
         assert_eq!(traces.keep(&SECRET, &name(n), trace), None);
     }
-    let gone = traces.keep(&SECRET, &name(most), trace(1, most));
-    assert_eq!(gone, Some(Epoch(2 * most)));
-    let left = most + 1 - (most / 8 + 1);
+    let gone = traces.keep(&SECRET, &name(max_traces), trace(1, max_traces));
+    assert_eq!(gone, Some(Epoch(2 * max_traces)));
+    let left = max_traces + 1 - (max_traces / 8 + 1);
     assert_eq!(traces.len() as u64, left);
-    assert_eq!(traces.get(&SECRET, &name(most / 8)), None);
-    assert!(traces.get(&SECRET, &name(most / 8 + 1)).is_some());
-    assert!(traces.get(&SECRET, &name(most)).is_some());
+    assert_eq!(traces.get(&SECRET, &name(max_traces / 8)), None);
+    assert!(traces.get(&SECRET, &name(max_traces / 8 + 1)).is_some());
+    assert!(traces.get(&SECRET, &name(max_traces)).is_some());
 }

@@ -22,7 +22,7 @@ impl View {
         if self.present(id)?.store == StoreState::DataLoss {
             return Ok(self.version);
         }
-        self.can_do_without(id)?;
+        self.check_majority_without(id)?;
         if let Some(node) = self.nodes.get_mut(&id) {
             node.store = StoreState::DataLoss;
         }
@@ -31,7 +31,7 @@ impl View {
     }
 
     /// Fails if a group needs the node's disk for its majority.
-    pub fn can_do_without(&self, id: NodeId) -> Result<(), Refusal> {
+    pub fn check_majority_without(&self, id: NodeId) -> Result<(), Refusal> {
         if !self.majority_without(&meta_voters(self), id) {
             return Err(Refusal::NoMajority { shard: None });
         }

@@ -199,7 +199,7 @@ impl View {
     }
 
     /// Returns true if a node's data may still exist, because its disk is working or only missing.
-    pub fn may_come_back(&self, node: NodeId) -> bool {
+    pub fn may_have_data(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|row| {
             row.state != NodeState::Gone
                 && (row.store == StoreState::ReadWrite || self.missed.contains(&node))

@@ -169,7 +169,7 @@ impl World {
     }
 
     /// Handles created or deleted topics, changed rules, and requests that can be retried.
-    pub(crate) fn on_news(&mut self, shard: ShardId, node: NodeId) {
+    pub(crate) fn on_topic_changes(&mut self, shard: ShardId, node: NodeId) {
         self.with_leadership(shard, node, |world, lead| {
             let changed = std::mem::take(&mut lead.changed);
             for (_, active) in lead.topics.on_changed(&changed) {

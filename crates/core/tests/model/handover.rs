@@ -58,7 +58,12 @@ impl World {
         let over = self.with_leadership(shard, node, |world, lead| {
             for held in lead.handover.expire(world.now) {
                 if let Pending::Publish(work) = held {
-                    world.verdict(shard, node, &work, Verdict::Refused(refusals::too_late()));
+                    world.verdict(
+                        shard,
+                        node,
+                        &work,
+                        Verdict::Refused(refusals::deadline_passed()),
+                    );
                 }
             }
             let late = lead.handover.is_late(world.now);

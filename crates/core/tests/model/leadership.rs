@@ -98,7 +98,7 @@ impl Leadership {
         }
     }
 
-    pub(crate) fn has_news(&self) -> bool {
+    pub(crate) fn has_topic_changes(&self) -> bool {
         self.rules_changed
             || !self.changed.is_empty()
             || (self.retry && (self.topics.is_waiting() || self.topics.wants_epochs()))
@@ -187,8 +187,8 @@ impl World {
                 return;
             }
             let rows = &world.groups[&shard].replicas[&node].rows;
-            if let Some(judged) = lead.drafts.admit(work, world.now, &standing, rows) {
-                world.carry_out(shard, node, lead, judged);
+            if let Some(decision) = lead.drafts.admit(work, world.now, &standing, rows) {
+                world.carry_out(shard, node, lead, decision);
             }
         });
         if let Some(work) = slot {
@@ -202,11 +202,11 @@ impl World {
         shard: ShardId,
         node: NodeId,
         lead: &mut Leadership,
-        judged: Decision<Origin>,
+        decision: Decision<Origin>,
     ) {
         let passes = self.sabotage == Some(Sabotage::PassLog);
         let waits = Verdict::Refused(refusals::class_changing());
-        match judged {
+        match decision {
             Decision::Answer(Answer { work, verdict }) if passes && verdict == waits => {
                 self.publish_ephemeral(shard, node, lead, work);
             }
@@ -274,8 +274,8 @@ impl World {
 
     fn answer_settled(&mut self, shard: ShardId, node: NodeId, lead: &mut Leadership) {
         while let Some(answers) = lead.drafts.next_answers(&self.standing(shard, node)) {
-            for judged in answers {
-                self.carry_out(shard, node, lead, judged);
+            for decision in answers {
+                self.carry_out(shard, node, lead, decision);
             }
         }
     }

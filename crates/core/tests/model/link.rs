@@ -63,7 +63,7 @@ impl Link {
     }
 
     pub(crate) fn detach(&mut self, id: AttachId) -> Option<TopicName> {
-        let topic = self.following.let_go(id)?;
+        let topic = self.following.detach_locally(id)?;
         self.up.push_back(EdgeMessage::Detach(vec![id]));
         Some(topic)
     }

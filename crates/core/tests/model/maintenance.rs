@@ -9,9 +9,9 @@ use crate::leadership::{EPOCHS, Leadership, millis};
 use crate::world::World;
 
 /// In the model, ephemeral streams do not count against the shard's share.
-struct Apart;
+struct NoEphemeralStreams;
 
-impl Streams for Apart {
+impl Streams for NoEphemeralStreams {
     fn bytes(&self) -> u64 {
         0
     }
@@ -56,7 +56,14 @@ impl World {
         let rows = &self.groups[&shard].replicas[&node].rows;
         let begin = || (100 + u64::from(shard.0) * 1_000_000, Secret([7; 32]));
         let running_ms = millis(lead.passed);
-        match maintenance.next(self.now, running_ms, &wanted, &Apart, rows, begin) {
+        match maintenance.next(
+            self.now,
+            running_ms,
+            &wanted,
+            &NoEphemeralStreams,
+            rows,
+            begin,
+        ) {
             Some(Due::Propose(command)) => Some(command),
             Some(Due::GiveBack { .. }) | None => None,
         }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_checker::{AckLevel, Event, Judge, Line, Reached, Run, SinceText, hash};
+use fanfare_checker::{AckLevel, ContractChecker, Event, Line, Reached, Run, SinceText, hash};
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::gap::Since;
 use fanfare_core::message::Message;
@@ -22,7 +22,7 @@ pub(crate) struct Violation {
 
 pub(crate) struct Oracle {
     seen: u64,
-    judge: Option<Judge>,
+    checker: Option<ContractChecker>,
     pub(crate) broken: Option<Violation>,
     /// If true, only what clients and final dumps show is checked, and not intermediate replica
     /// states.
@@ -71,7 +71,7 @@ impl Oracle {
         Self {
             seen: 0,
             // Observations are numbered and not timed, so the oracle checks durations itself.
-            judge: Some(Judge::of(Run {
+            checker: Some(ContractChecker::of(Run {
                 replicas,
                 heal_ms: u64::MAX,
                 dedup_ms: None,
@@ -119,8 +119,8 @@ impl Oracle {
             by: by.to_owned(),
             event,
         };
-        if let Some(judge) = &mut self.judge {
-            judge.see(&line);
+        if let Some(checker) = &mut self.checker {
+            checker.see(&line);
         }
     }
 
@@ -226,7 +226,7 @@ impl Oracle {
         let (end, event) = match result {
             Ok(receipt) => {
                 let position = receipt.position.unwrap_or_default();
-                self.judge_ack(op, draft, receipt, position);
+                self.check_ack(op, draft, receipt, position);
                 let reached = match receipt.reached {
                     receipt::Reached::Durable => Reached::Durable,
                     receipt::Reached::Ephemeral => Reached::Ephemeral,
@@ -265,7 +265,7 @@ impl Oracle {
         self.ops[op].end = Some(end);
     }
 
-    fn judge_ack(&mut self, op: usize, draft: u64, receipt: &Receipt, at: Position) {
+    fn check_ack(&mut self, op: usize, draft: u64, receipt: &Receipt, at: Position) {
         let Some(row) = self.draft_row(draft).cloned() else {
             return;
         };
@@ -398,7 +398,11 @@ impl Oracle {
                 self.fail("NOT_LIVE", format!("a sending of draft {id} got no answer"));
             }
         }
-        let report = self.judge.take().map(Judge::finish).unwrap_or_default();
+        let report = self
+            .checker
+            .take()
+            .map(ContractChecker::finish)
+            .unwrap_or_default();
         for (verdict, witness) in &report.first {
             let proof = format!("topic {}: {}", witness.topic, witness.proof);
             self.fail(verdict.as_str(), proof);

@@ -38,9 +38,9 @@ pub(crate) enum Kind {
     Publish,
     /// An idempotency key is resent: after an unknown outcome, long after its ack, or with a
     /// different payload.
-    Again,
+    Resend,
     /// A publisher's connection breaks.
-    Hangup,
+    DisconnectPublisher,
     /// A subscriber without a session opens one.
     Subscribe,
     /// A session breaks and loses its items in flight. The subscriber may reconnect elsewhere at
@@ -52,13 +52,13 @@ pub(crate) enum Kind {
     /// A leader is asked to hand over to another replica.
     Transfer,
     /// Deposed leaders learn that they no longer lead.
-    Notice,
+    NotifyDeposed,
     Crash,
     Restart,
     Snapshot,
-    Install,
+    InstallSnapshot,
     /// Nothing is delivered between two nodes, until `Release`.
-    Hold,
+    PauseLink,
     Release,
     /// The connections between two nodes break.
     Break,
@@ -67,7 +67,7 @@ pub(crate) enum Kind {
     /// A message from a leader is duplicated.
     DuplicateMessage,
     /// A read request or its response is lost.
-    Lose,
+    LoseRead,
     /// A leader's outbox for a link is full.
     OutboxFull,
     Rules,
@@ -82,24 +82,24 @@ pub(crate) enum Kind {
 const WEIGHTS: &[(Kind, u64, bool)] = &[
     (Kind::Settle, 4, false),
     (Kind::Publish, 60, false),
-    (Kind::Again, 8, true),
-    (Kind::Hangup, 2, true),
+    (Kind::Resend, 8, true),
+    (Kind::DisconnectPublisher, 2, true),
     (Kind::Subscribe, 25, false),
     (Kind::Drop, 10, true),
     (Kind::Stall, 6, true),
     (Kind::Elect, 5, true),
     (Kind::Transfer, 4, true),
-    (Kind::Notice, 4, false),
+    (Kind::NotifyDeposed, 4, false),
     (Kind::Crash, 2, true),
     (Kind::Restart, 4, false),
     (Kind::Snapshot, 4, true),
-    (Kind::Install, 4, true),
-    (Kind::Hold, 3, true),
+    (Kind::InstallSnapshot, 4, true),
+    (Kind::PauseLink, 3, true),
     (Kind::Release, 4, false),
     (Kind::Break, 4, true),
     (Kind::DropMessage, 3, true),
     (Kind::DuplicateMessage, 4, true),
-    (Kind::Lose, 3, true),
+    (Kind::LoseRead, 3, true),
     (Kind::OutboxFull, 3, true),
     (Kind::Rules, 3, true),
     (Kind::Create, 2, true),
@@ -126,15 +126,15 @@ impl Plan {
         }
         let total: u64 = kinds.iter().map(|(_, weight)| weight).sum();
         let count = 80 + rng.below(120);
-        let most = [4, 20, 60][rng.below(3)];
+        let max_actions = [4, 20, 60][rng.below(3)];
         let waits = [3, 6, 12][rng.below(3)];
         let steps = (0..count)
             .flat_map(|_| {
-                let work = Kind::Run(1 + u32::try_from(rng.below(most)).unwrap_or(0));
+                let work = Kind::Run(1 + u32::try_from(rng.below(max_actions)).unwrap_or(0));
                 let kind = if rng.one_in(waits) {
                     Kind::Wait(wait(&mut rng))
                 } else {
-                    drawn(&kinds, rng.next() % total)
+                    pick_weighted(&kinds, rng.next() % total)
                 };
                 [kind, work].map(|kind| Step {
                     kind,
@@ -146,7 +146,7 @@ impl Plan {
     }
 }
 
-fn drawn(kinds: &[(Kind, u64)], mut at: u64) -> Kind {
+fn pick_weighted(kinds: &[(Kind, u64)], mut at: u64) -> Kind {
     for (kind, weight) in kinds {
         match at.checked_sub(*weight) {
             None => return *kind,

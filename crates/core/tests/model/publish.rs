@@ -202,7 +202,7 @@ impl World {
             }
             for effect in effects {
                 match effect {
-                    Effect::Seek { shard, ask } => {
+                    Effect::FindLeader { shard, ask } => {
                         self.edge(node).seeks.insert(shard, ask);
                     }
                     Effect::Answer(ticket, result) => {

@@ -24,8 +24,8 @@ pub(crate) struct Call {
     pub(crate) edge: NodeId,
     topic: TopicName,
     shard: ShardId,
-    what: What,
-    asker: Asker,
+    what: ReadKind,
+    asker: Requester,
     deadline: Duration,
     pub(crate) not_before: Duration,
     /// The node that it was sent to, and when.
@@ -39,13 +39,13 @@ pub(crate) struct Call {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum What {
+pub(crate) enum ReadKind {
     Resume(Since),
     Page { after: Position, leader: bool },
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Asker {
+pub(crate) enum Requester {
     Session(u64),
     /// Fills a hole in a relay's tail, after this many pages.
     Relay(u32),
@@ -60,12 +60,18 @@ pub(crate) enum Reply {
 /// A node's response to a read, or `None` while it has to wait.
 type Served = Option<Result<Reply, ReadError>>;
 
-const READY_WITHIN: Duration = Duration::from_secs(5);
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const READY_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(25);
 
 impl World {
-    pub(crate) fn ask(&mut self, edge: NodeId, topic: &TopicName, what: What, asker: Asker) {
+    pub(crate) fn ask(
+        &mut self,
+        edge: NodeId,
+        topic: &TopicName,
+        what: ReadKind,
+        asker: Requester,
+    ) {
         let id = self.fresh();
         let call = Call {
             edge,
@@ -73,7 +79,7 @@ impl World {
             shard: self.shard_of(topic),
             what,
             asker,
-            deadline: self.now + READY_WITHIN,
+            deadline: self.now + READY_TIMEOUT,
             not_before: self.now,
             target: None,
             attempt: 0,
@@ -98,8 +104,8 @@ impl World {
             return self.deliver_read(&call, Err(refusal));
         }
         let leader = match call.what {
-            What::Resume(_) => true,
-            What::Page { leader, .. } => leader,
+            ReadKind::Resume(_) => true,
+            ReadKind::Page { leader, .. } => leader,
         };
         let target = if !leader {
             let voters = self.groups[&call.shard].voters.clone();
@@ -147,8 +153,8 @@ impl World {
             return self.send_back(id, Err(ReadError::Reroute(self.redirect(shard, node))));
         }
         let served = match call.what {
-            What::Resume(since) => self.serve_resume(id, &call, node, since),
-            What::Page { after, leader } => self.serve_page(id, &call, node, after, leader),
+            ReadKind::Resume(since) => self.serve_resume(id, &call, node, since),
+            ReadKind::Page { after, leader } => self.serve_page(id, &call, node, after, leader),
         };
         let applied = self.groups[&shard].replicas[&node].applied;
         match served {
@@ -335,17 +341,17 @@ impl World {
     fn deliver_read(&mut self, call: &Call, result: Result<Reply, Refusal>) {
         let (edge, topic) = (call.edge, call.topic.clone());
         match (call.asker, call.what) {
-            (Asker::Session(id), What::Resume(_)) => {
+            (Requester::Session(id), ReadKind::Resume(_)) => {
                 let resumed = result.map(|reply| match reply {
                     Reply::Resumed(resumed) => resumed,
                     Reply::Page(_) => unreachable!("a standing was asked for"),
                 });
                 self.begin(edge, id, resumed);
             }
-            (Asker::Session(id), What::Page { after, leader }) => {
+            (Requester::Session(id), ReadKind::Page { after, leader }) => {
                 self.on_session_page(edge, id, after, leader, page_of(result));
             }
-            (Asker::Relay(pages), _) => {
+            (Requester::Relay(pages), _) => {
                 self.on_relay_page(edge, &topic, pages, page_of(result));
             }
         }
@@ -358,7 +364,7 @@ impl World {
             call.stuck_at = None;
             let late = call
                 .target
-                .is_some_and(|(_, then)| now.saturating_sub(then) >= ANSWER_WITHIN);
+                .is_some_and(|(_, then)| now.saturating_sub(then) >= RESPONSE_TIMEOUT);
             if late || (call.target.is_some() && now >= call.deadline) {
                 call.target = None;
                 call.back = None;

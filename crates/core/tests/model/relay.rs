@@ -16,7 +16,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::{self, Block, LINGER, RunStorage, Span};
 
 use crate::link::Link;
-use crate::reads::{Asker, What};
+use crate::reads::{ReadKind, Requester};
 use crate::session::Items;
 use crate::world::World;
 
@@ -208,11 +208,11 @@ impl World {
                     }
                 }
                 Effect::Read { after, pages } => {
-                    let what = What::Page {
+                    let what = ReadKind::Page {
                         after,
                         leader: true,
                     };
-                    self.ask(edge, topic, what, Asker::Relay(pages));
+                    self.ask(edge, topic, what, Requester::Relay(pages));
                 }
             }
         }

@@ -17,7 +17,7 @@ use fanfare_core::relay::{Block, Follow, Next, Span};
 use fanfare_core::rule::Class;
 use fanfare_core::subscription::{Drained, PageOutcome, Phase, Sink, Subscription};
 
-use crate::reads::{Asker, What};
+use crate::reads::{ReadKind, Requester};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 
@@ -125,7 +125,7 @@ impl World {
         };
         match known {
             Some(resumed) => self.begin(edge, id, Ok(resumed)),
-            None => self.ask(edge, topic, What::Resume(since), Asker::Session(id)),
+            None => self.ask(edge, topic, ReadKind::Resume(since), Requester::Session(id)),
         }
         id
     }
@@ -195,7 +195,7 @@ impl World {
                 session.news |= session.core.offer(block, &mut session.wire);
             }
             if moved && !(unsaid && session.core.phase() == Phase::Live) {
-                session.core.doubt();
+                session.core.leave_live_phase();
                 session.news = true;
             }
         }
@@ -244,7 +244,7 @@ impl World {
         session.asked = page;
         let topic = session.topic.clone();
         let ephemeral = session.core.policy().class == Class::Ephemeral;
-        let what = What::Page {
+        let what = ReadKind::Page {
             after: session.core.at(),
             leader: session.ask_leader || ephemeral,
         };
@@ -255,7 +255,7 @@ impl World {
             self.oracle.reach("session: ahead of its relay");
         }
         if page {
-            self.ask(edge, &topic, what, Asker::Session(id));
+            self.ask(edge, &topic, what, Requester::Session(id));
         }
     }
 

@@ -56,7 +56,7 @@ impl World {
                 if lead.drafts.may_propose() {
                     due.push(Act::Propose(*shard, *node));
                 }
-                if lead.has_news() {
+                if lead.has_topic_changes() {
                     due.push(Act::News(*shard, *node));
                 }
                 if lead.handover.is_settling() && lead.drafts.none_in_flight() {
@@ -146,7 +146,7 @@ impl World {
             Act::Propose(shard, node) => self.propose_batch(shard, node),
             Act::Maintenance(shard, node) => self.maintenance(shard, node),
             Act::HandOver(shard, node) => self.hand_over(shard, node),
-            Act::News(shard, node) => self.on_news(shard, node),
+            Act::News(shard, node) => self.on_topic_changes(shard, node),
             Act::HearEdge(edge, node) => self.deliver_to_leader(edge, node),
             Act::HearLeader(edge, node) => {
                 let pumped = self.pump(edge, node);
@@ -232,8 +232,8 @@ impl World {
                     self.publish(publisher, &topic, keyed);
                 }
             }
-            Kind::Again => self.again(publisher),
-            Kind::Hangup => self.hang_up(publisher),
+            Kind::Resend => self.again(publisher),
+            Kind::DisconnectPublisher => self.hang_up(publisher),
             Kind::Subscribe => {
                 let as_new_reader = self.rng.one_in(3);
                 self.subscribe(subscriber, as_new_reader);
@@ -254,11 +254,11 @@ impl World {
                 self.elect(shard, node, keep, told);
             }
             Kind::Transfer => self.transfer(shard, node),
-            Kind::Notice => self.notice(shard, node),
+            Kind::NotifyDeposed => self.notice(shard, node),
             Kind::Crash => self.crash(one),
             Kind::Restart => self.restart(one),
             Kind::Snapshot if self.is_up(node) => self.snapshot(shard, node),
-            Kind::Install => {
+            Kind::InstallSnapshot => {
                 let voters = self.groups[&shard].voters.clone();
                 let to = self.rng.pick(&voters).expect("some voters");
                 if self.is_up(node) && self.is_up(to) {
@@ -266,7 +266,7 @@ impl World {
                 }
             }
             Kind::Snapshot => {}
-            Kind::Hold => {
+            Kind::PauseLink => {
                 self.held.insert((one.min(other), one.max(other)));
             }
             Kind::Release => self.held.clear(),
@@ -280,7 +280,7 @@ impl World {
             Kind::DropMessage | Kind::DuplicateMessage => {
                 self.garble(one, other, step.kind == Kind::DropMessage)
             }
-            Kind::Lose => {
+            Kind::LoseRead => {
                 let ids: Vec<u64> = self.calls.keys().copied().collect();
                 let lost = self.rng.pick(&ids);
                 if let Some(call) = lost.and_then(|id| self.calls.get_mut(&id)) {

@@ -25,11 +25,11 @@ pub(crate) fn run(plan: &Plan, sabotage: Option<Sabotage>) -> Option<Violation> 
 fn play(world: &mut World, steps: &[Step]) {
     for step in steps {
         if world.story.is_some() {
-            let told = format!("{:?}", step.kind);
+            let description = format!("{:?}", step.kind);
             world
                 .story
                 .iter_mut()
-                .for_each(|story| story.push(told.clone()));
+                .for_each(|story| story.push(description.clone()));
         }
         world.step(*step);
         if world.oracle.broken.is_some() {

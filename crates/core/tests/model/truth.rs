@@ -11,14 +11,14 @@ use fanfare_core::position::{Epoch, Offset, Position};
 use crate::oracle::Oracle;
 
 /// The position, time and promised window of each use of one key.
-type Placings = Vec<(Position, u64, u64)>;
+type KeyUses = Vec<(Position, u64, u64)>;
 
 /// The ground truth of one topic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Truth {
     pub(crate) slots: BTreeMap<Position, Slot>,
     /// The uses of each key, by epoch and key.
-    keys: BTreeMap<(Epoch, String), Placings>,
+    keys: BTreeMap<(Epoch, String), KeyUses>,
     /// The lowest retained offset of each stream, as far as any replica has trimmed it.
     starts: BTreeMap<Epoch, Offset>,
     /// The epoch of the newest stream, and the epochs of all ephemeral streams.

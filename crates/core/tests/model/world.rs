@@ -68,11 +68,11 @@ pub(crate) struct Edge {
 }
 
 /// Time advances in steps of this size, so that timers fire in order.
-const PIECE: Duration = Duration::from_millis(250);
+const TIME_STEP: Duration = Duration::from_millis(250);
 /// The longest wait that is cut into steps. Anything longer is one jump of an idle cluster.
-const LEAP: Duration = Duration::from_secs(6);
+const MAX_STEPPED_WAIT: Duration = Duration::from_secs(6);
 /// A connection that delivers nothing for this long is considered dead.
-const DEAD: Duration = Duration::from_secs(10);
+const DEAD_LINK_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl World {
     pub(crate) fn new(plan: &Plan, sabotage: Option<Sabotage>, outside_only: bool) -> Self {
@@ -249,10 +249,10 @@ impl World {
 
     /// Advances time.
     pub(crate) fn wait(&mut self, time: Duration) {
-        let leap = time.saturating_sub(LEAP);
+        let leap = time.saturating_sub(MAX_STEPPED_WAIT);
         let mut rest = time - leap;
         while rest > Duration::ZERO {
-            let piece = rest.min(PIECE);
+            let piece = rest.min(TIME_STEP);
             rest -= piece;
             self.now += piece;
             self.tick();
@@ -280,7 +280,7 @@ impl World {
             if link.up.is_empty() && link.down.is_empty() {
                 link.moved = self.now;
             }
-            if self.now.saturating_sub(link.moved) >= DEAD {
+            if self.now.saturating_sub(link.moved) >= DEAD_LINK_TIMEOUT {
                 self.break_publish(edge, node, 0);
             }
         }

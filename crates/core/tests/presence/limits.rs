@@ -66,7 +66,7 @@ fn larger_topics_send_fewer_updates() {
             .take_timed()
             .iter()
             // In a small topic, a repeated list accompanies a change.
-            .filter(|(_, said)| size > 1_000 || said["members"].is_null())
+            .filter(|(_, message_json)| size > 1_000 || message_json["members"].is_null())
             .map(|(at, _)| *at)
             .collect();
         assert_eq!(
@@ -187,7 +187,7 @@ fn a_leader_that_omitted_one_member_recovers_it_with_little_capacity_and_keeps_i
             .subscriber
             .take()
             .iter()
-            .all(|said| said["guests"] == 1)
+            .all(|message_json| message_json["guests"] == 1)
     );
 }
 
@@ -223,7 +223,7 @@ fn turns(size: usize, guests: usize, pause: u64) -> Vec<Vec<Value>> {
     };
     let turns: Vec<Vec<Value>> = (size + 1..size + 600).map(turn).collect();
     let mut messages = turns.iter().flatten();
-    assert!(messages.any(|said| said["members"].is_array()));
+    assert!(messages.any(|message_json| message_json["members"].is_array()));
     turns
 }
 

@@ -102,11 +102,11 @@ fn the_members_of_a_dead_node_have_their_grace_and_its_guests_have_none() {
     world.pass(GRACE_MS - 1);
     world.join(1, "anna", None);
     world.pass(60_000);
-    let said = [
+    let updates = [
         json!({"count": 3, "guests": 0}),
         json!({"count": 2, "guests": 0, "left": ["cem"]}),
     ];
-    assert_eq!(world.subscriber.take(), said);
+    assert_eq!(world.subscriber.take(), updates);
 }
 
 #[test]
@@ -173,8 +173,8 @@ fn a_new_leader_that_reaches_all_nodes_starts_with_a_full_list_and_keeps_grace_p
     world.pass(5_000);
     world.elect();
     world.pass(GRACE_MS - 5_001);
-    let said = world.subscriber.take();
-    assert_eq!((said.len(), &said[0]["count"]), (1, &json!(2)));
+    let updates = world.subscriber.take();
+    assert_eq!((updates.len(), &updates[0]["count"]), (1, &json!(2)));
     world.pass(1);
     assert_eq!(world.subscriber.names(), ["ben"]);
 }
@@ -192,11 +192,11 @@ fn a_list_settles_while_a_node_is_missing_and_then_drops_absent_members() {
     world.pass(9_000);
     world.join(2, "anna", None);
     world.pass(5_000);
-    let said = [
+    let updates = [
         json!({"settling": true, "members": [{"id": "ben"}]}),
         json!({"settling": true, "updated": [{"id": "anna"}]}),
     ];
-    assert_eq!(world.subscriber.take(), said);
+    assert_eq!(world.subscriber.take(), updates);
     assert_eq!(
         (world.subscriber.names().len(), world.list().counts),
         (3, None)

@@ -18,7 +18,7 @@ use serde_json::Value;
 pub(crate) const NODES: usize = 3;
 pub(crate) const LOST: End = End::Lost { stay_ms: 0 };
 const SHARD: ShardId = ShardId(0);
-const PLENTY: u64 = 1 << 30;
+const LARGE_BUDGET: u64 = 1 << 30;
 
 pub(crate) fn topic() -> TopicName {
     "chat.7".parse().unwrap()
@@ -64,7 +64,7 @@ impl World {
     /// Creates a settled world without members.
     pub(crate) fn new() -> Self {
         let node = |_| Node {
-            local: Local::new(PLENTY, false, 0),
+            local: Local::new(LARGE_BUDGET, false, 0),
             claimant: None,
             under_way: VecDeque::new(),
         };
@@ -73,8 +73,8 @@ impl World {
             nodes: (0..NODES).map(node).collect(),
             rooms: Rooms::new(Term(1), (0..NODES).map(id).collect(), 0),
             allowed: Memory {
-                members: PLENTY,
-                streams: PLENTY,
+                members: LARGE_BUDGET,
+                streams: LARGE_BUDGET,
             },
             round: 0,
             numbers: 0,
@@ -134,7 +134,7 @@ impl World {
     /// Restarts the node, which loses its state and has no link yet.
     pub(crate) fn restart(&mut self, node: usize) {
         self.cut(node);
-        self.nodes[node].local = Local::new(PLENTY, true, self.now);
+        self.nodes[node].local = Local::new(LARGE_BUDGET, true, self.now);
     }
 
     /// Elects a new leader, which asks all linked nodes for their claims.
@@ -250,40 +250,43 @@ impl Subscriber {
     }
 
     pub(crate) fn receive(&mut self, message: &Message) {
-        let said: Value = serde_json::from_slice(&message.content.payload).unwrap();
+        let update: Value = serde_json::from_slice(&message.content.payload).unwrap();
         let is_list = message.content.meta.event.as_ref().unwrap().as_str() == "$members";
-        let settling = said["settling"] == true;
+        let settling = update["settling"] == true;
         assert!(
             is_list || self.last.is_some(),
-            "a change without a list: {said}"
+            "a change without a list: {update}"
         );
         let is_silent = ["count", "joined", "left"]
             .iter()
-            .all(|name| said[name].is_null());
-        assert!(!settling || is_silent, "{said}");
+            .all(|name| update[name].is_null());
+        assert!(!settling || is_silent, "{update}");
         let before = self.here.clone();
         if is_list && !settling {
             self.here.clear();
         }
-        let rows = |name: &str| said[name].as_array().cloned().unwrap_or_default();
+        let rows = |name: &str| update[name].as_array().cloned().unwrap_or_default();
         for name in ["members", "joined", "updated"] {
             for one in rows(name) {
                 let known = self
                     .here
                     .insert(one["id"].as_str().unwrap().to_owned(), one["data"].clone());
-                assert!(settling || known.is_some() == (name == "updated"), "{said}");
+                assert!(
+                    settling || known.is_some() == (name == "updated"),
+                    "{update}"
+                );
             }
         }
         for id in rows("left") {
-            assert!(self.here.remove(id.as_str().unwrap()).is_some(), "{said}");
+            assert!(self.here.remove(id.as_str().unwrap()).is_some(), "{update}");
         }
         let goes_on =
-            |last: &Value| last["settling"].is_null() && last["partial"] == said["partial"];
+            |last: &Value| last["settling"].is_null() && last["partial"] == update["partial"];
         if is_list && self.last.as_ref().is_some_and(goes_on) {
             assert_eq!(self.here, before, "a list must contain something new");
         }
-        self.received.push((message.wall_ms, said.clone()));
-        self.last = Some(said);
+        self.received.push((message.wall_ms, update.clone()));
+        self.last = Some(update);
     }
 
     /// Returns the messages received since the last call, with their times.
@@ -294,7 +297,7 @@ impl Subscriber {
     pub(crate) fn take(&mut self) -> Vec<Value> {
         self.take_timed()
             .into_iter()
-            .map(|(_, said)| said)
+            .map(|(_, update)| update)
             .collect()
     }
 

@@ -72,9 +72,9 @@ impl Wire for PollWire {
         range: Range<u32>,
     ) -> u32 {
         let mut taken = 0;
-        let most = (range.end - range.start) as usize;
+        let max_count = (range.end - range.start) as usize;
         let messages = run.run().messages.iter();
-        for message in messages.skip(range.start as usize).take(most) {
+        for message in messages.skip(range.start as usize).take(max_count) {
             let bytes = usize::try_from(message.content.cost()).unwrap_or(usize::MAX);
             let bytes = bytes.saturating_add(target.topic.as_str().len());
             if !self.takes(bytes) {

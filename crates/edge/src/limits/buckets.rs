@@ -138,16 +138,16 @@ mod tests {
     #[test]
     fn a_full_table_evicts_idle_clients_and_then_shares_a_bucket() {
         let mut buckets = Buckets::default();
-        let most = Buckets::<usize>::MAX_KEYS;
-        for n in 0..most {
+        let max_keys = Buckets::<usize>::MAX_KEYS;
+        for n in 0..max_keys {
             buckets.take(at(2_000), RATE, &n, 1).unwrap();
         }
         for n in 0..3 {
-            buckets.take(at(2_000), RATE, &(most + n), 1).unwrap();
+            buckets.take(at(2_000), RATE, &(max_keys + n), 1).unwrap();
         }
-        assert!(buckets.take(at(2_000), RATE, &(most + 9), 1).is_err());
-        assert_eq!(buckets.rows.len(), most);
-        buckets.take(at(4_000), RATE, &(most + 9), 1).unwrap();
+        assert!(buckets.take(at(2_000), RATE, &(max_keys + 9), 1).is_err());
+        assert_eq!(buckets.rows.len(), max_keys);
+        buckets.take(at(4_000), RATE, &(max_keys + 9), 1).unwrap();
         assert_eq!(buckets.rows.len(), 1);
     }
 }

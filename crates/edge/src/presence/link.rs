@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fanfare_core::id::NodeId;
 use fanfare_core::level::PRESENCE;
-use fanfare_core::presence::link::{ClaimRequest, HEARTBEAT, PATIENCE, Report};
+use fanfare_core::presence::link::{ClaimRequest, HEARTBEAT, LINK_TIMEOUT, Report};
 use fanfare_rpc::peer::Peer;
 use tokio::sync::mpsc;
 use tokio_util::sync::DropGuard;
@@ -99,7 +99,7 @@ impl Link<'_> {
                         ClaimRequest::Heartbeat => {}
                     });
                 }
-                () = clock.sleep_until(received + PATIENCE) => return,
+                () = clock.sleep_until(received + LINK_TIMEOUT) => return,
                 room = reports.reserve(), if must_send => {
                     let Ok(room) = room else { return };
                     let claims = presence.with(|local, now| local.next_claims(node, now));

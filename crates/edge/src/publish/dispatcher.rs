@@ -249,7 +249,7 @@ impl Dispatcher {
             for effect in effects {
                 match effect {
                     Effect::Answer(ticket, result) => self.answer(ticket, result),
-                    Effect::Seek { shard, ask } => self.seek(shard, ask),
+                    Effect::FindLeader { shard, ask } => self.seek(shard, ask),
                 }
             }
             for node in nodes {

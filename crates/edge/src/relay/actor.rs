@@ -15,7 +15,7 @@ use fanfare_core::receipt::Refusal;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 
 use super::attachment::Attachment;
-use super::rounds::{Batch, ROUND, Rounds, Update};
+use super::rounds::{Batch, Rounds, SESSIONS_PER_ROUND, Update};
 use super::topic::{Effect, Relay};
 use super::{Relays, Work};
 
@@ -82,7 +82,7 @@ impl Actor for RelayActor {
         Msg::Kick: Msg,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        state.relays.state.deps.tracker.trial();
+        state.relays.state.deps.tracker.fail_point();
         let State {
             relays,
             worker,
@@ -102,14 +102,14 @@ impl Actor for RelayActor {
             for helper in relay.helpers() {
                 relays.workers[helper].push(Work::Update(relay.clone(), update.clone()));
             }
-            let max = ROUND.saturating_sub(*served);
+            let max = SESSIONS_PER_ROUND.saturating_sub(*served);
             *served += rounds.begin(relay, update, *worker, max);
         }
-        *served += rounds.go(*worker, ROUND);
+        *served += rounds.go(*worker, SESSIONS_PER_ROUND);
         if !rounds.is_empty() {
             me.kick();
         }
-        if *served >= ROUND {
+        if *served >= SESSIONS_PER_ROUND {
             // Yielding lets a busy node read from publishers, which makes the next run larger.
             *served = 0;
             tokio::task::yield_now().await;

@@ -183,7 +183,7 @@ impl Link {
         let mut state = self.state.lock();
         let mut gone = Vec::new();
         for id in ids {
-            if let Some(relay) = state.following.let_go(id) {
+            if let Some(relay) = state.following.detach_locally(id) {
                 gone.push((id, relay));
                 state.detach.push(id);
             }
@@ -314,14 +314,14 @@ impl Link {
             self.news.notify_one();
         }
         relays.push_all(work);
-        relays.distrust(self, wrong);
+        relays.reattach_shards(self, wrong);
     }
 }
 
 impl LinkEnd for Link {
     fn detach(&self, id: AttachId) {
         let mut state = self.state.lock();
-        if state.following.let_go(id).is_some() {
+        if state.following.detach_locally(id).is_some() {
             state.detach.push(id);
         }
         drop(state);

@@ -136,9 +136,9 @@ impl List {
 mod tests {
     use super::*;
 
-    struct Deaf;
+    struct NoopReader;
 
-    impl LiveReader for Deaf {
+    impl LiveReader for NoopReader {
         fn offer(&self, _: u64, _: &[Block], _: bool) {}
         fn rule(&self, _: u64, _: Policy) {}
         fn lost(&self, _: u64, _: &Refusal) {}
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn a_removed_subscriber_is_not_notified_and_its_slot_is_freed() {
         let mut members = Members::default();
-        let deaf: Arc<dyn LiveReader> = Arc::new(Deaf);
+        let deaf: Arc<dyn LiveReader> = Arc::new(NoopReader);
         let places: Vec<MemberKey> = (0..100)
             .map(|sub| members.join(sub, Arc::downgrade(&deaf), 4))
             .collect();
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn large_audiences_use_all_workers_and_small_ones_use_one() {
         let mut members = Members::default();
-        let deaf: Arc<dyn LiveReader> = Arc::new(Deaf);
+        let deaf: Arc<dyn LiveReader> = Arc::new(NoopReader);
         let crowd = 10 * SPLIT_AT as u64;
         let mut places = Vec::new();
         for sub in 0..crowd {

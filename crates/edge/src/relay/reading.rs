@@ -15,7 +15,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
-use fanfare_host::Rounds;
+use fanfare_host::RequestCoalescer;
 use fanfare_rpc::peer::Peer;
 
 use crate::state::EdgeState;
@@ -37,14 +37,14 @@ pub(crate) struct Reading {
     /// The pending requests for heads, by topic and by whether they are for a poll. A caller that
     /// arrives during a request shares the next one, because a response must not be older than its
     /// request (C22).
-    rounds: Arc<Rounds<(TopicName, bool), Read<Resumed>>>,
+    rounds: Arc<RequestCoalescer<(TopicName, bool), Read<Resumed>>>,
 }
 
 impl Reading {
     pub(crate) fn new(state: Arc<EdgeState>) -> Arc<Self> {
         Arc::new(Self {
             state,
-            rounds: Rounds::new(usize::MAX),
+            rounds: RequestCoalescer::new(usize::MAX),
         })
     }
 

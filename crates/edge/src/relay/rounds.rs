@@ -16,12 +16,12 @@ use super::run::Block;
 use super::topic::Relay;
 
 /// The number of sessions that are served before the worker checks its inbox and yields.
-pub(super) const ROUND: usize = 64;
+pub(super) const SESSIONS_PER_ROUND: usize = 64;
 /// The number of sessions of one topic that are served before the next topic has its turn.
-const TURN: usize = 16;
+const SESSIONS_PER_TURN: usize = 16;
 
 /// A topic with at most this many sessions is served immediately.
-const FEW: usize = 2;
+const SMALL_AUDIENCE: usize = 2;
 
 /// What a topic's sessions have yet to be offered.
 #[derive(Clone, Default)]
@@ -160,13 +160,13 @@ impl Rounds {
         worker: usize,
         max: usize,
     ) -> usize {
-        if max < FEW || self.topics.contains_key(&key(&relay)) {
+        if max < SMALL_AUDIENCE || self.topics.contains_key(&key(&relay)) {
             self.add(relay, update);
             return 0;
         }
         let mut pass = Pass::new(&relay, worker, update);
-        if pass.members.len() <= FEW {
-            return pass.go(FEW).max(1);
+        if pass.members.len() <= SMALL_AUDIENCE {
+            return pass.go(SMALL_AUDIENCE).max(1);
         }
         let key = key(&relay);
         let topic = Topic {
@@ -193,7 +193,7 @@ impl Rounds {
                 continue;
             };
             // A topic without sessions takes time too, so it counts as one.
-            served += topic.go(worker, TURN.min(max - served)).max(1);
+            served += topic.go(worker, SESSIONS_PER_TURN.min(max - served)).max(1);
             if topic.pass.is_none() && topic.next.is_empty() {
                 self.topics.remove(&key);
             } else {

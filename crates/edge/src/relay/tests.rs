@@ -10,7 +10,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::Follow as _;
 use parking_lot::Mutex;
 
-use super::rounds::ROUND;
+use super::rounds::SESSIONS_PER_ROUND;
 use super::{Block, Lease, LiveReader};
 use crate::config::EdgeConfig;
 use crate::testing::Fixture;
@@ -96,9 +96,15 @@ async fn a_large_audience_does_not_block_the_other_topics_of_its_worker() {
         .await;
     let waited = one[0].at.lock().1 - before;
     // Each worker runs once or twice before the message has reached the relay.
-    let most = 4 * ROUND * relays.workers.len();
-    assert!(before <= most, "{before} were notified in one batch");
-    assert!(waited <= most, "{waited} others were notified first");
+    let max_notified = 4 * SESSIONS_PER_ROUND * relays.workers.len();
+    assert!(
+        before <= max_notified,
+        "{before} were notified in one batch"
+    );
+    assert!(
+        waited <= max_notified,
+        "{waited} others were notified first"
+    );
     drop((many, one, large, quiet));
     fixture.close().await;
 }
@@ -133,10 +139,10 @@ async fn subscribers_of_a_failed_worker_check_again() {
     relay.join(600, Arc::downgrade(&reader));
     many.extend(crowd(&relay, &all, 300));
     fixture.cluster.publish("crowd", "news");
-    let told = |one: &Arc<Listener>| one.at.lock().1 > 0;
+    let is_notified = |one: &Arc<Listener>| one.at.lock().1 > 0;
     fixture
         .until("all have received it or are checking", || {
-            many.iter().all(told)
+            many.iter().all(is_notified)
         })
         .await;
     drop((many, reader, relay));
@@ -189,7 +195,7 @@ async fn a_silent_leader_of_an_older_term_is_abandoned() {
     let relay = fixture.lease("news");
     fixture.until_attached(1).await;
     // The old leader is unaware of the election, but this node's publishers learn of it.
-    let newer = fixture.cluster.usurp(NODES[1]);
+    let newer = fixture.cluster.replace_leader_silently(NODES[1]);
     let directory = &fixture.sessions().state.directory;
     let shard = directory.shard_of(relay.topic()).unwrap();
     assert!(directory.learn(shard, newer));

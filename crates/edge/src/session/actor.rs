@@ -81,7 +81,7 @@ impl Handler for State {
     type Msg = Msg;
 
     fn handle(&mut self, myself: &SessionRef, msg: Msg) -> Option<Wait<Self>> {
-        self.common.state.deps.tracker.trial();
+        self.common.state.deps.tracker.fail_point();
         if self.over {
             if matches!(msg, Msg::Tick) {
                 self.abort_if_stalled();
@@ -298,7 +298,7 @@ impl State {
             Due::Nothing => {}
         }
         let access = &self.common.state.access;
-        if let Err(over) = access.check_still(self.control.rights()) {
+        if let Err(over) = access.check_still_valid(self.control.rights()) {
             self.end(over);
         }
     }

@@ -22,7 +22,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::backpressure::QueuedBytes;
 use super::event::Event;
 pub(crate) use super::locked::SessionStatus;
-use super::locked::{AHEAD_TIMEOUT, DrainResult, SPARE_PLACES, State, Sub};
+use super::locked::{AHEAD_TIMEOUT, DrainResult, SPARE_CURSOR_TOPICS, State, Sub};
 use super::pager::{PageWanted, Pager};
 use super::sink::{Counts, Source};
 use super::wire::{Flush, Wire};
@@ -126,7 +126,7 @@ impl<W: Wire> Delivery<W> {
             subs: Vec::new(),
             wire,
             cursor,
-            places: config.sessions.topics + SPARE_PLACES,
+            places: config.sessions.topics + SPARE_CURSOR_TOPICS,
             cursors: false,
             waker: None,
             woken: false,
@@ -306,7 +306,7 @@ impl<W: Wire> LiveReader for Delivery<W> {
             wake |= core.offer(block, &mut sink);
         }
         if moved {
-            core.doubt();
+            core.leave_live_phase();
         }
         self.settle(state, wake);
     }

@@ -96,7 +96,7 @@ pub(crate) struct SessionStatus {
 }
 
 /// How many topics a cursor holds beyond the session's limit, for those that the session has left temporarily.
-pub(super) const SPARE_PLACES: usize = 50;
+pub(super) const SPARE_CURSOR_TOPICS: usize = 50;
 
 pub(super) struct State<W> {
     pub(super) subs: Vec<Sub>,

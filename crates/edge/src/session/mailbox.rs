@@ -180,15 +180,15 @@ mod tests {
     use super::*;
 
     /// Forwards every message to a channel.
-    struct Parrot(mpsc::Sender<String>);
+    struct Forwarder(mpsc::Sender<String>);
 
-    impl Parrot {
+    impl Forwarder {
         fn send(&self, word: &str) {
             self.0.try_send(word.to_owned()).unwrap();
         }
     }
 
-    impl Handler for Parrot {
+    impl Handler for Forwarder {
         type Msg = &'static str;
 
         fn handle(&mut self, me: &Address<Self>, msg: &'static str) -> Option<Wait<Self>> {
@@ -199,8 +199,8 @@ mod tests {
                     None
                 }
                 "later" => {
-                    let then = |parrot: &mut Self, _: &Address<Self>| {
-                        parrot.send("now");
+                    let then = |forwarder: &mut Self, _: &Address<Self>| {
+                        forwarder.send("now");
                     };
                     Some((Box::pin(tokio::task::yield_now()), Box::new(then)))
                 }
@@ -214,40 +214,40 @@ mod tests {
         }
     }
 
-    fn parrot() -> (Address<Parrot>, mpsc::Receiver<String>) {
-        let (said, heard) = mpsc::channel(16);
-        let begin = |me: &Address<Parrot>| {
+    fn forwarder() -> (Address<Forwarder>, mpsc::Receiver<String>) {
+        let (sender, received) = mpsc::channel(16);
+        let begin = |me: &Address<Forwarder>| {
             assert!(me.send("first"));
-            Parrot(said)
+            Forwarder(sender)
         };
         let stop = CancellationToken::new();
-        (Address::begin(Tasks::default(), stop, begin), heard)
+        (Address::begin(Tasks::default(), stop, begin), received)
     }
 
     #[tokio::test]
     async fn messages_are_handled_in_order_across_a_wait() {
-        let (parrot, mut heard) = parrot();
+        let (forwarder, mut received) = forwarder();
         for word in ["again", "later", "last"] {
-            assert!(parrot.send(word));
+            assert!(forwarder.send(word));
         }
         for word in ["first", "again", "later", "now", "last", "said again"] {
-            assert_eq!(heard.recv().await.unwrap(), word);
+            assert_eq!(received.recv().await.unwrap(), word);
         }
-        assert!(parrot.send("after a pause"));
-        assert_eq!(heard.recv().await.unwrap(), "after a pause");
+        assert!(forwarder.send("after a pause"));
+        assert_eq!(received.recv().await.unwrap(), "after a pause");
     }
 
     #[tokio::test]
     async fn a_stopped_or_failed_actor_receives_nothing() {
-        let (ended, mut heard) = parrot();
-        assert_eq!(heard.recv().await.unwrap(), "first");
+        let (ended, mut received) = forwarder();
+        assert_eq!(received.recv().await.unwrap(), "first");
         ended.end();
         assert!(!ended.send("more"));
-        assert_eq!(heard.recv().await, None);
-        let (failed, mut heard) = parrot();
+        assert_eq!(received.recv().await, None);
+        let (failed, mut received) = forwarder();
         assert!(failed.send("panic"));
         for word in ["first", "panic", "failed"] {
-            assert_eq!(heard.recv().await.unwrap(), word);
+            assert_eq!(received.recv().await.unwrap(), word);
         }
         assert!(!failed.send("more"));
         assert!(!failed.downgrade().send("more"));

@@ -40,9 +40,9 @@ pub(crate) enum Msg {
 
 /// Forwards lost topics from a delivery to the actor, which is created later than the delivery.
 #[derive(Clone, Default)]
-pub(crate) struct Lost(Arc<OnceLock<Box<Tell>>>);
+pub(crate) struct Lost(Arc<OnceLock<Box<Callback>>>);
 
-type Tell = dyn Fn(Msg) + Send + Sync;
+type Callback = dyn Fn(Msg) + Send + Sync;
 
 impl Lost {
     /// Returns the callback for the delivery.

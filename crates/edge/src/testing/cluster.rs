@@ -201,7 +201,7 @@ impl FakeCluster {
     }
 
     /// Changes the leader without the old one noticing.
-    pub fn usurp(&self, leader: NodeId) -> Redirect {
+    pub fn replace_leader_silently(&self, leader: NodeId) -> Redirect {
         self.with(|inner| {
             inner.lead = Redirect {
                 leader: Some(leader),

@@ -10,7 +10,7 @@ use crate::testing::{Fixture, LeaderBehavior, NODES};
 #[derive(Default)]
 struct Keeper(Mutex<Vec<TopicPattern>>);
 
-impl RuleKeeper for Keeper {
+impl RuleProposer for Keeper {
     fn put(&self, pattern: TopicPattern, _: PatternRules) -> Reply<()> {
         self.0.lock().push(pattern);
         std::future::ready(Ok(())).boxed()
@@ -134,12 +134,12 @@ async fn rules_are_checked_and_then_kept() {
     assert_eq!(*keeper.0.lock(), std::slice::from_ref(&pattern));
     admin.delete_rule(Caller::default(), pattern).await.unwrap();
     assert!(keeper.0.lock().is_empty());
-    let stranger = Caller {
+    let anonymous_caller = Caller {
         authorization: Some("Bearer x".to_owned()),
         ..Caller::default()
     };
     assert_eq!(
-        admin.list_rules(stranger).await.unwrap_err().code,
+        admin.list_rules(anonymous_caller).await.unwrap_err().code,
         Code::Unauthenticated
     );
     assert!(

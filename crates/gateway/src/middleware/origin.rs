@@ -230,10 +230,10 @@ mod tests {
 
     #[test]
     fn pages_that_are_refused_do_not_fill_the_log() {
-        let (strangers, second) = (RejectedOriginLog::default(), Duration::from_secs(1));
-        let told = |at: u32| strangers.log(second * at, &HeaderMap::new());
+        let (origin_log, second) = (RejectedOriginLog::default(), Duration::from_secs(1));
+        let is_logged = |at: u32| origin_log.log(second * at, &HeaderMap::new());
         assert_eq!(
-            [0, 1, 59, 60, 61, 200].map(told),
+            [0, 1, 59, 60, 61, 200].map(is_logged),
             [true, false, false, true, false, true]
         );
     }

@@ -9,7 +9,7 @@ use fanfare_host::{Socket, Stream};
 use parking_lot::Mutex;
 
 #[derive(Default)]
-struct Way {
+struct Direction {
     bytes: VecDeque<u8>,
     ended: bool,
     gone: bool,
@@ -18,15 +18,18 @@ struct Way {
 }
 
 struct End {
-    from: Arc<Mutex<Way>>,
-    to: Arc<Mutex<Way>>,
+    from: Arc<Mutex<Direction>>,
+    to: Arc<Mutex<Direction>>,
     capacity: usize,
 }
 
 /// Returns two connected streams that each buffer `capacity` bytes.
 pub(crate) fn pipe(capacity: usize) -> (Stream, Stream) {
-    let (one, two) = (Arc::<Mutex<Way>>::default(), Arc::<Mutex<Way>>::default());
-    let end = |from: &Arc<Mutex<Way>>, to: &Arc<Mutex<Way>>| {
+    let (one, two) = (
+        Arc::<Mutex<Direction>>::default(),
+        Arc::<Mutex<Direction>>::default(),
+    );
+    let end = |from: &Arc<Mutex<Direction>>, to: &Arc<Mutex<Direction>>| {
         Stream::new(Arc::new(End {
             from: from.clone(),
             to: to.clone(),
@@ -36,7 +39,7 @@ pub(crate) fn pipe(capacity: usize) -> (Stream, Stream) {
     (end(&one, &two), end(&two, &one))
 }
 
-impl Way {
+impl Direction {
     fn wake(&mut self) {
         self.reader.take().into_iter().for_each(Waker::wake);
         self.writer.take().into_iter().for_each(Waker::wake);

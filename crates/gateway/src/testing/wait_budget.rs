@@ -10,7 +10,7 @@ use fanfare_host::Clock;
 use parking_lot::Mutex;
 
 /// The total wait of a test, unless it extends that.
-const PROMPT: Duration = Duration::from_secs(1);
+const DEFAULT_BUDGET: Duration = Duration::from_secs(1);
 
 /// The time that a test's clients may still wait.
 pub(crate) struct WaitBudget {
@@ -27,7 +27,7 @@ struct Waits {
 impl WaitBudget {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         let waits = Waits {
-            left: PROMPT,
+            left: DEFAULT_BUDGET,
             counted: Duration::ZERO,
         };
         Arc::new(Self {

@@ -18,7 +18,7 @@ async fn resubscribing_does_not_replay_the_topic() {
     );
     for (url, hello) in [of_hello, of_url] {
         let mut socket = Socket::open(&fixture, &url).await;
-        socket.say(&hello).await;
+        socket.send_json(&hello).await;
         socket.welcome().await;
         socket.request("subscribe", 2, "news").await;
         let answer = ("recovered".to_owned(), Some(seen), head);
@@ -29,7 +29,7 @@ async fn resubscribing_does_not_replay_the_topic() {
         socket.request("unsubscribe", 3, "news").await;
         assert!(matches!(socket.frame().await, ServerFrame::Unsubscribed(_)));
         let again = r#"{"type":"subscribe","id":4,"topic":"news","from":"latest"}"#;
-        socket.say(again).await;
+        socket.send_json(again).await;
         let answer = ("latest".to_owned(), None, head);
         assert_eq!(subscribed(socket.frame().await), answer, "{url}");
         head = fixture.cluster.publish("news", "new");

@@ -6,7 +6,7 @@ use super::*;
 const BURST: u64 = 1_000;
 const BATCH: usize = 200;
 /// A socket buffer that is large enough for a whole burst.
-const MUCH: usize = 16 << 20;
+const LARGE_BUFFER: usize = 16 << 20;
 
 /// Publishes in batches that each fill a session's send window. A session that is woken once for
 /// several batches must continue without another wake-up.
@@ -35,7 +35,7 @@ async fn a_burst_is_delivered_without_delay() {
     let fixture = Fixture::start().await;
     fixture.cluster.retain_all(Slow::CatchUp);
     // One client reads everything at once, and the other a little at a time.
-    for room in [MUCH, 64 << 10] {
+    for room in [LARGE_BUFFER, 64 << 10] {
         let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", room).await;
         for _ in 0..3 {
             let first = burst(&fixture, "news");
@@ -54,7 +54,7 @@ async fn a_resuming_client_gets_all_missed_messages_at_once() {
     let uri = format!("/v1/ws?topic=news&from={seen}");
     let first = burst(&fixture, "news");
     // This is read from history pages, because there is no tail yet.
-    let mut keeper = Socket::listen_with_room(&fixture, &uri, MUCH).await;
+    let mut keeper = Socket::listen_with_room(&fixture, &uri, LARGE_BUFFER).await;
     has_all(&mut keeper, first).await;
     // This is read from the tail, which holds most of the second burst.
     let second = burst(&fixture, "news");
@@ -62,7 +62,7 @@ async fn a_resuming_client_gets_all_missed_messages_at_once() {
     let pages = fixture.cluster.reads().1;
     let inside = Position::new(second.epoch.0, second.offset.0 + BURST / 2);
     let uri = format!("/v1/ws?topic=news&from={}", inside.before());
-    let mut back = Socket::listen_with_room(&fixture, &uri, MUCH).await;
+    let mut back = Socket::listen_with_room(&fixture, &uri, LARGE_BUFFER).await;
     has(&mut back, inside, BURST / 2).await;
     assert_eq!(fixture.cluster.reads().1, pages, "the tail has it");
     keeper.close().await;
@@ -74,7 +74,8 @@ async fn a_resuming_client_gets_all_missed_messages_at_once() {
 async fn topics_behind_a_burst_do_not_wait_for_it() {
     let fixture = Fixture::start().await;
     fixture.cluster.retain_all(Slow::CatchUp);
-    let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news&topic=chat", MUCH).await;
+    let mut socket =
+        Socket::listen_with_room(&fixture, "/v1/ws?topic=news&topic=chat", LARGE_BUFFER).await;
     burst(&fixture, "news");
     burst(&fixture, "chat");
     let (mut news, mut chat) = (0, 0);
@@ -123,7 +124,8 @@ async fn a_busy_topic_does_not_keep_another_from_its_pages() {
 async fn a_client_resumes_mid_burst_after_its_last_frame() {
     let fixture = Fixture::start().await;
     let uri = "/v1/ws?topic=news&topic=chat";
-    let mut socket = Socket::listen_with_room(&fixture, &format!("{uri}&cursors=true"), MUCH).await;
+    let mut socket =
+        Socket::listen_with_room(&fixture, &format!("{uri}&cursors=true"), LARGE_BUFFER).await;
     let payload = "x".repeat(500);
     // One run that needs several frames.
     let last = fixture.cluster.publish_all("news", &[&*payload; 60]);

@@ -92,7 +92,7 @@ impl Events {
     }
 
     /// Opens an EventSource over a stream that the server can reset.
-    pub(super) async fn cuttable(fixture: &Fixture, uri: &str, cut: StreamReset) -> Self {
+    pub(super) async fn open_resettable(fixture: &Fixture, uri: &str, cut: StreamReset) -> Self {
         let request = request("GET", uri, &[]).extension(cut);
         Self::of(fixture, answered(fixture, request).await)
     }
@@ -191,14 +191,14 @@ impl Socket {
         }
     }
 
-    pub(super) async fn say(&mut self, json: &str) {
+    pub(super) async fn send_json(&mut self, json: &str) {
         self.message(Message::text(json)).await;
     }
 
     /// Sends a request that has only an ID and a topic, such as `subscribe`.
     pub(super) async fn request(&mut self, kind: &str, id: u64, topic: &str) {
         let frame = format!(r#"{{"type":"{kind}","id":{id},"topic":"{topic}"}}"#);
-        self.say(&frame).await;
+        self.send_json(&frame).await;
     }
 
     pub(super) async fn message(&mut self, message: Message) {

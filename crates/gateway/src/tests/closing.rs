@@ -2,7 +2,7 @@
 
 use tokio_tungstenite::tungstenite::Message;
 
-use super::ws::greeted;
+use super::ws::open_with_hello;
 use super::*;
 
 const TEXT: u8 = 1;
@@ -18,7 +18,7 @@ fn frame(opcode: u8, payload: &[u8]) -> Vec<u8> {
 
 /// A socket that has written its publishes and then `last`, all at once.
 async fn publish(fixture: &Fixture, last: &[u8]) -> Socket {
-    let mut socket = greeted(fixture).await;
+    let mut socket = open_with_hello(fixture).await;
     let json = |n| format!(r#"{{"type":"publish","id":{n},"topic":"bye","data":"{n}"}}"#);
     let frames = (1..=COUNT).flat_map(|n| frame(TEXT, json(n).as_bytes()));
     socket
@@ -74,7 +74,7 @@ async fn publishes_of_a_client_that_is_gone_are_published() {
 #[tokio::test(start_paused = true)]
 async fn a_close_whose_reason_is_not_utf8_gets_1007() {
     let fixture = Fixture::start().await;
-    let mut socket = greeted(&fixture).await;
+    let mut socket = open_with_hello(&fixture).await;
     socket.raw(&frame(CLOSE, b"\x03\xe8\xff")).await;
     assert_eq!(close_code(&mut socket).await, 1_007);
     drop(socket);

@@ -5,7 +5,7 @@ use fanfare_core::rule::RuleLayer;
 use fanfare_rpc::public::Event;
 
 use super::grpc::{page, request, start, subscribe};
-use super::ws::greeted;
+use super::ws::open_with_hello;
 use super::*;
 
 /// `whole` has both its messages. `cut` has only the last of three.
@@ -98,9 +98,9 @@ async fn streams_start_with_the_gap_also_while_others_follow_the_topic() {
         gap_and_rest(cut)
     );
 
-    let mut by_frame = greeted(&fixture).await;
+    let mut by_frame = open_with_hello(&fixture).await;
     by_frame
-        .say(r#"{"type":"subscribe","id":2,"topic":"cut","from":"first"}"#)
+        .send_json(r#"{"type":"subscribe","id":2,"topic":"cut","from":"first"}"#)
         .await;
     let mut by_url = Socket::open(&fixture, "/v1/ws?topic=cut&from=first").await;
     by_url.frame().await;

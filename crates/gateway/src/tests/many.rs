@@ -55,16 +55,16 @@ async fn a_refusal_names_the_topic_as_it_was_sent() {
 
 #[tokio::test(start_paused = true)]
 async fn the_most_topics_can_be_polled_streamed_and_resumed_on_a_websocket() {
-    const MOST: usize = SessionLimits::MAX_TOPICS;
+    const TOPIC_LIMIT: usize = SessionLimits::MAX_TOPICS;
     let mut config = EdgeConfig::default();
-    config.sessions.topics = MOST;
+    config.sessions.topics = TOPIC_LIMIT;
     let fixture = Fixture::open(config).await;
-    let topics = numbered("topic", MOST);
+    let topics = numbered("topic", TOPIC_LIMIT);
     let polled = get(&fixture, &format!("/v1/poll?{topics}")).await;
     let cursor = polled.poll().cursor;
     let events = Events::listen(&fixture, &format!("/v1/sse?{topics}")).await;
     let streamed: Cursor = events.last_id().parse().unwrap();
-    assert_eq!(streamed.rows().len(), MOST);
+    assert_eq!(streamed.rows().len(), TOPIC_LIMIT);
     drop(events);
     let missed = fixture.cluster.publish("t999", "missed");
 
@@ -72,15 +72,15 @@ async fn the_most_topics_can_be_polled_streamed_and_resumed_on_a_websocket() {
     // The name stands in for the largest token.
     let name = "x".repeat(16 << 10);
     socket
-        .say(&format!(
+        .send_json(&format!(
             r#"{{"type":"hello","cursor":"{cursor}","client":"{name}"}}"#
         ))
         .await;
     let welcome = socket.welcome().await;
-    assert_eq!(welcome.limits.max_topics, MOST as u64);
+    assert_eq!(welcome.limits.max_topics, TOPIC_LIMIT as u64);
     let subscribe = |n| format!(r#"{{"type":"subscribe","id":1,"topic":"t{n}"}}"#);
-    for n in 0..MOST {
-        socket.say(&subscribe(n)).await;
+    for n in 0..TOPIC_LIMIT {
+        socket.send_json(&subscribe(n)).await;
         let subscribed = socket.subscribed().await;
         assert_eq!(
             subscribed.cursor.is_some(),
@@ -88,7 +88,7 @@ async fn the_most_topics_can_be_polled_streamed_and_resumed_on_a_websocket() {
         );
     }
     assert_eq!(socket.one_item().await, format!("{missed} missed"));
-    socket.say(&subscribe(MOST)).await;
+    socket.send_json(&subscribe(TOPIC_LIMIT)).await;
     let (_, problem) = socket.error().await;
     assert_eq!(problem.code.as_str(), "limit_exceeded");
     socket.close().await;

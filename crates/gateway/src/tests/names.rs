@@ -15,7 +15,7 @@ async fn sessions_are_listed_with_their_names_and_joins() {
         r#"{"type":"join","id":2,"topic":"b"}"#,
         r#"{"type":"leave","id":3,"topic":"a"}"#,
     ] {
-        socket.say(frame).await;
+        socket.send_json(frame).await;
         socket.frame().await;
     }
     let _sse = Events::open(&fixture, "/v1/sse?join=c&_client=shop%2F2", &[]).await;

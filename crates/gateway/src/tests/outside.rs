@@ -7,7 +7,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 
-use super::ws::greeted;
+use super::ws::open_with_hello;
 use super::*;
 use crate::config::{GatewayConfig, Origins};
 
@@ -119,14 +119,14 @@ async fn a_handshake_with_another_version_gets_the_supported_version() {
 #[tokio::test(start_paused = true)]
 async fn an_oversized_frame_is_refused_and_the_session_continues() {
     let fixture = Fixture::start().await;
-    let mut socket = greeted(&fixture).await;
+    let mut socket = open_with_hello(&fixture).await;
     socket.request("subscribe", 2, "chat").await;
     assert!(matches!(socket.frame().await, ServerFrame::Subscribed(_)));
     let paste = "é".repeat(2 << 20);
     let publish = |id: u64, text: &str| {
         format!(r#"{{"type":"publish","id":{id},"topic":"chat","data":"{text}"}}"#)
     };
-    socket.say(&publish(3, &paste)).await;
+    socket.send_json(&publish(3, &paste)).await;
     let (id, problem) = socket.error().await;
     assert_eq!((id, problem.code.as_str()), (Some(3), "payload_too_large"));
     assert_eq!(problem.publish_outcome(), Outcome::NotPlaced);

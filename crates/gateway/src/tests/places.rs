@@ -12,7 +12,7 @@ async fn resuming_two_topics(fixture: &Fixture) -> (Socket, Cursor) {
         cursor_of(&["news", "chat"].map(|topic| (topic, fixture.cluster.publish(topic, "1"))));
     let mut socket = Socket::open(fixture, "/v1/ws").await;
     let hello = format!(r#"{{"type":"hello","cursor":"{both}"}}"#);
-    socket.say(&hello).await;
+    socket.send_json(&hello).await;
     (socket, both)
 }
 
@@ -55,13 +55,13 @@ async fn a_temporarily_refused_topic_keeps_its_position() {
 async fn a_single_topic_session_gets_cursors_after_a_refusal() {
     let fixture = Fixture::start().await;
     let mut socket = Socket::open(&fixture, "/v1/ws").await;
-    socket.say(r#"{"type":"hello"}"#).await;
+    socket.send_json(r#"{"type":"hello"}"#).await;
     socket.welcome().await;
     fixture.allow_waiting(5);
     let at = fixture.cluster.publish("chat", "1");
     fixture.cluster.elect(None);
     let subscribe = format!(r#"{{"type":"subscribe","id":2,"topic":"chat","from":"{at}"}}"#);
-    socket.say(&subscribe).await;
+    socket.send_json(&subscribe).await;
     socket.error().await;
     fixture.cluster.elect(Some(NODES[0]));
     socket.request("subscribe", 3, "news").await;

@@ -11,7 +11,7 @@ async fn reader() -> (SignedIn, Socket, String) {
     let mut socket = Socket::open(&user.fixture, "/v1/ws").await;
     let reads = token(&user.fixture, Grants::default());
     socket
-        .say(&format!(r#"{{"type":"hello","token":"{reads}"}}"#))
+        .send_json(&format!(r#"{{"type":"hello","token":"{reads}"}}"#))
         .await;
     socket.frame().await;
     let grants = Grants {
@@ -46,11 +46,11 @@ async fn a_publish_does_not_overtake_one_that_the_old_token_did_not_allow() {
     let publish = |in_order| {
         format!(r#"{{"type":"publish","id":1,"topic":"news","data":1,"in_order":{in_order}}}"#)
     };
-    socket.say(&publish(false)).await;
+    socket.send_json(&publish(false)).await;
     assert_eq!(response(&mut socket).await, "forbidden");
-    socket.say(&refresh).await;
+    socket.send_json(&refresh).await;
     for (in_order, expected) in [(true, "forbidden"), (false, "ack"), (true, "ack")] {
-        socket.say(&publish(in_order)).await;
+        socket.send_json(&publish(in_order)).await;
         assert_eq!(response(&mut socket).await, expected);
     }
 }
@@ -61,6 +61,6 @@ async fn a_pending_subscribe_that_the_new_token_does_not_allow_is_forbidden() {
     user.fixture.cluster.mute(NODES[0]);
     user.fixture.allow_waiting(6);
     socket.request("subscribe", 1, "news").await;
-    socket.say(&refresh).await;
+    socket.send_json(&refresh).await;
     assert_eq!(response(&mut socket).await, "forbidden");
 }

@@ -12,7 +12,7 @@ async fn listening(fixture: &Fixture) -> Events {
     events
 }
 
-async fn hears(fixture: &Fixture, events: &mut Events, text: &str) {
+async fn assert_delivers(fixture: &Fixture, events: &mut Events, text: &str) {
     let at = fixture.cluster.publish("news", text);
     assert_eq!(events.one_item().await, format!("{at} {text}"));
 }
@@ -21,11 +21,11 @@ async fn hears(fixture: &Fixture, events: &mut Events, text: &str) {
 async fn a_new_leader_is_followed_from_the_last_position() {
     let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
-    hears(&fixture, &mut events, "old leader").await;
+    assert_delivers(&fixture, &mut events, "old leader").await;
     let at = fixture.cluster.publish("news", "last words");
     fixture.cluster.elect(Some(NODES[1]));
     assert_eq!(events.one_item().await, format!("{at} last words"));
-    hears(&fixture, &mut events, "new leader").await;
+    assert_delivers(&fixture, &mut events, "new leader").await;
     // Messages in flight were either delivered or dropped by the old leader. The relay asks the new
     // leader for the rest.
     let (node, _, after) = fixture.cluster.asked().last().unwrap().clone();
@@ -47,7 +47,7 @@ async fn a_leaderless_period_pauses_delivery_without_a_retry_storm() {
         fixture.cluster.asked().len()
     );
     fixture.cluster.elect(Some(NODES[2]));
-    hears(&fixture, &mut events, "at last").await;
+    assert_delivers(&fixture, &mut events, "at last").await;
     drop(events);
     fixture.close().await;
 }
@@ -72,7 +72,7 @@ async fn an_unanswered_attachment_is_retried_without_affecting_others() {
         .await;
     assert_eq!(asked("news"), 1);
     assert_eq!(fixture.deps.metrics.digest_mismatches.get(), 0);
-    hears(&fixture, &mut events, "undisturbed").await;
+    assert_delivers(&fixture, &mut events, "undisturbed").await;
     drop((events, waiting));
     fixture.close().await;
 }
@@ -83,7 +83,7 @@ async fn a_broken_link_is_replaced() {
     let mut events = listening(&fixture).await;
     for round in 0..5 {
         fixture.cluster.cut();
-        hears(&fixture, &mut events, &format!("after cut {round}")).await;
+        assert_delivers(&fixture, &mut events, &format!("after cut {round}")).await;
     }
     drop(events);
     fixture.close().await;
@@ -93,7 +93,7 @@ async fn a_broken_link_is_replaced() {
 async fn a_silent_link_is_replaced() {
     let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
-    hears(&fixture, &mut events, "before").await;
+    assert_delivers(&fixture, &mut events, "before").await;
     fixture.cluster.hush();
     let at = fixture.cluster.publish("news", "not heard at first");
     fixture
@@ -102,7 +102,7 @@ async fn a_silent_link_is_replaced() {
         })
         .await;
     assert_eq!(events.one_item().await, format!("{at} not heard at first"));
-    hears(&fixture, &mut events, "after").await;
+    assert_delivers(&fixture, &mut events, "after").await;
     drop(events);
     fixture.close().await;
 }
@@ -147,7 +147,7 @@ async fn digests_that_match_leave_everything_alone() {
     let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     for n in 0..10 {
-        hears(&fixture, &mut events, &n.to_string()).await;
+        assert_delivers(&fixture, &mut events, &n.to_string()).await;
         fixture.sleep_secs(1).await;
     }
     assert_eq!(fixture.cluster.asked().len(), 1);
@@ -171,7 +171,7 @@ async fn messages_missed_without_a_leader_are_fetched_once_for_all_sessions() {
     fixture.cluster.elect(Some(NODES[0]));
     for events in &mut all {
         for n in 0..900 {
-            hears_from(events, n).await;
+            assert_receives(events, n).await;
         }
     }
     let (_, after) = fixture.cluster.reads();
@@ -195,9 +195,9 @@ async fn each_session_pages_through_a_hole_too_large_for_the_tail() {
     }
     fixture.cluster.elect(Some(NODES[0]));
     for n in 0..6_000 {
-        hears_from(&mut events, n).await;
+        assert_receives(&mut events, n).await;
     }
-    hears(&fixture, &mut events, "live again").await;
+    assert_delivers(&fixture, &mut events, "live again").await;
     drop(events);
     fixture.close().await;
 }
@@ -216,7 +216,7 @@ async fn a_position_ahead_of_the_topic_is_reported_and_reset() {
         events.one_item().await,
         format!("position_ahead {ahead}..{head}")
     );
-    hears(&fixture, &mut events, "2").await;
+    assert_delivers(&fixture, &mut events, "2").await;
     drop(events);
     fixture.close().await;
 }
@@ -229,14 +229,14 @@ async fn tails_over_the_nodes_budget_keep_their_newest_run() {
     let mut events = listening(&fixture).await;
     let first = fixture.cluster.publish("news", "1");
     for n in 2..=9 {
-        hears_from(&mut events, n - 1).await;
+        assert_receives(&mut events, n - 1).await;
         fixture.cluster.publish("news", &n.to_string());
     }
-    hears_from(&mut events, 9).await;
+    assert_receives(&mut events, 9).await;
     let (_, before) = fixture.cluster.reads();
     let mut late = Events::listen(&fixture, &format!("/v1/sse?topic=news&from={first}")).await;
     for n in 2..=9 {
-        hears_from(&mut late, n).await;
+        assert_receives(&mut late, n).await;
     }
     assert!(
         fixture.cluster.reads().1 > before,
@@ -246,7 +246,7 @@ async fn tails_over_the_nodes_budget_keep_their_newest_run() {
     fixture.close().await;
 }
 
-async fn hears_from(events: &mut Events, n: u64) {
+async fn assert_receives(events: &mut Events, n: u64) {
     let item = events.one_item().await;
     assert!(item.ends_with(&format!(" {n}")), "{item}");
 }
@@ -255,7 +255,7 @@ async fn hears_from(events: &mut Events, n: u64) {
 async fn a_relay_outlives_its_sessions_for_a_while() {
     let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
-    hears(&fixture, &mut events, "1").await;
+    assert_delivers(&fixture, &mut events, "1").await;
     let id = events.last_id().to_owned();
     drop(events);
     let missed = fixture.cluster.publish("news", "2");

@@ -311,7 +311,7 @@ async fn html_that_is_no_longer_allowed_is_escaped_for_all() {
 /// Opens a stream that is never read. Returns the time until the server resets it.
 async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) -> Duration {
     let token = CancellationToken::new();
-    let events = Events::cuttable(fixture, uri, StreamReset::new(token.clone())).await;
+    let events = Events::open_resettable(fixture, uri, StreamReset::new(token.clone())).await;
     fixture.cluster.publish("news", "unread");
     let begin = fixture.now();
     then.await;

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Three messages in each of three topics, and a query that wants one of `a`, none of `b` and two of `c`.
-async fn told() -> (Fixture, String, Vec<String>) {
+async fn three_topics() -> (Fixture, String, Vec<String>) {
     let fixture = Fixture::start().await;
     let heads = ["a", "b", "c"].map(|topic| {
         let texts = [1, 2, 3].map(|n| format!("{topic}{n}"));
@@ -25,7 +25,7 @@ async fn told() -> (Fixture, String, Vec<String>) {
 
 #[tokio::test(start_paused = true)]
 async fn a_poll_reads_each_topic_from_its_own_position() {
-    let (fixture, query, items) = told().await;
+    let (fixture, query, items) = three_topics().await;
     let answer = get(&fixture, &format!("/v1/poll?{query}")).await;
     let mut found = briefs(&answer.poll().items);
     found.sort_by_key(|item| item.split(' ').next_back().map(str::to_owned));
@@ -35,7 +35,7 @@ async fn a_poll_reads_each_topic_from_its_own_position() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_reads_each_topic_from_its_own_position() {
-    let (fixture, query, items) = told().await;
+    let (fixture, query, items) = three_topics().await;
     let mut events = Events::open(&fixture, &format!("/v1/sse?{query}"), &[]).await;
     let mut socket = Socket::open(&fixture, &format!("/v1/ws?{query}")).await;
     let (mut streamed, mut framed) = (Vec::new(), Vec::new());

@@ -5,9 +5,9 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, frame::coding::CloseC
 
 use super::*;
 
-pub(super) async fn greeted(fixture: &Fixture) -> Socket {
+pub(super) async fn open_with_hello(fixture: &Fixture) -> Socket {
     let mut socket = Socket::open(fixture, "/v1/ws").await;
-    socket.say(r#"{"type":"hello","id":1}"#).await;
+    socket.send_json(r#"{"type":"hello","id":1}"#).await;
     let welcome = socket.welcome().await;
     assert_eq!((welcome.id, welcome.heartbeat_ms), (Some(1), 15_000));
     assert_eq!(
@@ -21,7 +21,7 @@ pub(super) async fn greeted(fixture: &Fixture) -> Socket {
 async fn a_session_from_hello_to_close() {
     let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "before");
-    let mut socket = greeted(&fixture).await;
+    let mut socket = open_with_hello(&fixture).await;
     socket.request("subscribe", 2, "news").await;
     let answer = socket.subscribed().await;
     assert_eq!(
@@ -36,7 +36,7 @@ async fn a_session_from_hello_to_close() {
     assert!(cursor.is_some());
 
     let draft = r#"{"type":"publish","id":3,"topic":"news","data":"mine"}"#;
-    socket.say(draft).await;
+    socket.send_json(draft).await;
     let (mut acked, mut item) = (None, None);
     while acked.is_none() || item.is_none() {
         match socket.frame().await {
@@ -46,12 +46,12 @@ async fn a_session_from_hello_to_close() {
     }
     assert_eq!(item, Some(format!("{} mine", at.next())));
 
-    socket.say(r#"{"type":"ping","id":4}"#).await;
+    socket.send_json(r#"{"type":"ping","id":4}"#).await;
     assert_eq!(socket.frame().await, ServerFrame::Pong { id: Some(4) });
     socket.request("unsubscribe", 5, "news").await;
     assert!(matches!(socket.frame().await, ServerFrame::Unsubscribed(end) if end.id == Some(5)));
     fixture.cluster.publish("news", "unheard");
-    socket.say(r#"{"type":"ping","id":6}"#).await;
+    socket.send_json(r#"{"type":"ping","id":6}"#).await;
     assert_eq!(socket.frame().await, ServerFrame::Pong { id: Some(6) });
     socket.close().await;
     fixture.close().await;
@@ -71,7 +71,7 @@ async fn topics_of_the_url_need_no_frame() {
         briefs(&items),
         [format!("{epoch}-2 2"), format!("{epoch}-3 3")]
     );
-    socket.say(r#"{"type":"hello","id":1}"#).await;
+    socket.send_json(r#"{"type":"hello","id":1}"#).await;
     assert_eq!(socket.error().await.0, Some(1));
     socket.close().await;
     fixture.close().await;
@@ -97,7 +97,7 @@ async fn a_cursor_in_the_url_applies_to_later_subscriptions() {
         let uri = format!("/v1/ws?cursor={both}&cursors=true{url}");
         let mut socket = Socket::open(&fixture, &uri).await;
         if !hello.is_empty() {
-            socket.say(&hello).await;
+            socket.send_json(&hello).await;
         }
         socket.welcome().await;
         if !url.is_empty() {
@@ -168,7 +168,7 @@ async fn a_resume_inside_a_run_of_the_tail_needs_no_request() {
 #[tokio::test(start_paused = true)]
 async fn bad_frames_get_errors_and_fatal_ones_end_the_session() {
     let fixture = Fixture::start().await;
-    let mut socket = greeted(&fixture).await;
+    let mut socket = open_with_hello(&fixture).await;
     for (frame, field) in [
         (
             r#"{"type":"publish","id":3,"topic":"news","data":"hi","colour":"red"}"#,
@@ -177,7 +177,7 @@ async fn bad_frames_get_errors_and_fatal_ones_end_the_session() {
         (r#"{"type":"subscribe","id":4,"topic":"a..b"}"#, "topic"),
         (r#"{"type":"unsubscribe","id":5,"topic":"news"}"#, "topic"),
     ] {
-        socket.say(frame).await;
+        socket.send_json(frame).await;
         let (id, problem) = socket.error().await;
         assert!(id.is_some());
         assert_eq!(problem.field.as_deref(), Some(field), "{frame}");
@@ -188,7 +188,7 @@ async fn bad_frames_get_errors_and_fatal_ones_end_the_session() {
     assert_eq!(socket.ending().await, ("protocol_error".to_owned(), 4605));
 
     let mut unkind = Socket::open(&fixture, "/v1/ws").await;
-    unkind.say(r#"{"type":"ping"}"#).await;
+    unkind.send_json(r#"{"type":"ping"}"#).await;
     assert_eq!(unkind.ending().await, ("protocol_error".to_owned(), 4605));
 
     let mut wrong = Socket::open(&fixture, "/v1/ws?topic=news&cursor=nonsense").await;
@@ -326,7 +326,7 @@ async fn a_client_that_sends_without_reading_gets_backpressure() {
             other => panic!("{answered} of {asked}: {other:?}"),
         }
     }
-    socket.say(r#"{"type":"ping","id":1}"#).await;
+    socket.send_json(r#"{"type":"ping","id":1}"#).await;
     assert_eq!(socket.frame().await, ServerFrame::Pong { id: Some(1) });
     socket.close().await;
     fixture.close().await;

@@ -17,7 +17,7 @@ use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::auth::Principal;
 use fanfare_edge::publish::{PublishStream, Published};
 use fanfare_edge::{Edge, Metrics};
-use fanfare_protocol::json::{draft, no_lines, unmarked};
+use fanfare_protocol::json::{draft, explain_bad_ndjson, strip_bom};
 use fanfare_protocol::limit::Limits;
 use fanfare_protocol::ndjson::{put_batch_ack, put_batch_error};
 use fanfare_protocol::query::PublishQuery;
@@ -162,13 +162,13 @@ impl Reader {
     }
 
     async fn line(&mut self, line: &[u8]) -> Result<(), Stop> {
-        let line = unmarked(line).trim_ascii();
+        let line = strip_bom(line).trim_ascii();
         if line.is_empty() {
             return Ok(());
         }
         self.count += 1;
         if self.count == 1
-            && let Some(why) = no_lines(line)
+            && let Some(why) = explain_bad_ndjson(line)
         {
             // The whole body has the wrong format, so it gets one error instead of one per line.
             let refusal = Refusal::for_publish(Code::InvalidArgument, why).field("body");

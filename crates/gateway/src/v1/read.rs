@@ -23,7 +23,7 @@ pub(super) async fn parse(
         && let Some(raw) = call.headers.get_all(LAST_EVENT_ID).iter().next_back()
         && let Some(newer) = last_event_id(raw.as_bytes())?
     {
-        query.go_on(&newer);
+        query.merge_cursor(&newer);
     }
     let principal = call.authenticate(query.token.take()).await?;
     Ok((query, principal))

@@ -58,7 +58,7 @@ async fn revoke(call: Call, body: Body) -> Result<Response, Rejection> {
     };
     let (subject, topics) = parse(&body)?;
     // The credential may have expired or been revoked while the body was arriving.
-    edge.access().check_still(&principal.rights)?;
+    edge.access().check_still_valid(&principal.rights)?;
     let request_id = call.context.id.text.clone();
     let operator = Operator::from_client(&principal.client, principal.rights, request_id);
     let revoked_ms = revoker.revoke(operator, subject.clone(), topics).await?;

@@ -112,7 +112,7 @@ impl Disk for RealDisk {
 impl HeldDir {
     /// Returns false if the path now refers to another directory or to nothing. An error means that
     /// this could not be determined.
-    pub fn is_there(&self) -> io::Result<bool> {
+    pub fn still_exists(&self) -> io::Result<bool> {
         use io::ErrorKind::{NotADirectory, NotFound};
         let now = match fs::metadata(&self.path) {
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(false),
@@ -158,17 +158,17 @@ mod tests {
         let disk = RealDisk;
         disk.create_dir_all(&dir).unwrap();
         let held = disk.hold(&dir).unwrap().unwrap();
-        assert!(held.is_there().unwrap());
+        assert!(held.still_exists().unwrap());
         disk.rename(&dir, &aside).unwrap();
-        assert!(!held.is_there().unwrap());
+        assert!(!held.still_exists().unwrap());
         disk.create_dir_all(&dir).unwrap();
-        assert!(!held.is_there().unwrap(), "another one");
+        assert!(!held.still_exists().unwrap(), "another one");
         disk.remove_dir(&dir).unwrap();
         disk.rename(&aside, &dir).unwrap();
-        assert!(held.is_there().unwrap());
+        assert!(held.still_exists().unwrap());
         disk.remove_dir(&dir).unwrap();
         disk.create_dir_all(&dir).unwrap();
-        assert!(!held.is_there().unwrap());
+        assert!(!held.still_exists().unwrap());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 
-use crate::peer_certificate::Shown;
+use crate::peer_certificate::PeerCertificate;
 
 /// The reason why a certificate or its private key cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,8 +54,8 @@ impl Certificate {
     }
 
     /// Returns the certificate that peers see, or `None` if the chain is empty.
-    pub fn shown(&self) -> Option<Shown> {
-        self.0.cert.first().cloned().map(Shown)
+    pub fn shown(&self) -> Option<PeerCertificate> {
+        self.0.cert.first().cloned().map(PeerCertificate)
     }
 }
 

@@ -74,7 +74,7 @@ impl Credentials {
             read.map_err(|_| bad(format!("`{name}` is not a valid name for a certificate")))
         };
         let (common, own) = (name(common)?, name(own)?);
-        let told = |why: rustls::Error| bad(format!("other nodes would refuse it: {why}"));
+        let to_error = |why: rustls::Error| bad(format!("other nodes would refuse it: {why}"));
         let roots = Arc::clone(&authorities);
         let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
         let verifier = verifier.map_err(|why| bad(why.to_string()))?;
@@ -86,7 +86,7 @@ impl Credentials {
             .ok_or_else(|| bad("there is no certificate"))?;
         for name in [&common, &own] {
             let good = verifier.verify_server_cert(first, rest, name, &[], now);
-            good.map_err(told)?;
+            good.map_err(to_error)?;
         }
         let credentials = Self {
             certificate,
@@ -95,7 +95,7 @@ impl Credentials {
             time,
         };
         let good = credentials.verifier()?.verify_client_cert(first, rest, now);
-        good.map_err(told)?;
+        good.map_err(to_error)?;
         Ok(credentials)
     }
 

@@ -17,7 +17,7 @@ use super::TlsSocket;
 use super::certificate::{BadCertificate, Certificate, bad, provider};
 use crate::count::Gauge;
 use crate::net::{Socket, Stream};
-use crate::peer_certificate::Shown;
+use crate::peer_certificate::PeerCertificate;
 
 /// The first byte of a handshake (RFC 8446, 5.1).
 const HANDSHAKE: u8 = 0x16;
@@ -248,7 +248,7 @@ impl Socket for Accepted {
         self.inner.local_addr()
     }
 
-    fn shown(&self) -> Option<Shown> {
+    fn shown(&self) -> Option<PeerCertificate> {
         self.active_socket().shown()
     }
 }

@@ -46,7 +46,7 @@ async fn echo(secured: Arc<TlsAcceptor>) -> String {
     address
 }
 
-async fn said(stream: &mut Stream, text: &[u8]) -> Vec<u8> {
+async fn echoed(stream: &mut Stream, text: &[u8]) -> Vec<u8> {
     stream.write_all(text).await.unwrap();
     let mut back = vec![0; text.len()];
     stream.read_exact(&mut back).await.unwrap();
@@ -59,7 +59,7 @@ async fn data_of_any_size_round_trips() {
     for scheme in ["https", "h2s"] {
         let stream = connector().connect(&format!("{scheme}://{address}")).await;
         let mut stream = stream.unwrap();
-        assert_eq!(said(&mut stream, b"ping").await, b"ping");
+        assert_eq!(echoed(&mut stream, b"ping").await, b"ping");
         // This exceeds every buffer on the path, so the writer has to wait. No byte may be sent
         // twice.
         let much: Vec<u8> = (0..6_000_000_u32).map(|n| (n / 7) as u8).collect();
@@ -84,10 +84,10 @@ async fn a_port_may_accept_both_and_counts_plaintext_connections() {
     let both = TlsAcceptor::new(&certificate(), Some(count.clone())).unwrap();
     let address = echo(Arc::new(both)).await;
     let mut plain = TcpConnector.connect(&address).await.unwrap();
-    assert_eq!(said(&mut plain, b"ping").await, b"ping");
+    assert_eq!(echoed(&mut plain, b"ping").await, b"ping");
     assert_eq!(count.open.get(), 1);
     let secure = connector().connect(&format!("https://{address}")).await;
-    assert_eq!(said(&mut secure.unwrap(), b"ping").await, b"ping");
+    assert_eq!(echoed(&mut secure.unwrap(), b"ping").await, b"ping");
     assert_eq!(count.open.get(), 1);
 }
 
@@ -96,14 +96,14 @@ async fn a_protocol_mismatch_is_reported() {
     let address = echo(Arc::new(TlsAcceptor::new(&certificate(), None).unwrap())).await;
     let mut plain = TcpConnector.connect(&address).await.unwrap();
     plain.write_all(b"G").await.unwrap();
-    let mut told = String::new();
-    plain.read_to_string(&mut told).await.unwrap();
-    let (head, body) = told.split_once("\r\n\r\n").unwrap();
+    let mut received = String::new();
+    plain.read_to_string(&mut received).await.unwrap();
+    let (head, body) = received.split_once("\r\n\r\n").unwrap();
     assert!(
         head.contains(&format!("Content-Length: {}", body.len())),
-        "{told}"
+        "{received}"
     );
-    assert!(body.contains("write https://"), "{told}");
+    assert!(body.contains("write https://"), "{received}");
 
     // An HTTP/2 client receives SETTINGS, then GOAWAY with the error code and the same message.
     let mut plain = TcpConnector.connect(&address).await.unwrap();
@@ -111,9 +111,9 @@ async fn a_protocol_mismatch_is_reported() {
         .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         .await
         .unwrap();
-    let mut told = [0; 9 + 9 + 8];
-    plain.read_exact(&mut told).await.unwrap();
-    let (settings, goaway) = told.split_at(9);
+    let mut received = [0; 9 + 9 + 8];
+    plain.read_exact(&mut received).await.unwrap();
+    let (settings, goaway) = received.split_at(9);
     assert_eq!(settings, [0, 0, 0, 4, 0, 0, 0, 0, 0]);
     let (length, reason) = (usize::from(goaway[2]), goaway[16]);
     assert_eq!((goaway[3], reason), (7, 0xc));
@@ -122,11 +122,11 @@ async fn a_protocol_mismatch_is_reported() {
     assert!(words.ends_with(b"write https://"));
 
     // This client does not trust the test CA.
-    let stranger = TlsConnector::trusting(
+    let untrusting = TlsConnector::trusting(
         Arc::new(TcpConnector),
         include_str!("../../testdata/other.pem"),
     );
-    let refused = stranger
+    let refused = untrusting
         .unwrap()
         .connect(&format!("https://{address}"))
         .await;
@@ -141,7 +141,7 @@ async fn a_self_signed_certificate_is_trusted_for_its_names() {
     let address = echo(Arc::new(TlsAcceptor::new(&alone, None).unwrap())).await;
     let trusting = TlsConnector::trusting(Arc::new(TcpConnector), pem).unwrap();
     let stream = trusting.connect(&format!("https://{address}")).await;
-    assert_eq!(said(&mut stream.unwrap(), b"ping").await, b"ping");
+    assert_eq!(echoed(&mut stream.unwrap(), b"ping").await, b"ping");
 
     let below = TcpConnector.connect(&address).await.unwrap();
     let config = trusting.config(client::Protocol::Http1).unwrap();
@@ -160,8 +160,8 @@ async fn a_certificate_is_replaced_while_connections_live() {
     let mut old = connector().connect(&address).await.unwrap();
     secured.replace(&other());
     let mut new = connector().connect(&address).await.unwrap();
-    assert_eq!(said(&mut old, b"old").await, b"old");
-    assert_eq!(said(&mut new, b"new").await, b"new");
+    assert_eq!(echoed(&mut old, b"old").await, b"old");
+    assert_eq!(echoed(&mut new, b"new").await, b"new");
     assert!(!certificate().is_same(&other()));
 }
 

@@ -149,6 +149,6 @@ async fn the_stream_limit_equals_the_connection_limit() {
     let mut client = connect_http2(&endpoint).await;
     let settings = next(&mut client, SETTINGS, 0).await;
     // SETTINGS_MAX_CONCURRENT_STREAMS (RFC 9113, 6.5.2).
-    let most = settings.chunks(6).find(|row| row[..2] == [0, 3]).unwrap();
-    assert_eq!(most[2..], 5_000_u32.to_be_bytes());
+    let max_streams = settings.chunks(6).find(|row| row[..2] == [0, 3]).unwrap();
+    assert_eq!(max_streams[2..], 5_000_u32.to_be_bytes());
 }

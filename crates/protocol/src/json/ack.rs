@@ -6,8 +6,8 @@ use fanfare_core::receipt::{Reached, Receipt};
 use fanfare_core::rule::Class;
 
 use super::item::Malformed;
-use super::members::{Members, Wrong};
-use super::write::{put_name, put_named_if, put_number, put_text, put_word_if};
+use super::members::{InvalidMember, Members};
+use super::write::{put_enum_field_if, put_name, put_number, put_text, put_unescaped_field_if};
 use crate::spelling::Named;
 
 /// An ack as a client received it.
@@ -34,8 +34,8 @@ impl Acked {
     /// Appends its members to an object. Ack `none` has neither position nor `duplicate`.
     pub(super) fn put_members(&self, out: &mut Vec<u8>) {
         put_text(out, "topic", self.topic.as_str());
-        put_word_if(out, "position", self.position);
-        put_named_if(out, "class", self.class.as_ref());
+        put_unescaped_field_if(out, "position", self.position);
+        put_enum_field_if(out, "class", self.class.as_ref());
         put_text(out, "reached", self.reached.as_str());
         if self.position.is_some() {
             put_number(out, "duplicate", self.duplicate);
@@ -54,7 +54,7 @@ impl Acked {
         Ok(Self::of_members(&mut members)?)
     }
 
-    pub(crate) fn of_members(members: &mut Members<'_>) -> Result<Self, Wrong> {
+    pub(crate) fn of_members(members: &mut Members<'_>) -> Result<Self, InvalidMember> {
         let mut dedup = members.object("dedup")?.unwrap_or_default();
         Ok(Self {
             topic: members.need_parsed("topic")?,

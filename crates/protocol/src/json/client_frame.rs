@@ -13,9 +13,11 @@ use fanfare_core::presence::{Join, MemberId};
 use fanfare_core::receipt::Refusal;
 
 use super::draft;
-use super::fault::no_object;
-use super::members::{Members, Wrong};
-use super::write::{put_begin, put_number_if, put_text, put_text_if, put_word_if};
+use super::fault::explain_bad_object;
+use super::members::{InvalidMember, Members};
+use super::write::{
+    put_begin, put_number_if, put_string_field_if, put_text, put_unescaped_field_if,
+};
 use crate::field::{read_cursor, reader_topic, refused};
 use crate::limit::{Limits, MAX_ID};
 use crate::presence::member_data;
@@ -155,7 +157,10 @@ impl ClientFrame {
             return Ok(Self::Ping { id: None });
         }
         let Some(mut members) = Members::read(json) else {
-            let why = format!("a frame must be one JSON object: {}", no_object(json));
+            let why = format!(
+                "a frame must be one JSON object: {}",
+                explain_bad_object(json)
+            );
             return Err(Box::new(BadFrame::fatal(Code::ProtocolError, why)));
         };
         let mut id = None;
@@ -185,7 +190,7 @@ impl ClientFrame {
             return Err(refused("id", "an id must be from 1 to 2^53 - 1"));
         }
         let kind = members.need_text("type")?;
-        let need_id = || id.ok_or_else(|| Wrong::missing("id"));
+        let need_id = || id.ok_or_else(|| InvalidMember::missing("id"));
         let frame = match &*kind {
             "hello" => Self::Hello(read_hello(members, *id)?),
             "subscribe" => Self::Subscribe(read_subscribe(members, need_id()?)?),
@@ -230,18 +235,18 @@ impl<C: Display> ClientFrame<C> {
         match self {
             Self::Hello(hello) => {
                 put_begin(out, "hello", hello.id);
-                put_text_if(out, "token", hello.token.as_ref().map(Secret::expose));
+                put_string_field_if(out, "token", hello.token.as_ref().map(Secret::expose));
                 put_cursor_if(out, hello.cursor.as_ref());
                 put_number_if(out, "heartbeat_ms", hello.heartbeat_ms);
                 put_number_if(out, "cursors", hello.cursors.then_some(true));
-                put_text_if(out, "client", hello.client.as_deref());
+                put_string_field_if(out, "client", hello.client.as_deref());
             }
             Self::Subscribe(subscribe) => {
                 put_begin(out, "subscribe", Some(subscribe.id));
                 put_text(out, "topic", subscribe.topic.as_str());
                 put_cursor_if(out, subscribe.cursor.as_ref());
-                put_word_if(out, "from", subscribe.from);
-                put_word_if(out, "min_position", subscribe.min_position);
+                put_unescaped_field_if(out, "from", subscribe.from);
+                put_unescaped_field_if(out, "min_position", subscribe.min_position);
             }
             Self::Unsubscribe { id, topic } => {
                 put_begin(out, "unsubscribe", Some(*id));
@@ -259,7 +264,7 @@ impl<C: Display> ClientFrame<C> {
             Self::Join { id, join } => {
                 put_begin(out, "join", Some(*id));
                 put_text(out, "topic", join.topic.as_str());
-                put_text_if(out, "member", join.member.as_ref().map(MemberId::as_str));
+                put_string_field_if(out, "member", join.member.as_ref().map(MemberId::as_str));
                 put_number_if(out, "guest", join.guest.then_some(true));
                 put_number_if(out, "data", join.data.as_ref());
                 put_number_if(
@@ -283,7 +288,7 @@ impl<C: Display> ClientFrame<C> {
 }
 
 fn put_cursor_if<C: Display>(out: &mut Vec<u8>, cursor: Option<&C>) {
-    put_text_if(out, "cursor", cursor.map(C::to_string).as_deref());
+    put_string_field_if(out, "cursor", cursor.map(C::to_string).as_deref());
 }
 
 fn read_hello(members: &mut Members<'_>, id: Option<u64>) -> Result<Hello, Refusal> {

@@ -9,12 +9,12 @@ use fanfare_core::message::{Ack, Content, ContentType, Draft, EventName, Meta, T
 use fanfare_core::receipt::Refusal;
 
 use super::charset::utf8;
-use super::fault::{fault, no_object, unmarked};
+use super::fault::{explain_bad_object, fault, strip_bom};
 use super::item::{put_tags, read_tags};
-use super::members::{Members, Wrong, read_string};
+use super::members::{InvalidMember, Members, read_string};
 use super::write::{
-    is_json, put_base64, put_minified, put_name, put_number, put_string, put_text, put_word,
-    read_base64,
+    is_json, put_base64, put_minified, put_name, put_number, put_string, put_text,
+    put_unescaped_field, read_base64,
 };
 use crate::field::{publish_topic, read_ack, read_expectation, refused, text_key};
 use crate::header;
@@ -71,12 +71,12 @@ pub fn of_line(line: &[u8], limits: &Limits) -> Result<Draft, Refusal> {
     let mut members = Members::read(line).ok_or_else(|| {
         let why = format!(
             "each line of a batch must be a JSON object: {}",
-            no_object(line)
+            explain_bad_object(line)
         );
         Refusal::for_publish(Code::InvalidArgument, why)
     })?;
     let mut read = || -> Result<Draft, Refusal> {
-        read_out(&mut members)?;
+        skip_delivery_members(&mut members)?;
         let draft = of_members(&mut members, limits)?;
         members.finish()?;
         Ok(draft)
@@ -86,7 +86,7 @@ pub fn of_line(line: &[u8], limits: &Limits) -> Result<Draft, Refusal> {
 
 /// Ignores the members that only a delivered message has, so that an exported message can be
 /// published again unchanged.
-fn read_out(members: &mut Members<'_>) -> Result<(), Refusal> {
+fn skip_delivery_members(members: &mut Members<'_>) -> Result<(), Refusal> {
     match members.peek("type") {
         Some("\"message\"") => {
             for name in ["type", "position", "time", "by", "cursor"] {
@@ -148,7 +148,7 @@ fn payload(
             "data_base64",
             "use either `data` or `data_base64`, not both",
         )),
-        (None, None) => Err(Wrong::missing("data").into()),
+        (None, None) => Err(InvalidMember::missing("data").into()),
         (None, Some(text)) => {
             let bytes = read_base64(&text).ok_or_else(|| {
                 refused(
@@ -211,7 +211,7 @@ pub fn check_json(content: &mut Content) -> Result<(), Refusal> {
     if !content.meta.content_type.is_json() {
         return Ok(());
     }
-    let mark = content.payload.len() - unmarked(&content.payload).len();
+    let mark = content.payload.len() - strip_bom(&content.payload).len();
     content.payload.advance(mark);
     if is_json(&content.payload) {
         return Ok(());
@@ -286,10 +286,10 @@ pub(super) fn put_members(out: &mut Vec<u8>, draft: &Draft) {
         }
     }
     if *ack != Ack::Committed {
-        put_word(out, "ack", ack.spelling());
+        put_unescaped_field(out, "ack", ack.spelling());
     }
     if let Some(expect) = expect {
-        put_word(out, "expect", expect);
+        put_unescaped_field(out, "expect", expect);
     }
 }
 

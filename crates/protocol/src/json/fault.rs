@@ -22,7 +22,7 @@ const FOREIGN: &[&str] = &[
 ];
 
 /// Removes a byte order mark, which has no meaning in UTF-8 and is invisible in editors.
-pub fn unmarked(text: &[u8]) -> &[u8] {
+pub fn strip_bom(text: &[u8]) -> &[u8] {
     text.strip_prefix(MARK).unwrap_or(text)
 }
 
@@ -38,8 +38,8 @@ pub(crate) fn fault(json: &[u8]) -> Option<String> {
 }
 
 /// Returns why the bytes are not an acceptable JSON object.
-pub(crate) fn no_object(json: &[u8]) -> String {
-    let json = unmarked(json);
+pub(crate) fn explain_bad_object(json: &[u8]) -> String {
+    let json = strip_bom(json);
     if let Some(why) = fault(json) {
         return why;
     }
@@ -55,9 +55,9 @@ pub(crate) fn no_object(json: &[u8]) -> String {
 
 /// Recognizes common mistakes in the first line of NDJSON. Returns `None` if the format looks
 /// right.
-pub fn no_lines(first: &[u8]) -> Option<&'static str> {
+pub fn explain_bad_ndjson(first: &[u8]) -> Option<&'static str> {
     match first {
-        _ if is_wide(first) => Some("this is UTF-16: save or send it as UTF-8"),
+        _ if is_utf16_or_utf32(first) => Some("this is UTF-16: save or send it as UTF-8"),
         [b'`', b'`', b'`', ..] => {
             Some("this begins with a Markdown fence: send only the lines inside it")
         }
@@ -68,7 +68,7 @@ pub fn no_lines(first: &[u8]) -> Option<&'static str> {
 }
 
 /// Returns true for UTF-16 and UTF-32. JSON in UTF-8 never has a zero byte.
-fn is_wide(text: &[u8]) -> bool {
+fn is_utf16_or_utf32(text: &[u8]) -> bool {
     matches!(text, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) || text.iter().take(4).any(|b| *b == 0)
 }
 
@@ -77,7 +77,7 @@ fn reason(json: &[u8], error: &serde_json::Error) -> String {
     if text.is_empty() {
         return "it is empty".to_owned();
     }
-    if is_wide(text) {
+    if is_utf16_or_utf32(text) {
         return "it is UTF-16: save or send it as UTF-8".to_owned();
     }
     if text.starts_with(b"```") {
@@ -210,7 +210,7 @@ mod tests {
         assert!(fault(&wide).unwrap().starts_with("it is UTF-16"));
         let marked = [b"\xff\xfe", &*wide].concat();
         assert!(fault(&marked).unwrap().starts_with("it is UTF-16"));
-        assert_eq!(no_lines(&marked), no_lines(&wide));
+        assert_eq!(explain_bad_ndjson(&marked), explain_bad_ndjson(&wide));
         assert_eq!(
             fault(b"{\"name\":\"Jos\xe9\"}").unwrap(),
             "a byte that is not UTF-8, at column 13"
@@ -245,14 +245,14 @@ mod tests {
             ("null", "this is a word"),
             ("{", "it ends too early"),
         ] {
-            assert_eq!(no_object(json.as_bytes()), detail, "{json}");
+            assert_eq!(explain_bad_object(json.as_bytes()), detail, "{json}");
         }
     }
 
     #[test]
     fn the_first_line_reveals_input_that_is_not_ndjson() {
         for first in ["[", "[{\"topic\":\"a\"}]", "```json", "```", "{"] {
-            assert!(no_lines(first.as_bytes()).is_some(), "{first}");
+            assert!(explain_bad_ndjson(first.as_bytes()).is_some(), "{first}");
         }
         for first in [
             "{\"topic\":\"a\",\"data\":1}",
@@ -260,7 +260,7 @@ mod tests {
             "topic,data",
             "",
         ] {
-            assert_eq!(no_lines(first.as_bytes()), None, "{first}");
+            assert_eq!(explain_bad_ndjson(first.as_bytes()), None, "{first}");
         }
     }
 }

@@ -10,10 +10,10 @@ use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 
 use super::charset::utf8;
-use super::members::{Members, Wrong, read_string};
+use super::members::{InvalidMember, Members, read_string};
 use super::write::{
-    is_json, mend_halves, put_base64, put_begin, put_minified, put_name, put_number, put_text,
-    put_text_if, put_time, put_word, read_base64,
+    is_json, put_base64, put_begin, put_minified, put_name, put_number, put_string_field_if,
+    put_text, put_time, put_unescaped_field, read_base64, replace_lone_surrogates,
 };
 use crate::spelling::Spelled;
 
@@ -36,7 +36,7 @@ pub(crate) fn put_message(
     } = &**meta;
     out.extend_from_slice(b"{\"type\":\"message\"");
     put_text(out, "topic", topic.as_str());
-    put_word(out, "position", position);
+    put_unescaped_field(out, "position", position);
     put_name(out, "time");
     out.push(b'"');
     put_time(out, *wall_ms);
@@ -52,7 +52,7 @@ pub(crate) fn put_message(
     }
     put_text(out, "content_type", content_type.as_str());
     put_payload(out, content_type, payload);
-    put_text_if(out, "cursor", cursor);
+    put_string_field_if(out, "cursor", cursor);
     out.push(b'}');
 }
 
@@ -72,7 +72,7 @@ fn put_payload(out: &mut Vec<u8>, content_type: &ContentType, payload: &[u8]) {
         put_name(out, "data");
         let begin = out.len();
         put_minified(out, payload);
-        return mend_halves(&mut out[begin..]);
+        return replace_lone_surrogates(&mut out[begin..]);
     }
     if content_type.is_text()
         && let Some(text) = utf8(content_type, payload)
@@ -109,7 +109,7 @@ impl Received {
     }
 
     /// Reads an item of `kind` from the remaining members.
-    pub(super) fn of_members(kind: &str, members: &mut Members<'_>) -> Result<Self, Wrong> {
+    pub(super) fn of_members(kind: &str, members: &mut Members<'_>) -> Result<Self, InvalidMember> {
         Ok(match kind {
             "message" => Self::Message(read_message(members)?),
             "gap" => Self::Gap(read_gap(members)?),
@@ -170,15 +170,15 @@ impl ReceivedGap {
         put_text(out, "topic", self.topic.as_str());
         put_text(out, "reason", &self.reason.to_string());
         if let Reason::Trimmed(Some(by)) = self.reason {
-            put_word(out, "by", by.spelling());
+            put_unescaped_field(out, "by", by.spelling());
         }
-        put_word(out, "from", self.from);
-        put_word(out, "to", self.to);
+        put_unescaped_field(out, "from", self.from);
+        put_unescaped_field(out, "to", self.to);
         match self.missed {
             Some(missed) => put_number(out, "missed", missed),
             None => put_number(out, "missed", "null"),
         }
-        put_text_if(out, "cursor", cursor);
+        put_string_field_if(out, "cursor", cursor);
         out.push(b'}');
     }
 }
@@ -249,13 +249,13 @@ pub enum Malformed {
     TooLong { limit: usize },
 }
 
-impl From<Wrong> for Malformed {
-    fn from(Wrong { field, why }: Wrong) -> Self {
+impl From<InvalidMember> for Malformed {
+    fn from(InvalidMember { field, why }: InvalidMember) -> Self {
         Self::Member { field, why }
     }
 }
 
-fn read_message(members: &mut Members<'_>) -> Result<ReceivedMessage, Wrong> {
+fn read_message(members: &mut Members<'_>) -> Result<ReceivedMessage, InvalidMember> {
     let topic = members.need_parsed("topic")?;
     let position = members.need_parsed("position")?;
     let time: jiff::Timestamp = members.need_parsed("time")?;
@@ -265,23 +265,23 @@ fn read_message(members: &mut Members<'_>) -> Result<ReceivedMessage, Wrong> {
         .map(|name| EventName::of_message(&name));
     let event = event
         .transpose()
-        .map_err(|why| Wrong::new("event", why.to_string()))?;
+        .map_err(|why| InvalidMember::new("event", why.to_string()))?;
     let tags = read_tags(members)?;
     let content_type: ContentType = members.need_parsed("content_type")?;
     let payload = match (members.raw("data"), members.text("data_base64")?) {
         (_, Some(text)) => read_base64(&text)
             .map(Bytes::from)
-            .ok_or_else(|| Wrong::new("data_base64", "must be base64"))?,
+            .ok_or_else(|| InvalidMember::new("data_base64", "must be base64"))?,
         (Some(json), None) if content_type.is_json() => Bytes::copy_from_slice(json.as_bytes()),
         (Some(json), None) => read_string(json)
             .map(|text| Bytes::from(text.into_owned()))
             .ok_or_else(|| {
-                Wrong::new(
+                InvalidMember::new(
                     "data",
                     "`data` must be a string unless the content type is JSON",
                 )
             })?,
-        (None, None) => return Err(Wrong::missing("data")),
+        (None, None) => return Err(InvalidMember::missing("data")),
     };
     let meta = Meta {
         content_type,
@@ -298,7 +298,7 @@ fn read_message(members: &mut Members<'_>) -> Result<ReceivedMessage, Wrong> {
 }
 
 /// Takes the member `tags`, which is optional.
-pub(super) fn read_tags(members: &mut Members<'_>) -> Result<Tags, Wrong> {
+pub(super) fn read_tags(members: &mut Members<'_>) -> Result<Tags, InvalidMember> {
     let Some(tags) = members.object("tags")? else {
         return Ok(Tags::default());
     };
@@ -306,14 +306,17 @@ pub(super) fn read_tags(members: &mut Members<'_>) -> Result<Tags, Wrong> {
     let mut pairs = Vec::new();
     for (key, raw) in tags.into_rows() {
         let Some(value) = read_string(raw) else {
-            return Err(Wrong::new("tags", "the value of a tag must be a string"));
+            return Err(InvalidMember::new(
+                "tags",
+                "the value of a tag must be a string",
+            ));
         };
         pairs.push((key.into_owned(), value.into_owned()));
     }
-    Tags::new(pairs).map_err(|why| Wrong::new("tags", why.to_string()))
+    Tags::new(pairs).map_err(|why| InvalidMember::new("tags", why.to_string()))
 }
 
-fn read_gap(members: &mut Members<'_>) -> Result<ReceivedGap, Wrong> {
+fn read_gap(members: &mut Members<'_>) -> Result<ReceivedGap, InvalidMember> {
     let reason = members.need_text("reason")?;
     let by = members.text("by")?;
     Ok(ReceivedGap {
@@ -325,7 +328,7 @@ fn read_gap(members: &mut Members<'_>) -> Result<ReceivedGap, Wrong> {
             None | Some("null") => None,
             Some(raw) => Some(
                 raw.parse()
-                    .map_err(|_| Wrong::new("missed", "must be a whole number or null"))?,
+                    .map_err(|_| InvalidMember::new("missed", "must be a whole number or null"))?,
             ),
         },
     })

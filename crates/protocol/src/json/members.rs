@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::fault::unmarked;
+use super::fault::strip_bom;
 use crate::field::{clip, refused};
 use crate::spelling::{Named, Spelled};
 
@@ -18,12 +18,12 @@ const MAX_MEMBERS: usize = 512;
 
 /// An invalid member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wrong {
+pub(crate) struct InvalidMember {
     pub(crate) field: String,
     pub(crate) why: String,
 }
 
-impl Wrong {
+impl InvalidMember {
     pub(crate) fn new(field: impl Into<String>, why: impl Into<String>) -> Self {
         Self {
             field: field.into(),
@@ -36,8 +36,8 @@ impl Wrong {
     }
 }
 
-impl From<Wrong> for Refusal {
-    fn from(Wrong { field, why }: Wrong) -> Self {
+impl From<InvalidMember> for Refusal {
+    fn from(InvalidMember { field, why }: InvalidMember) -> Self {
         refused(&field, why)
     }
 }
@@ -70,7 +70,7 @@ impl<'a> Members<'a> {
 
     fn parse(json: &'a [u8], limit: usize) -> (Self, bool) {
         let mut members = Self::default();
-        let mut source = serde_json::Deserializer::from_slice(unmarked(json));
+        let mut source = serde_json::Deserializer::from_slice(strip_bom(json));
         let read = Object(&mut members, limit).deserialize(&mut source);
         let whole = read.and_then(|()| source.end()).is_ok();
         (members, whole)
@@ -94,62 +94,70 @@ impl<'a> Members<'a> {
         name: &'static str,
         what: &str,
         read: impl FnOnce(&'a str) -> Option<T>,
-    ) -> Result<Option<T>, Wrong> {
+    ) -> Result<Option<T>, InvalidMember> {
         let Some(raw) = self.raw(name) else {
             return Ok(None);
         };
-        let wrong = || Wrong::new(name, format!("must be {what}"));
+        let wrong = || InvalidMember::new(name, format!("must be {what}"));
         read(raw).map(Some).ok_or_else(wrong)
     }
 
     /// Takes a string.
-    pub(crate) fn text(&mut self, name: &'static str) -> Result<Option<Cow<'a, str>>, Wrong> {
+    pub(crate) fn text(
+        &mut self,
+        name: &'static str,
+    ) -> Result<Option<Cow<'a, str>>, InvalidMember> {
         self.take(name, "a string", read_string)
     }
 
     /// Takes a string as an owned value.
-    pub(crate) fn string(&mut self, name: &'static str) -> Result<Option<String>, Wrong> {
+    pub(crate) fn string(&mut self, name: &'static str) -> Result<Option<String>, InvalidMember> {
         Ok(self.text(name)?.map(Cow::into_owned))
     }
 
     /// Takes a required string.
-    pub(crate) fn need_text(&mut self, name: &'static str) -> Result<Cow<'a, str>, Wrong> {
-        self.text(name)?.ok_or_else(|| Wrong::missing(name))
+    pub(crate) fn need_text(&mut self, name: &'static str) -> Result<Cow<'a, str>, InvalidMember> {
+        self.text(name)?.ok_or_else(|| InvalidMember::missing(name))
     }
 
     /// Takes an enumerated value, which may be one from a newer server.
     pub(crate) fn named<T: Spelled>(
         &mut self,
         name: &'static str,
-    ) -> Result<Option<Named<T>>, Wrong> {
+    ) -> Result<Option<Named<T>>, InvalidMember> {
         Ok(self.text(name)?.map(|text| Named::read(&text)))
     }
 
     /// Takes a required enumerated value.
-    pub(crate) fn need_named<T: Spelled>(&mut self, name: &'static str) -> Result<Named<T>, Wrong> {
-        self.named(name)?.ok_or_else(|| Wrong::missing(name))
+    pub(crate) fn need_named<T: Spelled>(
+        &mut self,
+        name: &'static str,
+    ) -> Result<Named<T>, InvalidMember> {
+        self.named(name)?
+            .ok_or_else(|| InvalidMember::missing(name))
     }
 
     /// Takes a string and parses it.
-    pub(crate) fn parsed<T>(&mut self, name: &'static str) -> Result<Option<T>, Wrong>
+    pub(crate) fn parsed<T>(&mut self, name: &'static str) -> Result<Option<T>, InvalidMember>
     where
         T: FromStr<Err: fmt::Display>,
     {
         let text = self.text(name)?;
         let read = text.map(|text| text.parse::<T>()).transpose();
-        read.map_err(|why: T::Err| Wrong::new(name, why.to_string()))
+        read.map_err(|why: T::Err| InvalidMember::new(name, why.to_string()))
     }
 
     /// Takes a required string and parses it.
-    pub(crate) fn need_parsed<T>(&mut self, name: &'static str) -> Result<T, Wrong>
+    pub(crate) fn need_parsed<T>(&mut self, name: &'static str) -> Result<T, InvalidMember>
     where
         T: FromStr<Err: fmt::Display>,
     {
-        self.parsed(name)?.ok_or_else(|| Wrong::missing(name))
+        self.parsed(name)?
+            .ok_or_else(|| InvalidMember::missing(name))
     }
 
     /// Takes a whole number without sign, fraction or exponent.
-    pub(crate) fn number(&mut self, name: &'static str) -> Result<Option<u64>, Wrong> {
+    pub(crate) fn number(&mut self, name: &'static str) -> Result<Option<u64>, InvalidMember> {
         self.take(name, "a whole number", |raw| {
             let digits = raw.bytes().all(|b| b.is_ascii_digit());
             raw.parse().ok().filter(|_| digits)
@@ -157,18 +165,21 @@ impl<'a> Members<'a> {
     }
 
     /// Takes a boolean, which defaults to false.
-    pub(crate) fn flag(&mut self, name: &'static str) -> Result<bool, Wrong> {
+    pub(crate) fn flag(&mut self, name: &'static str) -> Result<bool, InvalidMember> {
         let flag = self.take(name, "true or false", |raw| raw.parse().ok())?;
         Ok(flag.unwrap_or(false))
     }
 
     /// Takes an object.
-    pub(crate) fn object(&mut self, name: &'static str) -> Result<Option<Self>, Wrong> {
+    pub(crate) fn object(&mut self, name: &'static str) -> Result<Option<Self>, InvalidMember> {
         self.take(name, "an object", |raw| Self::read(raw.as_bytes()))
     }
 
     /// Takes an array.
-    pub(crate) fn array(&mut self, name: &'static str) -> Result<Option<Vec<&'a str>>, Wrong> {
+    pub(crate) fn array(
+        &mut self,
+        name: &'static str,
+    ) -> Result<Option<Vec<&'a str>>, InvalidMember> {
         self.take(name, "an array", |raw| {
             let rows: Vec<&'a RawValue> = serde_json::from_str(raw).ok()?;
             Some(rows.into_iter().map(RawValue::get).collect())
@@ -176,20 +187,20 @@ impl<'a> Members<'a> {
     }
 
     /// Refuses repeated members in a nested object, which is the member `field` of its parent.
-    pub(crate) fn no_repeats(&self, field: &'static str) -> Result<(), Wrong> {
+    pub(crate) fn no_repeats(&self, field: &'static str) -> Result<(), InvalidMember> {
         match &self.repeated {
-            Some(name) => Err(Wrong::new(field, format!("`{name}` is repeated"))),
+            Some(name) => Err(InvalidMember::new(field, format!("`{name}` is repeated"))),
             None => Ok(()),
         }
     }
 
     /// Refuses unknown and repeated members. Only servers call this, because clients ignore them.
-    pub(crate) fn finish(&self) -> Result<(), Wrong> {
+    pub(crate) fn finish(&self) -> Result<(), InvalidMember> {
         if let Some(name) = &self.repeated {
-            return Err(Wrong::new(clip(name), "repeated member"));
+            return Err(InvalidMember::new(clip(name), "repeated member"));
         }
         match self.rows.first() {
-            Some((name, _)) => Err(Wrong::new(clip(name), "unknown member")),
+            Some((name, _)) => Err(InvalidMember::new(clip(name), "unknown member")),
             None => Ok(()),
         }
     }
@@ -212,7 +223,7 @@ pub(crate) fn read_string(raw: &str) -> Option<Cow<'_, str>> {
     if let Ok(text) = serde_json::from_str::<BorrowedText<'_>>(raw) {
         return Some(text.0);
     }
-    let Halves(mut bytes) = serde_json::from_str(raw).ok()?;
+    let UncheckedString(mut bytes) = serde_json::from_str(raw).ok()?;
     // A surrogate is encoded in three bytes, like U+FFFD, and no character has such a second byte.
     for at in 2..bytes.len() {
         if let [0xed, 0xa0..=0xbf, _] = bytes[at - 2..=at] {
@@ -223,21 +234,21 @@ pub(crate) fn read_string(raw: &str) -> Option<Cow<'_, str>> {
 }
 
 /// The bytes of a string that may contain unpaired surrogates.
-struct Halves(Vec<u8>);
+struct UncheckedString(Vec<u8>);
 
-impl<'de> Deserialize<'de> for Halves {
+impl<'de> Deserialize<'de> for UncheckedString {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Text;
 
         impl Visitor<'_> for Text {
-            type Value = Halves;
+            type Value = UncheckedString;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a string")
             }
 
-            fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Halves, E> {
-                Ok(Halves(bytes.to_vec()))
+            fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<UncheckedString, E> {
+                Ok(UncheckedString(bytes.to_vec()))
             }
         }
 
@@ -332,7 +343,7 @@ mod tests {
         assert_eq!(members.number("a").unwrap(), Some(1));
         assert_eq!(
             members.finish().unwrap_err(),
-            Wrong::new("a", "repeated member")
+            InvalidMember::new("a", "repeated member")
         );
     }
 

@@ -12,14 +12,14 @@ pub mod problem;
 pub mod server_frame;
 mod write;
 
-pub use fault::{no_lines, unmarked};
+pub use fault::{explain_bad_ndjson, strip_bom};
 pub use item::{Malformed, Reason, Received, ReceivedGap, ReceivedMessage};
 pub use write::is_json;
 
 pub(crate) use charset::utf8;
 pub(crate) use item::{put_item, put_message};
-pub(crate) use members::{Members, Wrong, read_string};
+pub(crate) use members::{InvalidMember, Members, read_string};
 pub(crate) use write::{
-    depth_exceeded, mend_halves, put_list, put_minified, put_name, put_number, put_plain,
-    put_string, put_text, put_time,
+    depth_exceeded, put_list, put_minified, put_name, put_number, put_plain, put_string, put_text,
+    put_time, replace_lone_surrogates,
 };

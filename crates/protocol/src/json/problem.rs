@@ -7,8 +7,11 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 
 use super::item::Malformed;
-use super::members::{Members, Wrong};
-use super::write::{put_named_if, put_number, put_number_if, put_text, put_text_if, put_word_if};
+use super::members::{InvalidMember, Members};
+use super::write::{
+    put_enum_field_if, put_number, put_number_if, put_string_field_if, put_text,
+    put_unescaped_field_if,
+};
 use crate::spelling::Named;
 
 /// The media type of a problem.
@@ -35,8 +38,8 @@ pub fn put_problem(
     put_number(out, "status", status);
     put_text(out, "detail", &refusal.detail);
     problem.put_kind(out);
-    put_text_if(out, "request_id", request_id);
-    problem.put_circumstances(out);
+    put_string_field_if(out, "request_id", request_id);
+    problem.put_context(out);
     out.push(b'}');
 }
 
@@ -64,7 +67,7 @@ impl Problem {
         Ok(Self::of_members(&mut members)?)
     }
 
-    pub(crate) fn of_members(members: &mut Members<'_>) -> Result<Self, Wrong> {
+    pub(crate) fn of_members(members: &mut Members<'_>) -> Result<Self, InvalidMember> {
         Ok(Self {
             code: members.need_named("code")?,
             outcome: members.named("outcome")?,
@@ -81,14 +84,14 @@ impl Problem {
 
     pub(super) fn put_kind(&self, out: &mut Vec<u8>) {
         put_text(out, "code", self.code.as_str());
-        put_named_if(out, "outcome", self.outcome.as_ref());
-        put_named_if(out, "advice", self.advice.as_ref());
+        put_enum_field_if(out, "outcome", self.outcome.as_ref());
+        put_enum_field_if(out, "advice", self.advice.as_ref());
     }
 
-    pub(super) fn put_circumstances(&self, out: &mut Vec<u8>) {
-        put_text_if(out, "field", self.field.as_deref());
-        put_text_if(out, "topic", self.topic.as_ref().map(TopicName::as_str));
-        put_word_if(out, "head", self.head);
+    pub(super) fn put_context(&self, out: &mut Vec<u8>) {
+        put_string_field_if(out, "field", self.field.as_deref());
+        put_string_field_if(out, "topic", self.topic.as_ref().map(TopicName::as_str));
+        put_unescaped_field_if(out, "head", self.head);
         put_number_if(out, "retry_after_ms", self.retry_after_ms);
     }
 

@@ -11,11 +11,11 @@ use fanfare_core::rule::Class;
 
 use super::ack::Acked;
 use super::item::{Malformed, Received};
-use super::members::{Members, Wrong};
+use super::members::{InvalidMember, Members};
 use super::problem::Problem;
 use super::write::{
-    put_begin, put_list, put_name, put_named_if, put_number, put_number_if, put_string, put_text,
-    put_text_if, put_word, put_word_if,
+    put_begin, put_enum_field_if, put_list, put_name, put_number, put_number_if, put_string,
+    put_string_field_if, put_text, put_unescaped_field, put_unescaped_field_if,
 };
 use crate::limit::Limits;
 use crate::spelling::{AnswerKind, Named};
@@ -139,8 +139,8 @@ impl Subscribed {
     pub(crate) fn put_answer(&self, out: &mut Vec<u8>) {
         put_text(out, "class", self.class.as_str());
         put_text(out, "answer", self.answer.as_str());
-        put_word_if(out, "from", self.from);
-        put_word(out, "head", self.head);
+        put_unescaped_field_if(out, "from", self.from);
+        put_unescaped_field(out, "head", self.head);
     }
 
     /// Reads those members, and the cursor if there is one.
@@ -148,7 +148,7 @@ impl Subscribed {
         id: Option<u64>,
         topic: TopicName,
         members: &mut Members<'_>,
-    ) -> Result<Self, Wrong> {
+    ) -> Result<Self, InvalidMember> {
         Ok(Self {
             id,
             topic,
@@ -186,12 +186,12 @@ impl Unsubscribed {
     fn put(&self, out: &mut Vec<u8>, kind: &str) {
         put_begin(out, kind, self.id);
         put_text(out, "topic", self.topic.as_str());
-        put_named_if(out, "code", self.code.as_ref());
-        put_named_if(out, "advice", self.advice.as_ref());
-        put_text_if(out, "detail", self.detail.as_deref());
+        put_enum_field_if(out, "code", self.code.as_ref());
+        put_enum_field_if(out, "advice", self.advice.as_ref());
+        put_string_field_if(out, "detail", self.detail.as_deref());
     }
 
-    fn of_members(id: Option<u64>, members: &mut Members<'_>) -> Result<Self, Wrong> {
+    fn of_members(id: Option<u64>, members: &mut Members<'_>) -> Result<Self, InvalidMember> {
         Ok(Self {
             id,
             topic: members.need_parsed("topic")?,
@@ -256,18 +256,18 @@ impl ServerFrame {
                 put_begin(out, "subscribed", subscribed.id);
                 put_text(out, "topic", subscribed.topic.as_str());
                 subscribed.put_answer(out);
-                put_text_if(out, "cursor", subscribed.cursor.as_deref());
+                put_string_field_if(out, "cursor", subscribed.cursor.as_deref());
             }
             Self::Items { items, cursor } => {
                 put_begin(out, "items", None);
                 put_list(out, "items", items, |out, item| item.put(out));
-                put_text_if(out, "cursor", cursor.as_deref());
+                put_string_field_if(out, "cursor", cursor.as_deref());
             }
             Self::Unsubscribed(end) => end.put(out, "unsubscribed"),
             Self::Joined { id, topic, member } => {
                 put_begin(out, "joined", Some(*id));
                 put_text(out, "topic", topic.as_str());
-                put_text_if(out, "member", member.as_ref().map(MemberId::as_str));
+                put_string_field_if(out, "member", member.as_ref().map(MemberId::as_str));
             }
             Self::Left(end) => end.put(out, "left"),
             Self::Ack { id, ack } => {
@@ -277,7 +277,7 @@ impl ServerFrame {
             Self::Error { id, problem } => {
                 put_begin(out, "error", *id);
                 problem.put_kind(out);
-                problem.put_circumstances(out);
+                problem.put_context(out);
                 put_text(out, "detail", &problem.detail);
             }
             Self::Refreshed(refreshed) => {
@@ -289,9 +289,9 @@ impl ServerFrame {
             Self::Disconnect(disconnect) => {
                 put_begin(out, "disconnect", None);
                 put_text(out, "code", disconnect.code.as_str());
-                put_named_if(out, "advice", disconnect.advice.as_ref());
+                put_enum_field_if(out, "advice", disconnect.advice.as_ref());
                 put_number_if(out, "retry_after_ms", disconnect.retry_after_ms);
-                put_text_if(out, "cursor", disconnect.cursor.as_deref());
+                put_string_field_if(out, "cursor", disconnect.cursor.as_deref());
                 put_text(out, "detail", &disconnect.detail);
             }
             Self::Other(kind) => put_begin(out, kind, None),
@@ -313,10 +313,12 @@ impl ServerFrame {
         Ok(Self::of_members(&kind, &mut members)?)
     }
 
-    fn of_members(kind: &str, members: &mut Members<'_>) -> Result<Self, Wrong> {
+    fn of_members(kind: &str, members: &mut Members<'_>) -> Result<Self, InvalidMember> {
         // An invalid id is an error only in known frames, since a newer frame may use another type.
         let id = members.number("id");
-        let need_id = |id: Result<Option<u64>, Wrong>| id?.ok_or_else(|| Wrong::missing("id"));
+        let need_id = |id: Result<Option<u64>, InvalidMember>| {
+            id?.ok_or_else(|| InvalidMember::missing("id"))
+        };
         Ok(match kind {
             "message" | "gap" => Self::Items {
                 cursor: members.string("cursor")?,
@@ -363,13 +365,13 @@ impl ServerFrame {
 /// Takes the member `items`.
 pub(crate) fn read_items(members: &mut Members<'_>) -> Result<Vec<Received>, Malformed> {
     let items = members.array("items")?;
-    let items = items.ok_or_else(|| Wrong::missing("items"))?;
+    let items = items.ok_or_else(|| InvalidMember::missing("items"))?;
     items.into_iter().map(Received::read).collect()
 }
 
-fn read_welcome(id: Option<u64>, members: &mut Members<'_>) -> Result<Welcome, Wrong> {
+fn read_welcome(id: Option<u64>, members: &mut Members<'_>) -> Result<Welcome, InvalidMember> {
     let mut limits = members.object("limits")?.unwrap_or_default();
-    let mut limit = |name| Ok::<_, Wrong>(limits.number(name)?.unwrap_or(0));
+    let mut limit = |name| Ok::<_, InvalidMember>(limits.number(name)?.unwrap_or(0));
     let limits = WelcomeLimits {
         max_topics: limit("max_topics")?,
         max_frame: limit("max_frame")?,
@@ -382,7 +384,7 @@ fn read_welcome(id: Option<u64>, members: &mut Members<'_>) -> Result<Welcome, W
         id,
         session: members.string("session")?.unwrap_or_default(),
         node: members.string("node")?.unwrap_or_default(),
-        heartbeat_ms: heartbeat_ms.ok_or_else(|| Wrong::missing("heartbeat_ms"))?,
+        heartbeat_ms: heartbeat_ms.ok_or_else(|| InvalidMember::missing("heartbeat_ms"))?,
         expires_in_ms: members.number("expires_in_ms")?,
         limits,
         features: features

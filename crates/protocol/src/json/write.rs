@@ -51,7 +51,7 @@ pub(crate) fn put_string(out: &mut Vec<u8>, text: &str) {
 }
 
 /// Appends `value` as a JSON string whose characters need no escape.
-pub(crate) fn put_quoted(out: &mut Vec<u8>, value: impl Display) {
+pub(crate) fn put_unescaped_string(out: &mut Vec<u8>, value: impl Display) {
     out.push(b'"');
     put_plain(out, value);
     out.push(b'"');
@@ -74,28 +74,32 @@ pub(crate) fn put_text(out: &mut Vec<u8>, name: &str, text: &str) {
 }
 
 /// Appends a member whose value is a string, if there is one.
-pub(crate) fn put_text_if(out: &mut Vec<u8>, name: &str, text: Option<&str>) {
+pub(crate) fn put_string_field_if(out: &mut Vec<u8>, name: &str, text: Option<&str>) {
     if let Some(text) = text {
         put_text(out, name, text);
     }
 }
 
 /// Appends a member whose value is a string that needs no escaping, such as a position.
-pub(crate) fn put_word(out: &mut Vec<u8>, name: &str, value: impl Display) {
+pub(crate) fn put_unescaped_field(out: &mut Vec<u8>, name: &str, value: impl Display) {
     put_name(out, name);
-    put_quoted(out, value);
+    put_unescaped_string(out, value);
 }
 
-/// Like [`put_word`], if there is a value.
-pub(crate) fn put_word_if(out: &mut Vec<u8>, name: &str, value: Option<impl Display>) {
+/// Like [`put_unescaped_field`], if there is a value.
+pub(crate) fn put_unescaped_field_if(out: &mut Vec<u8>, name: &str, value: Option<impl Display>) {
     if let Some(value) = value {
-        put_word(out, name, value);
+        put_unescaped_field(out, name, value);
     }
 }
 
 /// Appends a member with an enumerated value, if there is one.
-pub(super) fn put_named_if<T: Spelled>(out: &mut Vec<u8>, name: &str, word: Option<&Named<T>>) {
-    put_text_if(out, name, word.map(Named::as_str));
+pub(super) fn put_enum_field_if<T: Spelled>(
+    out: &mut Vec<u8>,
+    name: &str,
+    word: Option<&Named<T>>,
+) {
+    put_string_field_if(out, name, word.map(Named::as_str));
 }
 
 /// Appends a member whose value is a number or a boolean.
@@ -214,7 +218,7 @@ pub(crate) fn put_minified(out: &mut Vec<u8>, json: &[u8]) {
 ///
 /// Programs that truncate text write such escapes. Browsers accept them, but most other parsers
 /// would refuse the whole message.
-pub(crate) fn mend_halves(json: &mut [u8]) {
+pub(crate) fn replace_lone_surrogates(json: &mut [u8]) {
     let mut at = 0;
     while let Some(next) = json
         .get(at..)
@@ -279,9 +283,9 @@ mod tests {
 
     #[test]
     fn an_unpaired_surrogate_becomes_a_replacement_character() {
-        let mended = |json: &str| {
+        let repaired = |json: &str| {
             let mut json = json.as_bytes().to_vec();
-            mend_halves(&mut json);
+            replace_lone_surrogates(&mut json);
             String::from_utf8(json).unwrap()
         };
         for (json, whole) in [
@@ -292,11 +296,11 @@ mod tests {
             ),
             (r#""\ud83d\ud83d\ude00""#, r#""\ufffd\ud83d\ude00""#),
         ] {
-            assert_eq!(mended(json), whole);
+            assert_eq!(repaired(json), whole);
             assert!(serde_json::from_str::<Value>(whole).is_ok());
         }
         for whole in [r#""\\ud83d \u00e9 \"""#, r#""\\\\ud83d""#, "[1,null]", ""] {
-            assert_eq!(mended(whole), whole);
+            assert_eq!(repaired(whole), whole);
         }
     }
 
@@ -340,7 +344,7 @@ mod tests {
         #[test]
         fn the_minifier_never_panics_on_arbitrary_input(mut bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             put_minified(&mut Vec::new(), &bytes);
-            mend_halves(&mut bytes);
+            replace_lone_surrogates(&mut bytes);
         }
     }
 }

@@ -19,9 +19,9 @@ const NAMES: &[&str] = &[
     "srsltid",
 ];
 /// The prefixes of private parameters, campaigns, and the settings of a polyfill.
-const BEGINNINGS: &[&str] = &["_", "utm_", "evs_"];
+const PREFIXES: &[&str] = &["_", "utm_", "evs_"];
 /// The suffixes of click ids.
-const ENDS: &[&str] = &["clid", "clkid", "braid"];
+const SUFFIXES: &[&str] = &["clid", "clkid", "braid"];
 /// These are cache busters only if their value is a number. Any other value may be a mistake.
 const NUMBERED: &[&str] = &[
     "cb",
@@ -47,8 +47,8 @@ pub(super) fn is_extra(name: &str, value: &str) -> bool {
         digits > 0 && text.bytes().all(|b| b.is_ascii_digit() || b == b'.')
     };
     NAMES.contains(&&*name)
-        || BEGINNINGS.iter().any(|begin| name.starts_with(begin))
-        || ENDS.iter().any(|end| name.ends_with(end))
+        || PREFIXES.iter().any(|begin| name.starts_with(begin))
+        || SUFFIXES.iter().any(|end| name.ends_with(end))
         || name.contains("cache")
         || (NUMBERED.contains(&&*name) && number(value))
         // A bare timestamp is a cache buster too.

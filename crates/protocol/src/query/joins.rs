@@ -7,7 +7,7 @@ use fanfare_core::presence::{Join, MAX_JOINS, MemberData};
 use fanfare_core::receipt::Refusal;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Given, extra, whole_number};
+use super::{SingleParameters, extra, whole_number};
 use crate::field::{reader_topic, refused};
 use crate::limit::MAX_ID;
 use crate::presence::{member_data, member_id};
@@ -32,7 +32,11 @@ pub struct UrlJoins {
 }
 
 impl UrlJoins {
-    pub(super) fn read(topics: &[String], given: &Given, query: &str) -> Result<Self, Refusal> {
+    pub(super) fn read(
+        topics: &[String],
+        given: &SingleParameters,
+        query: &str,
+    ) -> Result<Self, Refusal> {
         if topics.is_empty() {
             let mut names = ["member", "guest", "data", "data_age_ms", "stay"].into_iter();
             return match names.find(|name| given.get(name).is_some()) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fanfare_core::presence::MemberQuery;
 use fanfare_core::receipt::Refusal;
 
-use super::{BodyFormat, Given, pairs, put_encoded, unknown};
+use super::{BodyFormat, SingleParameters, pairs, put_encoded, unknown};
 use crate::field::{reader_topic, refused};
 use crate::json::put_plain;
 use crate::presence::member_id;
@@ -23,7 +23,7 @@ impl MembersQuery {
     /// Reads the part of a URL after `?`. `accept` is the header.
     pub fn read(query: &str, accept: Option<&str>) -> Result<Self, Refusal> {
         const KNOWN: &[&str] = &["topic", "limit", "after", "member", "format", "follow"];
-        let (mut given, mut members) = (Given::default(), Vec::new());
+        let (mut given, mut members) = (SingleParameters::default(), Vec::new());
         for pair in pairs(query) {
             match pair? {
                 (name, id) if name == "member" => members.push(member_id(&id, "member")?),

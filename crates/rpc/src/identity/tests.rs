@@ -47,11 +47,11 @@ fn a_call_for_this_node_is_accepted() {
 fn a_call_for_another_node_cluster_or_start_is_refused() {
     let exact = |metadata| verified(&metadata, Check::Exact).unwrap_err();
     assert_eq!(exact(call(identity(1, 3), 1, 3)), Reason::OtherNode);
-    let stranger = Identity {
+    let unknown_node = Identity {
         cluster: ClusterId(8),
         ..identity(1, 3)
     };
-    assert_eq!(exact(call(stranger, 2, 3)), Reason::OtherCluster);
+    assert_eq!(exact(call(unknown_node, 2, 3)), Reason::OtherCluster);
     assert_eq!(exact(call(identity(1, 3), 2, 2)), Reason::OtherGeneration);
     assert_eq!(exact(call(identity(1, 3), 2, 4)), Reason::OtherGeneration);
     assert_eq!(exact(MetadataMap::new()), Reason::BadHeader);

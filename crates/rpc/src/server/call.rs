@@ -22,13 +22,13 @@ const MAX_DEADLINE: Duration = Duration::from_secs(30);
 pub(super) type Rpc<T> = Result<Response<T>, Status>;
 
 /// Assigns request IDs to the calls of one service, and rejects malformed calls.
-pub(super) struct Calls {
+pub(super) struct CallContext {
     pub(super) request_ids: Arc<dyn Fn() -> String + Send + Sync>,
     pub(super) gate: Gate,
     pub(super) purpose: Purpose,
 }
 
-impl Calls {
+impl CallContext {
     /// Splits a request into its caller and its message.
     pub(super) fn take<T>(&self, request: Request<T>) -> (Caller, T) {
         let mut credentials = request.metadata().get_all("authorization").iter();
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_repeated_authorization_header_is_never_valid() {
-        let calls = Calls {
+        let calls = CallContext {
             request_ids: Arc::new(String::new),
             gate: Arc::new(|_, _| Ok(())),
             purpose: Purpose::Read,

@@ -19,14 +19,14 @@ use crate::pb::v1::cluster_admin_server::ClusterAdmin as Service;
 use crate::public::{ClusterAdmin, ClusterChange, RepairRequest};
 use crate::roster::{SessionsAsked, Target};
 
-use super::call::{Calls, Rpc, refused};
+use super::call::{CallContext, Rpc, refused};
 
 /// The maximum number of topics per `Sample` call.
 const MAX_SAMPLES: usize = 10_000;
 
 pub(super) struct ClusterAdminService {
     pub(super) service: Arc<dyn ClusterAdmin>,
-    pub(super) calls: Calls,
+    pub(super) calls: CallContext,
 }
 
 impl ClusterAdminService {

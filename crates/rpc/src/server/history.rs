@@ -9,11 +9,11 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::history_server::History as Service;
 use crate::public::{History, HistoryRequest};
 
-use super::call::{Calls, Rpc, refused};
+use super::call::{CallContext, Rpc, refused};
 
 pub(super) struct HistoryService {
     pub(super) service: Arc<dyn History>,
-    pub(super) calls: Calls,
+    pub(super) calls: CallContext,
 }
 
 #[tonic::async_trait]

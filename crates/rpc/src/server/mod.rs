@@ -122,7 +122,7 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
         tasks,
         max_message,
     } = services;
-    let calls = |purpose| call::Calls {
+    let calls = |purpose| call::CallContext {
         request_ids: Arc::clone(&request_ids),
         gate: Arc::clone(&gate),
         purpose,
@@ -181,7 +181,7 @@ pub fn publisher_routes(
     tasks: TaskTracker,
     max_message: usize,
 ) -> Routes {
-    let calls = call::Calls {
+    let calls = call::CallContext {
         request_ids,
         gate,
         purpose: Purpose::Publish,

@@ -10,11 +10,11 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::presence_server::Presence as Service;
 use crate::public::Presence;
 
-use super::call::{Calls, Rpc, refused};
+use super::call::{CallContext, Rpc, refused};
 
 pub(super) struct PresenceService {
     pub(super) service: Arc<dyn Presence>,
-    pub(super) calls: Calls,
+    pub(super) calls: CallContext,
 }
 
 #[tonic::async_trait]

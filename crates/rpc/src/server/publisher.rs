@@ -19,7 +19,7 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::publisher_server::Publisher as Service;
 use crate::public::{Publisher, StreamAnswer, StreamAnswers, StreamDraft};
 
-use super::call::{Calls, Rpc, deadline, refused};
+use super::call::{CallContext, Rpc, deadline, refused};
 use super::window::{Answer, Window};
 
 /// The timeout for a streamed draft that does not specify one.
@@ -32,7 +32,7 @@ const QUEUE: usize = 64;
 
 pub(super) struct PublisherService {
     pub(super) service: Arc<dyn Publisher>,
-    pub(super) calls: Calls,
+    pub(super) calls: CallContext,
     pub(super) tasks: TaskTracker,
 }
 

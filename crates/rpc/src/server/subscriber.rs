@@ -15,11 +15,11 @@ use crate::pb::subscriber::subscriber_server::Subscriber as Service;
 use crate::pb::v1 as pb;
 use crate::public::{Disconnect, Event, SubscribeRequest, Subscriber};
 
-use super::call::{Calls, Rpc, refused};
+use super::call::{CallContext, Rpc, refused};
 
 pub(super) struct SubscriberService {
     pub(super) service: Arc<dyn Subscriber>,
-    pub(super) calls: Calls,
+    pub(super) calls: CallContext,
 }
 
 #[tonic::async_trait]

@@ -14,11 +14,11 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::topic_admin_server::TopicAdmin as Service;
 use crate::public::{ListTopics, TopicAdmin};
 
-use super::call::{Calls, Rpc, refused};
+use super::call::{CallContext, Rpc, refused};
 
 pub(super) struct TopicAdminService {
     pub(super) service: Arc<dyn TopicAdmin>,
-    pub(super) calls: Calls,
+    pub(super) calls: CallContext,
 }
 
 /// Decodes a topic's own rules.

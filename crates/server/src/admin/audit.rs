@@ -4,14 +4,14 @@ use fanfare_core::view::View;
 use fanfare_rpc::public::{ClusterChange, Repair, RepairRequest};
 use fanfare_rpc::roster::Target;
 
-use super::changes::named;
+use super::changes::find_node;
 
 /// Returns the action, target and impact of a change.
 pub(super) fn describe_change(
     view: &View,
     change: &ClusterChange,
 ) -> (&'static str, String, String) {
-    let replicas = |name: &str| match named(view, name, "node") {
+    let replicas = |name: &str| match find_node(view, name, "node") {
         Ok(node) => {
             let held = view.shards.iter().filter(|row| row.on(node.id).is_some());
             format!("replicas of {} shards", held.count())

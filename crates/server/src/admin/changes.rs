@@ -86,7 +86,7 @@ impl Admin {
     }
 
     fn transfer(&self, view: &View, shard: ShardId, to: &str) -> Result<Changed, Refusal> {
-        let to = named(view, to, "node")?;
+        let to = find_node(view, to, "node")?;
         let Some(row) = view.shard(shard) else {
             let why = format!(
                 "there is no shard {shard}: shards are numbered 0 to {}",
@@ -193,7 +193,7 @@ fn check_change(
     let ClusterState { view, alive, .. } = state;
     Ok(match change {
         ClusterChange::Drain { node } => {
-            let node = named(view, node, "node")?;
+            let node = find_node(view, node, "node")?;
             state.can_drain(node).map_err(Obstacle::Unreachable)?;
             let command = Command::Draining {
                 node: node.id,
@@ -202,23 +202,23 @@ fn check_change(
             (node.id, command)
         }
         ClusterChange::Remove { node } => {
-            let node = named(view, node, "node")?;
+            let node = find_node(view, node, "node")?;
             state.can_move(node, None).map_err(Obstacle::Unreachable)?;
-            (node.id, departs(node.id, None))
+            (node.id, depart_command(node.id, None))
         }
         ClusterChange::RemoveNow { node } => {
-            let node = named(view, node, "node")?;
+            let node = find_node(view, node, "node")?;
             state.can_lose(node).map_err(Obstacle::Unreachable)?;
             (node.id, Command::RemoveNode { node: node.id })
         }
         ClusterChange::Stay { node } => {
-            let node = named(view, node, "node")?;
+            let node = find_node(view, node, "node")?;
             (node.id, Command::Stay { node: node.id })
         }
         ClusterChange::Replace { old, new } => {
-            let old = named(view, old, "old")?;
+            let old = find_node(view, old, "old")?;
             // A node that has just joined may not be in this node's view yet.
-            let successor = named(view, new, "new").map_err(Obstacle::Unreachable)?;
+            let successor = find_node(view, new, "new").map_err(Obstacle::Unreachable)?;
             if !alive.contains(&successor.id) {
                 let (first, second) = (&old.name, &successor.name);
                 let mut why =
@@ -234,7 +234,7 @@ fn check_change(
             }
             let can_move = state.can_move(old, Some(successor.id));
             can_move.map_err(Obstacle::Unreachable)?;
-            (old.id, departs(old.id, Some(successor.id)))
+            (old.id, depart_command(old.id, Some(successor.id)))
         }
         ClusterChange::Transfer { .. } => {
             let why = "a transfer does not change which nodes the cluster has";
@@ -243,12 +243,12 @@ fn check_change(
     })
 }
 
-fn departs(node: NodeId, successor: Option<NodeId>) -> Command {
+fn depart_command(node: NodeId, successor: Option<NodeId>) -> Command {
     Command::Depart { node, successor }
 }
 
 /// Finds a node by name or id, unless it has been removed. `field` names the argument in the error.
-pub(super) fn named<'a>(view: &'a View, name: &str, field: &str) -> Result<&'a Node, Refusal> {
+pub(super) fn find_node<'a>(view: &'a View, name: &str, field: &str) -> Result<&'a Node, Refusal> {
     if let Some(node) = view.node_named(name) {
         return Ok(node);
     }

@@ -86,7 +86,7 @@ impl KeyAdmin for Admin {
             let allows = made
                 .as_ref()
                 .map_or_else(|_| "-".to_owned(), |made| allowed(&made.row));
-            operator.did("API key created", &name, &allows, &made);
+            operator.log_action("API key created", &name, &allows, &made);
             made
         }
         .boxed()
@@ -110,7 +110,7 @@ impl KeyAdmin for Admin {
             admin.require_cluster()?;
             let delete = Command::DeleteKey { name: name.clone() };
             let revoked = record(&admin.handle, delete).await.map(drop);
-            operator.did("API key revoked", &name, &"its sessions end", &revoked);
+            operator.log_action("API key revoked", &name, &"its sessions end", &revoked);
             revoked
         }
         .boxed()

@@ -20,7 +20,7 @@ use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::PatternRules;
 use fanfare_core::view::{Command, View};
-use fanfare_edge::topics::RuleKeeper;
+use fanfare_edge::topics::RuleProposer;
 use fanfare_edge::{AdminGate, Roster};
 use fanfare_host::{Clock, Rng, Tasks};
 use fanfare_rpc::members::{Heartbeat, ReplicaStatus};
@@ -45,7 +45,7 @@ use crate::metrics::Metrics;
 /// Proposes rules to the metadata group.
 pub(crate) struct Rules(pub(crate) ClusterHandle);
 
-impl RuleKeeper for Rules {
+impl RuleProposer for Rules {
     fn put(&self, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
         // Use the older command where possible, so that older binaries can read it.
         let put = match rules.forget_after {
@@ -357,7 +357,7 @@ impl ClusterAdmin for Admin {
             let (act, what, touched) =
                 audit::describe_change(&admin.handle.view().borrow(), &change);
             let changed = admin.apply_change(change).await;
-            operator.did(act, &what, &touched, &changed);
+            operator.log_action(act, &what, &touched, &changed);
             changed
         }
         .boxed()
@@ -372,7 +372,7 @@ impl ClusterAdmin for Admin {
             if let Ok(repair) = &repair
                 && let Some((what, touched)) = audit::describe_repair(&request, repair)
             {
-                operator.did("data loss accepted", &what, &touched, &Ok(()));
+                operator.log_action("data loss accepted", &what, &touched, &Ok(()));
             }
             repair
         }
@@ -389,7 +389,7 @@ impl ClusterAdmin for Admin {
             let reported = self.roster.disconnect(&target);
             if reported > 0 {
                 let touched = format!("{reported} sessions");
-                operator.did(
+                operator.log_action(
                     "disconnected",
                     &audit::describe_target(&target),
                     &touched,
@@ -430,7 +430,7 @@ impl ClusterAdmin for Admin {
             if upgraded.as_ref().map_or(true, |upgraded| upgraded.raised) {
                 let level = upgraded.as_ref().map_or(0, |upgraded| upgraded.level);
                 let touched = "older versions can no longer start";
-                operator.did("feature level raised", &level, &touched, &upgraded);
+                operator.log_action("feature level raised", &level, &touched, &upgraded);
             }
             upgraded
         }

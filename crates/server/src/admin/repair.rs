@@ -7,11 +7,11 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::repair::{Findings, Verdict, judge};
+use fanfare_core::repair::{Findings, Verdict, assess};
 use fanfare_core::view::{self, Command, Outcome};
 use fanfare_rpc::public::{Repair, RepairRequest};
 
-use super::changes::{named, record};
+use super::changes::{find_node, record};
 use super::{Admin, propose_error, wait_for_version};
 
 /// Maximum number of attempts, because the view may change while copies are compared.
@@ -39,7 +39,7 @@ impl Admin {
         let lost = request
             .lost
             .iter()
-            .map(|name| Ok(named(&view, name, "lost")?.id));
+            .map(|name| Ok(find_node(&view, name, "lost")?.id));
         let lost: BTreeSet<NodeId> = lost.collect::<Result<_, Refusal>>()?;
         let findings = self.findings(request.shard, &lost).await?;
         let own = self.handle.identity().node;
@@ -73,7 +73,7 @@ impl Admin {
     ) -> Result<Findings, Refusal> {
         let mut found = self.inspect(shard, lost).await?;
         let recheck = async {
-            while found.are_doubtful() {
+            while found.needs_another_survey() {
                 tokio::time::sleep(RECHECK_INTERVAL).await;
                 found = self.inspect(shard, lost).await?;
             }
@@ -98,7 +98,7 @@ impl Admin {
             let why = format!("node {name} responds: it is not lost");
             return Err(Refusal::new(Code::InvalidArgument, why).field("lost"));
         }
-        Ok(judge(&view, shard, &responses, lost))
+        Ok(assess(&view, shard, &responses, lost))
     }
 
     async fn repair_shard(
@@ -108,7 +108,7 @@ impl Admin {
     ) -> Result<Repair, Refusal> {
         // Record the lost nodes first, so that none of them can rejoin the old group.
         let view = self.handle.view().borrow().clone();
-        for &node in lost.iter().filter(|id| view.may_come_back(**id)) {
+        for &node in lost.iter().filter(|id| view.may_have_data(**id)) {
             record(&self.handle, Command::RecordDataLoss { node }).await?;
         }
         for _ in 0..MAX_ATTEMPTS {

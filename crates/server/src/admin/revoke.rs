@@ -66,7 +66,7 @@ impl Revoker for SubjectRevoker {
                 let topics: Vec<_> = topics.iter().map(TopicPattern::as_str).collect();
                 touched.push_str(&format!("; topics: {}", topics.join(" ")));
             }
-            operator.did("tokens revoked", &subject, &touched, &revoked);
+            operator.log_action("tokens revoked", &subject, &touched, &revoked);
             revoked
         }
         .boxed()

@@ -140,9 +140,12 @@ fn a_node_without_authentication_needs_insecure_open() {
 #[test]
 fn a_duplicate_table_is_named() {
     let twice = "[edge]\nlisten = \"0.0.0.0:8080\"\n\n[edge]\ncleartext = true\n";
-    let told = layers(twice).resolve().unwrap_err().to_string();
-    assert!(told.contains("line 4: ") && told.contains("edge"), "{told}");
-    assert!(told.contains("already in the file"), "{told}");
+    let message = layers(twice).resolve().unwrap_err().to_string();
+    assert!(
+        message.contains("line 4: ") && message.contains("edge"),
+        "{message}"
+    );
+    assert!(message.contains("already in the file"), "{message}");
 }
 
 #[test]
@@ -294,8 +297,11 @@ fn two_endpoints_do_not_share_a_port() {
         let problems = layers(&format!("{GOOD}{ports}")).resolve().err();
         problems.map(|all| all.to_string())
     };
-    let told = clash("10.0.0.1:8080", "0.0.0.0:8080").unwrap();
-    assert!(told.contains("already used by `edge.listen`"), "{told}");
+    let message = clash("10.0.0.1:8080", "0.0.0.0:8080").unwrap();
+    assert!(
+        message.contains("already used by `edge.listen`"),
+        "{message}"
+    );
     assert_eq!(clash("10.0.0.1:8080", "10.0.0.2:8080"), None);
     assert_eq!(clash("127.0.0.1:0", "127.0.0.1:0"), None);
 }

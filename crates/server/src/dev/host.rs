@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 
 use super::Phase;
 use crate::config::Config;
-use crate::node::{Deps, Listeners, Look, Mode, Node, Removed};
+use crate::node::{Deps, Listeners, Mode, Node, NodeInspector, Removed};
 
 /// How long a node may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -201,7 +201,7 @@ impl Host {
     }
 
     /// Returns a handle to the node's state, unless the node is down or paused.
-    pub(super) fn look(&self) -> Option<Look> {
+    pub(super) fn look(&self) -> Option<NodeInspector> {
         let running = self.running.as_ref()?;
         running.paused.is_none().then(|| running.node.look())
     }

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use crate::config::{self, Auth, Config, Edge};
 use crate::descriptors::DescriptorBudget;
-use crate::node::{Budgets, Look, Mode};
+use crate::node::{Budgets, Mode, NodeInspector};
 use callers::Callers;
 use host::Host;
 
@@ -141,7 +141,7 @@ struct Slot {
 struct SlotStatus {
     phase: Phase,
     /// `None` while the node is down or paused, or while an action is changing its phase.
-    look: Option<Look>,
+    look: Option<NodeInspector>,
 }
 
 /// The lifecycle phase of a node.

@@ -10,7 +10,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Cluster, Look, Phase};
+use super::{Cluster, NodeInspector, Phase};
 
 /// Maximum number of topics in one request.
 const MAX_TOPICS: usize = 32;
@@ -54,7 +54,7 @@ pub(super) fn collect(cluster: &Cluster, topics: &str) -> DevStatus {
             edge: slot.edge,
             phase: seen.phase,
         });
-        known.extend(seen.look.as_ref().and_then(Look::view));
+        known.extend(seen.look.as_ref().and_then(NodeInspector::view));
     }
     let newest = known.iter().map(|(view, _)| view);
     let Some(view) = newest.max_by_key(|view| view.version).map(Arc::clone) else {

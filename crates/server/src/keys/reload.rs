@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fanfare_edge::config::Tokens;
 use fanfare_edge::token::Keys;
-use fanfare_host::{Clock, Connector, Disk, TlsConnector, beside};
+use fanfare_host::{Clock, Connector, Disk, TlsConnector, run_blocking};
 use tokio::sync::watch;
 
 use super::issuer::{self, Endpoint};
@@ -159,7 +159,7 @@ impl KeyReloader {
         for watched in &mut self.files {
             let (file, disk) = (watched.file.clone(), Arc::clone(&self.disk));
             let setting = file.setting;
-            let found = match beside(&*self.disk, move || file.read(&*disk)).await {
+            let found = match run_blocking(&*self.disk, move || file.read(&*disk)).await {
                 Ok(found) => found.map_err(|why| why.to_string()),
                 // The next read may succeed, and fixing the file must not require a restart.
                 Err(why) => Err(format!("{why}. This is a bug: please report it")),

@@ -17,7 +17,7 @@ pub(crate) struct CapacityGauges {
     fullest: Gauge,
     share: Gauge,
     /// How often another process has used this node's name.
-    pub(crate) namesakes: Gauge,
+    pub(crate) duplicate_names: Gauge,
 }
 
 impl CapacityGauges {
@@ -41,7 +41,7 @@ impl CapacityGauges {
                 "Bytes retained by the shard led here that is closest to its share of the history budget";
             share: Gauge "history_share_bytes", "Maximum bytes that this shard may retain: beyond it, its \
                                                  messages are dropped early";
-            namesakes: Counter "namesakes", "Times that another process used this node's name, and was refused";
+            duplicate_names: Counter "namesakes", "Times that another process used this node's name, and was refused";
         })
     }
 }

@@ -10,7 +10,7 @@ use super::*;
 const PAGE: &str = include_str!("../../../../docs/metrics.md");
 const OPERATIONS: &str = include_str!("../../../../docs/operations.md");
 const ALERTS: &str = include_str!("../../../../deploy/prometheus/alerts.yml");
-const STORIES: &str = include_str!("../../../../deploy/prometheus/alerts_test.yml");
+const ALERT_TESTS: &str = include_str!("../../../../deploy/prometheus/alerts_test.yml");
 const DASHBOARD: &str = include_str!("../../../../deploy/grafana/fanfare.json");
 
 /// Returns the metric names in a scrape without their labels, including those of histograms and of
@@ -55,12 +55,12 @@ fn members<'a>(value: &'a Value, name: &str, out: &mut Vec<&'a str>) {
     }
 }
 
-fn all_shown(named: &BTreeSet<String>, by: &str) {
+fn assert_all_exported(named: &BTreeSet<String>, by: &str) {
     let shown = shown();
-    let strange: Vec<_> = named.difference(&shown).collect();
+    let unknown_names: Vec<_> = named.difference(&shown).collect();
     assert!(
-        strange.is_empty(),
-        "{by} names metrics that do not exist: {strange:?}"
+        unknown_names.is_empty(),
+        "{by} names metrics that do not exist: {unknown_names:?}"
     );
 }
 
@@ -74,7 +74,7 @@ fn the_docs_name_only_existing_metrics() {
         names.len() > 40,
         "too few matches: has the format of the page changed?"
     );
-    all_shown(&names, "docs/metrics.md");
+    assert_all_exported(&names, "docs/metrics.md");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
     let (alerts, mut rules) = (of("alert:"), of("expr:"));
     // Recording rules come first, and only alerts use them.
     for rule in rules.drain(..rules.len() - alerts.len()) {
-        all_shown(&named(rule), "a record");
+        assert_all_exported(&named(rule), "a record");
     }
     assert_eq!(of("do:").len(), alerts.len(), "each alert says what to do");
     assert!(
@@ -97,11 +97,11 @@ fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
     );
     assert_eq!(alerts.len(), rules.len());
     for (alert, rule) in alerts.iter().zip(rules) {
-        all_shown(&named(rule), alert);
+        assert_all_exported(&named(rule), alert);
         let known = !named(rule).is_empty() || records.iter().any(|name| rule.contains(name));
         assert!(known, "{alert}");
         let fires = format!("alertname: {alert}\n        exp_alerts:\n");
-        assert!(STORIES.contains(&fires), "no test for {alert}");
+        assert!(ALERT_TESTS.contains(&fires), "no test for {alert}");
     }
     let sections = of("section:");
     assert_eq!(sections.len(), alerts.len());
@@ -115,12 +115,12 @@ fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
 #[test]
 fn expected_annotations_match_the_alert_templates() {
     for key in ["summary: ", "description: ", "do: ", "section: "] {
-        let said = |page: &'static str| {
+        let texts_in = |page: &'static str| {
             let lines = page.lines().map(str::trim);
             lines.filter_map(move |line| line.strip_prefix(key))
         };
-        for expected in said(STORIES) {
-            let as_said = |alert: &str| {
+        for expected in texts_in(ALERT_TESTS) {
+            let matches_template = |alert: &str| {
                 // A placeholder for a label or a number matches anything.
                 let mut rest = expected;
                 let fixed = alert.split("{{");
@@ -134,7 +134,10 @@ fn expected_annotations_match_the_alert_templates() {
                     None => false,
                 }) && rest.is_empty()
             };
-            assert!(said(ALERTS).any(as_said), "no alert says {key}{expected}");
+            assert!(
+                texts_in(ALERTS).any(matches_template),
+                "no alert says {key}{expected}"
+            );
         }
     }
 }
@@ -142,20 +145,20 @@ fn expected_annotations_match_the_alert_templates() {
 #[test]
 fn every_panel_uses_existing_metrics() {
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
-    let mut asked = Vec::new();
-    members(&dashboard["panels"], "expr", &mut asked);
-    members(&dashboard["templating"], "query", &mut asked);
+    let mut queries = Vec::new();
+    members(&dashboard["panels"], "expr", &mut queries);
+    members(&dashboard["templating"], "query", &mut queries);
     assert!(
-        asked.len() > 30,
+        queries.len() > 30,
         "too few matches: has the format of the dashboard changed?"
     );
     let mut names = BTreeSet::new();
-    for text in asked {
-        let of_one = named(text);
-        assert!(!of_one.is_empty() || text == "prometheus", "{text}");
-        names.extend(of_one);
+    for text in queries {
+        let query_metrics = named(text);
+        assert!(!query_metrics.is_empty() || text == "prometheus", "{text}");
+        names.extend(query_metrics);
     }
-    all_shown(&names, "the dashboard");
+    assert_all_exported(&names, "the dashboard");
 }
 
 /// Grafana derives the range of a rate from the data source's scrape interval, which defaults to 15
@@ -166,8 +169,8 @@ fn every_rate_has_a_range_of_several_scrapes() {
     let panels = dashboard["panels"].as_array().unwrap().iter();
     let targets = panels.filter_map(|panel| panel["targets"].as_array());
     let ranges = targets.flatten().filter(|target| {
-        let asked = target["expr"].as_str().unwrap();
-        asked.contains("$__rate_interval")
+        let queries = target["expr"].as_str().unwrap();
+        queries.contains("$__rate_interval")
     });
     let steps: Vec<&Value> = ranges.map(|target| &target["interval"]).collect();
     assert!(steps.len() > 20, "{}", steps.len());

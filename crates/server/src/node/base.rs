@@ -13,7 +13,7 @@ use crate::metrics::Metrics;
 use fanfare_http::ListenerContext;
 
 /// Clock, health, metrics, task trackers and shutdown signals of a node.
-pub(crate) struct Base {
+pub(crate) struct NodeContext {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) rng: Arc<dyn Rng>,
     pub(crate) health: Health,
@@ -29,7 +29,7 @@ pub(crate) struct Base {
     pub(crate) stop: CancellationToken,
 }
 
-impl Base {
+impl NodeContext {
     pub(crate) fn new(
         clock: Arc<dyn Clock>,
         rng: Arc<dyn Rng>,

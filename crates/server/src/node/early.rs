@@ -15,7 +15,7 @@ use fanfare_host::Listener;
 use fanfare_http::ConnectionLimit;
 use fanfare_rpc::server::refused;
 
-use super::base::Base;
+use super::base::NodeContext;
 use super::deferred_router::DeferredRouter;
 use super::grpc_guard::guarded;
 use super::{Mode, listeners, settings};
@@ -39,7 +39,7 @@ pub(crate) struct Public {
 impl Public {
     /// Opens the public ports, which report that the node is starting.
     pub(crate) fn open(
-        base: &Base,
+        base: &NodeContext,
         config: &Config,
         mode: &Mode,
         edge: Box<dyn Listener>,
@@ -99,7 +99,7 @@ impl Public {
 
 /// Opens the ops port, which serves health checks from now on.
 pub(crate) fn operators(
-    base: &Base,
+    base: &NodeContext,
     config: &Config,
     listener: Box<dyn Listener>,
 ) -> DeferredRouter {

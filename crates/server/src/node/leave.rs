@@ -29,7 +29,7 @@ pub struct Removed;
     "an operator declared this node's data lost, and the cluster continued without it; to use the \
      machine again, start it with an empty data directory and another name"
 )]
-pub(crate) struct DataGivenUp;
+pub(crate) struct DataDeclaredLost;
 
 /// Converts a membership error into the reason why the node stops. `what` describes the step that
 /// failed.
@@ -42,7 +42,7 @@ pub(crate) fn fatal_error(why: StartError, what: &'static str) -> anyhow::Error 
         return Removed.into();
     }
     if matches!(why, Refused(Refusal::DataLoss { .. })) {
-        return DataGivenUp.into();
+        return DataDeclaredLost.into();
     }
     anyhow::Error::new(why).context(what)
 }
@@ -99,7 +99,7 @@ pub(crate) async fn follow(shared: Arc<Shared>, running: Arc<RunningNode>) {
             let view = running.handle.view().borrow().clone();
             let row = view.nodes.get(&running.handle.identity().node);
             match row.is_some_and(|row| row.store == StoreState::DataLoss) {
-                true => shared.fail(DataGivenUp.into()),
+                true => shared.fail(DataDeclaredLost.into()),
                 false => shared.fail(Removed.into()),
             }
         },

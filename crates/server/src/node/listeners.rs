@@ -8,7 +8,7 @@ use axum::middleware::{self, Next};
 use axum::response::Response;
 use fanfare_edge::config::SessionLimits;
 use fanfare_gateway::PollShortcut;
-use fanfare_host::{Listener, Shown};
+use fanfare_host::{Listener, PeerCertificate};
 use fanfare_http::{ClientLimits, Limits, accept};
 use fanfare_rpc::client::ClientSettings;
 use fanfare_rpc::identity::Local;
@@ -17,7 +17,7 @@ use fanfare_rpc::public::Remote;
 use fanfare_rpc::server::{PeerServices, Routes, peer_routes};
 use std::net::SocketAddr;
 
-use super::base::Base;
+use super::base::NodeContext;
 use super::deferred_router::DeferredRouter;
 use super::grpc_guard::guarded;
 use super::shared::Shared;
@@ -75,7 +75,7 @@ async fn verify_peer(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let Some(shown) = request.extensions().get::<Shown>().cloned() else {
+    let Some(shown) = request.extensions().get::<PeerCertificate>().cloned() else {
         return next.run(request).await;
     };
     let call_check = Arc::clone(&check);
@@ -91,7 +91,7 @@ async fn verify_peer(
         }
         matches
     }));
-    if let Some(refused) = check.local.impostor(request.headers(), &proof) {
+    if let Some(refused) = check.local.reject_impostor(request.headers(), &proof) {
         return refused;
     }
     request.extensions_mut().insert(proof);
@@ -141,7 +141,7 @@ fn peer_limits() -> Limits {
 
 /// Spawns an accept loop.
 pub(crate) fn open(
-    base: &Base,
+    base: &NodeContext,
     name: &'static str,
     listener: Box<dyn Listener>,
     service: DeferredRouter,

@@ -38,7 +38,7 @@ use crate::gauges::replica_reports;
 use crate::health::Health;
 use crate::keys;
 use crate::tls;
-use base::Base;
+use base::NodeContext;
 use early::Public;
 pub use leave::Removed;
 pub use memory::Budgets;
@@ -102,7 +102,7 @@ impl Node {
         let (fatal_tx, fatal) = watch::channel(None);
         let (running_tx, running) = watch::channel(None);
         let (clock, rng) = (Arc::clone(&deps.clock), Arc::clone(&deps.rng));
-        let base = Base::new(clock, rng, &mode, fatal_tx);
+        let base = NodeContext::new(clock, rng, &mode, fatal_tx);
         let (keys_disk, keys_connector) = (Arc::clone(&deps.disk), Arc::clone(&deps.connector));
         let (clock, metrics) = (Arc::clone(&deps.clock), Arc::clone(&base.metrics));
         let (tokens, key_reloader) =
@@ -206,8 +206,8 @@ impl Node {
 
     /// Returns a handle for inspecting the node from outside its runtime. The handle keeps the
     /// node's state in memory until it is dropped.
-    pub fn look(&self) -> Look {
-        Look(self.running.clone())
+    pub fn look(&self) -> NodeInspector {
+        NodeInspector(self.running.clone())
     }
 
     /// Returns this node's handle to the cluster metadata, or `None` until it has joined.
@@ -256,9 +256,9 @@ fn fit_descriptors(config: &mut Config) {
 
 /// A read-only handle to one node's state.
 #[derive(Clone)]
-pub struct Look(watch::Receiver<Option<Arc<running::RunningNode>>>);
+pub struct NodeInspector(watch::Receiver<Option<Arc<running::RunningNode>>>);
 
-impl Look {
+impl NodeInspector {
     /// Returns the status of the shard replicas on the node.
     pub fn replicas(&self) -> Vec<fanfare_broker::ShardStatus> {
         let running = self.0.borrow().clone();

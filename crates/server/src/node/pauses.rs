@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::pause::{PauseStats, Paused, Pauses, Tell};
+use fanfare_core::pause::{PauseStats, PauseWarning, Paused, Pauses};
 
 use super::shared::Shared;
 
@@ -17,7 +17,7 @@ const MIN_REPORTED_DELAY: Duration = Duration::from_millis(25);
 pub(super) async fn watch(shared: Arc<Shared>) {
     let (mut pauses, mut standstill) = (Pauses::default(), PauseStats::default());
     loop {
-        let due = shared.clock.now() + Pauses::LOOK;
+        let due = shared.clock.now() + Pauses::TICK_INTERVAL;
         shared.clock.sleep_until(due).await;
         let now = shared.clock.now();
         shared.backlog.look(now);
@@ -42,11 +42,11 @@ pub(super) async fn watch(shared: Arc<Shared>) {
         }
         shared.metrics.pauses.add(took);
         match tell {
-            Some(Tell::Once(took)) => {
+            Some(PauseWarning::Once(took)) => {
                 let seconds = took.as_secs_f64();
                 tracing::warn!("the process did not run for {seconds:.1} s: {CAUSES}");
             }
-            Some(Tell::Repeatedly(all, of)) => {
+            Some(PauseWarning::Repeatedly(all, of)) => {
                 let (all, of) = (all.as_secs_f64(), of.as_secs_f64());
                 tracing::warn!(
                     "the process did not run for {all:.0} of {of:.0} s, in several pauses: {CAUSES}"

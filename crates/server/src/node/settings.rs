@@ -154,11 +154,14 @@ fn access_settings(config: &Config) -> String {
 /// Returns the limit on connections per address. The default is twice the session limit, because
 /// clients also keep idle connections open between requests.
 pub(super) fn connections(config: &Edge) -> Result<Connections> {
-    let most = match config.per_ip.connections {
+    let max_connections = match config.per_ip.connections {
         0 => config.per_ip.sessions.saturating_mul(2),
         own => own,
     };
-    Ok(Connections::new(most, networks(&config.trusted_proxies)?))
+    Ok(Connections::new(
+        max_connections,
+        networks(&config.trusted_proxies)?,
+    ))
 }
 
 fn grants(allowed: &Allowed) -> Result<Grants> {

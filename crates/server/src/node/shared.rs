@@ -27,7 +27,7 @@ use fanfare_rpc::members::ReplicaStatus;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::base::{Base, fail};
+use super::base::{NodeContext, fail};
 use super::running::StartedParts;
 use super::settings::access;
 use super::{Budgets, Listeners, Mode};
@@ -47,7 +47,7 @@ pub(crate) const LEVEL: u32 = fanfare_core::level::KNOWN;
 
 /// The state that the tasks of a node share.
 pub(crate) struct Shared {
-    base: Base,
+    base: NodeContext,
     pub(crate) config: Config,
     /// How tokens are verified, or `None` if no key is configured.
     pub(crate) tokens: Option<Tokens>,
@@ -80,9 +80,9 @@ pub(crate) struct Shared {
 }
 
 impl Deref for Shared {
-    type Target = Base;
+    type Target = NodeContext;
 
-    fn deref(&self) -> &Base {
+    fn deref(&self) -> &NodeContext {
         &self.base
     }
 }
@@ -90,7 +90,7 @@ impl Deref for Shared {
 impl Shared {
     /// Opens the store and builds the parts that depend on it. Nothing is served yet.
     pub(crate) async fn build(
-        base: Base,
+        base: NodeContext,
         config: Config,
         tokens: Option<Tokens>,
         disk: Arc<dyn Disk>,
@@ -209,7 +209,7 @@ async fn open_store(
     mode: &Mode,
     mut options: StoreOptions,
     disk: &Arc<dyn Disk>,
-    base: &Base,
+    base: &NodeContext,
 ) -> Result<Store> {
     options.segment_bytes = config.log.segment;
     options.snapshot_after = config.log.snapshot_after;

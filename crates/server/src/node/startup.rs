@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use axum::Router;
 use fanfare_broker::{Broker, BrokerDeps, BrokerOptions};
-use fanfare_cluster::{ClusterHandle, InitError, Seen};
+use fanfare_cluster::{ClusterHandle, InitError, PeerState};
 use fanfare_consensus::barrier::Barrier;
 use fanfare_core::checksums::Reports;
 use fanfare_core::id::{NodeId, ShardId};
@@ -227,9 +227,9 @@ async fn transfer_leaderships(handle: ClusterHandle, broker: Arc<Broker>) {
 
 /// Periodically reports the state of this node's replicas to the cluster and to the metrics.
 async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle) {
-    let most = u64::try_from(shared.config.edge.max_sessions);
+    let session_limit = u64::try_from(shared.config.edge.max_sessions);
     let limit = &shared.metrics.gauges.sessions_limit;
-    limit.set(most.unwrap_or(u64::MAX));
+    limit.set(session_limit.unwrap_or(u64::MAX));
     let budget = shared.config.history.budget;
     shared.metrics.gauges.history_budget.set(budget);
     let mut rounds = 0_u32;
@@ -240,7 +240,11 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
         if rounds.is_multiple_of(COMPARE_EVERY) {
             let view = shared.views.borrow();
             shared.metrics.capacity.update(&view, &held, budget);
-            shared.metrics.capacity.namesakes.set(handle.namesakes());
+            shared
+                .metrics
+                .capacity
+                .duplicate_names
+                .set(handle.duplicate_names());
         }
         let rows: Vec<ReplicaStatus> = held.into_iter().map(replica_report).collect();
         if rounds.is_multiple_of(COMPARE_EVERY) {
@@ -274,7 +278,7 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
 }
 
 /// Collects what other nodes report about their replicas of the shards that this node has.
-fn reports(others: &BTreeMap<NodeId, Seen>, own: &[ReplicaStatus]) -> Reports {
+fn reports(others: &BTreeMap<NodeId, PeerState>, own: &[ReplicaStatus]) -> Reports {
     let here: BTreeSet<ShardId> = own.iter().map(|row| row.shard).collect();
     let mut reports = Reports::default();
     for seen in others.values().filter(|seen| seen.alive) {

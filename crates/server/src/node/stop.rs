@@ -68,7 +68,7 @@ pub(crate) async fn stop(
     }
     if let (true, Some(handle), Some(broker)) = (has_others, handle.get(), broker.get()) {
         let handed = async {
-            broker.hand_all_over().await;
+            broker.hand_over_all().await;
             handle.hand_over().await;
         };
         let within = HANDOVER_TIMEOUT.min(grace);

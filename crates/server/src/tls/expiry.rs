@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use fanfare_host::{Certificate, Clock, Shown};
+use fanfare_host::{Certificate, Clock, PeerCertificate};
 use humantime_serde::re::humantime::format_rfc3339_seconds;
 
 use super::Names;
@@ -21,7 +21,7 @@ pub(super) fn now(clock: &dyn Clock) -> Duration {
 }
 
 /// Returns a warning if the certificate has expired or soon will.
-pub fn ends_soon(shown: &Shown, now: Duration) -> Option<String> {
+pub fn ends_soon(shown: &PeerCertificate, now: Duration) -> Option<String> {
     let ends = shown.ends()?;
     let date = || format_rfc3339_seconds(UNIX_EPOCH + ends);
     if ends < now {
@@ -98,10 +98,10 @@ impl Expiry {
         let (now, at) = (now(clock), clock.now());
         let port = self.key.split('.').next().unwrap_or(self.key);
         let shown = self.certificate.shown();
-        if let Some(ends) = shown.as_ref().and_then(Shown::ends) {
+        if let Some(ends) = shown.as_ref().and_then(PeerCertificate::ends) {
             metrics.certificates.set(port, ends.saturating_sub(now));
         }
-        if let Some(lifetime) = shown.as_ref().and_then(Shown::lifetime) {
+        if let Some(lifetime) = shown.as_ref().and_then(PeerCertificate::lifetime) {
             metrics.certificate_lifetimes.set(port, lifetime);
         }
         let warning = self.warning(now);

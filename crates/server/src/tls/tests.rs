@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use std::sync::atomic::Ordering;
 
-use fanfare_host::{RealClock, RealDisk, Shown, TcpConnector, TlsConnector};
+use fanfare_host::{PeerCertificate, RealClock, RealDisk, TcpConnector, TlsConnector};
 use fanfare_http::ManualClock;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -63,7 +63,7 @@ fn now_here() -> Arc<dyn Clock> {
 
 /// Returns the bytes that the listener receives from a client, and the certificate that the client
 /// sees.
-async fn handshake(listener: &dyn Listener, scheme: &str) -> (String, Option<Shown>) {
+async fn handshake(listener: &dyn Listener, scheme: &str) -> (String, Option<PeerCertificate>) {
     let address = format!("{scheme}{}", listener.local_addr().unwrap());
     let connector = TlsConnector::trusting(Arc::new(TcpConnector), CA).unwrap();
     let asks = async {

@@ -196,7 +196,7 @@ impl Backend {
         wait::until_every(what, PERSIST, PAUSE, || {
             let turn = self.turn.fetch_add(1, Ordering::Relaxed);
             let attempt = request(self.nodes[turn % self.nodes.len()].clone());
-            async move { wait::soon(what, ATTEMPT, attempt).await? }
+            async move { wait::within(what, ATTEMPT, attempt).await? }
         })
         .await
     }

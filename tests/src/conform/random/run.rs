@@ -340,7 +340,7 @@ impl Run<'_> {
             return Ok(());
         }
         let commands = std::mem::take(&mut self.commands);
-        wait::soon(
+        wait::within(
             "writing to the driver",
             RECOVERY,
             self.driver.tell_all(&commands),

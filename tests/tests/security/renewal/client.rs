@@ -8,12 +8,12 @@ use fanfare_client::{
     Subscriber, Subscription, TokenRequest, Transport,
 };
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::within;
 use serde_json::json;
 use tokio::sync::watch;
 
 use crate::security::keys::done;
-use crate::security::{SOON, closed, now, signed, token};
+use crate::security::{TIMEOUT, closed, now, signed, token};
 
 const TRANSPORTS: [Transport; 6] = [
     Transport::Ws,
@@ -56,13 +56,13 @@ fn client_of(cluster: &Cluster, transport: Transport) -> Result<(Client, watch::
         std::future::ready(Ok::<_, String>(token.unwrap_or_default()))
     };
     let client = Client::with(Machine::real(), endpoints(cluster, transport)?);
-    let client = client.transports([transport]).timeout(SOON);
+    let client = client.transports([transport]).timeout(TIMEOUT);
     Ok((client.token_with(issue), account))
 }
 
 /// The next message as text, or the code of the error.
 async fn next(subscription: &mut Subscription) -> Result<String> {
-    match soon("an item", SOON, subscription.next()).await? {
+    match within("an item", TIMEOUT, subscription.next()).await? {
         Ok(Item::Message(message)) => Ok(message.text()?.to_owned()),
         Ok(gap @ Item::Gap(_)) => bail!("{gap}"),
         Err(error) => Ok(error.code().to_owned()),
@@ -116,7 +116,12 @@ async fn rooms_come_and_go(cluster: &Cluster, transport: Transport) -> Result<()
         .publish_many([(&kept, "private"), (&news, "after")])
         .await?;
     ensure!(next(&mut keeps).await? == "unauthenticated");
-    ensure!(soon("the visit's end", SOON, visit.ended()).await?.code() == "signed_out");
+    ensure!(
+        within("the visit's end", TIMEOUT, visit.ended())
+            .await?
+            .code()
+            == "signed_out"
+    );
     ensure!([next(&mut public).await?, next(&mut public).await?] == ["before", "after"]);
     Ok(())
 }
@@ -199,7 +204,7 @@ fn one_forbidden_topic_among_many_long_ones_fails_alone() -> Result<()> {
                 Subscriber::new(machine.clone(), endpoints(cluster, transport)?, options);
             let (mut messages, mut refused) = (0, Vec::new());
             while messages < 60 || refused.is_empty() {
-                match soon("an event", SOON, subscriber.next()).await?? {
+                match within("an event", TIMEOUT, subscriber.next()).await?? {
                     Event::Message(_) => messages += 1,
                     Event::TopicEnded(end) => refused.push(end.topic.to_string()),
                     Event::Gap(gap) => bail!("{transport}: {gap:?}"),

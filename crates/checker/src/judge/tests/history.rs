@@ -342,15 +342,15 @@ impl History {
 
     pub(super) fn check(mut self) -> Report {
         self.lines.sort_by_key(|(t, _)| *t);
-        let mut judge = Judge::of(self.run);
+        let mut checker = ContractChecker::of(self.run);
         for (t, event) in self.lines {
-            judge.see(&Line {
+            checker.see(&Line {
                 t,
                 wall: 0,
                 by: "c1".to_owned(),
                 event,
             });
         }
-        judge.finish()
+        checker.finish()
     }
 }

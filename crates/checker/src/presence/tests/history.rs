@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::judge::Judge;
+use crate::judge::ContractChecker;
 use crate::observation::{Event, Line, Position, SinceText};
 use crate::roll::{Named, Parting, Roll, Trouble};
 use crate::run::Run;
@@ -265,7 +265,7 @@ impl History {
         let last = self.lines.iter().rfind(is_told).unwrap();
         self.unfollow(last.t / 1_000_000_000);
         self.lines.sort_by_key(|line| line.t);
-        let mut judge = Judge::of(Run::default());
+        let mut judge = ContractChecker::of(Run::default());
         for line in &self.lines {
             let text = serde_json::to_string(line).unwrap();
             judge.see(&serde_json::from_str(&text).unwrap());

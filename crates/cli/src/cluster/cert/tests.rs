@@ -133,9 +133,9 @@ fn a_missing_authority_key_is_reported() {
 }
 
 /// A clock that is this many seconds ahead of real time.
-struct Later(u64);
+struct OffsetClock(u64);
 
-impl Clock for Later {
+impl Clock for OffsetClock {
     fn now(&self) -> Duration {
         Duration::ZERO
     }
@@ -166,7 +166,7 @@ fn a_node_reports_certificate_expiry_and_how_to_renew() {
     };
     let day = 86_400;
     let check_after = |days: u64| {
-        let clock: Arc<dyn Clock> = Arc::new(Later(days * day - 60));
+        let clock: Arc<dyn Clock> = Arc::new(OffsetClock(days * day - 60));
         tls::check(&config, &RealDisk, &clock).map_err(|why| why.to_string())
     };
     assert_eq!(check_after(2).unwrap(), Vec::<String>::new());

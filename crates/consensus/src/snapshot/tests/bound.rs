@@ -15,12 +15,12 @@ async fn an_unresponsive_follower_retains_the_log_for_a_while_and_then_gets_a_sn
     let slow = ReplicaId(leader.0 % 3 + 1);
     let stalled = cluster.power(slow).of_log.hold(Operation::Sync);
     let member = &cluster.members[&leader];
-    let (mut count, mut most) = (0, 0);
+    let (mut count, mut peak) = (0, 0);
     while count < 60_000 {
         propose(&cluster, leader, count..count + 2_000).await;
         count += 2_000;
         let (_, all) = member.store.log().bytes();
-        most = most.max(all);
+        peak = peak.max(all);
         if member.group.due() == Some(Due::Full) {
             member.group.snapshot(Due::Full).await.unwrap();
         }
@@ -29,7 +29,7 @@ async fn an_unresponsive_follower_retains_the_log_for_a_while_and_then_gets_a_sn
             soon("room in the log", || member.store.log().bytes().1 < BUDGET).await;
         }
     }
-    assert!(most < 3 * BUDGET, "{most} bytes");
+    assert!(peak < 3 * BUDGET, "{peak} bytes");
     drop(stalled);
     cluster.members[&slow].holds(&numbers(count)).await;
 }

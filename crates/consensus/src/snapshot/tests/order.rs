@@ -10,7 +10,7 @@ use crate::wal::Record;
 
 /// Sets up an isolated follower whose last entries no other replica has, and a leader with
 /// different entries at those indexes. Returns the cluster, the leader and that follower.
-async fn one_with_a_tail_of_its_own() -> (Cluster, ReplicaId, ReplicaId) {
+async fn follower_with_divergent_tail() -> (Cluster, ReplicaId, ReplicaId) {
     let mut cluster = Cluster::of(3).await;
     let (old, term) = cluster.leader(FIRST).await;
     propose(&cluster, old, 0..10).await;
@@ -43,7 +43,7 @@ async fn one_with_a_tail_of_its_own() -> (Cluster, ReplicaId, ReplicaId) {
 
 #[tokio::test]
 async fn a_snapshot_waits_for_the_log_entries_that_it_covers() {
-    let (mut cluster, leader, away) = one_with_a_tail_of_its_own().await;
+    let (mut cluster, leader, away) = follower_with_divergent_tail().await;
     propose(&cluster, leader, 10..15).await;
     cluster.heal();
     cluster.members[&away].holds(&numbers(15)).await;
@@ -100,7 +100,7 @@ async fn a_replica_starts_on_a_snapshot_that_contradicts_its_log() {
 
 #[tokio::test]
 async fn a_follower_acknowledges_only_what_is_on_its_disk_and_is_not_reported_as_rolled_back() {
-    let mut cluster = Cluster::lasting(3).await;
+    let mut cluster = Cluster::with_stable_leader(3).await;
     let (leader, _) = cluster.leader(FIRST).await;
     propose(&cluster, leader, 0..10).await;
     let away = ReplicaId(leader.0 % 3 + 1);

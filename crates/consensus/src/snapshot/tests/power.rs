@@ -10,7 +10,9 @@ use openraft::EntryPayload;
 
 use super::*;
 use crate::storage::LogStore;
-use crate::testing::{Counter, DIR, Numbers, TestClock, endings, never, options, setting};
+use crate::testing::{
+    Counter, DIR, Numbers, TestClock, never, options, power_cut_outcomes, setting,
+};
 use crate::{StateMachine as _, Store};
 
 /// The maximum number of outcomes tried for each power cut.
@@ -60,13 +62,13 @@ async fn cut_everywhere(
     had: impl Fn(usize) -> (u64, u64),
 ) {
     let rng = SeededRng::new(7);
-    let most = MAX_OUTCOMES * usize::try_from(setting("FANFARE_CRASH_SEEDS", 1)).unwrap();
+    let max_outcomes = MAX_OUTCOMES * usize::try_from(setting("FANFARE_CRASH_SEEDS", 1)).unwrap();
     let (mut cuts, mut disks) = (0, 0);
     for call in calls {
         let cut = disk.cut(call);
         let (least, all) = had(call);
         cuts += 1;
-        for mut ending in endings(cut.open(), most, &rng) {
+        for mut ending in power_cut_outcomes(cut.open(), max_outcomes, &rng) {
             disks += 1;
             let found = begins_with(cut.disk(&mut ending), id).await;
             let count = found.len() as u64;

@@ -12,7 +12,7 @@ use crate::wal::{Record, RecordKind, Wal};
 
 /// The logical contents of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::wal) struct Plain(BTreeMap<u64, Replica>);
+pub(in crate::wal) struct LogModel(BTreeMap<u64, Replica>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Replica {
@@ -31,7 +31,7 @@ impl Replica {
     }
 }
 
-impl Plain {
+impl LogModel {
     /// Reads the contents of an open log.
     pub(in crate::wal) fn of(wal: &Wal) -> Self {
         let replica = |id: u64| {
@@ -80,13 +80,13 @@ impl Plain {
 pub(in crate::wal) type Step = Vec<(u64, Vec<Record>)>;
 
 /// A sequence of writes by several replicas, and the expected log contents after each record.
-pub(in crate::wal) struct Story {
+pub(in crate::wal) struct WriteScript {
     pub(in crate::wal) steps: Vec<Step>,
     /// The expected contents, starting with the empty log.
-    pub(in crate::wal) says: Vec<Plain>,
+    pub(in crate::wal) says: Vec<LogModel>,
 }
 
-impl Story {
+impl WriteScript {
     /// Generates a workload of `steps` commits. Replicas are truncated, purged and removed, and a
     /// removed replica is replaced with a new id.
     pub(in crate::wal) fn new(seed: u64, steps: usize) -> Self {
@@ -95,7 +95,7 @@ impl Story {
         let mut next = 4;
         let mut story = Self {
             steps: Vec::new(),
-            says: vec![Plain::default()],
+            says: vec![LogModel::default()],
         };
         for _ in 0..steps {
             let step = (0..=rng.below(2)).map(|_| {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fanfare_host::{Disk, JournalDisk, MemDisk, Rng as _, SeededRng};
 
-use super::plain::{Plain, Story};
+use super::plain::{LogModel, WriteScript};
 use crate::testing::commit;
 use crate::wal::{Job, OpenError, Record, Wal, WalOptions};
 
@@ -29,13 +29,13 @@ pub(in crate::wal) fn open(disk: impl Disk) -> Result<Wal, OpenError> {
 }
 
 /// Asserts that a new write survives a restart, and that no discarded record reappears after it.
-pub(in crate::wal) fn goes_on(disk: &MemDisk, mut wal: Wal, when: &str) {
+pub(in crate::wal) fn assert_writable(disk: &MemDisk, mut wal: Wal, when: &str) {
     let vote = Record::vote(Bytes::from_static(b"next"));
     commit(&mut wal, 99, vec![vote]).unwrap();
-    let now = Plain::of(&wal);
+    let now = LogModel::of(&wal);
     drop(wal);
     let again = open(disk.clone()).unwrap_or_else(|error| panic!("{when}: {error}"));
-    assert_eq!(Plain::of(&again), now, "{when}: after a restart");
+    assert_eq!(LogModel::of(&again), now, "{when}: after a restart");
 }
 
 /// The progress of one commit.
@@ -50,7 +50,7 @@ struct Step {
 
 /// The result of running a workload.
 pub(in crate::wal) struct ScriptedRun {
-    pub(in crate::wal) story: Story,
+    pub(in crate::wal) story: WriteScript,
     pub(in crate::wal) disk: JournalDisk,
     steps: Vec<Step>,
     /// The first error, after which the log made no more calls.
@@ -60,25 +60,25 @@ pub(in crate::wal) struct ScriptedRun {
 impl ScriptedRun {
     /// Runs a workload on a new disk.
     pub(in crate::wal) fn new(seed: u64) -> Self {
-        let told = Self::on(MemDisk::new(), seed);
-        assert!(told.failed.is_none(), "{:?}", told.failed);
-        told
+        let scripted_run = Self::on(MemDisk::new(), seed);
+        assert!(scripted_run.failed.is_none(), "{:?}", scripted_run.failed);
+        scripted_run
     }
 
     /// Runs a workload on `disk`, stopping at the first error.
     pub(in crate::wal) fn on(disk: impl Disk, seed: u64) -> Self {
         let disk = JournalDisk::new(Arc::new(disk), Path::new("/")).unwrap();
-        let mut told = Self {
-            story: Story::new(seed, 40),
+        let mut scripted_run = Self {
+            story: WriteScript::new(seed, 40),
             disk: disk.clone(),
             steps: Vec::new(),
             failed: None,
         };
-        told.failed = match open(disk) {
-            Ok(mut wal) => told.tell(&mut wal, &SeededRng::new(seed)).err(),
+        scripted_run.failed = match open(disk) {
+            Ok(mut wal) => scripted_run.tell(&mut wal, &SeededRng::new(seed)).err(),
             Err(error) => Some(io::Error::other(error)),
         };
-        told
+        scripted_run
     }
 
     fn tell(&mut self, wal: &mut Wal, rng: &SeededRng) -> io::Result<()> {
@@ -115,12 +115,12 @@ impl ScriptedRun {
             }
             wal.reclaim()?;
         }
-        assert_eq!(Some(&Plain::of(wal)), self.story.says.last());
+        assert_eq!(Some(&LogModel::of(wal)), self.story.says.last());
         Ok(())
     }
 
     /// Returns the range of record counts that may survive a power cut at `call`.
-    pub(in crate::wal) fn may_end(&self, call: usize) -> RangeInclusive<usize> {
+    pub(in crate::wal) fn surviving_records(&self, call: usize) -> RangeInclusive<usize> {
         let acked = |step: &&Step| step.acked.is_some_and(|acked| acked <= call);
         let acked = self.steps.iter().rfind(acked);
         let begun = self.steps.iter().rfind(|step| step.began < call);
@@ -142,7 +142,7 @@ impl ScriptedRun {
         when: &str,
     ) -> (Wal, usize) {
         let wal = open(disk).unwrap_or_else(|error| panic!("{when}: {error}"));
-        let found = Plain::of(&wal);
+        let found = LogModel::of(&wal);
         let mut fits = wanted.clone().filter(|at| self.story.says[*at] == found);
         let Some(at) = fits.next_back() else {
             let last = &self.story.says[*wanted.end()];

@@ -69,8 +69,8 @@ fn drafts(works: impl IntoIterator<Item = (usize, u32)>) -> Drafts<Nth> {
     assert!(drafts.on_shard_ready().is_empty());
     for (nth, (bytes, timeout)) in works.into_iter().enumerate() {
         let work = work(nth as u64, bytes, timeout);
-        let judged = drafts.admit(work, Duration::ZERO, &GOOD, &world.shard);
-        assert!(judged.is_none(), "{judged:?}");
+        let decision = drafts.admit(work, Duration::ZERO, &GOOD, &world.shard);
+        assert!(decision.is_none(), "{decision:?}");
     }
     drafts
 }
@@ -90,8 +90,8 @@ fn placed(count: usize) -> BatchEnd {
 }
 
 /// Returns the number and error code of each response. `None` is an ack.
-fn told(judged: impl IntoIterator<Item = impl Into<Decision<Nth>>>) -> Vec<(u64, Option<Code>)> {
-    let one = |judged: Decision<Nth>| match judged {
+fn told(decision: impl IntoIterator<Item = impl Into<Decision<Nth>>>) -> Vec<(u64, Option<Code>)> {
+    let one = |decision: Decision<Nth>| match decision {
         Decision::Answer(Answer { work, verdict }) => match verdict {
             Verdict::Placed(_) => (work.ticket.nth, None),
             Verdict::Refused(refusal) => (work.ticket.nth, Some(refusal.code)),
@@ -100,9 +100,9 @@ fn told(judged: impl IntoIterator<Item = impl Into<Decision<Nth>>>) -> Vec<(u64,
         Decision::Reroute(work) => (work.ticket.nth, Some(Code::NotReady)),
         Decision::Ephemeral(work) => panic!("{work:?} is for the log"),
     };
-    judged
+    decision
         .into_iter()
-        .map(|judged| one(judged.into()))
+        .map(|decision| one(decision.into()))
         .collect()
 }
 
@@ -253,8 +253,11 @@ fn a_removed_draft_blocks_no_others() {
     assert_eq!(taken.take_queue().len(), 1);
     world.rules("news", ephemeral());
     for mut drafts in [late, expired, taken] {
-        let judged = take(&mut drafts, &world.shard);
-        assert!(matches!(judged, Some(Decision::Ephemeral(_))), "{judged:?}");
+        let decision = take(&mut drafts, &world.shard);
+        assert!(
+            matches!(decision, Some(Decision::Ephemeral(_))),
+            "{decision:?}"
+        );
     }
 }
 
@@ -265,8 +268,8 @@ fn a_leader_that_cannot_serve_reports_the_reason() {
         let mut drafts = drafts([]);
         let mut work = work(0, 1, 9_000);
         work.ticket.held = held;
-        let judged = drafts.admit(work, Duration::ZERO, &standing, &world.shard);
-        told(judged)[0].1
+        let decision = drafts.admit(work, Duration::ZERO, &standing, &world.shard);
+        told(decision)[0].1
     };
     let alone = Standing {
         has_majority: false,
@@ -291,7 +294,7 @@ fn ephemeral_drafts_of_a_batch_come_after_the_stored_ones() {
     outcomes[0] = DraftOutcome::Ephemeral;
     drafts.record_end(id, BatchEnd::Applied(term, Outcome::Placed(outcomes)));
     let answers = drafts.next_answers(&GOOD).unwrap();
-    let ephemeral = |judged: &Decision<Nth>| matches!(judged, Decision::Ephemeral(_));
+    let ephemeral = |decision: &Decision<Nth>| matches!(decision, Decision::Ephemeral(_));
     assert_eq!(
         answers.iter().map(ephemeral).collect::<Vec<_>>(),
         [false, true]

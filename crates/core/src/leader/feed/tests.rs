@@ -31,7 +31,7 @@ fn place_all(world: &mut World, topic: &str, count: usize) -> Vec<Arc<Message>> 
 }
 
 /// Returns the offsets that listeners receive, and whether an attachment ended.
-fn told(look: &Look) -> (Vec<u64>, bool) {
+fn told(look: &FeedUpdate) -> (Vec<u64>, bool) {
     let mut offsets = Vec::new();
     let mut ended = false;
     for notice in &look.notices {

@@ -44,7 +44,7 @@ fn a_digest_from_before_a_detach_arrived_is_no_error() {
     let mut edge = following(100);
     // Each second another topic is detached, which the leader has not seen yet.
     for gone in 1..=50 {
-        assert_eq!(edge.let_go(AttachId(gone)), Some(gone));
+        assert_eq!(edge.detach_locally(AttachId(gone)), Some(gone));
         let counted: Vec<_> = (gone..=100).map(|topic| (topic, 10)).collect();
         assert!(!hears(&mut edge, &counted, gone));
     }
@@ -58,8 +58,8 @@ fn a_digest_from_before_a_detach_arrived_is_no_error() {
 #[test]
 fn a_detached_topic_advances_until_the_leader_sees_the_detach() {
     let mut edge = following(3);
-    edge.let_go(AttachId(1));
-    edge.let_go(AttachId(2));
+    edge.detach_locally(AttachId(1));
+    edge.detach_locally(AttachId(2));
     assert_eq!(
         edge.moved(AttachId(2), at(11), second(1)),
         None,
@@ -77,7 +77,7 @@ fn a_detached_topic_advances_until_the_leader_sees_the_detach() {
 #[test]
 fn a_topic_reattached_at_once_is_counted_once_or_twice() {
     let mut edge = following(2);
-    edge.let_go(AttachId(1));
+    edge.detach_locally(AttachId(1));
     edge.ask(AttachId(9), HOME, 1, 1, second(0));
     assert!(
         !hears(&mut edge, &[(1, 10), (2, 10)], 1),
@@ -96,13 +96,13 @@ fn a_topic_reattached_at_once_is_counted_once_or_twice() {
 fn a_silently_lost_attachment_is_found_while_others_detach() {
     let mut edge = following(5);
     // A run of topic 5 was sent but never arrived.
-    edge.let_go(AttachId(1));
+    edge.detach_locally(AttachId(1));
     assert!(!hears(
         &mut edge,
         &[(1, 10), (2, 10), (3, 10), (4, 10), (5, 11)],
         1
     ));
-    edge.let_go(AttachId(2));
+    edge.detach_locally(AttachId(2));
     assert!(hears(&mut edge, &[(2, 10), (3, 10), (4, 10), (5, 11)], 2));
     assert_eq!(edge.of(HOME), [AttachId(3), AttachId(4), AttachId(5)]);
 }
@@ -121,14 +121,14 @@ fn an_occasional_wrong_digest_is_tolerated() {
 
 #[test]
 fn the_number_of_remembered_detaches_is_bounded() {
-    let most = AttachmentTracker::<u64>::MAX_LEAVING as u64;
-    let mut edge = following(most + 10);
-    for gone in 1..=most + 10 {
-        edge.let_go(AttachId(gone));
+    let max_leaving = AttachmentTracker::<u64>::MAX_LEAVING as u64;
+    let mut edge = following(max_leaving + 10);
+    for gone in 1..=max_leaving + 10 {
+        edge.detach_locally(AttachId(gone));
     }
-    assert_eq!(edge.rows.len() as u64, most);
+    assert_eq!(edge.rows.len() as u64, max_leaving);
     assert!(edge.silent(second(3)).is_empty());
-    assert_eq!(edge.rows.len() as u64, most);
+    assert_eq!(edge.rows.len() as u64, max_leaving);
     // The leader has no attachments of the shard left, so it sends no more digests.
     assert!(edge.silent(second(4)).is_empty());
     assert!(edge.rows.is_empty() && edge.shards.is_empty());

@@ -13,9 +13,9 @@ fn retained(shard: &Shard) -> u64 {
     records.map(|record| record.message.content.cost()).sum()
 }
 
-/// Returns the command that the leader proposes while the shard retains more than `most`.
-fn trim(shard: &Shard, most: u64) -> Option<Command> {
-    shard.trim_for(most, most)
+/// Returns the command that the leader proposes while the shard retains more than `max_bytes`.
+fn trim(shard: &Shard, max_bytes: u64) -> Option<Command> {
+    shard.trim_for(max_bytes, max_bytes)
 }
 
 /// Lowers the log's feature level, as in a cluster with older binaries.
@@ -48,8 +48,8 @@ proptest! {
             prop_assert_eq!(matches!(command, Command::TrimTo(_)), level == 4);
             let before = leader.bytes();
             let entry = Entry { running_ms: leader.running_ms(), command };
-            let told = leader.apply(at(index), &entry);
-            prop_assert_eq!(told, follower.apply(at(index), &entry));
+            let result = leader.apply(at(index), &entry);
+            prop_assert_eq!(result, follower.apply(at(index), &entry));
             index += 1;
             prop_assert!(leader.bytes() < before);
             prop_assert_eq!(leader.bytes(), retained(&leader));

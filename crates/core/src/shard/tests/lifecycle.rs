@@ -86,9 +86,9 @@ fn reserved_epochs_are_not_used_by_other_streams() {
     assert_eq!((block.first, block.last), (Epoch(101), Epoch(1_100)));
     assert_eq!(world.effects.reserved, Some(block));
     // The end of an ephemeral stream is below the head reported for a nonexistent topic.
-    let told = world.resume_from("news", Since::Latest).head;
-    assert!(told > pos(block.last.0, u64::MAX));
-    assert!(world.publish("news") > told);
+    let reported_head = world.resume_from("news", Since::Latest).head;
+    assert!(reported_head > pos(block.last.0, u64::MAX));
+    assert!(world.publish("news") > reported_head);
     let stale = world.gap("other", pos(block.last.0, 5));
     assert_eq!(stale.reason, GapReason::EpochChanged);
 }

@@ -81,7 +81,7 @@ fn the_predicted_impact_of_a_change_matches_its_effect() {
         all.iter().map(TopicInfo::retained).sum()
     };
     let tolls = changes.map(|change| {
-        let told = toll(&world, &change);
+        let impact = toll(&world, &change);
         let mut table = world.shard.table_after(&change);
         table.version += 1;
         let before = retained(&world);
@@ -92,8 +92,8 @@ fn the_predicted_impact_of_a_change_matches_its_effect() {
         }
         after.now = world.now;
         after.apply(Command::SetRules(table));
-        assert_eq!(told.messages, before - retained(&after), "{change:?}");
-        (told.topics, told.others, told.losing, told.messages)
+        assert_eq!(impact.messages, before - retained(&after), "{change:?}");
+        (impact.topics, impact.others, impact.losing, impact.messages)
     });
     let none = tolls[5].3;
     assert_eq!(

@@ -172,12 +172,12 @@ proptest! {
     fn a_snapshot_at_any_point_changes_nothing(log in any_log(), cut in 0_usize..60) {
         let cut = cut.min(log.len());
         let mut whole = Shard::new(SHARDS);
-        let told = apply(&mut whole, 0, &log);
+        let applied_outcomes = apply(&mut whole, 0, &log);
         let mut first = Shard::new(SHARDS);
         apply(&mut first, 0, &log[..cut]);
         let mut second = Shard::restore(SHARDS, blocks(&first)).unwrap();
         let rest = apply(&mut second, cut, &log[cut..]);
-        prop_assert_eq!(&told[cut..], &rest[..]);
+        prop_assert_eq!(&applied_outcomes[cut..], &rest[..]);
         prop_assert_eq!(whole.chain(), second.chain());
         prop_assert_eq!(whole.bytes(), second.bytes());
         prop_assert_eq!(blocks(&whole), blocks(&second));

@@ -194,10 +194,10 @@ fn a_poll_is_told_about_a_deleted_topic_only_once() {
     let old = world.publish("news");
     let ended = world.delete("news").unwrap();
     world.publish("other");
-    let told = world.poll("news", Since::After(old));
-    assert!(matches!(told.answer, Answer::Gap(gap) if gap.reason == GapReason::EpochChanged));
-    assert_eq!(told.head, pos(ended.0, 0));
-    for since in [Since::After(told.begin()), Since::Latest] {
+    let response = world.poll("news", Since::After(old));
+    assert!(matches!(response.answer, Answer::Gap(gap) if gap.reason == GapReason::EpochChanged));
+    assert_eq!(response.head, pos(ended.0, 0));
+    for since in [Since::After(response.begin()), Since::Latest] {
         let head = world.poll("news", since).head;
         let again = world.poll("news", Since::After(head));
         assert_eq!(again.answer, Answer::Recovered(head));

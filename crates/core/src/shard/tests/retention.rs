@@ -126,7 +126,7 @@ fn messages_that_expire_together_are_dropped_in_consecutive_ticks() {
     let mut ticks = Ticks::default();
     assert!(ticks.begin(now, world.now, &world.shard));
     let (mut entries, mut kept) = (0, world.shard.bytes());
-    while ticks.go_on(&world.shard) {
+    while ticks.has_more_work(&world.shard) {
         world.apply(Command::Tick);
         let gone = (kept - world.shard.bytes()) / content("hi").cost();
         assert!(gone <= 4_096, "{gone} by one entry");
@@ -147,7 +147,7 @@ fn continuous_expiry_costs_one_entry_a_second() {
     for _ in 0..1_000 {
         world.later(10);
         let now = Duration::from_millis(world.now);
-        if ticks.begin(now, world.now, &world.shard) || ticks.go_on(&world.shard) {
+        if ticks.begin(now, world.now, &world.shard) || ticks.has_more_work(&world.shard) {
             world.apply(Command::Tick);
             entries += 1;
         }

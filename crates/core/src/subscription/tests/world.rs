@@ -152,7 +152,7 @@ impl World {
                 self.tail.reset(self.log.head());
                 self.readers
                     .iter_mut()
-                    .for_each(|(subscription, _)| subscription.doubt());
+                    .for_each(|(subscription, _)| subscription.leave_live_phase());
             }
             Step::TrimTail(limit) => self.tail.trim(limit),
             Step::Room(who, room) => self.readers[who].1.room = room,
@@ -182,7 +182,10 @@ impl World {
             self.offer(&Block::Gap(gap));
         }
         if let Some((span, run)) = run {
-            assert_ne!(self.tail.push_run(span, run.clone(), 10), Err(Misfit::Hole));
+            assert_ne!(
+                self.tail.push_run(span, run.clone(), 10),
+                Err(AppendError::Hole)
+            );
             self.offer(&Block::Run(span, run));
         }
     }

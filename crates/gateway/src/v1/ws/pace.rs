@@ -94,19 +94,25 @@ mod tests {
     #[test]
     fn a_flood_ends_the_session_but_a_client_that_slows_down_stays() {
         let mut flood = Pace::default();
-        let heard: Vec<_> = (0..100_000).map(|_| flood.count(at(70_000), 1)).collect();
-        let last = heard.iter().position(|heard| *heard == PaceVerdict::Over);
+        let verdicts: Vec<_> = (0..100_000).map(|_| flood.count(at(70_000), 1)).collect();
+        let last = verdicts
+            .iter()
+            .position(|verdicts| *verdicts == PaceVerdict::Over);
         assert_eq!(last, Some(6_000));
         assert!(
-            heard[6_000..]
+            verdicts[6_000..]
                 .iter()
-                .all(|heard| *heard == PaceVerdict::Over)
+                .all(|verdicts| *verdicts == PaceVerdict::Over)
         );
 
         let mut now_and_then = Pace::default();
         for minute in 1..10 {
-            let heard = (0..2_100).map(|_| now_and_then.count(at(minute * 70_000), 1));
-            assert!(heard.into_iter().all(|heard| heard != PaceVerdict::Over));
+            let verdicts = (0..2_100).map(|_| now_and_then.count(at(minute * 70_000), 1));
+            assert!(
+                verdicts
+                    .into_iter()
+                    .all(|verdicts| verdicts != PaceVerdict::Over)
+            );
         }
     }
 }

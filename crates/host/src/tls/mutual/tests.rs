@@ -48,7 +48,7 @@ impl Authority {
 }
 
 /// Starts a server that replies to each accepted client with its authenticated name.
-async fn greeter(secured: TlsAcceptor) -> String {
+async fn start_name_server(secured: TlsAcceptor) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let tasks = tokio_util::task::TaskTracker::new();
@@ -75,11 +75,17 @@ async fn greeted(stream: io::Result<Stream>) -> io::Result<u8> {
 
 #[tokio::test]
 async fn a_certificate_from_the_ca_with_the_common_name_is_accepted() {
-    let kin = Authority::new();
-    let address =
-        greeter(TlsAcceptor::mutual(&kin.credentials("n2.prod.example"), None).unwrap()).await;
+    let peer_verifier = Authority::new();
+    let address = start_name_server(
+        TlsAcceptor::mutual(&peer_verifier.credentials("n2.prod.example"), None).unwrap(),
+    )
+    .await;
     for (own, is) in [("n1.prod.example", 1), ("n2.prod.example", 0)] {
-        let connector = MutualConnector::new(Arc::new(TcpConnector), &kin.credentials(own), false);
+        let connector = MutualConnector::new(
+            Arc::new(TcpConnector),
+            &peer_verifier.credentials(own),
+            false,
+        );
         let stream = connector.unwrap().connect(&address).await;
         assert_eq!(greeted(stream).await.unwrap(), is, "{own}");
     }
@@ -87,14 +93,16 @@ async fn a_certificate_from_the_ca_with_the_common_name_is_accepted() {
 
 #[tokio::test]
 async fn other_certificates_are_rejected() {
-    let kin = Authority::new();
-    let address =
-        greeter(TlsAcceptor::mutual(&kin.credentials("n1.prod.example"), None).unwrap()).await;
+    let peer_verifier = Authority::new();
+    let address = start_name_server(
+        TlsAcceptor::mutual(&peer_verifier.credentials("n1.prod.example"), None).unwrap(),
+    )
+    .await;
     let names = [ALL, "n1.prod.example"];
     let shown = async |certificate: Option<Certificate>| {
         let builder = ClientConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().unwrap();
-        let builder = builder.with_root_certificates(roots(&kin.pem).unwrap());
+        let builder = builder.with_root_certificates(roots(&peer_verifier.pem).unwrap());
         let config = match certificate {
             Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own.0))),
             None => builder.with_no_client_auth(),
@@ -103,21 +111,29 @@ async fn other_certificates_are_rejected() {
         let name = ServerName::try_from(ALL).unwrap();
         greeted(begin(&stream, Arc::new(config), name).await).await
     };
-    assert_eq!(shown(Some(kin.sign(&names, &BOTH, 3000))).await.unwrap(), 1);
+    assert_eq!(
+        shown(Some(peer_verifier.sign(&names, &BOTH, 3000)))
+            .await
+            .unwrap(),
+        1
+    );
     let refused = [
         ("none", None),
         (
             "a stranger's",
             Some(Authority::new().sign(&names, &BOTH, 3000)),
         ),
-        ("an expired one", Some(kin.sign(&names, &BOTH, 2020))),
+        (
+            "an expired one",
+            Some(peer_verifier.sign(&names, &BOTH, 2020)),
+        ),
         (
             "one for servers alone",
-            Some(kin.sign(&names, &[Usage::ServerAuth], 3000)),
+            Some(peer_verifier.sign(&names, &[Usage::ServerAuth], 3000)),
         ),
         (
             "of another cluster",
-            Some(kin.sign(&["staging.example"], &BOTH, 3000)),
+            Some(peer_verifier.sign(&["staging.example"], &BOTH, 3000)),
         ),
     ];
     for (what, certificate) in refused {
@@ -131,8 +147,8 @@ async fn other_certificates_are_rejected() {
 
 #[tokio::test]
 async fn tls_and_plaintext_are_both_accepted_during_a_migration() {
-    let kin = Authority::new();
-    let own = kin.credentials("n1.prod.example");
+    let peer_verifier = Authority::new();
+    let own = peer_verifier.credentials("n1.prod.example");
     let connector = MutualConnector::new(Arc::new(TcpConnector), &own, true).unwrap();
     // This server stands in for an older version without TLS.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -148,7 +164,7 @@ async fn tls_and_plaintext_are_both_accepted_during_a_migration() {
     let asks = async { greeted(connector.connect(&old).await).await.unwrap() };
     assert_eq!(tokio::join!(asks, older).0, b'!');
     let count = Arc::new(Cleartext::default());
-    let address = greeter(TlsAcceptor::mutual(&own, Some(count)).unwrap()).await;
+    let address = start_name_server(TlsAcceptor::mutual(&own, Some(count)).unwrap()).await;
     let proven = greeted(connector.connect(&address).await).await;
     assert_eq!(proven.unwrap(), 1);
     let unproven = greeted(TcpConnector.connect(&address).await).await;
@@ -157,27 +173,27 @@ async fn tls_and_plaintext_are_both_accepted_during_a_migration() {
 
 #[test]
 fn credentials_that_peers_would_refuse_are_refused_locally() {
-    let kin = Authority::new();
+    let peer_verifier = Authority::new();
     let why = |certificate, pem: &str| {
         let made = Credentials::new(certificate, pem, (ALL, "n1.prod.example"), clock());
         made.unwrap_err().to_string()
     };
     let names = [ALL, "n1.prod.example"];
     for certificate in [
-        kin.sign(&[ALL, "n2.prod.example"], &BOTH, 3000),
-        kin.sign(&names, &[Usage::ServerAuth], 3000),
-        kin.sign(&names, &BOTH, 2020),
+        peer_verifier.sign(&[ALL, "n2.prod.example"], &BOTH, 3000),
+        peer_verifier.sign(&names, &[Usage::ServerAuth], 3000),
+        peer_verifier.sign(&names, &BOTH, 2020),
     ] {
-        assert!(why(certificate, &kin.pem).contains("other nodes would refuse it"));
+        assert!(why(certificate, &peer_verifier.pem).contains("other nodes would refuse it"));
     }
     let other = Authority::new().pem;
-    assert!(why(kin.sign(&names, &BOTH, 3000), &other).contains("refuse"));
+    assert!(why(peer_verifier.sign(&names, &BOTH, 3000), &other).contains("refuse"));
 }
 
 /// A clock that the test sets manually.
-struct Turned(std::sync::atomic::AtomicU64);
+struct ManualClock(std::sync::atomic::AtomicU64);
 
-impl Clock for Turned {
+impl Clock for ManualClock {
     fn now(&self) -> Duration {
         Duration::ZERO
     }
@@ -193,21 +209,21 @@ impl Clock for Turned {
 
 #[tokio::test]
 async fn certificate_expiry_uses_the_clock_of_the_verifier() {
-    let kin = Authority::new();
+    let peer_verifier = Authority::new();
     let names = [ALL, "n1.prod.example"];
-    let certificate = kin.sign(&names, &BOTH, 2040);
+    let certificate = peer_verifier.sign(&names, &BOTH, 2040);
     let ends = certificate.shown().unwrap().ends().unwrap();
     // 2040-01-01.
     assert_eq!(ends, Duration::from_secs(2_208_988_800));
-    let clock = Arc::new(Turned((ends.as_secs() - 1).into()));
+    let clock = Arc::new(ManualClock((ends.as_secs() - 1).into()));
     let own = Credentials::new(
         certificate,
-        &kin.pem,
+        &peer_verifier.pem,
         (ALL, names[1]),
         Arc::clone(&clock) as _,
     );
     let own = own.unwrap();
-    let address = greeter(TlsAcceptor::mutual(&own, None).unwrap()).await;
+    let address = start_name_server(TlsAcceptor::mutual(&own, None).unwrap()).await;
     let connector = MutualConnector::new(Arc::new(TcpConnector), &own, false).unwrap();
     assert_eq!(greeted(connector.connect(&address).await).await.unwrap(), 1);
     clock

@@ -14,7 +14,7 @@ use crate::pb::peer as pb;
 use crate::pb::peer::raft_server::{Raft, RaftServer};
 use crate::server::Routes;
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Sent = mpsc::Receiver<(pb::RaftCalls, Reply)>;
 type Reply = mpsc::Sender<Result<pb::RaftAnswers, Status>>;
@@ -97,7 +97,7 @@ fn heartbeat(
     at: &At,
     replica: u64,
 ) -> BoxFuture<'static, Result<Bytes, RaftError>> {
-    clients.raft_heartbeat(at, to(replica), Bytes::from(vec![replica as u8]), SOON)
+    clients.raft_heartbeat(at, to(replica), Bytes::from(vec![replica as u8]), TIMEOUT)
 }
 
 fn replica_of(numbered: &pb::raft_calls::Numbered) -> u64 {

@@ -44,13 +44,13 @@ async fn remote_members_respond_like_local_ones() {
         members.heartbeat(envelope(2), heartbeat.clone()).await,
         Ok(heartbeat.clone())
     );
-    let stranger = CallError::NotForMe {
+    let wrong_node = CallError::NotForMe {
         cluster: None,
         node: Some(NodeId(2)),
     };
     assert_eq!(
         members.heartbeat(envelope(4), heartbeat).await,
-        Err(stranger)
+        Err(wrong_node)
     );
     assert_eq!(
         *members.view(envelope(2)).await.unwrap(),

@@ -43,7 +43,7 @@ async fn topics_are_created_described_listed_and_deleted() {
     };
     let status = admin.get(get).await.unwrap_err();
     assert_eq!(
-        (status.code(), told(&status).code),
+        (status.code(), response(&status).code),
         (tonic::Code::NotFound, Code::TopicNotFound)
     );
 
@@ -67,7 +67,7 @@ async fn topics_are_created_described_listed_and_deleted() {
         ("c", "")
     );
     let status = admin.list(list("a..b")).await.unwrap_err();
-    assert_eq!(told(&status).field.as_deref(), Some("page_token"));
+    assert_eq!(response(&status).field.as_deref(), Some("page_token"));
 
     let delete = pb::DeleteTopicRequest {
         name: "news".to_owned(),
@@ -112,7 +112,10 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
         rules: Some(html),
     };
     let status = admin.create(create).await.unwrap_err();
-    assert_eq!(told(&status).field.as_deref(), Some("rules.forget_after"));
+    assert_eq!(
+        response(&status).field.as_deref(),
+        Some("rules.forget_after")
+    );
     let age = prost_types::Duration {
         seconds: -1,
         nanos: 0,
@@ -122,7 +125,7 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
         ..Default::default()
     };
     let status = admin.put_rule(put(bad)).await.unwrap_err();
-    assert_eq!(told(&status).field.as_deref(), Some("rules.dedup_age"));
+    assert_eq!(response(&status).field.as_deref(), Some("rules.dedup_age"));
     let status = admin
         .put_rule(put(pb::Rules {
             class: 9,
@@ -130,7 +133,7 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
         }))
         .await
         .unwrap_err();
-    assert_eq!(told(&status).field.as_deref(), Some("rules.class"));
+    assert_eq!(response(&status).field.as_deref(), Some("rules.class"));
     let forget = pb::DeleteRuleRequest {
         pattern: "chat.>".to_owned(),
     };
@@ -146,7 +149,10 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
             pattern: "a*".to_owned(),
         })
         .await;
-    assert_eq!(told(&status.unwrap_err()).field.as_deref(), Some("pattern"));
+    assert_eq!(
+        response(&status.unwrap_err()).field.as_deref(),
+        Some("pattern")
+    );
 }
 
 #[tokio::test]
@@ -358,11 +364,11 @@ async fn a_repair_reports_its_findings_and_result() {
         shard: 4,
         ..Default::default()
     };
-    let told = admin.repair_shard(asked).await.unwrap().into_inner();
-    assert_eq!(told.verdict(), pb::RepairVerdict::MayComeBack);
-    assert_eq!((told.silent.as_slice(), told.voters), (&[2][..], 3));
-    assert_eq!((told.copies[0].term, told.copies[0].index), (3, 80));
-    assert!(!told.done);
+    let response = admin.repair_shard(asked).await.unwrap().into_inner();
+    assert_eq!(response.verdict(), pb::RepairVerdict::MayComeBack);
+    assert_eq!((response.silent.as_slice(), response.voters), (&[2][..], 3));
+    assert_eq!((response.copies[0].term, response.copies[0].index), (3, 80));
+    assert!(!response.done);
 }
 
 #[tokio::test]
@@ -370,8 +376,11 @@ async fn an_upgrade_reports_the_new_level() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
     let asked = admin.upgrade_cluster(pb::UpgradeClusterRequest {}).await;
-    let told = asked.unwrap().into_inner();
-    assert_eq!((told.level, told.known, told.raised), (2, 3, true));
+    let response = asked.unwrap().into_inner();
+    assert_eq!(
+        (response.level, response.known, response.raised),
+        (2, 3, true)
+    );
 }
 
 #[tokio::test]
@@ -405,7 +414,10 @@ async fn a_rule_change_preview_reaches_the_service_intact() {
         assert_eq!((toll.topics, toll.losing, toll.messages), (topics, 5, 6));
     }
     let none = admin.weigh_rules(pb::WeighRulesRequest::default()).await;
-    assert_eq!(told(&none.unwrap_err()).field.as_deref(), Some("change"));
+    assert_eq!(
+        response(&none.unwrap_err()).field.as_deref(),
+        Some("change")
+    );
     let changed = admin.set_rules(set).await.unwrap().into_inner();
     assert_eq!(changed.own, Some(rules));
 }

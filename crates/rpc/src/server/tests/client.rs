@@ -114,8 +114,8 @@ async fn a_session_delivers_its_events_in_order() {
     assert!(matches!(&heard[0], GrpcEvent::Subscribed(s)
         if s.answer == Some(GrpcAnswer::Gap) && s.cursor.as_deref() == Some("C2")));
     assert!(matches!(&heard[1], GrpcEvent::Items { items, cursor: None }
-        if matches!(&items[0], GrpcItem::Gap(told)
-            if told.reason == GrpcReason::Known(gap().reason) && told.to == gap().to)));
+        if matches!(&items[0], GrpcItem::Gap(response)
+            if response.reason == GrpcReason::Known(gap().reason) && response.to == gap().to)));
     let GrpcEvent::Items { items, cursor } = &heard[3] else {
         panic!("no items")
     };
@@ -150,9 +150,9 @@ async fn the_admin_client_decodes_the_responses() {
     let overview = client.overview().await.unwrap();
     assert_eq!(overview.nodes[0].name, "n1");
     assert_eq!(overview.shards[0].replicas[1].behind, Some(3));
-    let told = client.survey().await.unwrap().readiness;
+    let response = client.survey().await.unwrap().readiness;
     let full = Some("the disk is full: messages are refused".to_owned());
-    assert_eq!(told, [(NodeId(1), full)].into());
+    assert_eq!(response, [(NodeId(1), full)].into());
     let mut watch = client.watch_overview().await.unwrap();
     assert_eq!(watch.next().await.unwrap(), Some(overview));
     assert_eq!(
@@ -170,10 +170,10 @@ async fn the_client_requests_a_repair_and_decodes_its_findings() {
         accept_data_loss: true,
         lost: vec!["n2".to_owned()],
     };
-    let told = client.repair(request).await.unwrap();
+    let response = client.repair(request).await.unwrap();
     let (node, replica) = (NodeId(1), ReplicaId(4));
-    assert_eq!(told.findings.verdict, Verdict::Ready { node, replica });
-    assert_eq!(told.findings.silent, [NodeId(2)]);
-    assert_eq!(told.findings.copies[0].1.last.unwrap().index, 80);
-    assert!(told.done);
+    assert_eq!(response.findings.verdict, Verdict::Ready { node, replica });
+    assert_eq!(response.findings.silent, [NodeId(2)]);
+    assert_eq!(response.findings.copies[0].1.last.unwrap().index, 80);
+    assert!(response.done);
 }

@@ -45,8 +45,8 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
         topics: vec![start("news")],
         ..Default::default()
     };
-    let mut heard = subscribe(&public, request).await.unwrap();
-    let mut next = async || heard.message().await.map(|answer| answer.unwrap().event);
+    let mut events = subscribe(&public, request).await.unwrap();
+    let mut next = async || events.message().await.map(|answer| answer.unwrap().event);
     let Some(Event::Subscribed(subscribed)) = next().await.unwrap() else {
         panic!("the subscribe result comes first");
     };

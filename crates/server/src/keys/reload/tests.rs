@@ -43,7 +43,7 @@ fn response(status: &str, body: &str) -> String {
 }
 
 /// Returns a key set with only the key `name`, renamed to `renamed`.
-fn only(name: &str, renamed: &str) -> String {
+fn jwks_with_key(name: &str, renamed: &str) -> String {
     let mut set: serde_json::Value = serde_json::from_str(SET).unwrap();
     let keys = set["keys"].as_array_mut().unwrap();
     keys.retain(|key| key["kid"] == name);
@@ -167,7 +167,7 @@ impl Node {
     }
 
     /// Waits until the node has these keys.
-    async fn has(&mut self, set: &str) {
+    async fn wait_for_keys(&mut self, set: &str) {
         let wanted = Keys::set(set).unwrap().0;
         let same = self.tokens.keys.wait_for(|keys| keys.is_same(&wanted));
         let same = tokio::time::timeout(TEST_TIMEOUT, same).await;
@@ -203,17 +203,17 @@ impl Node {
 
 #[tokio::test]
 async fn s21_the_old_keys_stay_in_use_while_an_issuer_sends_no_valid_set() {
-    let good = only("rsa", "good");
+    let good = jwks_with_key("rsa", "good");
     let issuer = FakeIssuer::open(Some(response("200 OK", &good))).await;
     let mut node = Node::begin(&issuer.auth(), Arc::new(RealDisk));
-    node.has(&good).await;
+    node.wait_for_keys(&good).await;
     let key: serde_json::Value = serde_json::from_str(&good).unwrap();
     let many = serde_json::json!({ "keys": vec![key["keys"][0].clone(); 65] }).to_string();
     for (what, invalid) in [
         ("a redirect", response("302 Found", "")),
         (
             "an error",
-            response("500 Internal Server Error", &only("p256", "bad")),
+            response("500 Internal Server Error", &jwks_with_key("p256", "bad")),
         ),
         (
             "1 MiB",
@@ -229,15 +229,15 @@ async fn s21_the_old_keys_stay_in_use_while_an_issuer_sends_no_valid_set() {
     // The issuer hangs, and the fetch times out after 5 s.
     issuer.respond_with(None);
     issuer.wait_for_fetch(&node, "garbage").await;
-    node.has(&good).await;
-    let new = only("p256", "new");
+    node.wait_for_keys(&good).await;
+    let new = jwks_with_key("p256", "new");
     issuer.respond_with(Some(response("200 OK", &new)));
     node.advance_until_keys(&new).await;
 }
 
 #[tokio::test]
 async fn a_failed_first_fetch_is_retried_soon() {
-    let set = only("rsa", "first");
+    let set = jwks_with_key("rsa", "first");
     let issuer = FakeIssuer::open(Some(response("503 Service Unavailable", ""))).await;
     let node = Node::begin(&issuer.auth(), Arc::new(RealDisk));
     assert!(node.tokens.keys.borrow().is_same(&Keys::awaited()));
@@ -289,7 +289,7 @@ async fn rereading_continues_after_a_failure() {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("jwks.json");
     let write = |text: &str| testing::write(&path, text);
-    let (old, new) = (only("rsa", "old"), only("p256", "new"));
+    let (old, new) = (jwks_with_key("rsa", "old"), jwks_with_key("p256", "new"));
     write(&old);
     let auth = Auth {
         jwks_file: path.clone(),
@@ -297,12 +297,12 @@ async fn rereading_continues_after_a_failure() {
     };
     let disk = Arc::new(Broken(AtomicBool::new(false)));
     let mut node = Node::begin(&auth, Arc::clone(&disk) as _);
-    node.has(&old).await;
+    node.wait_for_keys(&old).await;
     write(&new);
     disk.0.store(true, Ordering::Relaxed);
     node.manual_clock.advance_to_timer(REREAD_INTERVAL).await;
     node.manual_clock.advance_to_timer(REREAD_INTERVAL).await;
-    node.has(&new).await;
+    node.wait_for_keys(&new).await;
     assert!(!disk.0.load(Ordering::Relaxed), "it has failed once");
 }
 

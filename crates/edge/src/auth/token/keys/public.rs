@@ -92,10 +92,10 @@ impl Keys {
             false => not_a_set(why.to_string()),
         })?;
         let rows = set.get("keys").and_then(Value::as_array);
-        let rows = rows.ok_or_else(|| not_a_set(what_else(&set)))?;
+        let rows = rows.ok_or_else(|| not_a_set(describe_wrong_document(&set)))?;
         if rows.len() > Self::MAX_KEYS {
-            let (many, most) = (rows.len(), Self::MAX_KEYS);
-            return Err(bad(format!("it has {many} keys; the limit is {most}")));
+            let (many, max_keys) = (rows.len(), Self::MAX_KEYS);
+            return Err(bad(format!("it has {many} keys; the limit is {max_keys}")));
         }
         let (mut keys, mut skipped) = (Vec::new(), Vec::new());
         for (at, row) in rows.iter().enumerate() {
@@ -113,7 +113,7 @@ impl Keys {
 }
 
 /// Recognizes the documents that are commonly mistaken for a key set.
-fn what_else(json: &Value) -> String {
+fn describe_wrong_document(json: &Value) -> String {
     let is_certificate = |value: &Value| {
         let text = value.as_str();
         text.is_some_and(|text| text.starts_with("-----BEGIN CERTIFICATE"))

@@ -11,10 +11,10 @@ const NO_KEYS: &str = r#"{"keys":[]}"#;
 
 /// Returns an issuer with one key, `old`, and a node that has fetched it.
 async fn started() -> (FakeIssuer, Node) {
-    let old = only("rsa", "old");
+    let old = jwks_with_key("rsa", "old");
     let issuer = FakeIssuer::open(Some(response("200 OK", &old))).await;
     let mut node = Node::begin(&issuer.auth(), Arc::new(RealDisk));
-    node.has(&old).await;
+    node.wait_for_keys(&old).await;
     (issuer, node)
 }
 
@@ -33,7 +33,7 @@ impl Node {
 #[tokio::test]
 async fn s20_a_new_key_is_fetched_at_once_for_the_first_token_that_names_it() {
     let (issuer, node) = started().await;
-    let new = only("p256", "new");
+    let new = jwks_with_key("p256", "new");
     issuer.respond_with(Some(response("200 OK", &new)));
     futures_util::future::join_all((0..1_000).map(|_| node.issuer().ask("new"))).await;
     let keys = node.tokens.keys.borrow().clone();
@@ -51,7 +51,7 @@ async fn an_unknown_key_is_only_rejected_after_a_later_fetch_and_fetches_are_lim
     let (issuer, mut node) = started().await;
     node.issuer().ask("made up").await;
     assert_eq!(node.issuer().retry_after("made up"), None);
-    let new = only("p256", "new");
+    let new = jwks_with_key("p256", "new");
     issuer.respond_with(Some(response("200 OK", &new)));
     for key in (0..1_000).map(|n| n.to_string()).chain(["new".to_owned()]) {
         node.issuer().ask(&key).await;
@@ -60,7 +60,7 @@ async fn an_unknown_key_is_only_rejected_after_a_later_fetch_and_fetches_are_lim
     assert_eq!(issuer.times(), 2);
     // The fetch is made when the rate limit allows it, without another token.
     node.manual_clock.advance(MIN_FETCH_INTERVAL);
-    node.has(&new).await;
+    node.wait_for_keys(&new).await;
     assert_eq!(node.issuer().retry_after("999"), None);
     assert_eq!(issuer.times(), 3);
 }
@@ -88,7 +88,7 @@ async fn a_failing_issuer_is_reported_and_its_new_key_is_not_rejected() {
         node.metrics.token_keys_age.seconds(),
         3 * MIN_FETCH_INTERVAL.as_secs()
     );
-    issuer.respond_with(Some(response("200 OK", &only("p256", "new"))));
+    issuer.respond_with(Some(response("200 OK", &jwks_with_key("p256", "new"))));
     node.fetch_for("new").await;
     assert_eq!(node.remarks(), "");
     assert_eq!(node.metrics.token_keys_age.seconds(), 0);
@@ -96,11 +96,11 @@ async fn a_failing_issuer_is_reported_and_its_new_key_is_not_rejected() {
 
 #[tokio::test]
 async fn a_set_without_a_usable_key_withdraws_the_old_ones() {
-    for set in [NO_KEYS.to_owned(), only("secret", "secret")] {
+    for set in [NO_KEYS.to_owned(), jwks_with_key("secret", "secret")] {
         let (issuer, mut node) = started().await;
         issuer.respond_with(Some(response("200 OK", &set)));
         node.reload.send_replace(());
-        node.has(NO_KEYS).await;
+        node.wait_for_keys(NO_KEYS).await;
         assert!(node.remarks().contains("are refused"), "{}", node.remarks());
     }
 }
@@ -116,7 +116,7 @@ async fn a_reload_withdraws_the_keys_of_one_file_although_another_is_unreadable(
     let secret = "s".repeat(32);
     let auth = Auth {
         secret_file: write("secrets", &secret),
-        jwks_file: write("keys", &only("rsa", "leaked")),
+        jwks_file: write("keys", &jwks_with_key("rsa", "leaked")),
         ..Auth::default()
     };
     let mut node = Node::begin(&auth, Arc::new(RealDisk));
@@ -144,7 +144,7 @@ async fn relay_once(proxy: &TcpListener, target: &str) -> String {
 
 #[tokio::test]
 async fn an_issuer_is_reached_through_a_proxy_unless_it_is_excluded() {
-    let set = only("rsa", "only");
+    let set = jwks_with_key("rsa", "only");
     let issuer = FakeIssuer::open(Some(response("200 OK", &set))).await;
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://anna:pw@{}", proxy.local_addr().unwrap());
@@ -154,9 +154,14 @@ async fn an_issuer_is_reached_through_a_proxy_unless_it_is_excluded() {
         Node::begin_with(&issuer.auth(), Arc::new(RealDisk), connector)
     };
     // The proxy accepts no tunnel yet, so this succeeds only over a direct connection.
-    begin("127.0.0.0/8").has(&set).await;
+    begin("127.0.0.0/8").wait_for_keys(&set).await;
     let mut node = begin("other.example");
-    let both = async { tokio::join!(relay_once(&proxy, &issuer.address), node.has(&set)) };
+    let both = async {
+        tokio::join!(
+            relay_once(&proxy, &issuer.address),
+            node.wait_for_keys(&set)
+        )
+    };
     let (request, ()) = tokio::time::timeout(TEST_TIMEOUT, both).await.unwrap();
     assert!(request.starts_with(&format!("CONNECT {} ", issuer.address)));
     assert!(request.contains("Basic YW5uYTpwdw=="), "{request}");

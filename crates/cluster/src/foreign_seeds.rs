@@ -21,7 +21,7 @@ pub(crate) async fn monitor(shared: Arc<Shared>) {
     }
     while let Some(me) = shared.member() {
         let found = shared.foreign_seed_warning(me.cluster).await;
-        if publish_if_changed(&shared.strangers, found.clone())
+        if publish_if_changed(&shared.foreign_seeds, found.clone())
             && let Some(what) = found
         {
             tracing::warn!("{what}");

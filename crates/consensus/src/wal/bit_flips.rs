@@ -87,7 +87,7 @@ fn flip(bytes: &[u8], salt: u32) -> Option<(usize, u8)> {
         if wrong == 0 {
             return None;
         }
-        one_bit(wrong).or_else(|| by_effect(bytes.len(), wrong))?
+        one_bit(wrong).or_else(|| find_bit_by_checksum(bytes.len(), wrong))?
     };
     let mut right = bytes.to_vec();
     right[at] ^= mask;
@@ -104,7 +104,7 @@ fn one_bit(word: u32) -> Option<(usize, u8)> {
 
 /// Finds the bit after the checksum field whose flip changes the checksum by `wrong`. A CRC is
 /// linear, so the effect of a bit depends only on its distance from the end.
-fn by_effect(size: usize, wrong: u32) -> Option<(usize, u8)> {
+fn find_bit_by_checksum(size: usize, wrong: u32) -> Option<(usize, u8)> {
     let next = |state: u32, byte: u8| !crc32c::crc32c_append(!state, &[byte]);
     let mut effects = [0, 1, 2, 3, 4, 5, 6, 7].map(|bit| (1 << bit, next(0, 1 << bit)));
     for at in (4..size).rev() {
