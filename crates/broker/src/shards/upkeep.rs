@@ -60,7 +60,7 @@ impl State {
                 if let Err(error) = &written {
                     tracing::warn!(%shard, %replica, ?why, %error, "failed to write a shard snapshot");
                 }
-                if matches!(written, Err(SnapshotError::Unsound)) {
+                if matches!(written, Err(SnapshotError::CorruptState)) {
                     // Send this first, because another snapshot would be corrupt too.
                     me.cast(Msg::Damaged(shard, replica, None)).ok();
                 }

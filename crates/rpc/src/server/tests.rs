@@ -399,7 +399,7 @@ async fn public() -> Public {
 }
 
 /// Decodes the refusal in a status, and checks its request ID.
-fn told(status: &tonic::Status) -> Refusal {
+fn refusal_in(status: &tonic::Status) -> Refusal {
     let details = status.get_error_details();
     assert_eq!(details.request_info().unwrap().request_id, "r-7");
     parse_refusal(&details, status.message()).unwrap()

@@ -43,7 +43,7 @@ async fn topics_are_created_described_listed_and_deleted() {
     };
     let status = admin.get(get).await.unwrap_err();
     assert_eq!(
-        (status.code(), response(&status).code),
+        (status.code(), refusal_in(&status).code),
         (tonic::Code::NotFound, Code::TopicNotFound)
     );
 
@@ -67,7 +67,7 @@ async fn topics_are_created_described_listed_and_deleted() {
         ("c", "")
     );
     let status = admin.list(list("a..b")).await.unwrap_err();
-    assert_eq!(response(&status).field.as_deref(), Some("page_token"));
+    assert_eq!(refusal_in(&status).field.as_deref(), Some("page_token"));
 
     let delete = pb::DeleteTopicRequest {
         name: "news".to_owned(),
@@ -113,7 +113,7 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
     };
     let status = admin.create(create).await.unwrap_err();
     assert_eq!(
-        response(&status).field.as_deref(),
+        refusal_in(&status).field.as_deref(),
         Some("rules.forget_after")
     );
     let age = prost_types::Duration {
@@ -125,7 +125,10 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
         ..Default::default()
     };
     let status = admin.put_rule(put(bad)).await.unwrap_err();
-    assert_eq!(response(&status).field.as_deref(), Some("rules.dedup_age"));
+    assert_eq!(
+        refusal_in(&status).field.as_deref(),
+        Some("rules.dedup_age")
+    );
     let status = admin
         .put_rule(put(pb::Rules {
             class: 9,
@@ -133,7 +136,7 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
         }))
         .await
         .unwrap_err();
-    assert_eq!(response(&status).field.as_deref(), Some("rules.class"));
+    assert_eq!(refusal_in(&status).field.as_deref(), Some("rules.class"));
     let forget = pb::DeleteRuleRequest {
         pattern: "chat.>".to_owned(),
     };
@@ -150,7 +153,7 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
         })
         .await;
     assert_eq!(
-        response(&status.unwrap_err()).field.as_deref(),
+        refusal_in(&status.unwrap_err()).field.as_deref(),
         Some("pattern")
     );
 }
@@ -415,7 +418,7 @@ async fn a_rule_change_preview_reaches_the_service_intact() {
     }
     let none = admin.weigh_rules(pb::WeighRulesRequest::default()).await;
     assert_eq!(
-        response(&none.unwrap_err()).field.as_deref(),
+        refusal_in(&none.unwrap_err()).field.as_deref(),
         Some("change")
     );
     let changed = admin.set_rules(set).await.unwrap().into_inner();

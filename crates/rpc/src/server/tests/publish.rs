@@ -67,7 +67,7 @@ async fn a_refusal_has_its_code_outcome_advice_and_retry_delay() {
     assert_eq!(status.code(), tonic::Code::ResourceExhausted);
     let refusal = Refusal::for_publish(Code::StorageFull, "the disk is full");
     assert_eq!(
-        told(&status),
+        refusal_in(&status),
         refusal.topic(topic("full")).retry_after(1_500)
     );
     let details = status.get_error_details();
@@ -130,7 +130,7 @@ async fn bad_drafts_are_refused_by_their_field() {
     for (draft, code, field) in cases {
         let status = publish(&public, draft).await.unwrap_err();
         assert_eq!(status.code(), tonic::Code::InvalidArgument, "{field}");
-        let refusal = told(&status);
+        let refusal = refusal_in(&status);
         assert_eq!(
             (refusal.code, refusal.outcome),
             (code, Outcome::NotPlaced),
@@ -145,7 +145,7 @@ async fn bad_drafts_are_refused_by_their_field() {
         .publish(pb::PublishRequest { draft: None })
         .await
         .unwrap_err();
-    assert_eq!(told(&empty).field.as_deref(), Some("draft"));
+    assert_eq!(refusal_in(&empty).field.as_deref(), Some("draft"));
 }
 
 #[tokio::test]
@@ -286,5 +286,5 @@ async fn a_stream_with_bad_credentials_is_refused_as_a_whole() {
     let mut client = PublisherClient::new(public.channel.clone());
     let status = client.publish_stream(call).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::Unauthenticated);
-    assert_eq!(told(&status).code, Code::Unauthenticated);
+    assert_eq!(refusal_in(&status).code, Code::Unauthenticated);
 }

@@ -93,10 +93,10 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
         (Some(400), "C12")
     );
     let status = next().await.unwrap_err();
-    let told = told(&status);
+    let refusal = refusal_in(&status);
     assert_eq!(status.code(), tonic::Code::Unavailable);
     assert_eq!(
-        (told.code, told.outcome, told.retry_after_ms),
+        (refusal.code, refusal.outcome, refusal.retry_after_ms),
         (Code::Draining, Outcome::None, Some(400))
     );
 }
@@ -142,9 +142,13 @@ async fn invalid_requests_are_refused_with_their_field() {
     for (request, code, field) in cases {
         let status = subscribe(&public, request).await.unwrap_err();
         assert_eq!(status.code(), tonic::Code::InvalidArgument, "{field}");
-        let told = told(&status);
-        assert_eq!((told.code, told.outcome), (code, Outcome::None), "{field}");
-        assert_eq!(told.field.as_deref(), Some(field));
+        let refusal = refusal_in(&status);
+        assert_eq!(
+            (refusal.code, refusal.outcome),
+            (code, Outcome::None),
+            "{field}"
+        );
+        assert_eq!(refusal.field.as_deref(), Some(field));
     }
 }
 
@@ -157,7 +161,7 @@ async fn a_refused_session_says_which_topic() {
     };
     let status = subscribe(&public, request).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::PermissionDenied);
-    assert_eq!(told(&status).topic, Some(topic("vault")));
+    assert_eq!(refusal_in(&status).topic, Some(topic("vault")));
 }
 
 #[tokio::test]
@@ -187,6 +191,6 @@ async fn a_page_has_its_gap_first_and_a_cursor_to_continue_from() {
         (with(|bad| bad.topic.clear()), "topic"),
     ] {
         let status = client.page(bad).await.unwrap_err();
-        assert_eq!(told(&status).field.as_deref(), Some(field));
+        assert_eq!(refusal_in(&status).field.as_deref(), Some(field));
     }
 }
