@@ -1,6 +1,6 @@
 // One-off read requests to any node: pages of messages, and member lists.
 
-import { backOff, needsToken, retryAfter } from "./course.js";
+import { advice, backOff, needsToken, retryAfter } from "./course.js";
 import { failure } from "./failure.js";
 import { tooLong } from "./groups.js";
 import { above, minPosition, positionAfter } from "./position.js";
@@ -73,6 +73,8 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
           if (tooLong(error) || tokens.isFinal(access, used, error)) throw failure({ ...error, topic });
           if (!needsToken(error)) {
             entry.at = clock() + (error.local ? 1e3 : backOff(tries++, randomInt()) + retryAfter(error));
+            // The first reroute is followed at once, because the next node has not requested a delay.
+            if (tries === 1 && advice(error) === "reroute") entry.at = 0;
             nodes.rotate();
           }
           if (clock() >= deadline) break;

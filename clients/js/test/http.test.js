@@ -223,3 +223,14 @@ test("a refused page is told, a busy node is asked again", async () => {
   await requests[2].json({ code: "forbidden", outcome: "none", advice: "give_up" }, 403);
   await assert.rejects(secret, { code: "forbidden", topic: "secret", outcome: "none" });
 });
+
+test("the delay that one node requests does not keep a page from the next node", async () => {
+  const { client, requests } = scripted({ urls: ["http://n1", "http://n2"] });
+  const page = client.page("news");
+  await settle();
+  await requests[0].json({ code: "not_ready", outcome: "none", advice: "reroute", retry_after_ms: 60_000 }, 503);
+  await pass(100);
+  assert.deepEqual(requests.map(({ url }) => url.host), ["n1", "n2"]);
+  await requests[1].json({ topics: { news: { head: "7-0" } }, items: [], more: false });
+  assert.equal((await page).head, "7-0");
+});

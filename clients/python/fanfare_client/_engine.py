@@ -112,6 +112,7 @@ class Engine:
                     continue
                 url += again.elsewhere
                 await self._until(lambda: False, now() + again.after)
+                request.after_delay()
         finally:
             self._reading[request.topic] -= 1
             if not self._reading[request.topic]:

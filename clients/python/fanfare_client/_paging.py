@@ -74,6 +74,8 @@ class Request:
         self._policy = ReconnectPolicy(addresses)
         self._params = params
         self._is_node_behind = False
+        # The failure to raise at the deadline, if no further attempt fits before it.
+        self._final: Failure | None = None
 
     @property
     def params(self) -> Params:
@@ -98,10 +100,23 @@ class Request:
         elif verdict == "retry":
             # The next attempt waits for a new token.
             again, ending = Retry(0), awaiting_token(ending)
-        left = None if self.deadline is None else self.deadline - LAST_ATTEMPT - now
-        if again is None or (left is not None and left <= ending.retry_after):
+        if again is None or (self.deadline is not None and now >= self.deadline - LAST_ATTEMPT):
             raise ending.failure(topic=self.topic)
-        return again if left is None else replace(again, after=min(again.after, left))
+        if self.deadline is None:
+            return again
+        left = self.deadline - now
+        # The backoff is shortened for a last attempt, but not a delay that the same node has requested.
+        is_other_node = again.elsewhere and self._policy.addresses > 1
+        asked = 0 if is_other_node else min(again.after, ending.retry_after)
+        if asked >= left:
+            self._final = ending.failure(topic=self.topic)
+            return Retry(left)
+        return replace(again, after=max(asked, min(again.after, left - LAST_ATTEMPT)))
+
+    def after_delay(self) -> None:
+        """Raises the failure if the delay from `on_end` has used up the timeout."""
+        if self._final is not None:
+            raise self._final
 
     def without_token(self) -> Failure:
         return self._credentials.problem.failure(topic=self.topic)

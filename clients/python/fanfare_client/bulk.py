@@ -72,6 +72,9 @@ class Bulk:
             self._acks += 1
         elif is_hole:
             self._broken.setdefault(topic, earlier_failed(result))
+            # A refusal after a lost response has an unknown outcome, too, but concerns only its own topic.
+            if result.outcome == "unknown" and not result._is_timeout:
+                return
             # Nothing was acked for a whole timeout, so the remaining messages would only time out, too.
             if acks_before == self._acks and result.code not in ("earlier_failed", "too_many"):
                 code = "unreachable" if result.outcome == "unknown" else result.code

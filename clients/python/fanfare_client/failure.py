@@ -22,6 +22,9 @@ class Failure(Exception):
     so tell the user). For everything else it is `none`.
     """
 
+    # Whether a message ran out of time in the outbox.
+    _is_timeout = False
+
     def __init__(
         self,
         code: str,

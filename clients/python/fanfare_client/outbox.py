@@ -276,9 +276,11 @@ class Outbox:
             if row.in_flight:
                 continue
             if now > self._deadline(row):
-                reports.append((number, self._end(number, row)))
+                failure = self._end(number, row)
+                failure._is_timeout = True
+                reports.append((number, failure))
                 if topic not in broken:
-                    broken[topic] = earlier_failed(reports[-1][1])
+                    broken[topic] = earlier_failed(failure)
             elif row.cancelled is not None:
                 row.last = row.cancelled
                 reports.append((number, self._end(number, row)))

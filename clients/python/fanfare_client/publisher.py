@@ -183,6 +183,7 @@ class Publisher:
             with tokens.lock:
                 again = request.on_end(used, ending, now(), chance())
             time.sleep(again.after / 1000)
+            request.after_delay()
 
 
 class BlockingWriter:
