@@ -51,11 +51,15 @@ pub async fn fanfare(
         .collect();
     command.args(args).env("FANFARE_GRPC", urls.join(","));
     let shown = format!("fanfare {}", args.join(" "));
-    say(command, &shown, limit).await
+    run_with_timeout(command, &shown, limit).await
 }
 
 /// Runs a command and kills it after `limit`. `shown` is its name in error messages.
-pub async fn say(mut command: Command, shown: &str, limit: Duration) -> Result<CommandOutput> {
+pub async fn run_with_timeout(
+    mut command: Command,
+    shown: &str,
+    limit: Duration,
+) -> Result<CommandOutput> {
     // Use files, because a background process of the command could keep a pipe open.
     let (out, err) = (
         tempfile::NamedTempFile::new()?,

@@ -20,7 +20,8 @@ export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signa
   let maxBytes = MAX_BYTES, running = false;
 
   /**
-   * Reports an error. If the message may be retried, the queued messages of its topic fail too, so that they do not overtake it.
+   * Reports an error. If the message may be retried or was forbidden, the queued messages of its topic fail
+   * too, so that they cannot overtake it.
    * @param {BatchLine} line @param {any} why
    */
   function refuse({ id, topic }, why) {
@@ -55,7 +56,7 @@ export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signa
       if (why.status === 413 && lines.length > 1) {
         maxBytes = body.size / 2;
         queue.unshift(...lines);
-        // A node publishes lines as they arrive, and a proxy may have passed on those below its limit.
+        // A node publishes lines as they arrive, and a proxy may have forwarded some before it returned 413.
         for (const { id } of lines) onFrame({ type: "forwarded", id });
         return;
       }

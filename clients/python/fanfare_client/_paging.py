@@ -41,6 +41,7 @@ def page_of(
             if item is None:
                 continue
             start = item.position
+            # The page ends at the first message that is not before `before_`.
             if before_ is not None and isinstance(item, Message) and not above(before_, item.position):
                 left = 0
                 break
@@ -70,6 +71,7 @@ class Request:
         self.need: Need = ("read", self.topic)
         self.deadline = None if timeout is None else now + timeout
         self._credentials = credentials
+        # The number of calls of the token function before this request began.
         self._since = credentials.calls
         self._policy = ReconnectPolicy(addresses)
         self._params = params
@@ -77,7 +79,7 @@ class Request:
 
     @property
     def params(self) -> Params:
-        """The query. `wait` also delays an empty page, so it is sent only after a node was behind."""
+        """The query. It omits `wait`, which would delay an empty page, except after a `not_ready` error."""
         return [param for param in self._params if param[0] != "wait" or self._is_node_behind]
 
     def timeout(self, now: int) -> float:
@@ -86,8 +88,12 @@ class Request:
         return limit if self.deadline is None else min(limit, max(1, (self.deadline - now) / 1000))
 
     def on_end(self, used: Credential, ending: Ending, now: int, chance: int) -> Retry:
-        """Returns when and where to try again, or raises the failure."""
+        """Returns when and where to try again, or raises the failure.
+
+        `ending` is the error of the attempt, and `chance` is a random number for the jitter.
+        """
         verdict = self._credentials.on_error_for(self.need, self._since, used, ending, now)
+        # The kind "told" means that a server responded with an error.
         if ending.kind != "told":
             self._credentials.on_offline()
         self._is_node_behind = ending.code == "not_ready"

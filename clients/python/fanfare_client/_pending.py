@@ -20,7 +20,8 @@ _log = logging.getLogger("fanfare_client")
 _MAX_QUEUED = 1_000
 # Writers and `publish_many` wait at this number, which leaves the remaining space to `publish`.
 _MAX_BULK = 500
-# A writer without queued messages may exceed that share, so that one stalled topic does not stop all.
+# A writer with nothing queued may exceed `_MAX_BULK` up to this total, so that one stalled topic does not
+# block every writer.
 _MAX_WITH_IDLE_WRITER = 900
 _MAX_UNSEEN = 1_000
 _MAX_HOLES = 20_000
@@ -168,14 +169,17 @@ class Results:
         loop.call_soon(loop.call_soon, self._review, pending)
 
     def cancel(self, group: Group, ending: Ending, after: Pending | None = None) -> None:
-        """Fails the messages of a group, or its later ones, except those that a node already has and acks."""
+        """Cancels the group's messages, or only those queued after `after`.
+
+        Messages in flight may still be acked.
+        """
         # A message that was never queued is the last one of its group.
         if after is None or after._number:
             first = 0 if after is None else after._number
             self.outbox.cancel((number for number in group.waiting if number > first), ending)
 
     def end(self, ending: Ending) -> None:
-        """Fails all messages. Later ones belong to another user, so the holes are cleared."""
+        """Fails all messages and clears the holes, because any further message belongs to another user."""
         self.settle_all(self.outbox.end(ending), False)
         self._holes.clear()
 
@@ -214,6 +218,7 @@ class Results:
         self.changed.notify()
 
     def _review(self, pending: Pending) -> None:
+        """Logs a warning for a failure that the application has not observed."""
         if pending._is_seen or pending._is_watched:
             return
         hole = pending._hole

@@ -60,9 +60,10 @@ class TokenFunction:
         return result
 
     def falls_back(self, error: BaseException) -> bool:
-        """Returns whether an error shows that the function needs its caller's thread, where it then runs.
+        """Returns whether an error shows that the function needs its caller's thread.
 
-        That holds for a function that uses the event loop, a thread-local value or a SQLite connection.
+        If so, the function runs in that thread from now on. This happens to a function that uses the event
+        loop, a thread-local value or a SQLite connection.
         """
         text = str(error).lower()
         is_bound = "event loop" in text or "thread" in text

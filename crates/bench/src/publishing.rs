@@ -232,9 +232,11 @@ impl PublisherTask {
             .is_some_and(|class| class.as_str() == durable)
             && acked.reached.as_str() != durable;
         if downgraded {
-            shared.watch.give(Verdict::Downgraded, sent.topic, || {
-                format!("{at} of a durable topic reached `{}`", acked.reached)
-            });
+            shared
+                .watch
+                .record_violation(Verdict::Downgraded, sent.topic, || {
+                    format!("{at} of a durable topic reached `{}`", acked.reached)
+                });
         }
         if sent.retries == retries
             && !acked.duplicate
@@ -242,7 +244,7 @@ impl PublisherTask {
         {
             shared
                 .watch
-                .give(Verdict::PublisherOrder, sent.topic, || proof);
+                .record_violation(Verdict::PublisherOrder, sent.topic, || proof);
         }
     }
 

@@ -217,11 +217,15 @@ impl SubscriberTask {
                 if label.topic != *topic {
                     let of = label.topic;
                     let proof = || format!("subscriber {name} got a draft for topic {of} at {at}");
-                    shared.watch.give(Verdict::WrongTopic, *topic, proof);
+                    shared
+                        .watch
+                        .record_violation(Verdict::WrongTopic, *topic, proof);
                 } else if !shared.was_submitted(label.lane, label.n) {
                     let (lane, n) = (label.lane, label.n);
                     let proof = || format!("publisher {lane} sent no draft {n}, which is at {at}");
-                    shared.watch.give(Verdict::Phantom, *topic, proof);
+                    shared
+                        .watch
+                        .record_violation(Verdict::Phantom, *topic, proof);
                 }
                 // A message that is repeated after a resume does not count as a delivery.
                 if Some(at) > reading.at() {
@@ -232,7 +236,9 @@ impl SubscriberTask {
             }
             Read::Corrupt => {
                 let proof = || format!("subscriber {name} got a spoilt payload at {at}");
-                shared.watch.give(Verdict::Phantom, *topic, proof);
+                shared
+                    .watch
+                    .record_violation(Verdict::Phantom, *topic, proof);
                 None
             }
             Read::Foreign => {

@@ -137,7 +137,7 @@ impl Directory {
             return work.ticket.reroute(Redirect::default());
         };
         if let Some(leader) = &local.leader {
-            return leader.ask(Pending::Publish(Box::new(work)));
+            return leader.submit(Pending::Publish(Box::new(work)));
         }
         let sent_back = match local.role.borrow().leads {
             true => local.early.draft(work),
@@ -193,7 +193,7 @@ impl Shards for Directory {
             return request.reroute(Redirect::default());
         };
         match &local.leader {
-            Some(leader) => leader.ask(request),
+            Some(leader) => leader.submit(request),
             None if local.role.borrow().leads => local.early.attach(request, self.deps.now()),
             None => request.reroute(self.follows(local)),
         }

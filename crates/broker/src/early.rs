@@ -64,7 +64,7 @@ impl EarlyRequests {
     /// Forwards all queued requests to the new leader.
     pub(crate) fn open(&self, leader: &LeaderHandle) {
         for request in self.take() {
-            leader.ask(request);
+            leader.submit(request);
         }
     }
 

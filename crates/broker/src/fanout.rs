@@ -67,15 +67,15 @@ impl Fanout {
     }
 
     /// Sends listeners the messages appended to a durable topic since the last call.
-    pub(crate) fn look(&mut self) {
+    pub(crate) fn send_new_messages(&mut self) {
         loop {
-            let look = {
+            let update = {
                 // The read lock blocks appends, so the reader's buffer ends at the topic's head.
                 let shard = self.lead.replica.read();
-                self.feed.look(&shard, self.reader.take())
+                self.feed.offer_new_messages(&shard, self.reader.take())
             };
-            self.dispatch(look.notices);
-            if !look.more {
+            self.dispatch(update.notices);
+            if !update.more {
                 return;
             }
         }
@@ -139,7 +139,7 @@ impl Fanout {
             match notice {
                 Notice::Run(listener, run) => {
                     let count = run.messages.len() as u64;
-                    if link.put(|outbox| outbox.run(listener.id, run, now)) == Pushed::Over {
+                    if link.put(|outbox| outbox.queue_run(listener.id, run, now)) == Pushed::Ended {
                         gone |= self.feed.detach(listener);
                     } else {
                         self.lead.deps.metrics.runs.inc();

@@ -30,7 +30,7 @@ impl LeaderHandle {
     }
 
     /// Forwards a request to the actor. A draft must first acquire permits for its bytes.
-    pub(crate) fn ask(&self, request: Pending) {
+    pub(crate) fn submit(&self, request: Pending) {
         if let Pending::Publish(work) = request {
             self.publish(work);
         } else if let Err(MessagingErr::SendErr(Msg::Ask(request))) =

@@ -19,7 +19,7 @@ pub(crate) fn next_step(row: &ShardRow, status: &Status, me: ReplicaId) -> Optio
     let wanted = Wanted {
         replicas: planned.clone(),
         voters: planned,
-        preferred: row.preferred.and_then(|node| row.on(node)),
+        preferred: row.preferred.and_then(|node| row.replica_on(node)),
     };
     membership::next_step(&Members::from(status), &wanted, me)
 }

@@ -26,8 +26,9 @@ pub struct BrokerDeps {
     pub rng: Arc<dyn Rng>,
     /// This node's copy of the cluster metadata.
     pub view: watch::Receiver<Arc<View>>,
-    /// The codecs for a shard's log entries and snapshot blocks.
+    /// The codec for a shard's log entries.
     pub entries: Arc<dyn Codec<Entry>>,
+    /// The codec for a shard's snapshot blocks.
     pub blocks: Arc<dyn Codec<Block>>,
     /// Proposes a change to the view without waiting for the result.
     ///

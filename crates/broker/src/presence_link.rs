@@ -61,7 +61,7 @@ impl PresenceLink {
         shared
             .deps
             .tasks()
-            .apart()
+            .without_panic_handler()
             .spawn(link.serve(reports, closed));
         asked
     }
@@ -73,10 +73,10 @@ impl PresenceLink {
         loop {
             let keep_running = tokio::select! { biased;
                 () = closed.cancelled() => false,
-                Ok(()) = leaders.changed() => self.ask(),
+                Ok(()) = leaders.changed() => self.update_claim_requests(),
                 () = clock.sleep_until(next_heartbeat) => {
                     next_heartbeat = clock.now() + HEARTBEAT;
-                    self.ask() && self.send(ClaimRequest::Heartbeat)
+                    self.update_claim_requests() && self.send(ClaimRequest::Heartbeat)
                 }
                 report = reports.recv() => {
                     last_report = clock.now();
@@ -109,7 +109,7 @@ impl PresenceLink {
 
     /// Updates the open questions to match the shards that this node leads. Returns `false` if a
     /// question could not be queued.
-    fn ask(&mut self) -> bool {
+    fn update_claim_requests(&mut self) -> bool {
         let leads = self.shared.directory.leads();
         let over = self
             .asked

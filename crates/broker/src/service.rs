@@ -70,7 +70,7 @@ impl Peer for Service {
         let shared = Arc::clone(&self.shared);
         let link = Arc::new(PublishLink::new(Arc::clone(&shared.deps.metrics)));
         let (reading, read, written) = (Arc::clone(&link), Arc::clone(&link), Arc::clone(&link));
-        let tasks = self.shared.deps.tasks().apart();
+        let tasks = self.shared.deps.tasks().without_panic_handler();
         let reading = async move {
             let _open = GaugeGuard::new(&shared.deps.metrics.publish_links);
             let read = reading.read(
@@ -150,7 +150,7 @@ impl Peer for Service {
         })
     }
 
-    fn look(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
+    fn try_resume(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
         let leader = self.shared.directory.leader_handle(shard)?;
         let lead = &leader.lead;
         if !lead.group.is_alone() || !lead.holds() || lead.is_halted() || request.topic.is_members()
@@ -274,7 +274,7 @@ async fn resume_one(
             Ok(resumed) => Some(resumed),
             Err(Unreadable::Ephemeral) => {
                 let request = request.clone();
-                Some(ask(leader, |reply| Pending::Resume(request, reply)).await?)
+                Some(read_through_actor(leader, |reply| Pending::Resume(request, reply)).await?)
             }
             Err(Unreadable::TopicNotFound) => return Err(not_found(&request.topic)),
             Err(Unreadable::NotBegun) => None,
@@ -305,13 +305,13 @@ async fn resume_one(
 }
 
 /// Sends a read through the shard's actor to an ephemeral topic, and waits for the response.
-async fn ask<T>(
+async fn read_through_actor<T>(
     leader: &LeaderHandle,
     request: impl FnOnce(Reply<T>) -> Pending,
 ) -> Result<T, ReadError> {
     let lead = &leader.lead;
     let (reply, answer) = oneshot::channel();
-    leader.ask(request(reply));
+    leader.submit(request(reply));
     tokio::select! { biased;
         answer = answer => answer.unwrap_or_else(|_| Err(ReadError::Reroute(lead.redirect()))),
         () = lead.clock.sleep(READ_TIMEOUT) => Err(read_timed_out()),
@@ -379,7 +379,7 @@ async fn page(
 /// Reads a page of an ephemeral stream. If the position is ahead of the head, confirms the
 /// leadership with a majority and reads again (C17).
 async fn ephemeral_page(leader: &LeaderHandle, request: PageRequest) -> Result<Page, ReadError> {
-    let once = || ask(leader, |reply| Pending::Page(request.clone(), reply));
+    let once = || read_through_actor(leader, |reply| Pending::Page(request.clone(), reply));
     let first = once().await?;
     let ahead = |page: &Page| {
         page.gap

@@ -212,7 +212,7 @@ impl State {
                     if given_up {
                         self.keep(row.id, old);
                     }
-                    match given_up || row.is_over(old) {
+                    match given_up || row.predates_repair(old) {
                         true => self.start(&view, row.id, replica.id, me),
                         false => self.remove(row.id, old, None, me),
                     }
@@ -242,7 +242,7 @@ impl State {
             if started.is_ok()
                 && let Some(repaired) = repair
             {
-                let tasks = shared.deps.tasks().apart();
+                let tasks = shared.deps.tasks().without_panic_handler();
                 tasks.spawn(async move { drop_source(&shared, shard, repaired).await });
             }
             started

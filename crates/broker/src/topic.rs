@@ -134,7 +134,7 @@ impl State {
                 drop(reply.send(self.read(|stream| stream.page(after, limit, bytes))));
             }
             Msg::Detach(link, id) => self.served.lock().fanout.detach(link, id),
-            Msg::Changes => self.served.lock().fanout.look(),
+            Msg::Changes => self.served.lock().fanout.send_new_messages(),
             Msg::Rules => {
                 let mut served = self.served.lock();
                 let rules = self.lead.replica.read().rules_of(&self.topic);
@@ -154,7 +154,7 @@ impl State {
 
     fn attach(&mut self, link: &Arc<DeliveryLink>, request: AttachRequest) {
         let mut served = self.served.lock();
-        served.fanout.look();
+        served.fanout.send_new_messages();
         if !self.lead.serves() {
             let ended = Ended::NotLeader(self.lead.redirect());
             return link.put(|outbox| outbox.end(request.attach.id, ended));

@@ -115,7 +115,11 @@ impl Checker {
             Event::Closed { code } => {
                 if access.end.is_none() || code.as_deref() != access.end {
                     let code = code.as_deref().unwrap_or("no error");
-                    report.give(Verdict::GaveUp, "client", format!("it closed with {code}"));
+                    report.record_violation(
+                        Verdict::GaveUp,
+                        "client",
+                        format!("it closed with {code}"),
+                    );
                 }
             }
             Event::Over => {

@@ -110,14 +110,14 @@ impl Delivery {
             subscription
                 .session
                 .attached(done, observed.answer, observed.from, observed.head);
-        give(report, topic, session, sub, found);
+        record_violation(report, topic, session, sub, found);
         if let (true, Some(head), Some(acked)) = (
             observed.answer == "latest",
             observed.head,
             subscription.acked_before,
         ) && head < acked
         {
-            report.give(Verdict::StaleHead, topic, || {
+            report.record_violation(Verdict::StaleHead, topic, || {
                 format!(
                     "session {session} got latest {head}, but {acked} was acked before its \
                      request"
@@ -148,14 +148,14 @@ impl Delivery {
         subscription.last_received = subscription.last_received.max(Some(got));
         let repeated = matches!(found[0], Some(Finding::Repeated { .. }));
         if covered && repeated {
-            report.give(Verdict::FalseGap, topic, || {
+            report.record_violation(Verdict::FalseGap, topic, || {
                 format!("subscriber {sub}, session {session}: got {got} after a gap over it")
             });
             return;
         }
-        give(report, topic, session, &sub, found.into_iter().flatten());
+        record_violation(report, topic, session, &sub, found.into_iter().flatten());
         if let Some(below) = back.filter(|_| !repeated) {
-            report.give(Verdict::Stale, topic, || {
+            report.record_violation(Verdict::Stale, topic, || {
                 format!("subscriber {sub}, session {session}: got {got}, and had {below}")
             });
         }
@@ -178,7 +178,7 @@ impl Delivery {
         let sub = subscription.sub.clone();
         let ahead = reason == "position_ahead";
         if ahead && !explained {
-            report.give(Verdict::Ahead, topic, || {
+            report.record_violation(Verdict::Ahead, topic, || {
                 format!("subscriber {sub}, session {session}: told that {from} is ahead of {to}")
             });
         }
@@ -186,7 +186,7 @@ impl Delivery {
             .last_received
             .filter(|last_received| !ahead && from < *last_received && from < to)
         {
-            report.give(Verdict::FalseGap, topic, || {
+            report.record_violation(Verdict::FalseGap, topic, || {
                 format!("subscriber {sub}, session {session}: a gap from {from} to {to}, {last_received} was given before")
             });
         }
@@ -230,11 +230,11 @@ impl Delivery {
                     true => Verdict::Unseen,
                     false => Verdict::LostSilent,
                 };
-                report.give(verdict, topic, || {
+                report.record_violation(verdict, topic, || {
                     format!("subscriber {sub}, session {session}: has {had} and no gap after it, {slot} was acked")
                 });
             } else if let Some(head) = expected.head.filter(|head| at < Some(*head)) {
-                report.give(Verdict::NotLive, topic, || {
+                report.record_violation(Verdict::NotLive, topic, || {
                     format!("subscriber {sub}, session {session}: has {had}, the head is {head}")
                 });
             }
@@ -258,7 +258,7 @@ impl Subscription {
     }
 }
 
-fn give(
+fn record_violation(
     report: &mut Report,
     topic: &str,
     session: &str,
@@ -266,7 +266,7 @@ fn give(
     found: impl IntoIterator<Item = Finding>,
 ) {
     for finding in found {
-        report.give(finding.verdict(), topic, || {
+        report.record_violation(finding.verdict(), topic, || {
             format!("subscriber {sub}, session {session}: {finding}")
         });
     }

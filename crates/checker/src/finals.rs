@@ -72,7 +72,7 @@ impl FinalDumps {
             let trimmed = self.dumps.iter().filter(trimmed).count();
             let held = slot.holders.count_ones() as usize;
             if held + trimmed < majority {
-                report.give(Verdict::Lost, topic, || {
+                report.record_violation(Verdict::Lost, topic, || {
                     let name = drafts.name(slot.draft);
                     let missing = self.missing(at, slot.holders);
                     format!("slot {at} (draft {name}) was acked durable and is on {held} replicas, a majority is {majority}; {missing}")
@@ -124,7 +124,7 @@ impl FinalDumps {
                     .map(|(chain, slot)| chain_step(chain, offset, slot.hash));
             }
             if let Some(known) = chain.filter(|known| acked && *known != base.chain) {
-                report.give(Verdict::Lost, topic, || {
+                report.record_violation(Verdict::Lost, topic, || {
                     format!(
                         "up to {} {} has running hash {:032x}, what was acked and seen gives {known:032x}",
                         at(base.start - 1), base.node, base.chain
@@ -141,7 +141,7 @@ impl FinalDumps {
                     next += 1;
                 }
                 if let Some(known) = chain.filter(|known| *known != other.chain) {
-                    report.give(Verdict::ReplicaDiverged, topic, || {
+                    report.record_violation(Verdict::ReplicaDiverged, topic, || {
                         format!(
                             "up to {} {} has running hash {:032x} and {} {known:032x}",
                             at(next.saturating_sub(1)),

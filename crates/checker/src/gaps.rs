@@ -75,7 +75,7 @@ impl Gaps {
                 .sampled(gap, run.replicas)
                 .or_else(|| early(gap, topic, run, heads, slots, drafts));
             if let Some(why) = why {
-                report.give(Verdict::FalseGap, topic, || {
+                report.record_violation(Verdict::FalseGap, topic, || {
                     format!(
                         "session {}: trimmed up to {} at {}, and {why}",
                         gap.session, gap.to, gap.t

@@ -251,7 +251,7 @@ impl ContractChecker {
                 && *sent > healed
                 && topic.served.is_none_or(|served| served < *sent)
             {
-                report.give(Verdict::NotLive, name, || {
+                report.record_violation(Verdict::NotLive, name, || {
                     format!(
                         "the message sent at {sent} ended with {why}, and nothing after it was \
                          acked"
@@ -404,7 +404,7 @@ impl ContractChecker {
     fn diverged(&mut self, id: TopicId, at: Position, other: DraftId, draft: &str) {
         let other = self.drafts.name(other);
         let (topic, report) = self.split(id);
-        report.give(Verdict::Diverged, &topic.name, || {
+        report.record_violation(Verdict::Diverged, &topic.name, || {
             format!("slot {at} is draft {other} and draft {draft}, or has two payloads")
         });
     }

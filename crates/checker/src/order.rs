@@ -27,7 +27,7 @@ impl Order {
                 };
                 match highest {
                     Some((before, first)) if before > at => {
-                        report.give(Verdict::PublisherOrder, topic, || {
+                        report.record_violation(Verdict::PublisherOrder, topic, || {
                             format!(
                                 "stream {stream} sent draft {first} before {}, placed at {before} and {at}",
                                 draft.name

@@ -245,7 +245,7 @@ impl Topic {
         let mut received_live = None;
         if let Some(follower) = self.followers.get_mut(session) {
             if std::mem::take(&mut follower.needs_list) && !is_list {
-                report.give(Verdict::NoList, topic, || {
+                report.record_violation(Verdict::NoList, topic, || {
                     format!("session {session} had no position, and begins with the change {at}")
                 });
             }
@@ -268,7 +268,7 @@ impl Topic {
                 let known = known.get_mut();
                 known.received_live = known.received_live.or(received_live);
                 if (known.is_list, &known.statement) != (is_list, &statement) {
-                    report.give(Verdict::Diverged, topic, || {
+                    report.record_violation(Verdict::Diverged, topic, || {
                         format!("session {session} has another message at {at} than one before it")
                     });
                 }

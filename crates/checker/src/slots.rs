@@ -92,23 +92,25 @@ impl Slots {
             let draft = drafts.get(slot.draft);
             let shown = slot.delivered || slot.holders > 0;
             match draft {
-                None if shown => report.give(Verdict::Phantom, name, || {
+                None if shown => report.record_violation(Verdict::Phantom, name, || {
                     format!(
                         "slot {at} has draft {}, which was never published",
                         drafts.name(slot.draft)
                     )
                 }),
                 Some(draft) if shown && draft.is_refused() => {
-                    report.give(Verdict::AbortedRead, name, || {
+                    report.record_violation(Verdict::AbortedRead, name, || {
                         format!(
                             "slot {at} has draft {}, which was permanently refused",
                             draft.name
                         )
                     });
                 }
-                Some(draft) if draft.topic != id => report.give(Verdict::WrongTopic, name, || {
-                    format!("slot {at} has draft {} of another topic", draft.name)
-                }),
+                Some(draft) if draft.topic != id => {
+                    report.record_violation(Verdict::WrongTopic, name, || {
+                        format!("slot {at} has draft {} of another topic", draft.name)
+                    })
+                }
                 _ => {}
             }
             if !durable {
@@ -116,7 +118,7 @@ impl Slots {
             }
             // C19 also applies to epochs that appear only in acks.
             if let Some(before) = epoch.filter(|before| *before != at.epoch && !loss_allowed) {
-                report.give(Verdict::EpochBroken, name, || {
+                report.record_violation(Verdict::EpochBroken, name, || {
                     format!(
                         "slot {at} comes after epoch {before}, but the topic was not deleted and \
                          no loss was accepted"
@@ -130,7 +132,7 @@ impl Slots {
             if let (Some(acked), Some((sent, lower))) = (slot.acked, newest)
                 && acked < sent
             {
-                report.give(Verdict::RealtimeOrder, name, || {
+                report.record_violation(Verdict::RealtimeOrder, name, || {
                     format!("slot {at} was acked at {acked}, and what is in {lower} first sent at {sent}")
                 });
             }
@@ -139,7 +141,7 @@ impl Slots {
                 if let Some((seen, when)) = newer.min_by_key(|(_, when)| **when)
                     && *when < draft.first
                 {
-                    report.give(Verdict::FenceBroken, name, || {
+                    report.record_violation(Verdict::FenceBroken, name, || {
                         format!(
                             "slot {at} was acked, draft {} first sent at {}, epoch {seen} seen at {when}",
                             draft.name, draft.first

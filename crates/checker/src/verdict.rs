@@ -79,18 +79,18 @@ verdicts! {
     ReplicaDiverged "REPLICA_DIVERGED";
     /// C26: after T_heal, a topic rejects publishes, or a live subscriber is not at the head.
     NotLive "NOT_LIVE";
-    /// C31: a list, a change or a query response has a member that should have been removed.
+    /// C31: a presence list, change or query response has a member that should have been removed.
     Ghost "GHOST";
-    /// C29, C30: a full list or a query response lacks a member that is connected or in its grace
-    /// period.
+    /// C29, C30: a full presence list or a query response lacks a member that is connected or in
+    /// its grace period.
     Absent "ABSENT";
     /// C30: `left` or `joined` was reported for a member that stayed connected, or reconnected
     /// within its grace period.
     Flapped "FLAPPED";
-    /// C28: a list or a change is inconsistent with the messages before it.
-    Misfolded "MISFOLDED";
-    /// C28: no client joined with this ID or data.
-    Stranger "STRANGER";
+    /// C28: a presence list or change is inconsistent with the messages before it.
+    InconsistentList "MISFOLDED";
+    /// C28: a presence member has an ID or data with which no client joined.
+    UnknownMember "STRANGER";
     /// C32: `count` or `guests` does not match the listed members, or those that can be present.
     Miscounted "MISCOUNTED";
     /// C28: a stream, a subscription or the messages after a gap start with a change instead of a
@@ -172,6 +172,7 @@ impl fmt::Display for PresenceCounts {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
     pub lines: u64,
+    /// The number of publish attempts.
     pub sendings: u64,
     pub acked_durable: u64,
     pub refused: u64,
@@ -179,6 +180,7 @@ pub struct Report {
     pub messages: u64,
     pub gaps: u64,
     pub sessions: u64,
+    /// The number of final dumps of the replicas' contents.
     pub finals: u64,
     pub faults: u64,
     /// Acked ephemeral messages that were never delivered, and that a gap reported as lost.
@@ -199,7 +201,12 @@ impl Report {
         self.verdicts.values().all(|count| *count == 0)
     }
 
-    pub(crate) fn give(&mut self, verdict: Verdict, topic: &str, proof: impl FnOnce() -> String) {
+    pub(crate) fn record_violation(
+        &mut self,
+        verdict: Verdict,
+        topic: &str,
+        proof: impl FnOnce() -> String,
+    ) {
         *self.verdicts.entry(verdict).or_default() += 1;
         self.first.entry(verdict).or_insert_with(|| Witness {
             topic: topic.to_owned(),

@@ -121,9 +121,9 @@ impl OnlineChecker {
     }
 
     /// Reports a violation that the caller detected.
-    pub fn give(&self, verdict: Verdict, topic: usize, proof: impl FnOnce() -> String) {
+    pub fn record_violation(&self, verdict: Verdict, topic: usize, proof: impl FnOnce() -> String) {
         let name = self.names.get(topic).map_or("", String::as_str);
-        self.note(|report| report.give(verdict, name, proof));
+        self.note(|report| report.record_violation(verdict, name, proof));
     }
 
     /// Reports a loss if the subscriber still lacks acked messages. Call this at the end of the
@@ -136,7 +136,7 @@ impl OnlineChecker {
             return;
         }
         let at = reading.at();
-        self.give(Verdict::Lost, topic, || {
+        self.record_violation(Verdict::Lost, topic, || {
             let at = at.map_or("nothing".to_owned(), |at| at.to_string());
             format!("subscriber {sub} has {at} and no gap after it, {acked} was acked")
         });
@@ -155,7 +155,7 @@ impl OnlineChecker {
     fn find(&self, topic: usize, sub: &str, found: impl IntoIterator<Item = Finding>) {
         for finding in found {
             let proof = || format!("subscriber {sub} {finding}");
-            self.give(finding.verdict(), topic, proof);
+            self.record_violation(finding.verdict(), topic, proof);
         }
     }
 
@@ -172,7 +172,7 @@ impl OnlineChecker {
             drop(state);
             if known != digest {
                 let proof = || format!("slot {at} has payloads {known:016x} and {digest:016x}");
-                self.give(Verdict::Diverged, topic, proof);
+                self.record_violation(Verdict::Diverged, topic, proof);
             }
             return;
         }
@@ -189,7 +189,7 @@ impl OnlineChecker {
         // Deduplication does not extend across epochs.
         if let Some(other) = other.filter(|other| other.epoch == at.epoch) {
             let proof = || format!("draft {digest:016x} is in slots {other} and {at}");
-            self.give(Verdict::Duplicated, topic, proof);
+            self.record_violation(Verdict::Duplicated, topic, proof);
         }
     }
 

@@ -13,13 +13,13 @@ use serde_json::json;
 
 use crate::args::Backup;
 use crate::ask::count;
-use crate::failure::{Failure, typed};
+use crate::failure::{Failure, or_usage_error};
 use crate::topic::rules_json;
 use crate::{connection, output};
 
 pub fn run(args: &Backup) -> Result<(), Failure> {
     let pattern = args.pattern.as_deref().map(str::parse::<TopicPattern>);
-    let pattern = typed("PATTERN", pattern.transpose())?;
+    let pattern = or_usage_error("PATTERN", pattern.transpose())?;
     connection::run_admin(&args.connection, async |machine, admin| {
         // An export can take hours, so one lost response must not end it.
         let client = RetryingAdmin {

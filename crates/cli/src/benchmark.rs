@@ -10,7 +10,7 @@ use tokio::runtime::Builder;
 use tokio::sync::watch;
 
 use crate::args::Bench;
-use crate::failure::{Failure, typed};
+use crate::failure::{Failure, or_usage_error};
 use crate::{connection, output, paint, runtime, topic};
 
 /// File descriptors needed in addition to the clients' sockets.
@@ -111,7 +111,7 @@ fn plan(args: &Bench) -> Result<Plan, Failure> {
         keep_topics: args.keep_topics,
         subscribers: usize::try_from(args.subscribers).unwrap_or(usize::MAX),
         topics_each: usize::from(args.topics_each),
-        transports: typed("--transport", transports.collect::<Result<_, _>>())?,
+        transports: or_usage_error("--transport", transports.collect::<Result<_, _>>())?,
         poll_every: args.poll_every,
         payload: args.payload,
         drop_every: args.drop_every,

@@ -43,7 +43,7 @@ impl Failure {
 }
 
 /// Converts the error from parsing an argument into a usage error that names `flag`.
-pub fn typed<T>(flag: &str, read: Result<T, impl Display>) -> Result<T, Failure> {
+pub fn or_usage_error<T>(flag: &str, read: Result<T, impl Display>) -> Result<T, Failure> {
     read.map_err(|why| Failure::Usage(format!("{flag}: {why}")))
 }
 

@@ -10,16 +10,16 @@ use fanfare_core::name::TopicName;
 use fanfare_core::presence::{MemberId, MemberQuery, members_of};
 
 use crate::args::Members;
-use crate::failure::{Failure, typed};
+use crate::failure::{Failure, or_usage_error};
 use crate::port::Port;
 use crate::{connection, output};
 use show::Heading;
 
 pub fn run(args: &Members) -> Result<(), Failure> {
-    let topic: TopicName = typed("TOPIC", args.topic.parse())?;
-    typed("TOPIC", members_of(&topic).map_err(|why| why.detail))?;
+    let topic: TopicName = or_usage_error("TOPIC", args.topic.parse())?;
+    or_usage_error("TOPIC", members_of(&topic).map_err(|why| why.detail))?;
     for id in &args.members {
-        typed("--member", id.parse::<MemberId>())?;
+        or_usage_error("--member", id.parse::<MemberId>())?;
     }
     if args.members.len() > MemberQuery::MAX_MEMBERS {
         let why = "--member: at most 100; split the members across several commands";

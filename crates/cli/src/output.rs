@@ -15,22 +15,22 @@ pub fn line(text: &str) -> Result<(), Failure> {
     self::text(&format!("{}\n", printable(text)))
 }
 
-/// Escapes control characters with [`inert`](table::inert), except for line feeds, tabs and the
-/// colours of [`Painter`]. Every line passes through this, so that escape sequences from a client
-/// or a proxy never reach the terminal. JSON keeps its meaning.
+/// Escapes control characters with [`escape_for_terminal`](table::escape_for_terminal), except for
+/// line feeds, tabs and the colours of [`Painter`]. Every line passes through this, so that escape
+/// sequences from a client or a proxy never reach the terminal. JSON keeps its meaning.
 fn printable(mut text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     while let Some(at) = text.find(['\n', '\t', '\x1b']) {
         let (before, rest) = text.split_at(at);
-        out.push_str(&table::inert(before));
+        out.push_str(&table::escape_for_terminal(before));
         let (special, after) = rest.split_at(paint::code_length(rest).unwrap_or(1));
         match special {
-            "\x1b" => out.push_str(&table::inert(special)),
+            "\x1b" => out.push_str(&table::escape_for_terminal(special)),
             _ => out.push_str(special),
         }
         text = after;
     }
-    out + &table::inert(text)
+    out + &table::escape_for_terminal(text)
 }
 
 /// Writes text to stdout without escaping it.

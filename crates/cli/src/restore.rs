@@ -19,7 +19,7 @@ use tokio::io::AsyncRead;
 
 use crate::args::Restore;
 use crate::ask::count;
-use crate::failure::{Failure, typed};
+use crate::failure::{Failure, or_usage_error};
 use crate::text::Lines;
 use crate::{backup, connection, output, token, topic};
 use topic_state::{Decision, TopicState};
@@ -56,7 +56,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         let read = if args.file == "-" {
             run.read(Lines::text(tokio::io::stdin())).await
         } else {
-            let file = typed(&args.file, tokio::fs::File::open(&args.file).await)?;
+            let file = or_usage_error(&args.file, tokio::fs::File::open(&args.file).await)?;
             run.read(Lines::text(file)).await
         };
         if read.is_err() {
@@ -114,7 +114,7 @@ impl Run<'_> {
     async fn read(&mut self, mut lines: Lines<impl AsyncRead + Unpin>) -> Result<(), Failure> {
         let mut number = 0;
         loop {
-            let Some(line) = typed(&self.args.file, lines.next().await)? else {
+            let Some(line) = or_usage_error(&self.args.file, lines.next().await)? else {
                 return Ok(());
             };
             number += 1;
@@ -164,7 +164,7 @@ impl Run<'_> {
         match kind {
             "rules" if !self.only.is_empty() => {}
             "rules" => {
-                let pattern = typed("`pattern`", text("pattern").parse())?;
+                let pattern = or_usage_error("`pattern`", text("pattern").parse())?;
                 let rules = topic::rules_of(&line["rules"]);
                 let mut existing = self.table.patterns();
                 match existing.find(|(have, _)| **have == pattern) {
@@ -201,7 +201,7 @@ impl Run<'_> {
                 let _fits = self.table.put(pattern, rules);
             }
             "topic" => {
-                let name: TopicName = typed("`topic`", text("topic").parse())?;
+                let name: TopicName = or_usage_error("`topic`", text("topic").parse())?;
                 if !self.is_wanted(&name) {
                     return Ok(());
                 }

@@ -357,7 +357,7 @@ mod tests {
 
     use super::*;
 
-    fn found() -> (SessionList, SessionInfo) {
+    fn sample_sessions() -> (SessionList, SessionInfo) {
         let topic = |name: &str| SessionTopic {
             topic: name.parse().unwrap(),
             position: Position::new(7, 42),
@@ -395,7 +395,7 @@ mod tests {
 
     #[test]
     fn a_client_name_cannot_break_its_session_row() {
-        let (found, row) = found();
+        let (found, row) = sample_sessions();
         let cells = found.cells(&row);
         let wanted = [
             "s-2-1f",
@@ -417,7 +417,7 @@ mod tests {
 
     #[test]
     fn json_has_every_field() {
-        let (found, row) = found();
+        let (found, row) = sample_sessions();
         let json = found.as_json(&row);
         assert_eq!((&json["node"], &json["lag"]), (&json!("n2"), &json!(36)));
         assert_eq!(json["topics"][3]["position"], "7-42");

@@ -18,7 +18,7 @@ use futures_util::future::FutureExt as _;
 
 use crate::args::Subscribe;
 use crate::cursor_file::CursorFile;
-use crate::failure::{Failure, typed};
+use crate::failure::{Failure, or_usage_error};
 use crate::port::Port;
 use crate::{connection, output, table};
 
@@ -28,7 +28,7 @@ const MAX_TOPICS: usize = 1_000;
 pub fn run(args: Subscribe) -> Result<(), Failure> {
     let endpoints = connection::endpoints(&args.connection)?;
     let (mut options, starts) = options(&args)?;
-    let wanted = joins::JoinRequest::read(&args.joins)?;
+    let join_request = joins::JoinRequest::read(&args.joins)?;
     let token = args.connection.token.clone();
     connection::run_authenticated(&token, async move |machine| {
         let mut cursor_file = CursorFile::at(args.cursor_file.clone());
@@ -46,7 +46,7 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
             .timeout(connection::CONNECT_TIMEOUT);
         let mut subscriber = Subscriber::new(machine.clone(), endpoints, options);
         let failed = |error| connection::failed(&args.connection, port, error);
-        let printed = match wanted.join(&client).await {
+        let printed = match join_request.join(&client).await {
             Ok(memberships) => tokio::select! { biased;
                 why = joins::ended(&memberships) => Err(failed(why)),
                 printed = print(&args, &mut subscriber, &mut cursor_file), if !args.topics.is_empty() => printed,
@@ -88,7 +88,7 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
             )));
         }
         let topic = name.parse::<TopicName>().map_err(|why| why.explain(name));
-        let topic = typed(&format!("TOPIC `{name}`"), topic)?;
+        let topic = or_usage_error(&format!("TOPIC `{name}`"), topic)?;
         if topics.contains(&topic) {
             return wrong(&format!("TOPIC: `{name}` is given twice"));
         }
@@ -98,9 +98,10 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
         return wrong("TOPIC: at most 1000 topics; split them across several commands");
     }
     let transports = args.transport.iter().map(|name| name.parse());
-    let transports: Vec<Transport> = typed("--transport", transports.collect::<Result<_, _>>())?;
+    let transports: Vec<Transport> =
+        or_usage_error("--transport", transports.collect::<Result<_, _>>())?;
     let from = args.from.iter().map(|from| from.parse());
-    let from: Vec<Since> = typed("--from", from.collect::<Result<_, _>>())?;
+    let from: Vec<Since> = or_usage_error("--from", from.collect::<Result<_, _>>())?;
     let (from, starts) = match from.as_slice() {
         [one] if one.position().is_some() && topics.len() > 1 => {
             return wrong(
@@ -309,7 +310,7 @@ fn line(item: &Received, json: bool) -> String {
     if json {
         let mut out = Vec::new();
         item.put(&mut out);
-        return table::inert(&String::from_utf8_lossy(&out));
+        return table::escape_for_terminal(&String::from_utf8_lossy(&out));
     }
     match item {
         Received::Message(ReceivedMessage { topic, message }) => {
@@ -351,7 +352,7 @@ fn payload(content: &fanfare_core::message::Content) -> String {
             '\t' => out.push(c),
             c if c.is_control() => out.extend(c.escape_default()),
             c if c.is_ascii() => out.push(c),
-            c => out.push_str(&table::inert(c.encode_utf8(&mut [0; 4]))),
+            c => out.push_str(&table::escape_for_terminal(c.encode_utf8(&mut [0; 4]))),
         }
     }
     out

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The one function that escapes text for a terminal. The log uses it, too.
-pub use fanfare_host::escape_controls as inert;
+pub use fanfare_host::escape_controls as escape_for_terminal;
 
 /// Formats rows as aligned columns, without trailing spaces. `head` holds the column names,
 /// separated by `|`. A name that starts with `>` is a right-aligned column.
@@ -59,10 +59,10 @@ pub fn bytes(count: u64) -> String {
     format!("{left} {}", UNITS[unit])
 }
 
-/// Escapes untrusted text, such as a subject or a user agent, with [`inert`] and truncates it to
-/// `max_chars` characters.
+/// Escapes untrusted text, such as a subject or a user agent, with [`escape_for_terminal`] and
+/// truncates it to `max_chars` characters.
 pub fn sanitize(text: &str, max_chars: usize) -> String {
-    let shown = inert(text);
+    let shown = escape_for_terminal(text);
     match shown.chars().count() > max_chars {
         true => {
             let kept: String = shown.chars().take(max_chars.saturating_sub(1)).collect();

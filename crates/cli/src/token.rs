@@ -22,7 +22,7 @@ use crate::args::{self, TokenCommand};
 use crate::configure::auth_or_dev;
 use crate::failure::Failure;
 use crate::paint::{Painter, Style};
-use crate::table::inert;
+use crate::table::escape_for_terminal;
 use crate::{connection, environment, output, runtime, text, token_file};
 
 pub fn run(command: TokenCommand) -> Result<(), Failure> {
@@ -203,7 +203,9 @@ fn inspect(token: &str, config: Option<&Path>, as_json: bool) -> Result<(), Fail
     let found = read(token, &keys, &keys::rules(&auth), now);
     let decoded = claims(token);
     if as_json {
-        output::line(&inert(&as_object(&found, &decoded).to_string()))?;
+        output::line(&escape_for_terminal(
+            &as_object(&found, &decoded).to_string(),
+        ))?;
     } else {
         match &found {
             Ok(rights) => output::line(&shown(rights, now))?,
@@ -218,7 +220,7 @@ fn inspect(token: &str, config: Option<&Path>, as_json: bool) -> Result<(), Fail
             }
         }
         if let Some(decoded) = decoded {
-            output::line(&inert(&format!("claims  {decoded}")))?;
+            output::line(&escape_for_terminal(&format!("claims  {decoded}")))?;
         }
     }
     match found {
@@ -252,7 +254,10 @@ fn shown(rights: &Rights, now: u64) -> String {
         }
     }
     if let Some(data) = &grants.member_data {
-        text.push_str(&format!("\njoins with {}", inert(data.as_str())));
+        text.push_str(&format!(
+            "\njoins with {}",
+            escape_for_terminal(data.as_str())
+        ));
     }
     if grants.admin {
         text.push_str("\nadmin      the cluster and its topics");

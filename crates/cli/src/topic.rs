@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::args::{Rules, TopicCommand};
 use crate::ask::count;
-use crate::failure::{Failure, typed};
+use crate::failure::{Failure, or_usage_error};
 use crate::{connection, output};
 pub use change::{describe_dropped, optional};
 
@@ -102,11 +102,11 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
 
 fn name(raw: &str) -> Result<TopicName, Failure> {
     let name = raw.parse().map_err(|bad: BadTopicName| bad.explain(raw));
-    typed(&format!("TOPIC `{raw}`"), name)
+    or_usage_error(&format!("TOPIC `{raw}`"), name)
 }
 
 pub fn pattern(raw: &str) -> Result<TopicPattern, Failure> {
-    typed(&format!("PATTERN `{raw}`"), raw.parse())
+    or_usage_error(&format!("PATTERN `{raw}`"), raw.parse())
 }
 
 const SLOW: [(&str, Slow); 2] = [("catch_up", Slow::CatchUp), ("conflate", Slow::Conflate)];

@@ -42,7 +42,7 @@ async fn main() -> Result<(), Failed> {
                 drop(driver.client.close().await);
                 driver.tasks.close();
                 driver.tasks.wait().await;
-                say(&json!({"saw": "closed"}));
+                print_line(&json!({"saw": "closed"}));
                 return Ok(());
             }
             (Some(driver), Some(what)) => {
@@ -74,12 +74,12 @@ struct TokenEndpoint {
 }
 
 impl TokenEndpoint {
-    fn ask(&self, request: &TokenRequest) -> impl Future<Output = Token> + use<> {
+    fn request_token(&self, request: &TokenRequest) -> impl Future<Output = Token> + use<> {
         let (sender, token) = oneshot::channel();
         let mut calls = self.calls.lock();
         calls.push(Some(sender));
         let topics: Vec<&str> = request.topics.iter().map(|topic| topic.as_str()).collect();
-        say(
+        print_line(
             &json!({"saw": "token", "call": calls.len(), "why": request.reason.as_str(), "topics": topics}),
         );
         async { token.await.unwrap_or(Err("the driver has ended")) }
@@ -107,7 +107,7 @@ impl Driver {
         let (endpoint, asks) = (Arc::<TokenEndpoint>::default(), command["ask"] == true);
         if asks {
             let endpoint = Arc::clone(&endpoint);
-            client = client.token_with(move |request| endpoint.ask(&request));
+            client = client.token_with(move |request| endpoint.request_token(&request));
         }
         if let Some(tokens) = command["tokens"].as_array() {
             client = client.token_from(tokens_of(tokens.clone()));
@@ -135,9 +135,9 @@ impl Driver {
             let client = client.clone();
             tasks.spawn(async move {
                 let code = client.closed().await.code().to_owned();
-                say(&json!({"saw": "status", "state": "closed", "code": code}));
+                print_line(&json!({"saw": "status", "state": "closed", "code": code}));
             });
-            say(&json!({"saw": "started"}));
+            print_line(&json!({"saw": "started"}));
         }
         Ok(Self {
             client,
@@ -176,15 +176,15 @@ impl Driver {
                     let ended = end.run_until_cancelled(read).await;
                     // A subscription that ended because the client was closed has not failed.
                     match ended.filter(|error| *error != Error::Ended) {
-                        Some(error) => say(&failure("done", &name, &error)),
-                        None => say(&json!({"saw": "done", "as": name})),
+                        Some(error) => print_line(&failure("done", &name, &error)),
+                        None => print_line(&json!({"saw": "done", "as": name})),
                     }
                 });
             }
             "publish" => {
                 let wanted = publish(&self.client, topic, command)?;
                 self.tasks
-                    .spawn(async move { say(&outcome(&name, wanted.await)) });
+                    .spawn(async move { print_line(&outcome(&name, wanted.await)) });
             }
             "bulk" => {
                 let one = |message| {
@@ -207,7 +207,7 @@ impl Driver {
                         .into_iter()
                         .map(|result| outcome(&name, result))
                         .collect();
-                    say(&json!({"saw": "results", "as": name, "results": results}));
+                    print_line(&json!({"saw": "results", "as": name, "results": results}));
                 });
             }
             "stream" => {
@@ -225,14 +225,14 @@ impl Driver {
                         true => write(&client, &topic, words, last, every).await,
                         false => submit(&client, &topic, words, last, every).await,
                     };
-                    say(&outcome(&name, result));
+                    print_line(&outcome(&name, result));
                 });
             }
             "token" => self.endpoint.respond(command).ok_or("no such call waits")?,
             "refresh" => {
                 let client = self.client.clone();
                 self.tasks.spawn(async move {
-                    say(&match client.refresh_token().await {
+                    print_line(&match client.refresh_token().await {
                         Ok(()) => json!({"saw": "refreshed", "as": name}),
                         Err(error) => failure("failed", &name, &error),
                     });
@@ -251,7 +251,7 @@ impl Driver {
                     wanted = wanted.at_least(at_least);
                 }
                 self.tasks.spawn(async move {
-                    say(&match wanted.await {
+                    print_line(&match wanted.await {
                         Ok(page) => {
                             let positions = page.items.iter().map(|item| item.position().to_string());
                             json!({
@@ -334,11 +334,11 @@ async fn read(
     slow: Duration,
     hangs: Option<CancellationToken>,
 ) -> Error {
-    say(&json!({"saw": "ready", "as": name, "head": subscription.head().to_string()}));
+    print_line(&json!({"saw": "ready", "as": name, "head": subscription.head().to_string()}));
     loop {
         match subscription.next().await {
-            Ok(Item::Message(message)) => say(&shown(name, &message)),
-            Ok(Item::Gap(gap)) => say(&json!({
+            Ok(Item::Message(message)) => print_line(&shown(name, &message)),
+            Ok(Item::Gap(gap)) => print_line(&json!({
                 "saw": "gap", "as": name, "topic": gap.topic.as_str(), "reason": gap.reason.to_string(),
                 "from": gap.from.to_string(), "to": gap.to.to_string(), "missed": gap.missed,
             })),
@@ -446,7 +446,7 @@ fn failure(saw: &str, name: &str, error: &Error) -> Value {
     json!({"saw": saw, "as": name, "code": error.code(), "outcome": error.outcome().as_str(), "detail": error.to_string()})
 }
 
-fn say(line: &Value) {
+fn print_line(line: &Value) {
     println!("{line}");
 }
 

@@ -76,14 +76,14 @@ impl Admin {
         }
     }
 
-    pub(crate) async fn ask<T>(
+    pub(crate) async fn call_with_retries<T>(
         &self,
         call: impl AsyncFn(PublicClient) -> Result<T, CallError>,
     ) -> Result<T, AdminError> {
         let clock = &self.machine.clock;
         let end = clock.now().saturating_add(self.startup_timeout);
         loop {
-            let error = match self.ask_all(&call).await {
+            let error = match self.try_each_node(&call).await {
                 Err(AdminError::Refused(refusal)) => refusal,
                 done => return done,
             };
@@ -98,14 +98,14 @@ impl Admin {
     }
 
     /// Tries each node once, until one responds.
-    async fn ask_all<T>(
+    async fn try_each_node<T>(
         &self,
         call: &impl AsyncFn(PublicClient) -> Result<T, CallError>,
     ) -> Result<T, AdminError> {
         let authorization = self.machine.authorization().await;
         let clock = &*self.machine.clock;
         self.failover
-            .ask(clock, authorization.as_deref(), call)
+            .call_first_responsive(clock, authorization.as_deref(), call)
             .await
     }
 
@@ -115,7 +115,7 @@ impl Admin {
         name: &TopicName,
         rules: &RuleLayer,
     ) -> Result<TopicInfo, AdminError> {
-        let made = self.ask(async |client| client.create(name, rules.clone()).await);
+        let made = self.call_with_retries(async |client| client.create(name, rules.clone()).await);
         Ok(made.await?.info)
     }
 
@@ -126,7 +126,8 @@ impl Admin {
 
     /// Like [`topic`](Self::topic), with all details.
     pub async fn topic_row(&self, name: &TopicName) -> Result<TopicRow, AdminError> {
-        self.ask(async |client| client.topic(name).await).await
+        self.call_with_retries(async |client| client.topic(name).await)
+            .await
     }
 
     /// Returns a page of topics, sorted by name, and the token of the next page.
@@ -145,8 +146,10 @@ impl Admin {
         pattern: Option<&TopicPattern>,
         token: &str,
     ) -> Result<(Vec<TopicRow>, Option<String>), AdminError> {
-        self.ask(async |client| client.list(pattern, PAGE_SIZE, token.to_owned()).await)
-            .await
+        self.call_with_retries(async |client| {
+            client.list(pattern, PAGE_SIZE, token.to_owned()).await
+        })
+        .await
     }
 
     /// Reads a topic's retained items after a position. Returns at most `limit` items (up to
@@ -164,7 +167,7 @@ impl Admin {
             min_position: None,
             wait: Duration::ZERO,
         };
-        let page = self.ask(async |client| client.page(request.clone()).await);
+        let page = self.call_with_retries(async |client| client.page(request.clone()).await);
         let page = page.await?;
         let items = page.items.into_iter().map(received);
         Ok((items.collect(), page.next))
@@ -172,7 +175,7 @@ impl Admin {
 
     /// Deletes a topic. If `epoch` is given, the topic must have that epoch.
     pub async fn delete(&self, name: &TopicName, epoch: Option<Epoch>) -> Result<(), AdminError> {
-        self.ask(async |client| client.delete(name, epoch).await)
+        self.call_with_retries(async |client| client.delete(name, epoch).await)
             .await
     }
 
@@ -184,13 +187,13 @@ impl Admin {
         rules: &RuleLayer,
         whole: bool,
     ) -> Result<TopicRow, AdminError> {
-        self.ask(async |client| client.set_rules(name, rules.clone(), whole).await)
+        self.call_with_retries(async |client| client.set_rules(name, rules.clone(), whole).await)
             .await
     }
 
     /// Returns how a rule change would affect existing topics, without applying it.
     pub async fn weigh_rules(&self, change: &RuleChange) -> Result<Toll, AdminError> {
-        self.ask(async |client| client.weigh_rules(change.clone()).await)
+        self.call_with_retries(async |client| client.weigh_rules(change.clone()).await)
             .await
     }
 
@@ -205,13 +208,14 @@ impl Admin {
         of: &TopicPattern,
         rules: &PatternRules,
     ) -> Result<(), AdminError> {
-        self.ask(async |client| client.put_rule(of, rules.clone()).await)
+        self.call_with_retries(async |client| client.put_rule(of, rules.clone()).await)
             .await
     }
 
     /// Deletes the rules of a pattern.
     pub async fn delete_rule(&self, of: &TopicPattern) -> Result<(), AdminError> {
-        self.ask(async |client| client.delete_rule(of).await).await
+        self.call_with_retries(async |client| client.delete_rule(of).await)
+            .await
     }
 
     /// Returns the rules of all patterns, from the least to the most specific.
@@ -222,22 +226,26 @@ impl Admin {
 
     /// Like [`rules`](Self::rules), with the settings that only patterns have.
     pub async fn patterns(&self) -> Result<Vec<(TopicPattern, PatternRules)>, AdminError> {
-        self.ask(async |client| client.rules().await).await
+        self.call_with_retries(async |client| client.rules().await)
+            .await
     }
 
     /// Returns one node's view of the cluster.
     pub async fn overview(&self) -> Result<Overview, AdminError> {
-        self.ask(async |client| client.overview().await).await
+        self.call_with_retries(async |client| client.overview().await)
+            .await
     }
 
     /// Streams one node's view of the cluster, now and after each change, until that node stops.
     pub async fn watch(&self) -> Result<Overviews, AdminError> {
-        self.ask(async |client| client.watch_overview().await).await
+        self.call_with_retries(async |client| client.watch_overview().await)
+            .await
     }
 
     /// Raises the feature level by one step.
     pub async fn upgrade(&self) -> Result<Upgraded, AdminError> {
-        self.ask(async |client| client.upgrade().await).await
+        self.call_with_retries(async |client| client.upgrade().await)
+            .await
     }
 
     /// Reports what is left of a group that has lost its majority, and restarts the group if the
@@ -250,14 +258,14 @@ impl Admin {
     ) -> Result<Repair, AdminError> {
         let call = async |client: PublicClient| client.repair(wanted.clone()).await;
         match at {
-            Some(address) => self.ask_one("the node's", address, call).await,
-            None => self.ask(call).await,
+            Some(address) => self.call_node("the node's", address, call).await,
+            None => self.call_with_retries(call).await,
         }
     }
 
     /// Records a change of the cluster's nodes. The view shows its progress.
     pub async fn change(&self, change: &ClusterChange) -> Result<Option<Changed>, AdminError> {
-        self.ask(async |client| client.change(change.clone()).await)
+        self.call_with_retries(async |client| client.change(change.clone()).await)
             .await
     }
 
@@ -274,13 +282,13 @@ impl Admin {
             return self.change(&change).await.map(drop);
         };
         let call = async |client: PublicClient| client.change(change.clone()).await;
-        let asked = self.ask_one("the leader's", &address, call).await;
-        asked.map(drop)
+        let result = self.call_node("the leader's", &address, call).await;
+        result.map(drop)
     }
 
     /// Sends a request to the node at `address`. `whose` names that node in the error for an
     /// invalid address.
-    async fn ask_one<T>(
+    async fn call_node<T>(
         &self,
         whose: &str,
         address: &str,
@@ -303,18 +311,19 @@ impl Admin {
     /// Creates an API key that is valid on every node. This response is the only place where its
     /// secret appears.
     pub async fn create_key(&self, wanted: &NewKey) -> Result<MadeKey, AdminError> {
-        self.ask(async |client| client.create_key(wanted.clone()).await)
+        self.call_with_retries(async |client| client.create_key(wanted.clone()).await)
             .await
     }
 
     /// Returns all API keys, sorted by name, without their secrets.
     pub async fn keys(&self) -> Result<Vec<KeyRow>, AdminError> {
-        self.ask(async |client| client.keys().await).await
+        self.call_with_retries(async |client| client.keys().await)
+            .await
     }
 
     /// Revokes an API key. Connections that use it are closed within seconds.
     pub async fn revoke_key(&self, name: &str) -> Result<(), AdminError> {
-        self.ask(async |client| client.revoke_key(name.to_owned()).await)
+        self.call_with_retries(async |client| client.revoke_key(name.to_owned()).await)
             .await
     }
 
@@ -322,13 +331,14 @@ impl Admin {
     /// cutoff time in milliseconds since the Unix epoch. Tokens issued in that same second are
     /// revoked, too.
     pub async fn revoke_subject(&self, subject: &str) -> Result<u64, AdminError> {
-        self.ask(async |client| client.revoke_subject(subject.to_owned()).await)
+        self.call_with_retries(async |client| client.revoke_subject(subject.to_owned()).await)
             .await
     }
 
     /// Returns the current state of topics, omitting those that do not exist.
     pub async fn sample(&self, topics: &[TopicName]) -> Result<Vec<Sample>, AdminError> {
-        self.ask(async |client| client.sample(topics).await).await
+        self.call_with_retries(async |client| client.sample(topics).await)
+            .await
     }
 }
 

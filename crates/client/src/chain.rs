@@ -17,7 +17,8 @@ const MAX_BROKEN: usize = 10_000;
 /// A sequence of messages in which a failure stops the later ones.
 #[derive(Debug, Default)]
 pub(crate) struct Chain {
-    /// Any failure breaks the chain. Otherwise a message that is itself invalid fails alone.
+    /// If true, any failure breaks the chain. If false, an invalid message fails without breaking
+    /// it.
     pub(crate) is_strict: bool,
     /// Its messages that have no outcome.
     pub(crate) open: Arc<Operations>,
@@ -56,13 +57,14 @@ impl Chain {
         self.seen.load(Ordering::SeqCst)
     }
 
-    /// Returns whether a message has to be refused for lack of room. After one was, the next ones
-    /// are too until the earlier ones are done. Otherwise an ack in the middle of a burst would let
-    /// a later message through.
+    /// Returns whether a message has to be refused for lack of room. After one refusal, further
+    /// messages are refused until all earlier ones have completed. Otherwise an ack in the middle
+    /// of a burst would let a later message through.
     pub(crate) fn overflows(&self, is_full: bool) -> bool {
-        let goes_on = self.overflowed.load(Ordering::SeqCst) && self.open.len() > 0;
-        self.overflowed.store(is_full || goes_on, Ordering::SeqCst);
-        is_full || goes_on
+        let still_overflowing = self.overflowed.load(Ordering::SeqCst) && self.open.len() > 0;
+        self.overflowed
+            .store(is_full || still_overflowing, Ordering::SeqCst);
+        is_full || still_overflowing
     }
 }
 
@@ -71,9 +73,9 @@ impl Chain {
 pub(crate) struct Chains(Mutex<HashMap<TopicName, Arc<Chain>>>);
 
 impl Chains {
-    /// Returns the chain for the next message. Fails once if the application has not seen that the
-    /// last chain broke.
-    pub(crate) fn next(&self, topic: &TopicName) -> Result<Arc<Chain>, PublishError> {
+    /// Returns the chain for the next message. If the topic's chain is broken and the application
+    /// has not seen that, returns the error instead. The next call then starts a new chain.
+    pub(crate) fn for_next_message(&self, topic: &TopicName) -> Result<Arc<Chain>, PublishError> {
         let mut chains = self.0.lock();
         if let Some(chain) = chains.get(topic) {
             let Some(failure) = chain.failure() else {

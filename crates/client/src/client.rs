@@ -62,9 +62,9 @@ struct Inner {
     publisher: OnceLock<Arc<Publisher>>,
     queue: Mutex<Option<mpsc::Sender<publish::Queued>>>,
     /// Subscriptions that no node has confirmed yet.
-    asked: Arc<Operations>,
+    pending_subscribes: Arc<Operations>,
     subscriptions: refresh::Subscriptions,
-    hurry: watch::Sender<()>,
+    retry_now: watch::Sender<()>,
     closing: Closing,
 }
 
@@ -113,9 +113,9 @@ impl Client {
             tokens,
             publisher: OnceLock::new(),
             queue: Mutex::default(),
-            asked: Arc::default(),
+            pending_subscribes: Arc::default(),
             subscriptions: refresh::Subscriptions::default(),
-            hurry: watch::Sender::default(),
+            retry_now: watch::Sender::default(),
             closing,
         }))
     }
@@ -211,14 +211,14 @@ impl Client {
     pub fn subscribe(&self, topic: impl fmt::Display) -> Subscribe {
         Subscribe {
             client: self.clone(),
-            topic: read(topic),
+            topic: parse_topic(topic),
             since: Since::Latest,
         }
     }
 
     /// Reads a page of a topic's history, by default the last 50 messages.
     pub fn page(&self, topic: impl fmt::Display) -> ReadPage {
-        ReadPage::new(self.requester(), read(topic))
+        ReadPage::new(self.requester(), parse_topic(topic))
     }
 
     /// Waits until every message submitted so far is acked or has failed. Returns the first failure
@@ -238,7 +238,7 @@ impl Client {
     /// function that hangs or has failed is called again.
     pub fn retry(&self) {
         self.0.tokens.retry();
-        self.0.hurry.send_replace(());
+        self.0.retry_now.send_replace(());
         if let Some(publisher) = self.0.publisher.get() {
             publisher.retry();
         }
@@ -283,12 +283,12 @@ impl Client {
     fn signals(&self) -> ClientSignals {
         ClientSignals {
             closing: self.0.closing.clone(),
-            hurry: self.0.hurry.subscribe(),
+            retry_now: self.0.retry_now.subscribe(),
         }
     }
 }
 
-fn read(topic: impl fmt::Display) -> Result<TopicName, Error> {
+fn parse_topic(topic: impl fmt::Display) -> Result<TopicName, Error> {
     Ok(topic.to_string().parse::<TopicName>()?)
 }
 
@@ -313,7 +313,7 @@ impl Subscribe {
         let topic = self.topic?;
         let inner = &self.client.0;
         let settings = &inner.settings;
-        let asked = inner.asked.begin();
+        let pending_subscribes = inner.pending_subscribes.begin();
         let subscriber = self
             .client
             .subscriber(&topic, self.since, inner.tokens.clone());
@@ -327,7 +327,7 @@ impl Subscribe {
         let mut opening = Box::pin(Subscription::open(subscriber, signals, access));
         tokio::select! { biased;
             opened = &mut opening => return opened,
-            () = settings.machine.clock.sleep(SUBSCRIBE_WAIT) => drop(asked),
+            () = settings.machine.clock.sleep(SUBSCRIBE_WAIT) => drop(pending_subscribes),
         }
         opening.await
     }

@@ -77,7 +77,7 @@ impl Error {
     }
 
     /// Marks this error as the reason why a message was not sent.
-    pub(crate) fn into_not_placed(self) -> Self {
+    pub(crate) fn into_not_published(self) -> Self {
         let mut error = self;
         if let Self::Refused(refusal) = &mut error {
             refusal.problem.outcome = Some(Outcome::NotPlaced.into());

@@ -15,7 +15,7 @@ use fanfare_rpc::roster::{
 use futures_util::future::join_all;
 
 use crate::admin::Admin;
-use crate::failover::hangs;
+use crate::failover::wait_until_unresponsive;
 use crate::machine::Machine;
 use crate::server_error::{AdminError, admin_error};
 
@@ -92,7 +92,7 @@ impl Everywhere {
 
     /// Returns the counters of every node.
     pub async fn counts(&self) -> Vec<NodeResult<NodeCounts>> {
-        self.ask(COUNTER_PINGS, async |client| client.counts().await)
+        self.call_all(COUNTER_PINGS, async |client| client.counts().await)
             .await
     }
 
@@ -118,7 +118,7 @@ impl Everywhere {
         match self.nodes.iter().find(|one| one.name == node) {
             Some(one) => {
                 let call = async |client: PublicClient| client.sessions(asked.clone()).await;
-                self.one(one, DEFAULT_PINGS, &call).await
+                self.call_node(one, DEFAULT_PINGS, &call).await
             }
             None => Ok(SessionsPage::default()),
         }
@@ -126,7 +126,7 @@ impl Everywhere {
 
     /// Returns the first `limit` clients of each node, sorted by `order`.
     pub async fn clients(&self, order: ClientOrder, limit: usize) -> Vec<NodeResult<ClientsPage>> {
-        self.ask(DEFAULT_PINGS, async |client| {
+        self.call_all(DEFAULT_PINGS, async |client| {
             client.clients(order, limit).await
         })
         .await
@@ -146,26 +146,26 @@ impl Everywhere {
             let refused = |one: &Node| (one.name.clone(), Err(error.clone()));
             return self.nodes.iter().map(refused).collect();
         }
-        self.ask(DEFAULT_PINGS, async |client| {
+        self.call_all(DEFAULT_PINGS, async |client| {
             client.disconnect(target.clone()).await
         })
         .await
     }
 
-    async fn ask<T>(
+    async fn call_all<T>(
         &self,
         pings: PingTimeouts,
         call: impl AsyncFn(PublicClient) -> Result<T, CallError>,
     ) -> Vec<NodeResult<T>> {
         let call = &call;
         let asked = self.nodes.iter().map(async |one| {
-            let said = self.one(one, pings, call).await;
-            (one.name.clone(), said)
+            let response = self.call_node(one, pings, call).await;
+            (one.name.clone(), response)
         });
         join_all(asked).await
     }
 
-    async fn one<T>(
+    async fn call_node<T>(
         &self,
         asked: &Node,
         pings: PingTimeouts,
@@ -181,8 +181,8 @@ impl Everywhere {
             false => pings.unreachable,
         };
         tokio::select! { biased;
-            said = call(client.clone()) => said.map_err(admin_error),
-            () = hangs(clock, client, ping_timeout) => {
+            response = call(client.clone()) => response.map_err(admin_error),
+            () = wait_until_unresponsive(clock, client, ping_timeout) => {
                 Err(AdminError::Unreachable("it does not respond: its process may be stuck".to_owned()))
             }
             () = clock.sleep(NODE_TIMEOUT) => {
@@ -223,9 +223,9 @@ mod tests {
         whom.topic = Some("news".parse().unwrap());
         whom.subject = Some(String::new());
         let everywhere = admin.everywhere(&overview, None).await;
-        let said = everywhere.end(&Target::All(whom)).await;
-        let Err(AdminError::Refused(told)) = &said[0].1 else {
-            panic!("{said:?}")
+        let response = everywhere.end(&Target::All(whom)).await;
+        let Err(AdminError::Refused(told)) = &response[0].1 else {
+            panic!("{response:?}")
         };
         assert_eq!(told.problem.code.known(), Some(Code::InvalidArgument));
     }

@@ -41,7 +41,7 @@ impl Failover {
 
     /// Runs `call` on the first node that responds and does not redirect it. If none does, returns
     /// the most informative error.
-    pub(crate) async fn ask<T>(
+    pub(crate) async fn call_first_responsive<T>(
         &self,
         clock: &dyn Clock,
         authorization: Option<&str>,
@@ -56,21 +56,21 @@ impl Failover {
         let count = clients.len();
         let mut left = (0..count).map(|n| (first + n) % count.max(1));
         let mut pings: FuturesUnordered<Ping> = FuturesUnordered::new();
-        let mut worst = AdminError::Unreachable("there is no gRPC address".to_owned());
+        let mut best_error = AdminError::Unreachable("there is no gRPC address".to_owned());
         let mut end = clock.now().saturating_add(FIRST_PING_TIMEOUT);
         let mut next = clock.now();
         loop {
             let (at, ping) = tokio::select! { biased;
-                Some(answered) = pings.next() => answered,
+                Some(result) = pings.next() => result,
                 () = clock.sleep_until(next) => {
                     match left.next() {
                         Some(at) => {
                             pings.push(ping(at, clients[at].clone()));
                             next = clock.now().saturating_add(PING_STAGGER);
                         }
-                        None if pings.is_empty() => return Err(worst),
+                        None if pings.is_empty() => return Err(best_error),
                         None if clock.now() >= end => {
-                            return Err(more_informative(worst, AdminError::Unreachable(NO_RESPONSE.to_owned())));
+                            return Err(more_informative(best_error, AdminError::Unreachable(NO_RESPONSE.to_owned())));
                         }
                         None => next = end,
                     }
@@ -90,7 +90,7 @@ impl Failover {
                     if let AdminError::Refused(_) = why {
                         end = end.min(clock.now().saturating_add(LATE_NODE_TIMEOUT));
                     }
-                    worst = more_informative(worst, why);
+                    best_error = more_informative(best_error, why);
                     next = clock.now();
                 }
                 Err(why) => return Err(why),
@@ -117,7 +117,11 @@ fn ping(at: usize, client: PublicClient) -> Ping {
 }
 
 /// Completes if a node does not respond to a ping in time, and otherwise never.
-pub(crate) async fn hangs(clock: &dyn Clock, client: &PublicClient, timeout: Duration) {
+pub(crate) async fn wait_until_unresponsive(
+    clock: &dyn Clock,
+    client: &PublicClient,
+    timeout: Duration,
+) {
     if within(clock, timeout, client.sample(&[])).await.is_some() {
         std::future::pending().await
     }

@@ -13,7 +13,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 
 use crate::endpoint::Address;
-use crate::machine::{Machine, NO_HEADER};
+use crate::machine::{INVALID_TOKEN_CHARACTERS, Machine};
 use crate::server_error::{Ending, ServerError};
 
 /// The `User-Agent`, which nodes show in their list of clients.
@@ -29,7 +29,7 @@ const MAX_BODY: usize = 32 << 20;
 pub(crate) struct Http {
     machine: Machine,
     address: Address,
-    kept: Option<SendRequest<Full<Bytes>>>,
+    idle_connection: Option<SendRequest<Full<Bytes>>>,
 }
 
 impl Http {
@@ -37,15 +37,15 @@ impl Http {
         Self {
             machine,
             address,
-            kept: None,
+            idle_connection: None,
         }
     }
 
     async fn connected(&mut self) -> Result<SendRequest<Full<Bytes>>, Ending> {
-        if let Some(mut kept) = self.kept.take()
-            && kept.ready().await.is_ok()
+        if let Some(mut idle_connection) = self.idle_connection.take()
+            && idle_connection.ready().await.is_ok()
         {
-            return Ok(kept);
+            return Ok(idle_connection);
         }
         let stream = connect(&self.machine, &self.address).await?;
         let (sender, connection) = handshake(TokioIo::new(stream))
@@ -61,7 +61,7 @@ impl Http {
 
     /// Connects now, so that the next request does not have to.
     pub(crate) async fn connect(&mut self) -> Result<(), Ending> {
-        self.kept = Some(self.connected().await?);
+        self.idle_connection = Some(self.connected().await?);
         Ok(())
     }
 
@@ -81,17 +81,17 @@ impl Http {
         headers.insert(header::HOST, host);
         headers.insert(header::USER_AGENT, AGENT);
         let mut sender = self.connected().await?;
-        let answered = sender.send_request(request).await;
-        let response = answered.map_err(|error| match error.is_canceled() {
+        let result = sender.send_request(request).await;
+        let response = result.map_err(|error| match error.is_canceled() {
             true => not_connected(error),
             false => Ending::Cut(error.to_string()),
         })?;
-        self.kept = Some(sender);
+        self.idle_connection = Some(sender);
         Ok(response)
     }
 
     /// Like [`send`](Self::send), and reads the whole body.
-    pub(crate) async fn ask(
+    pub(crate) async fn send_and_read(
         &mut self,
         request: Request<Full<Bytes>>,
     ) -> Result<Response<Bytes>, Ending> {
@@ -101,10 +101,10 @@ impl Http {
         Ok(Response::from_parts(parts, body.to_bytes()))
     }
 
-    /// Like [`ask`](Self::ask), but returns only the body, and an error unless the status is 200 or
-    /// 202.
+    /// Like [`send_and_read`](Self::send_and_read), but returns only the body, and an error unless
+    /// the status is 200 or 202.
     pub(crate) async fn fetch(&mut self, request: Request<Full<Bytes>>) -> Result<Bytes, Ending> {
-        let response = self.ask(request).await?;
+        let response = self.send_and_read(request).await?;
         match response.status() {
             StatusCode::OK | StatusCode::ACCEPTED => Ok(response.into_body()),
             _ => Err(ServerError::from_response(&response, self.machine.clock.wall_ms()).into()),
@@ -147,7 +147,8 @@ pub(crate) fn authorized(request: Builder, header: Option<&str>) -> Result<Build
     let Some(header) = header else {
         return Ok(request);
     };
-    let mut value = HeaderValue::from_str(header).map_err(|_| not_connected(NO_HEADER))?;
+    let mut value =
+        HeaderValue::from_str(header).map_err(|_| not_connected(INVALID_TOKEN_CHARACTERS))?;
     value.set_sensitive(true);
     Ok(request.header(header::AUTHORIZATION, value))
 }
@@ -169,7 +170,7 @@ fn not_connected(error: impl std::fmt::Display) -> Ending {
 }
 
 /// Returns the next chunk of a streaming body. Cancel safe.
-pub(crate) async fn piece(body: &mut Incoming) -> Result<Bytes, Ending> {
+pub(crate) async fn next_chunk(body: &mut Incoming) -> Result<Bytes, Ending> {
     loop {
         match body.frame().await {
             Some(Ok(frame)) => {

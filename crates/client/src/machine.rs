@@ -51,9 +51,9 @@ pub trait Tokens: Send + Sync + 'static {
         }
     }
 
-    /// Returns how long the client keeps asking if a once valid token is refused and this source
-    /// returns it again. The default, `None`, means no limit. Zero means that the token never
-    /// changes, so the client asks only once.
+    /// Returns how long the client keeps requesting a new token while this source returns one that
+    /// was accepted earlier but is now refused. The default, `None`, means no limit. Zero means
+    /// that the token never changes, so the client asks only once.
     fn retry_limit(&self) -> Option<Duration> {
         None
     }
@@ -77,6 +77,7 @@ impl Tokens for FixedToken {
 #[derive(Clone)]
 pub struct Machine {
     pub clock: Arc<dyn Clock>,
+    /// The random number generator, for jitter and idempotency keys.
     pub chance: Arc<dyn Rng>,
     pub connector: Arc<dyn Connector>,
     /// Tracks the tasks of connections and publishers. Wait on it to know when they have ended.
@@ -160,7 +161,8 @@ impl Machine {
 }
 
 /// The error text for a token that cannot be sent.
-pub(crate) const NO_HEADER: &str = "the token has characters that a header cannot have";
+pub(crate) const INVALID_TOKEN_CHARACTERS: &str =
+    "the token has characters that a header cannot have";
 
 /// Formats a credential as the value of an `authorization` header.
 pub(crate) fn bearer(token: &Secret) -> String {
@@ -175,14 +177,14 @@ pub(crate) fn authorize(
     match header {
         Some(header) => client
             .authorized(header)
-            .ok_or_else(|| Ending::NotConnected(NO_HEADER.to_owned())),
+            .ok_or_else(|| Ending::NotConnected(INVALID_TOKEN_CHARACTERS.to_owned())),
         None => Ok(client),
     }
 }
 
 /// A stored future that its owner polls across calls. The mutex only makes the owner `Sync`, and is
 /// never contended.
-pub(crate) type Work<T> = Mutex<BoxFuture<'static, T>>;
+pub(crate) type StoredFuture<T> = Mutex<BoxFuture<'static, T>>;
 
 /// Sleeps until `at`, or forever if it is `None`.
 pub(crate) async fn sleep(clock: &dyn Clock, at: Option<Duration>) {

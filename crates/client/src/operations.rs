@@ -45,28 +45,28 @@ impl Operations {
         self.open.lock().numbers.len()
     }
 
-    /// Waits until fewer than `most` operations are in progress. Cancel safe.
-    pub(crate) async fn below(&self, most: usize) {
+    /// Waits until fewer than `limit` operations are in progress. Cancel safe.
+    pub(crate) async fn wait_until_below(&self, limit: usize) {
         loop {
-            let over = self.finished.notified();
-            if self.len() < most {
+            let notified = self.finished.notified();
+            if self.len() < limit {
                 return;
             }
-            over.await;
+            notified.await;
         }
     }
 
     /// Waits until all operations that began earlier have finished. Cancel safe.
-    pub(crate) async fn earlier(&self) {
+    pub(crate) async fn wait_for_earlier(&self) {
         let next = self.open.lock().next;
         loop {
             // This future receives notifications from its creation on, even before it is polled.
-            let over = self.finished.notified();
+            let notified = self.finished.notified();
             let first = self.open.lock().numbers.first().copied();
             if first.is_none_or(|first| first >= next) {
                 return;
             }
-            over.await;
+            notified.await;
         }
     }
 }
@@ -88,7 +88,7 @@ mod tests {
     fn a_waiter_waits_only_for_earlier_operations() {
         let operations = Arc::<Operations>::default();
         let (first, second) = (operations.begin(), operations.begin());
-        let mut waiting = std::pin::pin!(operations.earlier());
+        let mut waiting = std::pin::pin!(operations.wait_for_earlier());
         assert!(waiting.as_mut().now_or_never().is_none());
         let later = operations.begin();
         drop(first);
@@ -97,6 +97,6 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_some());
         assert_eq!(operations.len(), 1);
         drop(later);
-        assert!(operations.earlier().now_or_never().is_some());
+        assert!(operations.wait_for_earlier().now_or_never().is_some());
     }
 }

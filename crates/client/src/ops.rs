@@ -35,14 +35,14 @@ pub async fn ask_ops(
     path: &str,
     limit: Duration,
 ) -> Result<OpsResponse, AdminError> {
-    let response = ask(machine, ops, Request::get(path), limit).await?;
+    let response = send_request(machine, ops, Request::get(path), limit).await?;
     Ok(OpsResponse {
         status: response.status().as_u16(),
         text: String::from_utf8_lossy(response.body()).trim().to_owned(),
     })
 }
 
-async fn ask(
+async fn send_request(
     machine: &Machine,
     ops: &Address,
     request: http::request::Builder,
@@ -51,11 +51,11 @@ async fn ask(
     let request = machine.authorized(request).await.body(Full::default());
     let request = request.map_err(|error| AdminError::Unreachable(error.to_string()))?;
     let mut http = Http::new(machine.clone(), ops.clone());
-    let answered = tokio::select! { biased;
-        answered = http.ask(request) => answered,
+    let result = tokio::select! { biased;
+        result = http.send_and_read(request) => result,
         () = machine.clock.sleep(limit) => Err(Ending::Cut("no answer in time".to_owned())),
     };
-    Ok(answered?)
+    Ok(result?)
 }
 
 /// A newly created cluster.
@@ -101,7 +101,7 @@ pub async fn begin_cluster(
     shards: u32,
 ) -> Result<Begun, AdminError> {
     let request = Request::post(format!("/cluster/init?shards={shards}"));
-    let response = ask(machine, ops, request, INIT_TIMEOUT).await?;
+    let response = send_request(machine, ops, request, INIT_TIMEOUT).await?;
     let (status, body) = (response.status().as_u16(), response.into_body());
     if status != 200 {
         let mut told = ServerError::from_http(status, &body);
@@ -145,7 +145,7 @@ mod tests {
             (told.status, told.text.as_str()),
             (503, "not ready: draining")
         );
-        assert_eq!(node.asked()[0].uri, "/readyz");
+        assert_eq!(node.received_requests()[0].uri, "/readyz");
         let ops = Address::read(&nowhere().await).unwrap();
         let failed = ask_ops(&machine(), &ops, "/readyz", limit).await;
         assert!(matches!(failed, Err(AdminError::Unreachable(_))));
@@ -161,7 +161,7 @@ mod tests {
             FakeEdge::start(|_| answer(200, r#"{"cluster":"c1","shards":64,"nodes":[]}"#)).await;
         let made = init_cluster(&machine(), &ops(&edge), 64).await.unwrap();
         assert_eq!((made.cluster.as_str(), made.shards), ("c1", 64));
-        assert_eq!(edge.asked()[0].uri, "/cluster/init?shards=64");
+        assert_eq!(edge.received_requests()[0].uri, "/cluster/init?shards=64");
     }
 
     #[tokio::test]

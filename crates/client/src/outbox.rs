@@ -49,26 +49,27 @@ const NO_TIMEOUT: Duration = Duration::from_secs(315_360_000);
 /// The time allowed for the network, in addition to the node's time for one attempt.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
 
-/// The result of one attempt. If it was cut, the draft may or may not have been published.
+/// The result of one attempt. If the connection broke, the draft may or may not have been
+/// published.
 pub(crate) type Sent = Result<Acked, Ending>;
 
 /// The final outcome of a draft.
 pub(crate) type Report = Result<Acked, PublishError>;
 
 #[derive(Debug)]
-struct Row {
+struct Entry {
     draft: Draft,
     /// The age of the key at submission, as given by the application.
     age_ms: u64,
-    taken: Duration,
+    submitted_at: Duration,
     /// The first attempt that may have published the draft. The key's age counts from then.
     first_sent: Option<Duration>,
     was_sent: bool,
     /// An attempt may have published the draft.
     unknown: bool,
-    /// Only batches that were too large for a proxy may have published the draft. If the draft is
-    /// too large even alone, none of them has.
-    unknown_if_it_fits: bool,
+    /// The outcome is unknown only because a proxy rejected a batch with 413, perhaps after
+    /// forwarding part of it. If the draft also gets a 413 on its own, it was never forwarded.
+    unknown_only_due_to_413: bool,
     /// A fixed token was refused once. The draft gets one retry, since that node may have been
     /// behind.
     renewed: bool,
@@ -78,9 +79,9 @@ struct Row {
     cancelled: Option<Box<ServerError>>,
     tries: u32,
     /// When the draft is due if it is waiting, or when it was sent if it is in flight.
-    at: Duration,
+    due_or_sent_at: Duration,
     /// Why the last attempt failed.
-    last: Option<Ending>,
+    last_error: Option<Ending>,
 }
 
 /// A draft to send now.
@@ -92,19 +93,19 @@ pub(crate) struct Due {
     pub(crate) in_order: bool,
 }
 
-impl Row {
+impl Entry {
     fn mark_unknown(&mut self) {
-        (self.unknown, self.unknown_if_it_fits) = (true, false);
+        (self.unknown, self.unknown_only_due_to_413) = (true, false);
     }
 
     /// Returns the outcome to report if there is no further attempt.
     fn give_up(self) -> Report {
-        let why = match &self.last {
+        let why = match &self.last_error {
             Some(Ending::Told(error)) => error.to_string(),
             Some(Ending::NotConnected(why) | Ending::Cut(why)) => why.clone(),
             None => "no answer in time".to_owned(),
         };
-        Err(match (self.unknown, self.last) {
+        Err(match (self.unknown, self.last_error) {
             (true, _) => PublishError::Unknown(why),
             (false, Some(Ending::Told(error))) => PublishError::refused(*error),
             (false, _) => PublishError::Unreachable(why),
@@ -116,14 +117,14 @@ impl Row {
 #[derive(Debug)]
 pub(crate) struct Outbox {
     timeouts: PublishTimeouts,
-    insists: bool,
+    timeouts_disabled: bool,
     /// When the timeouts were last turned on. None of them starts earlier.
-    began: Duration,
+    timeouts_enabled_at: Duration,
     /// When the last draft was acked over HTTP, where only one request is in flight.
-    turn_at: Duration,
+    last_http_ack_at: Duration,
     next: u64,
-    waiting: BTreeMap<u64, Row>,
-    in_flight: BTreeMap<u64, Row>,
+    waiting: BTreeMap<u64, Entry>,
+    in_flight: BTreeMap<u64, Entry>,
     windows: TopicWindows,
     /// The number of retries.
     pub(crate) sent_again: u64,
@@ -136,9 +137,9 @@ impl Outbox {
     pub(crate) fn new(timeouts: PublishTimeouts) -> Self {
         Self {
             timeouts,
-            insists: false,
-            began: Duration::ZERO,
-            turn_at: Duration::ZERO,
+            timeouts_disabled: false,
+            timeouts_enabled_at: Duration::ZERO,
+            last_http_ack_at: Duration::ZERO,
             next: 1,
             waiting: BTreeMap::new(),
             in_flight: BTreeMap::new(),
@@ -149,33 +150,36 @@ impl Outbox {
     }
 
     /// Turns the timeouts off, or on again, in which case they start at `now`.
-    pub(crate) fn insist(&mut self, insists: bool, now: Duration) {
-        if std::mem::replace(&mut self.insists, insists) && !insists {
-            self.began = now;
+    pub(crate) fn insist(&mut self, timeouts_disabled: bool, now: Duration) {
+        if std::mem::replace(&mut self.timeouts_disabled, timeouts_disabled) && !timeouts_disabled {
+            self.timeouts_enabled_at = now;
         }
     }
 
     /// Returns the deadline of a draft.
-    fn limit(&self, row: &Row) -> Duration {
-        if self.insists {
-            return row.taken.saturating_add(NO_TIMEOUT);
+    fn deadline(&self, row: &Entry) -> Duration {
+        if self.timeouts_disabled {
+            return row.submitted_at.saturating_add(NO_TIMEOUT);
         }
         let PublishTimeouts {
             unknown, refused, ..
         } = self.timeouts;
         match row.first_sent.filter(|_| row.unknown) {
-            Some(first) => first.max(self.began).saturating_add(unknown),
+            Some(first) => first.max(self.timeouts_enabled_at).saturating_add(unknown),
             None => {
-                let turn_at = self.turn_at * u32::from(!row.was_sent);
-                let taken = row.taken.max(self.began).max(turn_at);
-                let since = self.windows.timeout_start(&row.draft.topic, taken);
+                let last_http_ack_at = self.last_http_ack_at * u32::from(!row.was_sent);
+                let earliest_start = row
+                    .submitted_at
+                    .max(self.timeouts_enabled_at)
+                    .max(last_http_ack_at);
+                let since = self.windows.timeout_start(&row.draft.topic, earliest_start);
                 since.saturating_add(refused)
             }
         }
     }
 
     /// Fails a draft without another attempt.
-    fn end(&mut self, row: Row) -> Report {
+    fn end(&mut self, row: Entry) -> Report {
         self.windows.pop(&row.draft.topic);
         row.give_up()
     }
@@ -201,20 +205,20 @@ impl Outbox {
     pub(crate) fn push(&mut self, draft: Draft, now: Duration) -> u64 {
         let id = self.next;
         self.next += 1;
-        let row = Row {
+        let row = Entry {
             age_ms: draft.key_age_ms,
             draft,
-            taken: now,
+            submitted_at: now,
             first_sent: None,
             was_sent: false,
             unknown: false,
-            unknown_if_it_fits: false,
+            unknown_only_due_to_413: false,
             renewed: false,
             held: false,
             cancelled: None,
             tries: 0,
-            at: now,
-            last: None,
+            due_or_sent_at: now,
+            last_error: None,
         };
         self.windows.push(&row.draft.topic);
         self.waiting.insert(id, row);
@@ -240,7 +244,7 @@ impl Outbox {
             if held.contains(&row.draft.topic) {
                 continue;
             }
-            if row.at <= now && !row.held && self.windows.has_room(&row.draft.topic) {
+            if row.due_or_sent_at <= now && !row.held && self.windows.has_room(&row.draft.topic) {
                 due = accept(&row.draft).then_some(*id);
                 break;
             }
@@ -253,11 +257,15 @@ impl Outbox {
         if row.draft.key.is_some() {
             // A key from the application has been aging since its first use, which may have been
             // elsewhere.
-            let from = if row.age_ms > 0 { row.taken } else { first };
+            let from = if row.age_ms > 0 {
+                row.submitted_at
+            } else {
+                first
+            };
             let since = u64::try_from(now.saturating_sub(from).as_millis()).unwrap_or(u64::MAX);
             row.draft.key_age_ms = row.age_ms.saturating_add(since);
         }
-        row.at = now;
+        row.due_or_sent_at = now;
         let draft = row.draft.clone();
         let in_order = self.windows.on_sent(&draft.topic);
         self.in_flight.insert(id, row);
@@ -274,11 +282,11 @@ impl Outbox {
         id: u64,
         sent: Sent,
         now: Duration,
-        chance: u64,
+        random: u64,
     ) -> Option<Report> {
         let mut row = self.in_flight.remove(&id)?;
         let topic = row.draft.topic.clone();
-        self.windows.on_back(&topic);
+        self.windows.on_request_finished(&topic);
         let ending = match sent {
             Ok(acked) => {
                 let overtaken = self.windows.on_acked(now, (id, row.unknown), &acked);
@@ -288,8 +296,8 @@ impl Outbox {
             }
             Err(ending) => ending,
         };
-        let (mut asked, mut limited) = (Duration::ZERO, false);
-        let again = match &ending {
+        let (mut retry_after, mut is_rate_limited) = (Duration::ZERO, false);
+        let may_retry = match &ending {
             Ending::NotConnected(_) => {
                 // An attempt that was never sent does not age the key.
                 if !row.unknown {
@@ -302,13 +310,13 @@ impl Outbox {
                 row.draft.key.is_some()
             }
             Ending::Told(error) => {
-                asked = error.retry_after();
-                limited = error.problem.code == Named::Known(Code::RateLimited);
+                retry_after = error.retry_after();
+                is_rate_limited = error.problem.code == Named::Known(Code::RateLimited);
                 let expired = error.problem.code == Named::Known(Code::IdempotencyExpired);
                 let unknown = error.problem.publish_outcome() == Outcome::Unknown;
                 if expired || unknown {
                     row.mark_unknown();
-                } else if row.unknown_if_it_fits && error.status == Status::Http(413) {
+                } else if row.unknown_only_due_to_413 && error.status == Status::Http(413) {
                     row.unknown = false;
                 }
                 // The draft is not stored anywhere, so its key is still unused. An age given by the
@@ -330,29 +338,29 @@ impl Outbox {
                 }
             }
         };
-        let longest = match ending.is_local() {
+        let max_backoff = match ending.is_local() {
             true => OFFLINE_RETRY,
             false => Duration::MAX,
         };
-        row.last = Some(ending);
-        if !again {
+        row.last_error = Some(ending);
+        if !may_retry {
             return Some(self.end(row));
         }
         if let Some(error) = row.cancelled.take() {
-            row.last = Some(Ending::Told(error));
+            row.last_error = Some(Ending::Told(error));
             return Some(self.end(row));
         }
         let mut before = self.waiting.range(..id).map(|(_, row)| row);
-        row.at = now;
-        let mut excused = Duration::ZERO;
+        row.due_or_sent_at = now;
+        let mut rate_limit_delay = Duration::ZERO;
         // A draft behind a failed one only failed because of it, so it needs no backoff of its own.
         if !before.any(|row| row.draft.topic == topic) {
-            let rest = back_off(row.tries, chance).min(longest);
-            row.at = now.saturating_add(rest).saturating_add(asked);
+            let backoff = back_off(row.tries, random).min(max_backoff);
+            row.due_or_sent_at = now.saturating_add(backoff).saturating_add(retry_after);
             row.tries = row.tries.saturating_add(1);
-            excused = asked * u32::from(limited);
+            rate_limit_delay = retry_after * u32::from(is_rate_limited);
         }
-        self.windows.on_failure(&topic, excused);
+        self.windows.on_failure(&topic, rate_limit_delay);
         self.waiting.insert(id, row);
         None
     }
@@ -362,12 +370,12 @@ impl Outbox {
     pub(crate) fn on_broken(&mut self, why: &str, now: Duration) -> Vec<(u64, Report)> {
         let mut reports = Vec::new();
         for (id, mut row) in std::mem::take(&mut self.in_flight) {
-            self.windows.on_back(&row.draft.topic);
+            self.windows.on_request_finished(&row.draft.topic);
             row.mark_unknown();
-            row.last = Some(Ending::Cut(why.to_owned()));
+            row.last_error = Some(Ending::Cut(why.to_owned()));
             row.tries = row.tries.saturating_add(1);
-            row.at = now;
-            if row.draft.key.is_some() && row.cancelled.is_none() && now <= self.limit(&row) {
+            row.due_or_sent_at = now;
+            if row.draft.key.is_some() && row.cancelled.is_none() && now <= self.deadline(&row) {
                 self.waiting.insert(id, row);
             } else {
                 reports.push((id, self.end(row)));
@@ -379,7 +387,7 @@ impl Outbox {
     /// Records, for all waiting drafts, why no node could be reached or accepted the connection.
     pub(crate) fn on_unreachable(&mut self, ending: &Ending) {
         for row in self.waiting.values_mut().filter(|row| !row.unknown) {
-            row.last = Some(ending.clone());
+            row.last_error = Some(ending.clone());
         }
     }
 
@@ -392,11 +400,14 @@ impl Outbox {
 
     /// Fails the drafts that have timed out, and those behind them in their topics.
     pub(crate) fn expire(&mut self, now: Duration) -> Vec<(u64, Report)> {
-        let over = self.waiting.iter().filter(|(_, row)| now > self.limit(row));
-        let over: Vec<u64> = over.map(|(id, _)| *id).collect();
+        let expired_ids = self
+            .waiting
+            .iter()
+            .filter(|(_, row)| now > self.deadline(row));
+        let expired_ids: Vec<u64> = expired_ids.map(|(id, _)| *id).collect();
         let mut holes = BTreeMap::new();
         let mut reports = Vec::new();
-        for id in over {
+        for id in expired_ids {
             if let Some(row) = self.waiting.remove(&id) {
                 let topic = row.draft.topic.clone();
                 let report = self.end(row);
@@ -409,7 +420,7 @@ impl Outbox {
             }
         }
         for (topic, (first, refusal)) in holes {
-            let is_behind = |id: u64, row: &Row| id > first && row.draft.topic == topic;
+            let is_behind = |id: u64, row: &Entry| id > first && row.draft.topic == topic;
             reports.extend(self.cancel_rows(is_behind, &refusal));
         }
         reports.sort_by_key(|(id, _)| *id);
@@ -420,7 +431,7 @@ impl Outbox {
     pub(crate) fn is_overdue(&self, now: Duration) -> bool {
         let allowed = self.timeouts.sending.saturating_add(GRACE);
         let mut rows = self.in_flight.values();
-        rows.any(|row| now > row.at.saturating_add(allowed))
+        rows.any(|row| now > row.due_or_sent_at.saturating_add(allowed))
     }
 
     /// Returns the next deadline, if there is one.
@@ -430,9 +441,9 @@ impl Outbox {
         let overdue = self
             .in_flight
             .values()
-            .map(|row| row.at.saturating_add(allowed));
+            .map(|row| row.due_or_sent_at.saturating_add(allowed));
         let waiting = self.waiting.values();
-        let ends = waiting.map(|row| self.limit(row));
+        let ends = waiting.map(|row| self.deadline(row));
         // A deadline expires only once the time is past it.
         overdue.chain(ends).min().map(|at| at.saturating_add(TICK))
     }
@@ -444,7 +455,7 @@ impl Outbox {
         let rows = self.waiting.values();
         let first = rows.filter(|row| seen.insert(&row.draft.topic));
         let due = first.filter(|row| !row.held && self.windows.has_room(&row.draft.topic));
-        due.map(|row| row.at).min()
+        due.map(|row| row.due_or_sent_at).min()
     }
 }
 

@@ -100,12 +100,14 @@ impl ReadPage {
             let why = "pages are read over HTTP, but there is no HTTP address";
             return Err(Error::Unreachable(why.to_owned()));
         }
-        let ask = |address, token| page.ask(address, topic, token);
-        self.requester.ask(topic, edges, ask).await
+        let attempt = |address, token| page.read_from_node(address, topic, token);
+        self.requester
+            .request_with_retries(topic, edges, attempt)
+            .await
     }
 
     /// Reads the page from one node, in as many polls as it takes.
-    async fn ask(
+    async fn read_from_node(
         &self,
         address: Address,
         topic: &TopicName,

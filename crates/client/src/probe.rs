@@ -130,7 +130,8 @@ impl Probe {
 
     /// Sends a `GET` for a path and query on a new connection, and reads the whole response.
     pub async fn get(&self, path: &str, within: Duration) -> Result<Answered, Silence> {
-        self.ask(Method::GET, path, Bytes::new(), within).await
+        self.send_and_read(Method::GET, path, Bytes::new(), within)
+            .await
     }
 
     /// Returns whether anything accepts TCP connections at the target.
@@ -172,7 +173,7 @@ impl Probe {
     ) -> Result<Answered, Silence> {
         let path = with_topic("/v1/publish?topic=", topic);
         let body = Bytes::from(text.to_owned());
-        self.ask(Method::POST, &path, body, within).await
+        self.send_and_read(Method::POST, &path, body, within).await
     }
 
     /// Returns a stream of a topic's new messages. It connects when it is first awaited.
@@ -180,7 +181,7 @@ impl Probe {
         live::open(self.clone(), flow, topic, heartbeat)
     }
 
-    async fn ask(
+    async fn send_and_read(
         &self,
         method: Method,
         path: &str,

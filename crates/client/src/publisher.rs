@@ -150,7 +150,7 @@ impl Publisher {
     /// Fails once with `earlier_failed` if an earlier draft of the topic timed out, and neither its
     /// [`Pending`] nor [`flush`](Self::flush) has reported that.
     pub async fn submit(&self, draft: Draft) -> Result<Pending, PublishError> {
-        let chain = self.drafts.chains.next(&draft.topic)?;
+        let chain = self.drafts.chains.for_next_message(&draft.topic)?;
         let (login, now) = (self.setup.tokens.login(), self.setup.machine.clock.now());
         // The draft is registered only once there is room. Otherwise a future that waits for room
         // and is no longer polled would block `close`.
@@ -221,7 +221,7 @@ impl Publisher {
     /// Waits until every draft submitted so far has an outcome. Returns the first failure since the
     /// last flush that went unobserved because its [`Pending`] was dropped.
     pub async fn flush(&self) -> Result<(), PublishError> {
-        self.drafts.open.earlier().await;
+        self.drafts.open.wait_for_earlier().await;
         self.drafts.take_unobserved().map_or(Ok(()), Err)
     }
 
@@ -229,7 +229,7 @@ impl Publisher {
     /// missing.
     pub fn retry(&self) {
         self.setup.tokens.retry();
-        self.setup.status.hurry.notify_one();
+        self.setup.status.retry_now.notify_one();
     }
 
     /// Waits up to `within` for the pending drafts, and then stops. The remaining drafts fail with
@@ -237,9 +237,9 @@ impl Publisher {
     /// [`PublishError::Ended`].
     pub async fn close(&self, within: Duration) {
         let clock = &*self.setup.machine.clock;
-        fanfare_host::within(clock, within, self.drafts.open.earlier()).await;
+        fanfare_host::within(clock, within, self.drafts.open.wait_for_earlier()).await;
         self.setup.status.halt.cancel();
-        self.drafts.open.earlier().await;
+        self.drafts.open.wait_for_earlier().await;
     }
 }
 

@@ -36,10 +36,10 @@ pub(crate) fn wait_before(
     after: Duration,
     ending: &Ending,
 ) -> Option<Duration> {
-    let asked = ending.retry_after();
+    let retry_after = ending.retry_after();
     let left = deadline.saturating_sub(now);
     let after = match left > LAST_ATTEMPT {
-        true => after.min(left - LAST_ATTEMPT).max(asked.min(after)),
+        true => after.min(left - LAST_ATTEMPT).max(retry_after.min(after)),
         false => after,
     };
     (after < left).then_some(after)
@@ -91,7 +91,7 @@ impl ReconnectPolicy {
 
     /// Records a request to reconnect now. It stays in effect for a while, because a connection
     /// that looks open may be dead, and an unstable network may fail again.
-    pub(crate) fn on_hurry(&mut self, now: Duration) {
+    pub(crate) fn on_retry_now(&mut self, now: Duration) {
         self.hurried = Some(now.saturating_add(HURRY_WINDOW));
         self.tries = 0;
     }
@@ -178,8 +178,8 @@ impl ReconnectPolicy {
         }
     }
 
-    fn again(&mut self, asked: Duration, elsewhere: bool, chance: u64) -> Next {
-        let after = back_off(self.tries, chance).saturating_add(asked);
+    fn again(&mut self, retry_after: Duration, elsewhere: bool, chance: u64) -> Next {
+        let after = back_off(self.tries, chance).saturating_add(retry_after);
         self.tries = self.tries.saturating_add(1);
         Next::Again {
             after,
@@ -196,7 +196,7 @@ mod tests {
 
     const S: Duration = Duration::from_secs(1);
 
-    fn told(json: &str) -> Ending {
+    fn server_error(json: &str) -> Ending {
         ServerError::from_http(503, json.as_bytes()).into()
     }
 
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn credentials_are_renewed_once_before_giving_up() {
-        let expired = told(r#"{"code":"token_expired"}"#);
+        let expired = server_error(r#"{"code":"token_expired"}"#);
         let mut reconnect = ReconnectPolicy::default();
         assert!(matches!(
             reconnect.on_end(&expired, S, 0),
@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(wait(S, 2 * S), Some(2 * S));
         assert_eq!(wait(S, 30 * S), Some(17 * S / 2));
         assert_eq!(wait(19 * S / 2, 30 * S), None);
-        let busy = told(r#"{"code":"overloaded","retry_after_ms":20000}"#);
+        let busy = server_error(r#"{"code":"overloaded","retry_after_ms":20000}"#);
         assert_eq!(wait_before(10 * S, S, 21 * S, &busy), None);
     }
 

@@ -25,20 +25,21 @@ pub(crate) struct Requester {
 }
 
 impl Requester {
-    /// Retries `ask` until it succeeds or fails permanently. It receives one of the `addresses`,
-    /// and the value of the `authorization` header.
-    pub(crate) async fn ask<T, F: Future<Output = Result<T, Ending>>>(
+    /// Retries `attempt` until it succeeds or fails permanently. It receives one of the
+    /// `addresses`, and the value of the `authorization` header.
+    pub(crate) async fn request_with_retries<T, F: Future<Output = Result<T, Ending>>>(
         &self,
         topic: &TopicName,
         addresses: &[Address],
-        ask: impl Fn(Address, Option<String>) -> F,
+        attempt: impl Fn(Address, Option<String>) -> F,
     ) -> Result<T, Error> {
         let machine = &self.machine;
         let limit = machine.clock.now().saturating_add(self.timeout);
         let mut reconnect = ReconnectPolicy::among(addresses.len());
         let mut credential = Credential::new(self.tokens.clone(), machine.clock.clone());
         let interest = self.tokens.interest(topic, Need::Request);
-        // The refusal that a newer token may lift, and the call of the token that got it.
+        // A refusal that a newer token may avoid, and the number of the token call that returned
+        // the refused token.
         let mut denied: Option<(Ending, u64)> = None;
         let mut node = 0_usize;
         loop {
@@ -58,14 +59,15 @@ impl Requester {
             };
             let header = token.header();
             credential.on_connect(token);
-            let late = machine
+            let attempt_deadline = machine
                 .clock
                 .now()
                 .saturating_add(ATTEMPT_TIMEOUT)
                 .min(limit);
             let ending = tokio::select! { biased;
-                response = ask(address.clone(), header) => match response {
-                    // The response is for a user who has left, so the next one must ask again.
+                response = attempt(address.clone(), header) => match response {
+                    // The response is for a user who has logged out, so repeat the request for the
+                    // current user.
                     Ok(_) if credential.has_logged_out() || self.tokens.ended().is_some() => continue,
                     Ok(response) => {
                         credential.on_accepted();
@@ -73,7 +75,7 @@ impl Requester {
                     }
                     Err(ending) => ending,
                 },
-                () = machine.clock.sleep_until(late) => {
+                () = machine.clock.sleep_until(attempt_deadline) => {
                     Ending::Cut(format!("{address}: no answer in time"))
                 }
             };

@@ -62,8 +62,8 @@ impl ServerError {
     /// `Retry-After` header.
     pub(crate) fn from_response(response: &Response<impl AsRef<[u8]>>, wall_ms: u64) -> Self {
         let mut error = Self::from_http(response.status().as_u16(), response.body().as_ref());
-        let asked = || retry_after_ms(response.headers(), wall_ms);
-        error.problem.retry_after_ms = error.problem.retry_after_ms.or_else(asked);
+        let retry_after = || retry_after_ms(response.headers(), wall_ms);
+        error.problem.retry_after_ms = error.problem.retry_after_ms.or_else(retry_after);
         error
     }
 
@@ -212,12 +212,12 @@ fn retry_after_ms(headers: &HeaderMap, wall_ms: u64) -> Option<u64> {
         let since = date.duration_since(SystemTime::UNIX_EPOCH).ok()?;
         u64::try_from(since.as_millis()).ok()
     };
-    let asked = text(header::RETRY_AFTER)?;
-    if let Ok(seconds) = asked.parse::<u64>() {
+    let retry_after = text(header::RETRY_AFTER)?;
+    if let Ok(seconds) = retry_after.parse::<u64>() {
         return Some(seconds.saturating_mul(1_000));
     }
     let now = text(header::DATE).and_then(date_ms).unwrap_or(wall_ms);
-    date_ms(asked).map(|at| at.saturating_sub(now))
+    date_ms(retry_after).map(|at| at.saturating_sub(now))
 }
 
 impl fmt::Display for ServerError {
@@ -404,7 +404,7 @@ mod tests {
 
     #[test]
     fn the_retry_delay_comes_from_the_header_if_the_body_has_none() {
-        let asked = |headers: &[(&str, &str)], body: &str| {
+        let retry_after = |headers: &[(&str, &str)], body: &str| {
             let mut response = Response::builder().status(429);
             for (name, value) in headers {
                 response = response.header(*name, *value);
@@ -416,26 +416,29 @@ mod tests {
                 .as_millis()
         };
         let date = ("retry-after", "Sun, 01 Mar 2026 10:15:40 GMT");
-        assert_eq!(asked(&[], ""), 0);
-        assert_eq!(asked(&[("retry-after", "2")], "<p>slow down</p>"), 2_000);
+        assert_eq!(retry_after(&[], ""), 0);
         assert_eq!(
-            asked(
+            retry_after(&[("retry-after", "2")], "<p>slow down</p>"),
+            2_000
+        );
+        assert_eq!(
+            retry_after(
                 &[("retry-after", "2")],
                 r#"{"code":"rate_limited","retry_after_ms":1200}"#
             ),
             1_200
         );
-        assert_eq!(asked(&[date], ""), 10_000);
+        assert_eq!(retry_after(&[date], ""), 10_000);
         assert_eq!(
-            asked(&[date, ("date", "Sun, 01 Mar 2026 10:15:37 GMT")], ""),
+            retry_after(&[date, ("date", "Sun, 01 Mar 2026 10:15:37 GMT")], ""),
             3_000
         );
         assert_eq!(
-            asked(&[("retry-after", "Sun, 01 Mar 2020 10:15:40 GMT")], ""),
+            retry_after(&[("retry-after", "Sun, 01 Mar 2020 10:15:40 GMT")], ""),
             0
         );
-        assert_eq!(asked(&[("retry-after", "soon")], ""), 0);
-        assert_eq!(asked(&[("retry-after", "86400")], ""), 300_000);
+        assert_eq!(retry_after(&[("retry-after", "soon")], ""), 0);
+        assert_eq!(retry_after(&[("retry-after", "86400")], ""), 300_000);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use fanfare_rpc::client::PublicClient;
 use crate::credential::{Cause, Credential};
 use crate::endpoint::Endpoints;
 use crate::fallback::TransportFallback;
-use crate::machine::{Machine, Work};
+use crate::machine::{Machine, StoredFuture};
 use crate::progress::{Mark, Progress};
 use crate::reconnect::{Next, ReconnectPolicy, wait_before};
 use crate::server_error::Ending;
@@ -56,7 +56,7 @@ pub struct Subscriber {
     session: Option<Session>,
     /// The session that is being opened. It is stored here so that cancelling `next` does not lose
     /// it.
-    opening: Option<Work<Result<Session, Ending>>>,
+    opening: Option<StoredFuture<Result<Session, Ending>>>,
     /// Topics in the presented cursor that this session has not confirmed yet. Until it has, its
     /// cursors lack them.
     unconfirmed: BTreeSet<TopicName>,
@@ -122,7 +122,7 @@ impl Subscriber {
             parked_at: 0,
             denial: None,
             credential: Credential::new(tokens, machine.clock.clone()),
-            awake: Stamp::of(&*machine.clock),
+            awake: Stamp::read(&*machine.clock),
             url_limit: URL_LIMIT,
             proxy_refusals: 0,
             machine,
@@ -164,13 +164,13 @@ impl Subscriber {
     }
 
     /// Reconnects now if there is no session, or if the session uses a fallback transport.
-    pub(crate) fn hurry(&mut self) {
-        self.hurry_after(Duration::ZERO);
+    pub(crate) fn retry_now(&mut self) {
+        self.retry_now_after(Duration::ZERO);
     }
 
-    /// Like `hurry`, after the machine was suspended for `slept`, which the monotonic clock has not
-    /// counted.
-    fn hurry_after(&mut self, slept: Duration) {
+    /// Like `retry_now`, after the machine was suspended for `slept`, which the monotonic clock has
+    /// not counted.
+    fn retry_now_after(&mut self, slept: Duration) {
         let now = self.machine.clock.now();
         let silent = now.saturating_sub(self.received_at).saturating_add(slept);
         let is_dead = |session: &Session| silent > session.silence(self.heartbeat, false);
@@ -183,7 +183,7 @@ impl Subscriber {
             self.received_at = now;
             self.session.iter_mut().for_each(Session::ping);
         }
-        self.reconnect.on_hurry(now);
+        self.reconnect.on_retry_now(now);
         self.connect_at = self.connect_at.min(now);
         if let Some(fallback) = &mut self.fallback
             && fallback.at() > 0
@@ -256,7 +256,7 @@ impl Subscriber {
             }
             if let Some(slept) = self.awake.advance(&*self.machine.clock) {
                 self.credential.store.retry();
-                self.hurry_after(slept);
+                self.retry_now_after(slept);
             }
             let received = match self.session {
                 Some(_) => self.receive().await,

@@ -18,7 +18,7 @@ use crate::transport::Attached;
 pub(crate) struct ClientSignals {
     pub(crate) closing: Closing,
     /// Changes each time the application asks to reconnect now.
-    pub(crate) hurry: watch::Receiver<()>,
+    pub(crate) retry_now: watch::Receiver<()>,
 }
 
 /// What a client needs to end a subscription at a logout, even while that is not being read.
@@ -146,7 +146,7 @@ async fn event(
             why = signals.closing.closed() => return Err(why),
             why = access.refused.closed() => return Err(why),
             // Subscriptions outlive a dropped client, so a closed channel is ignored.
-            Ok(()) = signals.hurry.changed() => subscriber.hurry(),
+            Ok(()) = signals.retry_now.changed() => subscriber.retry_now(),
             event = subscriber.next() => return Ok(event?),
         }
     }

@@ -28,11 +28,13 @@ impl Admin {
     /// Like [`joined`](Self::joined), and adds each responding node's report on whether it is ready
     /// for clients.
     pub async fn survey(&self) -> Result<Survey, AdminError> {
-        let mut survey = self.ask(async |client| client.survey().await).await?;
-        let mut asked: BTreeSet<NodeId> = BTreeSet::new();
+        let mut survey = self
+            .call_with_retries(async |client| client.survey().await)
+            .await?;
+        let mut queried: BTreeSet<NodeId> = BTreeSet::new();
         let mut views: Vec<(Option<NodeId>, Overview)> = Vec::new();
         loop {
-            let news = self.ask_nodes(&survey.overview, &mut asked).await;
+            let news = self.query_nodes(&survey.overview, &mut queried).await;
             if news.is_empty() {
                 break;
             }
@@ -76,17 +78,17 @@ impl Admin {
     }
 
     /// Queries the nodes that have not been queried yet.
-    async fn ask_nodes(
+    async fn query_nodes(
         &self,
         overview: &Overview,
-        asked: &mut BTreeSet<NodeId>,
+        queried: &mut BTreeSet<NodeId>,
     ) -> Vec<(NodeId, Result<Survey, AdminError>)> {
         let clock = &self.machine.clock;
         let nodes = overview.nodes.iter();
         let here = nodes.filter(|node| node.state != Some(NodeState::Gone));
         let mut calls = FuturesUnordered::new();
         let (mut wanted, mut expected) = (Vec::new(), BTreeSet::new());
-        for node in here.filter(|node| asked.insert(node.id)) {
+        for node in here.filter(|node| queried.insert(node.id)) {
             wanted.push(node.id);
             if node.alive && !self.is_unresponsive(node.id) {
                 expected.insert(node.id);

@@ -21,7 +21,7 @@ pub(crate) struct TaskStatus {
     met: AtomicBool,
     why: Mutex<Option<String>>,
     /// Asks the task to reconnect now.
-    pub(crate) hurry: Notify,
+    pub(crate) retry_now: Notify,
     /// Asks the task to fail the remaining drafts and stop.
     pub(crate) halt: CancellationToken,
 }

@@ -146,7 +146,7 @@ pub(crate) type Answer = Response<BoxBody<Bytes, std::io::Error>>;
 /// A fake node that responds from a script and records the requests.
 pub(crate) struct FakeEdge {
     pub(crate) server: Server,
-    asked: Arc<Mutex<Vec<Recorded>>>,
+    recorded: Arc<Mutex<Vec<Recorded>>>,
 }
 
 /// The parts of a request that tests check.
@@ -216,12 +216,12 @@ impl FakeEdge {
     pub(crate) async fn requests(
         script: impl Fn(usize, &Recorded) -> Answer + Send + Sync + 'static,
     ) -> Self {
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let (script, kept) = (Arc::new(script), asked.clone());
+        let recorded = Arc::new(Mutex::new(Vec::new()));
+        let (script, kept) = (Arc::new(script), recorded.clone());
         let server = Server::start(move |_, stream| {
-            let (script, asked) = (script.clone(), kept.clone());
+            let (script, recorded) = (script.clone(), kept.clone());
             let service = service_fn(move |request: Request<Incoming>| {
-                let (script, asked) = (script.clone(), asked.clone());
+                let (script, recorded) = (script.clone(), recorded.clone());
                 async move {
                     let (parts, body) = request.into_parts();
                     let request = Recorded {
@@ -230,9 +230,9 @@ impl FakeEdge {
                         body: body.collect().await?.to_bytes(),
                     };
                     let number = {
-                        let mut asked = asked.lock();
-                        asked.push(request.clone());
-                        asked.len() - 1
+                        let mut recorded = recorded.lock();
+                        recorded.push(request.clone());
+                        recorded.len() - 1
                     };
                     Ok::<_, hyper::Error>(script(number, &request))
                 }
@@ -240,7 +240,7 @@ impl FakeEdge {
             http1::Builder::new().serve_connection(TokioIo::new(stream), service)
         })
         .await;
-        Self { server, asked }
+        Self { server, recorded }
     }
 
     pub(crate) fn endpoints(edges: &[&Self]) -> Endpoints {
@@ -248,8 +248,8 @@ impl FakeEdge {
         Endpoints::read(&urls, &[]).unwrap()
     }
 
-    pub(crate) fn asked(&self) -> Vec<Recorded> {
-        self.asked.lock().clone()
+    pub(crate) fn received_requests(&self) -> Vec<Recorded> {
+        self.recorded.lock().clone()
     }
 }
 

@@ -109,7 +109,7 @@ impl SessionRequest {
     /// Brings the age of the join's data up to date. Call it before each request.
     fn set_data_age(&mut self, clock: &dyn Clock) {
         if let (Some(join), Some(set)) = (&mut self.join, self.data_set) {
-            let age = Stamp::of(clock).since(set);
+            let age = Stamp::read(clock).since(set);
             join.data_age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         }
     }
@@ -300,14 +300,14 @@ fn session_event(frame: ServerFrame) -> Result<SessionEvent, Ending> {
             heartbeat: Duration::from_millis(welcome.heartbeat_ms),
             expires_in_ms: welcome.expires_in_ms,
         },
-        ServerFrame::Subscribed(said) => {
+        ServerFrame::Subscribed(subscribed) => {
             let attached = Attached {
-                topic: said.topic,
-                answer: said.answer,
-                from: said.from,
-                head: said.head,
+                topic: subscribed.topic,
+                answer: subscribed.answer,
+                from: subscribed.from,
+                head: subscribed.head,
             };
-            SessionEvent::Attached(attached, said.cursor)
+            SessionEvent::Attached(attached, subscribed.cursor)
         }
         ServerFrame::Items { items, cursor } => SessionEvent::Items(items, cursor),
         ServerFrame::Unsubscribed(end) | ServerFrame::Left(end) => left(end)?,

@@ -79,7 +79,7 @@ impl TopicWindows {
     }
 
     /// Records that a draft is no longer in flight.
-    pub(crate) fn on_back(&mut self, topic: &TopicName) {
+    pub(crate) fn on_request_finished(&mut self, topic: &TopicName) {
         if let Some(entry) = self.0.get_mut(topic) {
             entry.in_flight -= 1;
         }

@@ -1,6 +1,6 @@
 //! Applications move these types and futures between threads, and across `catch_unwind`. A private
-//! field can take an auto trait away without any change to a signature, so this file pins them: if
-//! it does not compile, neither do those applications.
+//! field can remove an auto trait without changing any signature, so this file asserts the auto
+//! traits. A compile error here indicates a breaking change.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 

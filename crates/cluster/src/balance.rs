@@ -138,7 +138,7 @@ fn cluster_state(
 ) -> Option<ClusterState> {
     let Observation { view, silent, .. } = observed;
     let stays = |node: &Node| node.state == NodeState::Active;
-    if !silent.is_empty() || !view.departing.is_empty() || !view.living().all(stays) {
+    if !silent.is_empty() || !view.departing.is_empty() || !view.member_nodes().all(stays) {
         return None;
     }
     for row in &view.shards {
@@ -153,7 +153,7 @@ fn cluster_state(
             return None;
         }
     }
-    let (rows, nodes) = (view.shards.iter(), view.living());
+    let (rows, nodes) = (view.shards.iter(), view.member_nodes());
     let terms = leaders.iter().map(|(id, leader)| (*id, leader.term));
     Some(ClusterState {
         terms: terms.collect(),

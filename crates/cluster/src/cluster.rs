@@ -88,7 +88,9 @@ impl Cluster {
         let heard = match Box::pin(shared.verify_latest_start(marker)).await? {
             Verdict::Current => true,
             Verdict::NoResponse => false,
-            copied @ (Verdict::RanOn | Verdict::LaterStart(_) | Verdict::RunningAt(_)) => {
+            copied @ (Verdict::OriginalRanAfterCopy
+            | Verdict::LaterStart(_)
+            | Verdict::RunningAt(_)) => {
                 return Err(shared.copied(marker, copied));
             }
         };

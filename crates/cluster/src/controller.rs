@@ -221,7 +221,7 @@ impl Shared {
             tracing::info!(%shard, %heir, "a shard moves to the node that should lead it");
         }
         self.hand_over.send_replace(hand_over);
-        self.ask(hand_over);
+        self.publish_transfer_request(hand_over);
     }
 
     /// Returns the nodes in the view that are not responding.
@@ -229,7 +229,10 @@ impl Shared {
         let me = self.member().map(|me| me.node);
         let (now, detector) = (self.deps.clock().now(), self.detector.lock().clone());
         let silent = |id: &NodeId| Some(*id) != me && !detector.is_alive(*id, now);
-        view.living().map(|node| node.id).filter(silent).collect()
+        view.member_nodes()
+            .map(|node| node.id)
+            .filter(silent)
+            .collect()
     }
 
     /// Removes departing nodes that have no shard replicas and no metadata vote.
@@ -311,7 +314,7 @@ fn next_step(
         false => Some(!near(&replica.id)),
     };
     let counts = |node: &&Node| node.store == StoreState::ReadWrite;
-    let replicas = view.living().filter(counts);
+    let replicas = view.member_nodes().filter(counts);
     let voters = placement::meta_voters_by(view, rank);
     let wanted = Wanted {
         replicas: replicas.filter_map(|node| view.meta_on(node.id)).collect(),

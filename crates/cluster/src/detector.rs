@@ -14,7 +14,7 @@ use fanfare_core::id::NodeId;
 pub struct Detector {
     suspect: Duration,
     away: Duration,
-    heard: BTreeMap<NodeId, Duration>,
+    last_message_at: BTreeMap<NodeId, Duration>,
     ticked: Option<Duration>,
 }
 
@@ -26,7 +26,7 @@ impl Detector {
         Self {
             suspect,
             away,
-            heard: BTreeMap::new(),
+            last_message_at: BTreeMap::new(),
             ticked: None,
         }
     }
@@ -38,9 +38,9 @@ impl Detector {
     pub fn tick(&mut self, nodes: &BTreeSet<NodeId>, now: Duration) {
         let last = self.ticked.replace(now);
         let paused = last.is_some_and(|last| now.saturating_sub(last) >= self.suspect);
-        self.heard.retain(|node, _| nodes.contains(node));
+        self.last_message_at.retain(|node, _| nodes.contains(node));
         for node in nodes {
-            let at = self.heard.entry(*node).or_insert(now);
+            let at = self.last_message_at.entry(*node).or_insert(now);
             if paused {
                 *at = now;
             }
@@ -48,8 +48,8 @@ impl Detector {
     }
 
     /// Records a message from `node`. Nodes that are not monitored are ignored.
-    pub fn heard(&mut self, node: NodeId, now: Duration) {
-        if let Some(at) = self.heard.get_mut(&node) {
+    pub fn record_message(&mut self, node: NodeId, now: Duration) {
+        if let Some(at) = self.last_message_at.get_mut(&node) {
             *at = now.max(*at);
         }
     }
@@ -57,7 +57,9 @@ impl Detector {
     /// Returns how long a node has been silent, or `None` if it is not monitored.
     #[must_use]
     pub fn silence(&self, node: NodeId, now: Duration) -> Option<Duration> {
-        self.heard.get(&node).map(|at| now.saturating_sub(*at))
+        self.last_message_at
+            .get(&node)
+            .map(|at| now.saturating_sub(*at))
     }
 
     /// Returns true if the node is monitored and is not suspected.
@@ -71,8 +73,8 @@ impl Detector {
     /// elsewhere.
     #[must_use]
     pub fn away(&self, now: Duration) -> BTreeSet<NodeId> {
-        let heard = self.heard.iter();
-        let gone = heard.filter(|(_, at)| now.saturating_sub(**at) >= self.away);
+        let nodes = self.last_message_at.iter();
+        let gone = nodes.filter(|(_, at)| now.saturating_sub(**at) >= self.away);
         gone.map(|(node, _)| *node).collect()
     }
 }
@@ -95,11 +97,11 @@ mod tests {
         let (mut detector, nodes) = watched(&[1, 2]);
         for second in 2..=4 {
             detector.tick(&nodes, SECOND * second);
-            detector.heard(NodeId(1), SECOND * second);
+            detector.record_message(NodeId(1), SECOND * second);
         }
         assert!(detector.is_alive(NodeId(1), SECOND * 4));
         assert!(!detector.is_alive(NodeId(2), SECOND * 4));
-        detector.heard(NodeId(2), SECOND * 4);
+        detector.record_message(NodeId(2), SECOND * 4);
         assert!(detector.is_alive(NodeId(2), SECOND * 4));
     }
 
@@ -108,7 +110,7 @@ mod tests {
         let (mut detector, nodes) = watched(&[1, 2]);
         for second in 2..=61 {
             detector.tick(&nodes, SECOND * second);
-            detector.heard(NodeId(1), SECOND * second);
+            detector.record_message(NodeId(1), SECOND * second);
             let away = detector.away(SECOND * second);
             assert_eq!(away.contains(&NodeId(2)), second == 61, "at {second} s");
             assert!(!away.contains(&NodeId(1)));
@@ -127,7 +129,7 @@ mod tests {
     fn a_node_that_left_is_not_watched() {
         let (mut detector, _) = watched(&[1, 2]);
         detector.tick(&BTreeSet::from([NodeId(1)]), SECOND * 2);
-        detector.heard(NodeId(2), SECOND * 2);
+        detector.record_message(NodeId(2), SECOND * 2);
         assert_eq!(detector.silence(NodeId(2), SECOND * 2), None);
     }
 }

@@ -23,7 +23,7 @@ struct State {
 
 impl DuplicateNodeDetector {
     /// Records a request that carries this node's name.
-    pub(crate) fn asked(&self, now: Duration) {
+    pub(crate) fn record_request(&self, now: Duration) {
         self.settled(now).asked.get_or_insert(now);
     }
 
@@ -57,12 +57,12 @@ mod tests {
     fn a_node_detects_a_copy_of_itself_but_not_its_own_heartbeat() {
         let at = Duration::from_secs;
         let duplicate_names = DuplicateNodeDetector::default();
-        duplicate_names.asked(at(1));
+        duplicate_names.record_request(at(1));
         duplicate_names.was_own();
         assert_eq!(duplicate_names.count(at(9)), 0);
         // A copy restarts every 15 s, and sends several requests each time.
         for second in [20, 21, 35, 36] {
-            duplicate_names.asked(at(second));
+            duplicate_names.record_request(at(second));
         }
         assert_eq!(duplicate_names.count(at(40)), 2);
         assert_eq!(duplicate_names.count(at(90)), 2);

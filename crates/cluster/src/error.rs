@@ -78,7 +78,7 @@ pub enum StartError {
          must not run. Start {name} on the disk that it used last; if that is lost, start an empty node under \
          another name, and once it has joined run `fanfare cluster replace {name} OTHER`"
     )]
-    RanOn { dir: PathBuf, name: String },
+    OriginalRanAfterCopy { dir: PathBuf, name: String },
     /// The node is already running on another copy of its directory.
     #[error(
         "{name} is already running, at {address}: {dir} is a copy of its data, and two copies must not run at \

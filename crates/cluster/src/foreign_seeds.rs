@@ -45,7 +45,7 @@ impl Shared {
             return None;
         }
         let apart = apart.join(", ");
-        let own = match self.newest_view().living().count() {
+        let own = match self.newest_view().member_nodes().count() {
             1 => "1 node".to_owned(),
             nodes => format!("{nodes} nodes"),
         };

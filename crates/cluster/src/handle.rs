@@ -133,7 +133,7 @@ impl ClusterHandle {
             Registration::Copied(verdict) => {
                 Err(self.shared.copied(self.identity.before(), verdict))
             }
-            Registration::Refused(refusal) | Registration::Left(refusal) => {
+            Registration::Refused(refusal) | Registration::Evicted(refusal) => {
                 Err(StartError::Refused(refusal))
             }
             Registration::Done | Registration::Pending => {
@@ -231,16 +231,16 @@ impl ClusterHandle {
     pub async fn failed(&self) -> StartError {
         tokio::select! {
             biased;
-            left = self.left_out() => left,
+            left = self.wait_for_eviction() => left,
             ended = self.group_ended() => ended,
         }
     }
 
-    async fn left_out(&self) -> StartError {
+    async fn wait_for_eviction(&self) -> StartError {
         let mut registration = self.shared.registration.subscribe();
-        let left = registration.wait_for(|run| matches!(run, Registration::Left(_)));
+        let left = registration.wait_for(|run| matches!(run, Registration::Evicted(_)));
         match left.await.as_deref() {
-            Ok(Registration::Left(refusal)) => StartError::Refused(refusal.clone()),
+            Ok(Registration::Evicted(refusal)) => StartError::Refused(refusal.clone()),
             Ok(_) | Err(_) => StartError::Stopped,
         }
     }

@@ -109,10 +109,10 @@ impl Shared {
     pub(crate) fn record_contact(&self, node: NodeId, heartbeat: Option<Heartbeat>) {
         let now = self.deps.clock().now();
         let mut detector = self.detector.lock();
-        detector.heard(node, now);
+        detector.record_message(node, now);
         // Keep no state for nodes that are not monitored.
         if let Some(heartbeat) = heartbeat.filter(|_| detector.silence(node, now).is_some()) {
-            self.ask(heartbeat.hand_over);
+            self.publish_transfer_request(heartbeat.hand_over);
             self.renewals
                 .note(node, heartbeat.generation, heartbeat.renewals);
             self.heartbeats.lock().insert(node, heartbeat);
@@ -131,7 +131,7 @@ impl Shared {
     }
 
     /// Publishes the metadata leader's transfer request, in case this node leads that shard.
-    pub(crate) fn ask(&self, hand_over: Option<HandOver>) {
+    pub(crate) fn publish_transfer_request(&self, hand_over: Option<HandOver>) {
         if hand_over.is_some() {
             publish_if_changed(&self.asked, hand_over);
         }
@@ -183,7 +183,7 @@ impl Shared {
         let me = self.member().map(|me| me.node);
         let is_slow = me.is_some_and(|me| self.slow.borrow().contains(&me));
         let sync = self.deps.groups.store.log().sync_time();
-        latency(sync, *self.deps.standstill.borrow(), is_slow)
+        latency(sync, *self.deps.pause_delay.borrow(), is_slow)
     }
 
     /// Returns the sync latency of each live node, including this one, where it is known.

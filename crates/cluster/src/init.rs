@@ -43,7 +43,7 @@ impl Cluster {
             return Err(InitError::Shards { max });
         }
         let (view, begun) = match self.once(&shared.stage).await? {
-            Stage::Empty => (self.found(shards).await?, false),
+            Stage::Empty => (self.plan_first_view(shards).await?, false),
             Stage::Member { cluster, .. } => self.resume(cluster).await?,
         };
         self.adopt_all(&view).await?;
@@ -95,7 +95,7 @@ impl Cluster {
     }
 
     /// Plans the first view, which contains this node and all seeds.
-    async fn found(&self, shards: u32) -> Result<View, InitError> {
+    async fn plan_first_view(&self, shards: u32) -> Result<View, InitError> {
         let shared = &self.shared;
         let (info, seed) = (shared.empty_info(), None);
         let mut founders = BTreeMap::from([(info.name.clone(), FoundingNode { info, seed })]);

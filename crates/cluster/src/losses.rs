@@ -25,7 +25,7 @@ pub(crate) async fn report(shared: Arc<Shared>, me: Identity) {
         let view = Arc::clone(&shared.views.borrow());
         let placed = |replica: ReplicaId| {
             let mut rows = view.shards.iter();
-            rows.any(|row| row.begun && row.on(me.node) == Some(replica))
+            rows.any(|row| row.begun && row.replica_on(me.node) == Some(replica))
         };
         let lost = shared.deps.groups.store.lost().into_iter();
         let lost = lost.filter(|(group, at)| *group != GroupId::Meta && placed(*at));

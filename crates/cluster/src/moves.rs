@@ -69,7 +69,8 @@ pub(crate) fn due(
             Progress::Moving => has_dead_replica,
             Progress::Unknown => false,
         };
-        if !free || !ready || (then.iter().any(is_back) && !view.takes_back()) {
+        if !free || !ready || (then.iter().any(is_back) && !view.allows_readding_leaving_replicas())
+        {
             return false;
         }
         for node in moved {
@@ -177,7 +178,10 @@ mod tests {
             });
             let still = due(&view, placement::plan(&view, &NONE), &reports, &NONE);
             let to_new = |row: &&Placement| {
-                view.shard(row.shard).unwrap().on(NodeId(4)).is_none()
+                view.shard(row.shard)
+                    .unwrap()
+                    .replica_on(NodeId(4))
+                    .is_none()
                     && row.nodes.contains(&NodeId(4))
             };
             assert_eq!(
@@ -197,7 +201,9 @@ mod tests {
         let rows = due(view, placement::plan(view, away), reports, away);
         let moves = |next: &&Placement| {
             let row = view.shard(next.shard).unwrap();
-            next.nodes.iter().any(|node| row.on(*node).is_none())
+            next.nodes
+                .iter()
+                .any(|node| row.replica_on(*node).is_none())
         };
         let shards = rows.iter().filter(moves).map(|row| row.shard).collect();
         let base = view.version;
@@ -217,7 +223,7 @@ mod tests {
         // died.
         let report = |(row, old): (&ShardRow, &ShardRow)| {
             let mut report = report(row, &old.replicas);
-            let new = row.on(NodeId(4)).map(|id| (id, 50_000));
+            let new = row.replica_on(NodeId(4)).map(|id| (id, 50_000));
             report.behind.extend(new);
             report
         };
@@ -236,12 +242,15 @@ mod tests {
     fn a_successor_is_placed_elsewhere_if_its_node_dies_before_it_votes() {
         let mut view = cluster(4, 8);
         let node = NodeId(2);
-        let row = view.shards.iter().find(|row| row.on(node).is_some());
+        let row = view
+            .shards
+            .iter()
+            .find(|row| row.replica_on(node).is_some());
         let old = row.unwrap().clone();
-        let lost = old.on(node).unwrap();
+        let lost = old.replica_on(node).unwrap();
         let replicas = vec![lost];
         view.apply(&Command::ReplicasLost { node, replicas });
-        let successor = view.shard(old.id).unwrap().on(node).unwrap();
+        let successor = view.shard(old.id).unwrap().replica_on(node).unwrap();
         assert_ne!(successor, lost);
         let mut reports = settled(&view);
         // The lost replica remains a voter until its replacement becomes one.
@@ -255,7 +264,7 @@ mod tests {
         assert!(!place(&mut view, &reports, &NONE).contains(&old.id));
         let dead = BTreeSet::from([node]);
         assert!(place(&mut view, &reports, &dead).contains(&old.id));
-        assert_eq!(view.shard(old.id).unwrap().on(node), None);
+        assert_eq!(view.shard(old.id).unwrap().replica_on(node), None);
     }
 
     #[test]

@@ -135,7 +135,9 @@ impl Shared {
         let Ok(view) = self.answer(self.dial(seed).view(envelope)).await else {
             return BTreeSet::new();
         };
-        let infos = view.living().map(|row| self.identify(&row.addresses.peer));
+        let infos = view
+            .member_nodes()
+            .map(|row| self.identify(&row.addresses.peer));
         let infos = join_all(infos).await.into_iter().flatten();
         let of_it = |info: &NodeInfo| matches!(info.stage, Stage::Member { cluster: id, .. } if id == cluster);
         let names = infos.filter(of_it).map(|info| info.cluster_name);

@@ -43,7 +43,7 @@ fn is_own(view: &View, node: NodeId, dir: &Path, name: &str) -> Result<(), Start
             found: row.name.clone(),
         });
     }
-    match repair::left_out(view, node) {
+    match repair::eviction_reason(view, node) {
         Some(refusal) => Err(StartError::Refused(refusal)),
         None => Ok(()),
     }

@@ -13,7 +13,7 @@ pub(crate) enum Registration {
     /// Other nodes report that the directory is not the one that this node last used.
     Copied(Verdict),
     /// The node was registered, but the cluster has since continued without it.
-    Left(Refusal),
+    Evicted(Refusal),
 }
 
 /// What other nodes' responses reveal about this node's directory. Later variants take precedence.
@@ -22,8 +22,8 @@ pub(crate) enum Verdict {
     /// No member of this cluster responded.
     NoResponse,
     Current,
-    /// The node kept running after this directory was copied.
-    RanOn,
+    /// The original node kept running after this directory was copied.
+    OriginalRanAfterCopy,
     /// The node has started with a later generation than the directory has.
     LaterStart(Generation),
     /// The node is already running at this address.

@@ -56,7 +56,10 @@ impl ClusterHandle {
         let shared = self.shared();
         let me = self.identity().node;
         let view = shared.newest_view();
-        let others = view.living().map(|node| node.id).filter(|id| *id != me);
+        let others = view
+            .member_nodes()
+            .map(|node| node.id)
+            .filter(|id| *id != me);
         let asked = others.map(|id| async move { (id, shared.ask_copies(id).await) });
         let answers = join_all(asked).await.into_iter();
         let answered = answers.filter_map(|(id, answer)| Some((id, answer.ok()?)));
@@ -289,7 +292,7 @@ impl Shared {
         }
         self.registration.send_modify(|run| {
             *run = match run {
-                Registration::Done | Registration::Left(_) => Registration::Left(refusal),
+                Registration::Done | Registration::Evicted(_) => Registration::Evicted(refusal),
                 Registration::Pending | Registration::Refused(_) | Registration::Copied(_) => {
                     Registration::Refused(refusal)
                 }
@@ -320,7 +323,7 @@ impl Shared {
 }
 
 /// Returns the reason why the view excludes `node`, if it does. Exclusion is permanent.
-pub(crate) fn left_out(view: &View, node: NodeId) -> Option<Refusal> {
+pub(crate) fn eviction_reason(view: &View, node: NodeId) -> Option<Refusal> {
     match view.nodes.get(&node) {
         Some(_) if view.missed.contains(&node) => None,
         Some(row) if row.state == NodeState::Gone => Some(Refusal::NodeGone { node }),
@@ -341,7 +344,7 @@ pub(crate) async fn follow(shared: Arc<Shared>, identity: Identity) {
             continue;
         };
         let known = shared.newest_view();
-        if left_out(&known, me.node).is_some() {
+        if eviction_reason(&known, me.node).is_some() {
             // The node already knows, and is exiting.
             continue;
         }
@@ -371,7 +374,7 @@ pub(crate) async fn follow(shared: Arc<Shared>, identity: Identity) {
         if view.missed.contains(&me.node) {
             shared.register_again(identity).await;
         }
-        if let Some(refusal) = left_out(&view, me.node) {
+        if let Some(refusal) = eviction_reason(&view, me.node) {
             shared.exit_excluded(view, refusal).await;
         } else if let Some(replica) = given.filter(|replica| *replica > group.replica()) {
             shared.switch_group(replica, view).await;

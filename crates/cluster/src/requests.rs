@@ -92,7 +92,7 @@ impl Shared {
             if cluster != me.cluster {
                 continue;
             }
-            self.deps.routes.heard(Target {
+            self.deps.routes.record_seed_address(Target {
                 cluster,
                 node,
                 generation,
@@ -115,7 +115,7 @@ impl Shared {
             return;
         };
         for row in view.nodes.values() {
-            self.deps.routes.heard(Target::of(&view, row));
+            self.deps.routes.record_seed_address(Target::of(&view, row));
         }
     }
 

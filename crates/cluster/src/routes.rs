@@ -1,7 +1,8 @@
 //! Maps replicas and nodes to addresses.
 //!
-//! The addresses come from the view or, before there is one, from the hint and the seeds. A stale
-//! address is harmless, because a node rejects requests meant for another.
+//! The addresses come from the view or, before there is one, from the copy of the view on disk (the
+//! hint) and from the seed nodes. A stale address is harmless, because a node rejects requests
+//! meant for another.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +45,7 @@ struct RouteTable {
     version: u64,
     targets: BTreeMap<NodeId, Target>,
     /// The addresses that seeds reported. One overrides the view's if its generation is later.
-    heard: BTreeMap<NodeId, Target>,
+    from_seeds: BTreeMap<NodeId, Target>,
     replicas: BTreeMap<ReplicaId, NodeId>,
 }
 
@@ -83,33 +84,39 @@ impl Routes {
             return;
         }
         table.version = view.version;
-        let targets = view.living().map(|node| (node.id, Target::of(view, node)));
+        let targets = view
+            .member_nodes()
+            .map(|node| (node.id, Target::of(view, node)));
         table.targets = targets.collect();
         let shards = view.shards.iter().flat_map(ShardRow::present);
         let replicas = view.meta.iter().chain(shards);
         table.replicas = replicas.map(|r| (r.id, r.node)).collect();
-        let RouteTable { heard, targets, .. } = &mut *table;
-        heard.retain(|node, _| targets.contains_key(node));
+        let RouteTable {
+            from_seeds,
+            targets,
+            ..
+        } = &mut *table;
+        from_seeds.retain(|node, _| targets.contains_key(node));
     }
 
     /// Records the address of a known node, if it is from a later generation.
-    pub(crate) fn heard(&self, target: Target) {
+    pub(crate) fn record_seed_address(&self, target: Target) {
         let mut table = self.table.write();
         let known = table.target(target.node);
         if known.is_some_and(|known| {
             known.cluster == target.cluster && known.generation < target.generation
         }) {
-            table.heard.insert(target.node, target);
+            table.from_seeds.insert(target.node, target);
         }
     }
 }
 
 impl RouteTable {
     fn target(&self, node: NodeId) -> Option<Target> {
-        let told = self.targets.get(&node)?;
-        let heard = self.heard.get(&node);
-        let later = heard.filter(|heard| heard.generation > told.generation);
-        Some(later.unwrap_or(told).clone())
+        let from_view = self.targets.get(&node)?;
+        let from_seeds = self.from_seeds.get(&node);
+        let later = from_seeds.filter(|from_seeds| from_seeds.generation > from_view.generation);
+        Some(later.unwrap_or(from_view).clone())
     }
 }
 
@@ -121,13 +128,13 @@ mod tests {
 
     use super::*;
 
-    fn started(view: &mut View, generation: u64, peer: &str) {
+    fn record_start(view: &mut View, generation: u64, peer: &str) {
         let mut node = node(2);
         node.addresses.peer = peer.to_owned();
         done(view, &started_with(generation, node));
     }
 
-    fn second(routes: &Routes) -> String {
+    fn replica_2_address(routes: &Routes) -> String {
         routes.replica(ReplicaId(2)).unwrap().address
     }
 
@@ -136,7 +143,7 @@ mod tests {
         let routes = Routes::new();
         assert_eq!(routes.replica(ReplicaId(2)), None);
         routes.update(&cluster(2, 1));
-        assert_eq!(second(&routes), "n2:7070");
+        assert_eq!(replica_2_address(&routes), "n2:7070");
         let shards: BTreeSet<NodeId> = [3, 4]
             .map(|id| routes.replica(ReplicaId(id)).unwrap().node)
             .into();
@@ -149,38 +156,38 @@ mod tests {
         let routes = Routes::new();
         let old = cluster(2, 1);
         let mut new = old.clone();
-        started(&mut new, 1, "moved:1");
+        record_start(&mut new, 1, "moved:1");
         routes.update(&new);
         routes.update(&old);
         routes.update(&View::empty());
-        assert_eq!(second(&routes), "moved:1");
+        assert_eq!(replica_2_address(&routes), "moved:1");
     }
 
     #[test]
-    fn a_newer_start_reported_by_a_node_wins_until_the_view_records_it() {
+    fn a_newer_generation_overrides_the_address_until_the_view_catches_up() {
         let routes = Routes::new();
         let mut view = cluster(2, 1);
-        started(&mut view, 1, "n2:1");
+        record_start(&mut view, 1, "n2:1");
         routes.update(&view);
-        let says = |node: u64, generation, peer: &str| Target {
+        let seed_target = |node: u64, generation, peer: &str| Target {
             cluster: CLUSTER,
             node: NodeId(node),
             generation: Generation(generation),
             address: peer.to_owned(),
         };
-        routes.heard(says(2, 1, "same:1"));
-        assert_eq!(second(&routes), "n2:1", "not later");
-        routes.heard(Target {
+        routes.record_seed_address(seed_target(2, 1, "same:1"));
+        assert_eq!(replica_2_address(&routes), "n2:1", "not later");
+        routes.record_seed_address(Target {
             cluster: ClusterId(8),
-            ..says(2, 9, "other:1")
+            ..seed_target(2, 9, "other:1")
         });
-        assert_eq!(second(&routes), "n2:1", "another cluster's");
-        routes.heard(says(2, 2, "moved:1"));
-        assert_eq!(second(&routes), "moved:1");
-        routes.heard(says(9, 2, "stranger:1"));
+        assert_eq!(replica_2_address(&routes), "n2:1", "another cluster's");
+        routes.record_seed_address(seed_target(2, 2, "moved:1"));
+        assert_eq!(replica_2_address(&routes), "moved:1");
+        routes.record_seed_address(seed_target(9, 2, "stranger:1"));
         assert_eq!(routes.node(NodeId(9)), None, "not of this cluster");
-        started(&mut view, 2, "again:1");
+        record_start(&mut view, 2, "again:1");
         routes.update(&view);
-        assert_eq!(second(&routes), "again:1");
+        assert_eq!(replica_2_address(&routes), "again:1");
     }
 }

@@ -34,7 +34,9 @@ impl Members for Cluster {
             // A starting node may be querying itself, and could not recognise itself from an error
             // response.
             if info.is_some() {
-                shared.duplicate_names.asked(shared.deps.clock().now());
+                shared
+                    .duplicate_names
+                    .record_request(shared.deps.clock().now());
             }
         }
         async move { info.ok_or_else(starting_error) }.boxed()
@@ -238,7 +240,7 @@ impl Shared {
                 return Ok(Outcome::Refused(refusal));
             }
         }
-        let first = !self.views.borrow().keeps_leaving();
+        let first = !self.views.borrow().tracks_leaving_replicas();
         let _alone = match first && matches!(command, Command::SetLevel { .. }) {
             false => None,
             true => match self.settled(within).await {

@@ -139,7 +139,7 @@ pub struct Deps {
     pub reach: watch::Receiver<Option<Reach>>,
     /// The average delay that process pauses add to a request, or `None` if there has been no
     /// pause.
-    pub standstill: watch::Receiver<Option<Duration>>,
+    pub pause_delay: watch::Receiver<Option<Duration>>,
     /// Returns a hash of the client authentication settings, or 0 if it is not reported.
     pub access: Arc<dyn Fn() -> u32 + Send + Sync>,
     /// The shard replicas that run on this node, which are used to assess a group that has lost its

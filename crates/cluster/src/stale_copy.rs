@@ -57,8 +57,8 @@ impl Shared {
                 found: marker.generation,
                 known,
             },
-            Verdict::RanOn | Verdict::Current | Verdict::NoResponse => {
-                StartError::RanOn { dir, name }
+            Verdict::OriginalRanAfterCopy | Verdict::Current | Verdict::NoResponse => {
+                StartError::OriginalRanAfterCopy { dir, name }
             }
         }
     }
@@ -140,7 +140,7 @@ impl Shared {
                 if known.generation == marker.generation
                     && renewed.is_some_and(|renewed| renewed < known.renewals) =>
             {
-                Verdict::RanOn
+                Verdict::OriginalRanAfterCopy
             }
             Some(_) => Verdict::Current,
             // The peer knows the cluster but not this node. The metadata leader will explain why at

@@ -2,7 +2,7 @@
 //! interpret log entries.
 //!
 //! A group replicates the commands of a `StateMachine`, encodes them with a `Codec`, and reaches
-//! its peers over a `Wire`. Only the test hooks in `barrier` refer to shard state.
+//! its peers over a `Transport`. Only the test hooks in `barrier` refer to shard state.
 
 mod acked;
 pub mod barrier;
@@ -48,4 +48,4 @@ pub use role::{ConfirmError, ProposeError, Role, Status};
 pub use server::RaftServer;
 pub use store::{Store, StoreOptions};
 pub use wal::{Log, OpenError, Reserve};
-pub use wire::{Call, Kind, Route, TransportError, Wire};
+pub use wire::{Call, Kind, Route, Transport, TransportError};

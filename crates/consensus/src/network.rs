@@ -1,4 +1,4 @@
-//! Implements openraft's network traits over a `Wire`, with a timeout on each request.
+//! Implements openraft's network traits over a `Transport`, with a timeout on each request.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -23,7 +23,9 @@ use tokio::sync::mpsc;
 use crate::acked::Acked;
 use crate::raft_types::{LogId, Types, Vote};
 use crate::snapshot::{Sender, SnapshotFile};
-use crate::{Call, GroupId, Kind, Malformed, Route, StateMachine, TransportError, Wire, format};
+use crate::{
+    Call, GroupId, Kind, Malformed, Route, StateMachine, Transport, TransportError, format,
+};
 
 /// The maximum number of appends in flight to one replica. Each is at most about 4 MiB, so this
 /// also bounds the bytes.
@@ -59,7 +61,7 @@ impl RetentionFloor {
 /// Creates one replica's clients for its peers.
 #[derive(Clone)]
 pub(crate) struct Network {
-    pub(crate) wire: Arc<dyn Wire>,
+    pub(crate) wire: Arc<dyn Transport>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) group: GroupId,
     pub(crate) replica: ReplicaId,

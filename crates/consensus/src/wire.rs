@@ -34,7 +34,7 @@ pub struct Call {
 /// An implementation finds the node that hosts `route.to` and delivers the body to its
 /// [`RaftServer::serve`](crate::RaftServer::serve). An error means that there was no response, and
 /// Raft retries by itself.
-pub trait Wire: Send + Sync + 'static {
+pub trait Transport: Send + Sync + 'static {
     /// Sends one request and returns its response.
     fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>>;
 

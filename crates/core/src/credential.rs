@@ -85,7 +85,7 @@ impl Credentials {
     pub const MAX_REVOKED: usize = 100_000;
 
     /// Returns true if a client may have lost rights since `before`.
-    pub fn takes_back(&self, before: &Self) -> bool {
+    pub fn has_revocations_since(&self, before: &Self) -> bool {
         let is_gone = |digest| !self.keys.contains_key(digest);
         self.revoked != before.revoked || before.keys.keys().any(is_gone)
     }
@@ -215,9 +215,9 @@ mod tests {
         let code = |known: &Credentials, at| known.check(&rights, at).unwrap_err().code;
         assert_eq!(code(&known, NOW + DAY), Code::Unauthenticated);
         let before = known.clone();
-        assert!(!known.takes_back(&Credentials::default()));
+        assert!(!known.has_revocations_since(&Credentials::default()));
         known.keys.clear();
-        assert!(known.takes_back(&before));
+        assert!(known.has_revocations_since(&before));
         assert_eq!(code(&known, NOW), Code::Unauthenticated);
     }
 }

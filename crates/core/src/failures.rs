@@ -16,7 +16,7 @@ impl Failures {
     pub const FAILURE_WINDOW: Duration = Duration::from_secs(60);
 
     /// Records a failure. Returns true if the component should be restarted.
-    pub fn allows_restart(&mut self, now: Duration) -> bool {
+    pub fn record_and_should_restart(&mut self, now: Duration) -> bool {
         self.0.push_back(now);
         if self.0.len() <= Self::MAX_FAILURES {
             return true;
@@ -69,12 +69,12 @@ mod tests {
     fn occasional_failures_are_tolerated_and_rapid_ones_are_not() {
         let secs = Duration::from_secs;
         let mut failures = Failures::default();
-        assert!((0..100).all(|minute| failures.allows_restart(secs(12 * minute))));
+        assert!((0..100).all(|minute| failures.record_and_should_restart(secs(12 * minute))));
         let mut failures = Failures::default();
-        let borne = (0..10)
-            .take_while(|at| failures.allows_restart(secs(*at)))
+        let tolerated = (0..10)
+            .take_while(|at| failures.record_and_should_restart(secs(*at)))
             .count();
-        assert_eq!(borne, Failures::MAX_FAILURES);
+        assert_eq!(tolerated, Failures::MAX_FAILURES);
     }
 
     #[test]

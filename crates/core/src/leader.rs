@@ -8,8 +8,8 @@
 //!   applied. If its topic is ephemeral, it goes through [`ActiveTopics::access`] to
 //!   [`Feed::publish`] and is acknowledged at once.
 //! - **A listener** goes through [`ActiveTopics::access`] to [`Feed::attach`]. After each applied
-//!   entry, [`Feed::look`] offers it the new messages. [`ListenerTimeout`] detaches it from a
-//!   leader that has lost its majority.
+//!   entry, [`Feed::offer_new_messages`] offers it the new messages. [`ListenerTimeout`] detaches
+//!   it from a leader that has lost its majority.
 //! - **Periodically**, [`Maintenance::next`] returns the commands that the leader itself proposes.
 //! - **A successor** takes over through [`Handover`].
 //! - **When the leadership ends**, [`Drafts::abandon`], [`Handover::end`] and

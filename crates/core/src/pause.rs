@@ -24,9 +24,9 @@ pub struct Pauses {
 
 /// The length of the pause before a timer tick, and the report that is due, if any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Paused {
-    pub took: Duration,
-    pub tell: Option<PauseWarning>,
+pub struct Pause {
+    pub duration: Duration,
+    pub warning: Option<PauseWarning>,
 }
 
 /// A report for the operator.
@@ -43,27 +43,28 @@ impl Pauses {
     pub const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
     /// Records a tick that was scheduled for `due` and ran at `now`.
-    pub fn look(&mut self, due: Duration, now: Duration) -> Paused {
+    pub fn record_tick(&mut self, due: Duration, now: Duration) -> Pause {
         let late = now.saturating_sub(due);
-        let took = if late < MIN_PAUSE {
+        let duration = if late < MIN_PAUSE {
             Duration::ZERO
         } else {
             late
         };
-        self.long += u32::from(took >= LONG_PAUSE);
-        if took >= LONG_PAUSE && self.long == 1 {
-            let tell = Some(PauseWarning::Once(took));
-            return Paused { took, tell };
+        self.long += u32::from(duration >= LONG_PAUSE);
+        if duration >= LONG_PAUSE && self.long == 1 {
+            let warning = Some(PauseWarning::Once(duration));
+            return Pause { duration, warning };
         }
-        self.others += took;
-        let of = now.saturating_sub(self.since);
-        let mut tell = None;
-        if of >= WINDOW {
+        self.others += duration;
+        let period = now.saturating_sub(self.since);
+        let mut warning = None;
+        if period >= WINDOW {
             let Self { long, others, .. } = std::mem::take(self);
             self.since = now;
-            tell = (long > 1 || others >= of / 10).then_some(PauseWarning::Repeatedly(others, of));
+            warning = (long > 1 || others >= period / 10)
+                .then_some(PauseWarning::Repeatedly(others, period));
         }
-        Paused { took, tell }
+        Pause { duration, warning }
     }
 }
 
@@ -71,17 +72,17 @@ impl Pauses {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PauseStats {
     since: Duration,
-    stood: Duration,
+    paused: Duration,
     /// The integral of the waiting time over the span, in seconds squared. Divided by the span, it
     /// gives the mean wait of a request.
-    waited: f64,
+    wait_integral: f64,
 }
 
 /// A recent period in which the process was paused for a large part of the time.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct PauseSummary {
-    pub stood: Duration,
-    pub of: Duration,
+    pub paused: Duration,
+    pub period: Duration,
     /// The mean time that a request waits for the process to run.
     pub wait: Duration,
 }
@@ -90,21 +91,33 @@ impl PauseStats {
     /// The length of one measurement period.
     const SPAN: Duration = Duration::from_secs(10);
 
-    /// Records a pause of `took` before the tick at `now`.
+    /// Records a pause of `duration` before the tick at `now`.
     ///
     /// Returns `Some` at the end of each period. It contains a summary if the process was paused
     /// for at least a tenth of the period.
-    pub fn look(&mut self, took: Duration, now: Duration) -> Option<Option<PauseSummary>> {
-        self.stood += took;
-        self.waited += took.as_secs_f64().powi(2) / 2.0;
-        let of = now.saturating_sub(self.since);
-        if of < Self::SPAN {
+    pub fn record_tick(
+        &mut self,
+        duration: Duration,
+        now: Duration,
+    ) -> Option<Option<PauseSummary>> {
+        self.paused += duration;
+        self.wait_integral += duration.as_secs_f64().powi(2) / 2.0;
+        let period = now.saturating_sub(self.since);
+        if period < Self::SPAN {
             return None;
         }
-        let Self { stood, waited, .. } = std::mem::take(self);
+        let Self {
+            paused,
+            wait_integral,
+            ..
+        } = std::mem::take(self);
         self.since = now;
-        let wait = Duration::from_secs_f64(waited / of.as_secs_f64());
-        Some((stood >= of / 10).then_some(PauseSummary { stood, of, wait }))
+        let wait = Duration::from_secs_f64(wait_integral / period.as_secs_f64());
+        Some((paused >= period / 10).then_some(PauseSummary {
+            paused,
+            period,
+            wait,
+        }))
     }
 }
 
@@ -115,7 +128,7 @@ pub struct Backlog {
     last_tick: AtomicU64,
     /// When the last long pause ended and how long it was, in milliseconds.
     resumed_at: AtomicU64,
-    stood: AtomicU64,
+    paused: AtomicU64,
 }
 
 impl Backlog {
@@ -123,10 +136,10 @@ impl Backlog {
     const BACKLOG_PERIOD: Duration = Duration::from_secs(10);
 
     /// Records a timer tick. Call this every [`Pauses::TICK_INTERVAL`].
-    pub fn look(&self, now: Duration) {
-        let stood = self.since_last_tick(now);
-        if stood >= LONG_PAUSE {
-            self.stood.store(millis(stood), Ordering::Relaxed);
+    pub fn record_tick(&self, now: Duration) {
+        let paused = self.since_last_tick(now);
+        if paused >= LONG_PAUSE {
+            self.paused.store(millis(paused), Ordering::Relaxed);
             self.resumed_at.store(millis(now), Ordering::Relaxed);
         }
         self.last_tick.store(millis(now).max(1), Ordering::Relaxed);
@@ -141,8 +154,8 @@ impl Backlog {
         }
         let resumed_at = Duration::from_millis(self.resumed_at.load(Ordering::Relaxed));
         let is_recent = now.saturating_sub(resumed_at) < Self::BACKLOG_PERIOD;
-        let stood = Duration::from_millis(self.stood.load(Ordering::Relaxed));
-        if is_recent { stood } else { Duration::ZERO }
+        let paused = Duration::from_millis(self.paused.load(Ordering::Relaxed));
+        if is_recent { paused } else { Duration::ZERO }
     }
 
     fn since_last_tick(&self, now: Duration) -> Duration {
@@ -165,22 +178,22 @@ mod tests {
     fn requests_read_after_a_pause_are_as_old_as_the_pause() {
         let (backlog, second) = (Backlog::default(), Duration::from_secs(1));
         assert_eq!(backlog.age(500 * second), Duration::ZERO);
-        backlog.look(500 * second);
+        backlog.record_tick(500 * second);
         assert_eq!(backlog.age(500 * second + MS * 100), Duration::ZERO);
         // The age applies before the first tick after the pause, and for a while after it.
         assert_eq!(backlog.age(650 * second), 150 * second);
-        backlog.look(650 * second);
-        let mut look = 650 * second;
-        while look < 655 * second {
-            look += Pauses::TICK_INTERVAL;
-            backlog.look(look);
+        backlog.record_tick(650 * second);
+        let mut tick_at = 650 * second;
+        while tick_at < 655 * second {
+            tick_at += Pauses::TICK_INTERVAL;
+            backlog.record_tick(tick_at);
         }
-        assert_eq!(backlog.age(look), 150 * second);
-        while look < 660 * second {
-            look += Pauses::TICK_INTERVAL;
-            backlog.look(look);
+        assert_eq!(backlog.age(tick_at), 150 * second);
+        while tick_at < 660 * second {
+            tick_at += Pauses::TICK_INTERVAL;
+            backlog.record_tick(tick_at);
         }
-        assert_eq!(backlog.age(look), Duration::ZERO);
+        assert_eq!(backlog.age(tick_at), Duration::ZERO);
     }
 
     const MS: Duration = Duration::from_millis(1);
@@ -192,9 +205,9 @@ mod tests {
         for late in late {
             let due = now + Pauses::TICK_INTERVAL;
             now = due + MS * late;
-            let Paused { took, tell } = pauses.look(due, now);
-            all += took;
-            warnings.extend(tell);
+            let Pause { duration, warning } = pauses.record_tick(due, now);
+            all += duration;
+            warnings.extend(warning);
         }
         (all, warnings)
     }
@@ -210,14 +223,14 @@ mod tests {
         let (_, warnings) = run([1_400, 0, 0].into_iter().cycle().take(210));
         let [
             PauseWarning::Once(_),
-            PauseWarning::Repeatedly(stood, of),
+            PauseWarning::Repeatedly(paused, period),
             PauseWarning::Once(_),
             ..,
         ] = warnings[..]
         else {
             panic!("{warnings:?}");
         };
-        assert!(stood > of / 2 && warnings.len() <= 5, "{warnings:?}");
+        assert!(paused > period / 2 && warnings.len() <= 5, "{warnings:?}");
     }
 
     #[test]
@@ -242,16 +255,16 @@ mod tests {
 
     #[test]
     fn recent_pauses_are_summarized() {
-        let (mut standstill, mut now) = (PauseStats::default(), Duration::ZERO);
+        let (mut pause_stats, mut now) = (PauseStats::default(), Duration::ZERO);
         let mut warnings = Vec::new();
         for late in [450; 40].into_iter().chain([0; 120]) {
             now += Pauses::TICK_INTERVAL + MS * late;
-            warnings.extend(standstill.look(MS * late, now));
+            warnings.extend(pause_stats.record_tick(MS * late, now));
         }
         let [Some(summary), Some(_), None] = warnings[..] else {
             panic!("{warnings:?}");
         };
-        assert!(summary.stood > summary.of / 2, "{summary:?}");
+        assert!(summary.paused > summary.period / 2, "{summary:?}");
         // It was paused for 450 of every 550 ms, and a request in a pause waits half of it.
         let wait = summary.wait.as_millis();
         assert!((180..190).contains(&wait), "{summary:?}");

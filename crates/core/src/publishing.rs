@@ -24,7 +24,7 @@ mod resend;
 
 use lane::{Lane, LeaderState, PendingDraft, Shard};
 
-/// Identifies a draft. Tickets increase with each call of [`Publishing::follow`].
+/// Identifies a draft. Tickets increase with each call of [`Publishing::submit`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -36,9 +36,9 @@ pub type StreamId = u64;
 pub enum Effect {
     /// Deliver the final result of a draft.
     Answer(Ticket, Result<Receipt, Refusal>),
-    /// Find the shard's leader and call [`Publishing::leader`], even on failure. If `ask` is set,
-    /// the cached leader was wrong or is unresponsive, so the replicas must be queried.
-    FindLeader { shard: ShardId, ask: bool },
+    /// Find the shard's leader and call [`Publishing::leader`], even on failure. If `bypass_cache`
+    /// is set, the cached leader was wrong or is unresponsive, so the replicas must be queried.
+    FindLeader { shard: ShardId, bypass_cache: bool },
 }
 
 /// All drafts of an edge that are in flight.
@@ -81,7 +81,7 @@ impl Publishing {
     /// The draft gets its result no later than the first [`tick`](Self::tick) at or after
     /// `deadline`. If `in_order` is set, it is refused when the previous draft of its topic is
     /// refused for a temporary reason.
-    pub fn follow(
+    pub fn submit(
         &mut self,
         now: Duration,
         stream: StreamId,
@@ -136,7 +136,9 @@ impl Publishing {
                 continue;
             };
             lane.queued = false;
-            if row.leader_state != LeaderState::Known(node) || lane.lead != row.lead {
+            if row.leader_state != LeaderState::Known(node)
+                || lane.leader_generation != row.leader_generation
+            {
                 continue;
             }
             if row.outstanding.sent >= Self::WINDOW {
@@ -144,18 +146,18 @@ impl Publishing {
                 row.held.push_back(stream);
                 continue;
             }
-            let Some((&ticket, flight)) = lane.pending_drafts.range_mut(lane.cursor..).next()
+            let Some((&ticket, pending)) = lane.pending_drafts.range_mut(lane.cursor..).next()
             else {
                 continue;
             };
-            if flight.deadline <= now {
+            if pending.deadline <= now {
                 self.expire(ticket, shard, stream);
                 continue;
             }
-            let turn = turn(ticket, &flight.draft, flight.in_order);
-            if let Err(refusal) = lane.holds.admit(&flight.draft.topic, turn) {
-                self.finish(ticket, shard, stream, |flight| {
-                    Err(match flight.maybe_stored {
+            let turn = turn(ticket, &pending.draft, pending.in_order);
+            if let Err(refusal) = lane.holds.admit(&pending.draft.topic, turn) {
+                self.finish(ticket, shard, stream, |pending| {
+                    Err(match pending.maybe_stored {
                         true => unknown("an earlier attempt got no response"),
                         false => refusal,
                     })
@@ -163,22 +165,22 @@ impl Publishing {
                 continue;
             }
             self.next_seq += 1;
-            flight.seq = Some(self.next_seq);
+            pending.seq = Some(self.next_seq);
             self.sent.insert(self.next_seq, (shard, stream, ticket));
             let request = PublishRequest {
                 seq: self.next_seq,
                 stream,
                 run: lane.run,
                 shard,
-                draft: flight.draft_with_age(now),
-                timeout_ms: millis(flight.deadline.saturating_sub(now)).max(1),
-                in_order: flight.in_order,
+                draft: pending.draft_with_age(now),
+                timeout_ms: millis(pending.deadline.saturating_sub(now)).max(1),
+                in_order: pending.in_order,
             };
             lane.cursor = Ticket(ticket.0 + 1);
             lane.sent += 1;
-            let look = row.outstanding.on_sent(now);
-            if row.look.is_none() {
-                self.set_timer(shard, look);
+            let check_at = row.outstanding.on_sent(now);
+            if row.check_at.is_none() {
+                self.set_timer(shard, check_at);
             }
             self.mark_ready(shard, stream);
             return Some(request);
@@ -197,7 +199,7 @@ impl Publishing {
     }
 
     /// Handles a leader's response. It is ignored unless its request is still outstanding.
-    pub fn verdict(&mut self, now: Duration, answer: PublishAnswer) {
+    pub fn on_response(&mut self, now: Duration, answer: PublishAnswer) {
         let Some((shard, stream, ticket)) = self.sent.get(&answer.seq).copied() else {
             return;
         };
@@ -205,7 +207,8 @@ impl Publishing {
         let Some(lane) = row.lanes.get(&stream) else {
             return;
         };
-        let current = lane.lead == row.lead && matches!(row.leader_state, LeaderState::Known(_));
+        let current = lane.leader_generation == row.leader_generation
+            && matches!(row.leader_state, LeaderState::Known(_));
         if current {
             row.outstanding.on_response(now);
         }
@@ -219,13 +222,13 @@ impl Publishing {
             }
             Verdict::Placed(receipt) => {
                 row.failures = if current { 0 } else { row.failures };
-                let result = self.in_order(shard, stream, ticket, receipt);
+                let result = self.check_receipt_order(shard, stream, ticket, receipt);
                 self.finish(ticket, shard, stream, |_| result);
             }
             Verdict::Refused(refusal) => {
                 row.failures = if current { 0 } else { row.failures };
-                self.finish(ticket, shard, stream, |flight| {
-                    Err(match (flight.maybe_stored, refusal.outcome) {
+                self.finish(ticket, shard, stream, |pending| {
+                    Err(match (pending.maybe_stored, refusal.outcome) {
                         (true, _) => unknown(
                             "an earlier attempt got no response, and a later one was refused",
                         ),
@@ -273,23 +276,23 @@ impl Publishing {
                 break;
             }
             self.timers.pop_first();
-            self.look(now, shard);
+            self.on_shard_timer(now, shard);
         }
     }
 
     /// Returns when [`tick`](Self::tick) next has work to do.
     pub fn next_wake(&self) -> Option<Duration> {
         let deadline = self.deadlines.first().map(|first| first.0);
-        let look = self.timers.first().map(|first| first.0);
-        deadline.into_iter().chain(look).min()
+        let check_at = self.timers.first().map(|first| first.0);
+        deadline.into_iter().chain(check_at).min()
     }
 
     /// Fails all drafts: with `draining` if they cannot have been proposed, and otherwise with an
     /// unknown outcome.
     pub fn end(&mut self) {
         while let Some(&(_, ticket, shard, stream)) = self.deadlines.first() {
-            self.finish(ticket, shard, stream, |flight| {
-                Err(if flight.maybe_proposed() {
+            self.finish(ticket, shard, stream, |pending| {
+                Err(if pending.maybe_proposed() {
                     unknown("the node stopped before the response arrived")
                 } else {
                     Refusal::for_publish(
@@ -342,16 +345,19 @@ impl Publishing {
         match row.leader_state {
             LeaderState::Idle => {
                 row.leader_state = LeaderState::LookingUp;
-                let ask = row.failures > 0;
-                self.effects.push(Effect::FindLeader { shard, ask });
+                let bypass_cache = row.failures > 0;
+                self.effects.push(Effect::FindLeader {
+                    shard,
+                    bypass_cache,
+                });
             }
             LeaderState::Known(node) => {
-                if lane.lead != row.lead && lane.sent == 0 {
-                    lane.run += u32::from(lane.lead > 0);
-                    lane.lead = row.lead;
+                if lane.leader_generation != row.leader_generation && lane.sent == 0 {
+                    lane.run += u32::from(lane.leader_generation > 0);
+                    lane.leader_generation = row.leader_generation;
                     lane.node = node;
                 }
-                if lane.lead == row.lead && !lane.queued {
+                if lane.leader_generation == row.leader_generation && !lane.queued {
                     lane.queued = true;
                     self.ready
                         .entry(node)
@@ -366,8 +372,8 @@ impl Publishing {
     fn expire(&mut self, ticket: Ticket, shard: ShardId, stream: StreamId) {
         let row = self.shards.entry(shard).or_default();
         let led = matches!(row.leader_state, LeaderState::Known(_));
-        self.finish(ticket, shard, stream, |flight| {
-            Err(if flight.maybe_proposed() {
+        self.finish(ticket, shard, stream, |pending| {
+            Err(if pending.maybe_proposed() {
                 unknown("timed out waiting for a response")
             } else if led {
                 Refusal::for_publish(Code::DeadlineExceeded, "timed out before it was sent")
@@ -389,27 +395,27 @@ impl Publishing {
         let Some(lane) = row.lanes.get_mut(&stream) else {
             return;
         };
-        let Some(flight) = lane.pending_drafts.remove(&ticket) else {
+        let Some(pending) = lane.pending_drafts.remove(&ticket) else {
             return;
         };
         self.deadlines
-            .remove(&(flight.deadline, ticket, shard, stream));
-        if let Some(seq) = flight.seq {
+            .remove(&(pending.deadline, ticket, shard, stream));
+        if let Some(seq) = pending.seq {
             self.sent.remove(&seq);
             lane.sent -= 1;
             row.outstanding.answered();
         }
-        let result = result(&flight).map_err(|refusal| match refusal.topic {
+        let result = result(&pending).map_err(|refusal| match refusal.topic {
             Some(_) => refusal,
-            None => refusal.topic(flight.draft.topic.clone()),
+            None => refusal.topic(pending.draft.topic.clone()),
         });
         if let Err(refusal) = &result {
-            let turn = turn(ticket, &flight.draft, flight.in_order);
-            lane.holds.note(&flight.draft.topic, turn, refusal);
+            let turn = turn(ticket, &pending.draft, pending.in_order);
+            lane.holds.note(&pending.draft.topic, turn, refusal);
         }
         let first = lane.pending_drafts.first_key_value();
         let oldest_pending = first.map_or(u64::MAX, |(ticket, _)| ticket.0);
-        lane.holds.settle(&flight.draft.topic, oldest_pending);
+        lane.holds.settle(&pending.draft.topic, oldest_pending);
         self.effects.push(Effect::Answer(ticket, result));
         let over = lane.closed && lane.pending_drafts.is_empty();
         if over {

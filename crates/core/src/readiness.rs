@@ -177,7 +177,7 @@ impl Readiness {
     }
 
     /// Returns why the node is unready, or `None` if it is ready. Call this several times a second.
-    pub fn look(&mut self, now: Duration, facts: &ReadinessInput) -> Option<Reason> {
+    pub fn evaluate(&mut self, now: Duration, facts: &ReadinessInput) -> Option<Reason> {
         let before = self.last_check.replace(now).unwrap_or(now);
         self.time += now.saturating_sub(before).min(Self::PAUSE);
         let time = self.time;

@@ -77,7 +77,7 @@ pub fn assess(
     // Replicas from before an earlier repair of the group do not count.
     let over = |id: ReplicaId| {
         let row = shard.and_then(|shard| view.shard(shard));
-        row.is_some_and(|row| row.is_over(id))
+        row.is_some_and(|row| row.predates_repair(id))
     };
     let mut copies: Vec<(NodeId, Copy)> = Vec::new();
     for (node, reported) in answers {
@@ -152,7 +152,7 @@ mod tests {
         let term = Term(term);
         let copy = Copy {
             shard: SHARD,
-            replica: row.on(NodeId(node)).unwrap(),
+            replica: row.replica_on(NodeId(node)).unwrap(),
             last: Some(At { term, index }),
             voters: row.replicas.iter().map(|r| r.id).collect(),
             serves: false,
@@ -168,7 +168,7 @@ mod tests {
 
     fn ready(view: &View, node: u64) -> Verdict {
         let node = NodeId(node);
-        let replica = view.shards[0].on(node).unwrap();
+        let replica = view.shards[0].replica_on(node).unwrap();
         Verdict::Ready { node, replica }
     }
 
@@ -282,7 +282,7 @@ mod tests {
     fn copies_from_before_a_repair_are_ignored() {
         let mut view = cluster(3);
         let old = copy(&view, 2, 9, 900);
-        let from = view.shards[0].on(NodeId(1)).unwrap();
+        let from = view.shards[0].replica_on(NodeId(1)).unwrap();
         let repair = Command::RepairShard {
             base: view.version,
             shard: ShardId(0),

@@ -289,7 +289,7 @@ impl Access {
 fn time_until_known(tokens: &Tokens, used: &Arc<Keys>, key: &str) -> Option<Duration> {
     let issuer = tokens.issuer.as_ref()?;
     // The fetch continues even if its future is dropped.
-    drop(issuer.ask(key));
+    drop(issuer.request_key(key));
     issuer.retry_after(key).or_else(|| {
         // The fetch that decided may have ended after the token was checked.
         let is_outdated = !Arc::ptr_eq(used, &tokens.keys.borrow());
@@ -322,7 +322,7 @@ impl Withdrawals {
                 else => std::future::pending().await,
             };
             let before = std::mem::replace(&mut self.credentials, now);
-            if self.credentials.takes_back(&before) {
+            if self.credentials.has_revocations_since(&before) {
                 return;
             }
         }

@@ -101,7 +101,7 @@ impl AuthConfig {
         let Tokens { keys, issuer, .. } = self.tokens.as_ref()?;
         let (issuer, token) = (issuer.as_ref()?, credential?);
         let lacks = keys.borrow().lacks(token);
-        lacks.map(|key| issuer.ask(&key))
+        lacks.map(|key| issuer.request_key(&key))
     }
 }
 

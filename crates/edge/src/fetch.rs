@@ -170,7 +170,7 @@ async fn join(
     let EdgeState { access, deps, .. } = &*sessions.state;
     let found = tokio::select! {
         biased;
-        found = wait.found() => found,
+        found = wait.first_result() => found,
         over = access.ended(rights) => return Err(over),
         () = deps.clock.sleep_until(until.saturating_sub(MIN_READ_TIME)) => None,
     };

@@ -118,7 +118,7 @@ impl Relays {
             let lease = Lease::new(relay.clone());
             drop(rows);
             if relay.revive() {
-                self.want(&relay);
+                self.queue_attach(&relay);
             }
             return lease;
         }
@@ -126,7 +126,7 @@ impl Relays {
         rows.insert(topic.clone(), relay.clone());
         let lease = Lease::new(relay.clone());
         drop(rows);
-        self.want(&relay);
+        self.queue_attach(&relay);
         lease
     }
 

@@ -70,7 +70,7 @@ impl JournalDisk {
 
     /// Formats the final `last` of the first `calls` calls, for a test's failure message.
     #[must_use]
-    pub fn tell(&self, calls: usize, last: usize) -> String {
+    pub fn describe_calls(&self, calls: usize, last: usize) -> String {
         let journal = self.journal.lock();
         let told = journal.calls.iter().enumerate().take(calls);
         let told = told.skip(calls.saturating_sub(last));

@@ -144,7 +144,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_request_releases_its_waiters_and_can_be_retried() {
-        let (rounds, tasks) = (RequestCoalescer::new(9), Tasks::default().apart());
+        let (rounds, tasks) = (
+            RequestCoalescer::new(9),
+            Tasks::default().without_panic_handler(),
+        );
         let failed = rounds.join(7, &tasks, |_| async { panic!("no answer") });
         assert!(failed.unwrap().await.is_err());
         let receiver = rounds.join(7, &tasks, |_| async {});

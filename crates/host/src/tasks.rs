@@ -58,14 +58,15 @@ impl Tasks {
     /// Returns a handle to the same set of tasks with no panic handler. Use it for independent
     /// tasks, whose failure only closes their own connection or channel.
     #[must_use]
-    pub fn apart(&self) -> Self {
+    pub fn without_panic_handler(&self) -> Self {
         Self {
             on_panic: None,
             ..self.clone()
         }
     }
 
-    /// Like [`Tasks::apart`], but returns the plain tracker, which also has no fail points.
+    /// Like [`Tasks::without_panic_handler`], but returns the plain tracker, which also has no fail
+    /// points.
     #[must_use]
     pub fn unwatched(&self) -> TaskTracker {
         self.tracker.clone()
@@ -286,7 +287,7 @@ mod tests {
         assert_eq!((why.why.as_str(), why.at.file()), ("no milk", file!()));
         assert!(
             tasks
-                .apart()
+                .without_panic_handler()
                 .spawn(async { panic!("no tea") })
                 .await
                 .is_err()

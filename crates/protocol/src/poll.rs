@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::json::server_frame::{Subscribed, read_items};
 use crate::json::{
     InvalidMember, Malformed, Members, Received, put_item, put_list, put_number, put_plain,
-    put_string, put_text,
+    put_string, put_string_field,
 };
 use crate::limit::MAX_TOPICS;
 use crate::query::{BodyFormat, ReadQuery, put_encoded};
@@ -33,7 +33,7 @@ pub fn put_body(
     out.push(b'}');
     put_list(out, "items", items, put_item);
     put_number(out, "more", more);
-    put_text(out, "cursor", cursor);
+    put_string_field(out, "cursor", cursor);
     out.push(b'}');
 }
 

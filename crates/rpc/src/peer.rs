@@ -65,7 +65,7 @@ pub trait Peer: Send + Sync + 'static {
     ) -> BoxFuture<'static, Vec<Result<Resumed, ReadError>>>;
 
     /// Resolves one resume request immediately, if this node can do so without asking others.
-    fn look(&self, _shard: ShardId, _request: &ResumeRequest) -> Option<Resumed> {
+    fn try_resume(&self, _shard: ShardId, _request: &ResumeRequest) -> Option<Resumed> {
         None
     }
 

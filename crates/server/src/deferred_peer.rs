@@ -83,8 +83,8 @@ impl Peer for DeferredPeer {
         }
     }
 
-    fn look(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
-        self.0.get()?.look(shard, request)
+    fn try_resume(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
+        self.0.get()?.try_resume(shard, request)
     }
 
     fn place(&self, shard: ShardId, draft: &Draft) -> Option<Receipt> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_cluster::Routes;
-use fanfare_consensus::{Call, GroupId, Kind, RaftServer, Route, TransportError, Wire};
+use fanfare_consensus::{Call, GroupId, Kind, RaftServer, Route, Transport, TransportError};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_host::Tasks;
 use fanfare_rpc::client::{At, PeerClients};
@@ -44,7 +44,7 @@ impl RaftTransport {
     }
 }
 
-impl Wire for RaftTransport {
+impl Transport for RaftTransport {
     fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let Call { route, kind, body } = call;
         let pending = self.find(route.to).map(|(clients, at)| {

@@ -53,7 +53,7 @@ pub struct Place {
     /// The reason why the node exited by itself.
     ended: Mutex<Option<String>>,
     /// A handle for inspecting the running node.
-    look: Mutex<Option<NodeInspector>>,
+    inspector: Mutex<Option<NodeInspector>>,
     /// The data that is temporarily missing from the disk. The node may refuse to run without it.
     taken: Mutex<Option<Taken>>,
 }
@@ -100,7 +100,7 @@ impl Place {
             starts: AtomicU64::new(0),
             desired: watch::Sender::new(Desired::Off),
             ended: Mutex::default(),
-            look: Mutex::default(),
+            inspector: Mutex::default(),
             taken: Mutex::default(),
             name,
         }
@@ -119,7 +119,7 @@ impl Place {
     /// Cuts the power. This is for `World::kill`, which also stops the host.
     pub(crate) fn power_off(&self) {
         self.desired.send_replace(Desired::Off);
-        self.set_look(None);
+        self.set_inspector(None);
         self.disk.power_off();
     }
 
@@ -130,7 +130,7 @@ impl Place {
 
     /// Returns whether the node is running with all its data, and is not being stopped.
     pub fn serves(&self) -> bool {
-        self.is_on() && self.look.lock().is_some() && !self.lacks_data()
+        self.is_on() && self.inspector.lock().is_some() && !self.lacks_data()
     }
 
     /// Returns whether the node was turned off and is no longer running.
@@ -170,13 +170,13 @@ impl Place {
     }
 
     /// Returns a handle for inspecting the node, if it is running.
-    pub fn look(&self) -> Option<NodeInspector> {
-        let look = self.look.lock();
-        look.clone()
+    pub fn inspector(&self) -> Option<NodeInspector> {
+        let inspector = self.inspector.lock();
+        inspector.clone()
     }
 
-    fn set_look(&self, look: Option<NodeInspector>) {
-        *self.look.lock() = look;
+    fn set_inspector(&self, inspector: Option<NodeInspector>) {
+        *self.inspector.lock() = inspector;
     }
 
     /// Takes the reason why the node exited by itself.
@@ -205,7 +205,7 @@ impl Place {
                     std::future::pending().await
                 }
             };
-            self.set_look(Some(node.look()));
+            self.set_inspector(Some(node.inspector()));
             let stopped = async {
                 desired
                     .wait_for(|desired| *desired == Desired::Stop)
@@ -216,7 +216,7 @@ impl Place {
                 fatal = node.ended() => Some(fatal),
                 _ = stopped => None,
             };
-            self.set_look(None);
+            self.set_inspector(None);
             match fatal {
                 // The process has exited, and the host must be killed before another can start.
                 Some(fatal) => {

@@ -22,8 +22,8 @@ pub struct Seen {
 }
 
 /// Returns the state of all replicas on a node.
-pub fn replicas(look: &NodeInspector) -> Vec<Seen> {
-    let all = look.replicas().into_iter();
+pub fn replicas(inspector: &NodeInspector) -> Vec<Seen> {
+    let all = inspector.replicas().into_iter();
     let seen = all.map(|status| Seen {
         shard: status.shard,
         replica: status.replica,

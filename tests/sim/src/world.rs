@@ -96,8 +96,9 @@ impl World {
         self.ticks += 1;
         if self.ticks.is_multiple_of(BLINK) {
             for place in &self.places {
-                if let Some(look) = place.look() {
-                    self.safety.see(&place.name, &safety::replicas(&look))?;
+                if let Some(inspector) = place.inspector() {
+                    self.safety
+                        .see(&place.name, &safety::replicas(&inspector))?;
                 }
             }
         }

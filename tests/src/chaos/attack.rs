@@ -83,7 +83,7 @@ impl Attacker {
         // A fault that can cause a leader change targets the node that leads the most shards.
         let may = matches!(fault, Fault::Pause | Fault::Delay | Fault::HalfClose);
         let leaders = fault.changes_leaders() || may;
-        if leaders && let Ok(status) = cluster.look(&[]).await {
+        if leaders && let Ok(status) = cluster.combined_status(&[]).await {
             free.sort_by_key(|at| std::cmp::Reverse(cluster.led(&status, &[*at]).len()));
         }
         let count = match fault {

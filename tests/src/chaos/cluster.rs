@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// Returns the combined view of all healthy nodes except `without`.
-    pub(super) async fn look(&self, without: &[usize]) -> Result<ClusterStatus> {
+    pub(super) async fn combined_status(&self, without: &[usize]) -> Result<ClusterStatus> {
         let seeing = self.which(|node| node.up && node.well);
         let seeing = seeing.iter().filter(|at| !without.contains(at));
         let endpoints: Vec<String> = seeing.map(|at| self.nodes[*at].node.grpc.clone()).collect();
@@ -129,7 +129,7 @@ impl Cluster {
     pub(super) async fn calm(&self, limit: Duration) -> Result<ClusterStatus> {
         let every = Duration::from_millis(200);
         wait::until_every("the cluster to be calm", limit, every, || async {
-            let status = self.look(&[]).await?;
+            let status = self.combined_status(&[]).await?;
             if !self.old {
                 status.ensure_alive()?;
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::operator::say;
+use crate::operator::run_with_timeout;
 use crate::wait;
 
 /// Cgroups of all containers are below this one.
@@ -31,7 +31,10 @@ pub(super) async fn run_within(program: &str, args: &[&str], limit: Duration) ->
     let mut command = Command::new(program);
     command.args(args);
     let shown = format!("{program} {}", args.join(" "));
-    Ok(say(command, &shown, limit).await?.done()?.stdout)
+    Ok(run_with_timeout(command, &shown, limit)
+        .await?
+        .done()?
+        .stdout)
 }
 
 /// A daemon in this process's namespaces. `DOCKER_HOST` names its socket, in `scratch`.
@@ -153,7 +156,7 @@ pub(super) async fn compose(scratch: &Path, clocks: bool, old: bool, args: &[&st
         .env("CHAOS_DIR", scratch)
         .env("CHAOS_PRELOAD", preload);
     let shown = format!("docker-compose {}", args.join(" "));
-    say(command, &shown, LIMIT).await?.done()?;
+    run_with_timeout(command, &shown, LIMIT).await?.done()?;
     Ok(())
 }
 
@@ -161,6 +164,8 @@ pub(super) async fn compose(scratch: &Path, clocks: bool, old: bool, args: &[&st
 pub(super) async fn logs(name: &str, lines: &str) -> Result<String> {
     let mut command = Command::new("docker");
     command.args(["logs", "--tail", lines, name]);
-    let said = say(command, "docker logs", LIMIT).await?.done()?;
+    let said = run_with_timeout(command, "docker logs", LIMIT)
+        .await?
+        .done()?;
     Ok(said.stdout + &said.stderr)
 }

@@ -157,7 +157,7 @@ impl HttpPublisher {
             node: node.edge.clone(),
         };
         self.env.events.record(&self.name, event);
-        let asked = tokio::time::timeout(REQUEST_TIMEOUT, self.ask(draft, &node.edge)).await;
+        let asked = tokio::time::timeout(REQUEST_TIMEOUT, self.send_draft(draft, &node.edge)).await;
         let answer = asked.context("no answer in its time").flatten();
         let (event, outcome) = match answer.and_then(|answer| parse_response(op, draft, &answer)) {
             Ok(parsed) => parsed,
@@ -173,7 +173,7 @@ impl HttpPublisher {
         outcome
     }
 
-    async fn ask(&self, draft: &Draft, edge: &str) -> Result<http::Answer> {
+    async fn send_draft(&self, draft: &Draft, edge: &str) -> Result<http::Answer> {
         let mut query = vec![("topic", draft.topic.as_str())];
         if draft.ack == AckLevel::None {
             query.push(("ack", "none"));

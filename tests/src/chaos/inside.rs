@@ -45,7 +45,7 @@ pub async fn inside(plan: &Plan, scratch: &Path) -> Result<u8> {
         Ok(daemon) => daemon,
         Err(why) => {
             let why = format!("{why:#}").replace('\n', " ");
-            screen.say(&format!("NOT run: no daemon can be started here: {why}"));
+            screen.print_line(&format!("NOT run: no daemon can be started here: {why}"));
             return Ok(UNAVAILABLE);
         }
     };
@@ -62,8 +62,8 @@ pub async fn inside(plan: &Plan, scratch: &Path) -> Result<u8> {
         Ok(report) => report,
         Err(why) => {
             logs(&dir).await;
-            screen.say(&format!("{}: {why:#}", Colour::Inconclusive));
-            screen.say(&format!("logs: {}", dir.display()));
+            screen.print_line(&format!("{}: {why:#}", Colour::Inconclusive));
+            screen.print_line(&format!("logs: {}", dir.display()));
             return Ok(Colour::Inconclusive.code());
         }
     };
@@ -71,7 +71,7 @@ pub async fn inside(plan: &Plan, scratch: &Path) -> Result<u8> {
     let json = serde_json::to_string_pretty(&report.json())?;
     std::fs::write(dir.join("report.txt"), format!("{report}\n"))?;
     std::fs::write(dir.join("report.json"), &json)?;
-    screen.say(&format!("report, observations and logs: {}", dir.display()));
+    screen.print_line(&format!("report, observations and logs: {}", dir.display()));
     let text = if plan.json { json } else { report.to_string() };
     std::io::Write::write_all(&mut std::io::stdout(), format!("{text}\n").as_bytes())?;
     Ok(report.colour().code())
@@ -95,14 +95,14 @@ async fn carry_out(
     dir: &Path,
     screen: &Screen,
 ) -> Result<Report> {
-    screen.say("image and disks");
+    screen.print_line("image and disks");
     docker::image(&process::binary()?).await?;
     docker::shims(scratch).await?;
     let planned = steps.iter().flat_map(|step| step.faults.iter().copied());
     let clocks = planned.clone().any(Fault::is_of_clocks);
     let old = plan.old_binary.as_deref();
     let cluster = Cluster::start(scratch, clocks, old).await?;
-    screen.say("three nodes are up");
+    screen.print_line("three nodes are up");
     let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.node.clone()).collect();
     let accepted_invalid = Arc::default();
     let mut clients = traffic::start(plan, &nodes, &accepted_invalid).await?;
@@ -150,13 +150,13 @@ async fn carry_out(
         let wrong = format!("{accepted} drafts to a pattern were acked");
         siege.wrongs.push(wrong);
     }
-    screen.say("final dumps");
+    screen.print_line("final dumps");
     let durable = &traffic::topics()[..traffic::DURABLE];
     if let Err(why) = record_replicas(&events, &nodes[0], durable).await {
         siege.wrongs.push(format!("no final dump: {why:#}"));
     }
     let lines = events.take();
-    screen.say(&format!("judging {} observations", lines.len()));
+    screen.print_line(&format!("judging {} observations", lines.len()));
     save(dir, &lines, &traffic::setup())?;
     let usage = siege.usage(dir).await?;
     let faults: Vec<Span> = siege.windows.iter().map(|w| (w.from, w.to)).collect();
@@ -254,7 +254,7 @@ impl Siege {
             Err(why) => {
                 let names: Vec<&str> = step.faults.iter().map(|fault| fault.as_str()).collect();
                 let wrong = format!("not calm after {}: {why:#}", names.join(" and "));
-                self.screen.say(&wrong);
+                self.screen.print_line(&wrong);
                 self.wrongs.push(wrong);
                 return Ok(false);
             }
@@ -332,7 +332,8 @@ impl Siege {
         let why = done.as_ref().err();
         why.map(|why| self.is_broken(why));
         let why = why.map(|why| format!(": {why:#}")).unwrap_or_default();
-        self.screen.say(&format!("{fault} {names} {phase}{why}"));
+        self.screen
+            .print_line(&format!("{fault} {names} {phase}{why}"));
         Some((wound, done.is_ok()))
     }
 
@@ -340,7 +341,7 @@ impl Siege {
     fn is_broken(&mut self, why: &anyhow::Error) -> bool {
         let broken = why.is::<Broken>();
         if broken {
-            self.screen.say(&format!("{why:#}"));
+            self.screen.print_line(&format!("{why:#}"));
             self.wrongs.push(format!("{why:#}"));
         }
         broken
@@ -370,7 +371,7 @@ impl Siege {
             let state = node.state().await?;
             if node.up && state.status == "exited" {
                 let wrong = format!("{} ended by itself: {state:?}", node.name);
-                self.screen.say(&wrong);
+                self.screen.print_line(&wrong);
                 self.wrongs.push(wrong);
                 node.start().await?;
                 continue;

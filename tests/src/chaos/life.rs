@@ -99,7 +99,7 @@ pub(super) async fn stop(node: &mut Container) -> Result<()> {
 
 /// Transfers each shard that a node leads to another node, and waits for the new leader.
 pub(super) async fn hand_over(cluster: &Cluster, from: usize) -> Result<()> {
-    let led = cluster.led(&cluster.look(&[]).await?, &[from]);
+    let led = cluster.led(&cluster.combined_status(&[]).await?, &[from]);
     ensure!(!led.is_empty(), "it leads nothing");
     let successors = cluster.which(|node| node.up && node.well);
     let successors: Vec<usize> = successors.into_iter().filter(|at| *at != from).collect();
@@ -110,7 +110,7 @@ pub(super) async fn hand_over(cluster: &Cluster, from: usize) -> Result<()> {
         let exec = ["exec", &cluster.nodes[from].name, "/usr/bin/fanfare"];
         run("docker", &[&exec[..], &command].concat()).await?;
         wait::until("the heir to lead", TIMEOUT, || async {
-            let status = cluster.look(&[]).await?;
+            let status = cluster.combined_status(&[]).await?;
             let led = cluster.led(&status, &[successor]).contains(&shard);
             ensure!(led, "{successor_name} does not lead shard {shard}");
             Ok::<_, anyhow::Error>(())

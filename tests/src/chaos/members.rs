@@ -118,7 +118,7 @@ pub(super) async fn roll(
 
 async fn heard(cluster: &Cluster, name: &str) -> Result<()> {
     wait::until("the node to be heard", TIMEOUT, || async {
-        let status = cluster.look(&[]).await?;
+        let status = cluster.combined_status(&[]).await?;
         ensure!(status.is_alive(name), "{name} is not heard");
         Ok::<_, anyhow::Error>(())
     })

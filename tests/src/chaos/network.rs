@@ -19,7 +19,7 @@ pub(super) async fn part_node(cluster: &mut Cluster, at: usize) -> Result<()> {
     run("docker", &["network", "disconnect", "peers", &name]).await?;
     cluster.nodes[at].well = false;
     let missed = wait::until("the others to miss the node", TIMEOUT, || async {
-        let status = cluster.look(&[at]).await?;
+        let status = cluster.combined_status(&[at]).await?;
         ensure!(!status.is_alive(&name), "{name} is heard");
         Ok::<_, anyhow::Error>(())
     });

@@ -29,7 +29,7 @@ impl Screen {
     }
 
     /// Prints a permanent line.
-    pub(super) fn say(&self, what: &str) {
+    pub(super) fn print_line(&self, what: &str) {
         let clear = if self.terminal { "\r\x1b[K" } else { "" };
         self.write(&format!("{clear}{} {what}\n", self.time()));
     }

@@ -47,7 +47,7 @@ pub(super) async fn fill(cluster: &Cluster, at: usize) -> Result<()> {
     let node = &cluster.nodes[at];
     node.disk.fill()?;
     wait::until("the node to say that it is full", TIMEOUT, || async {
-        let status = cluster.look(&[]).await?;
+        let status = cluster.combined_status(&[]).await?;
         ensure!(status.is_full(&node.name), "{} has room", node.name);
         Ok::<_, anyhow::Error>(())
     })

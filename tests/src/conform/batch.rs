@@ -3,12 +3,12 @@
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
-use super::door::Visit;
+use super::door::MockRequest;
 use super::json::without;
 
 /// A request with its drafts. The response is sent once every draft has a result.
 pub(super) struct Batch {
-    visit: Option<Visit>,
+    visit: Option<MockRequest>,
     /// The number of the first draft.
     first: u64,
     answers: Vec<Option<Value>>,
@@ -18,10 +18,10 @@ pub(super) struct Batch {
 
 impl Batch {
     /// Reads a request; its drafts are numbered from `first` on.
-    pub(super) fn read(visit: Visit, first: u64) -> Result<(Self, Vec<Value>)> {
+    pub(super) fn read(visit: MockRequest, first: u64) -> Result<(Self, Vec<Value>)> {
         let single = visit.uri.path() == "/v1/publish";
         let mut drafts = match single {
-            true => vec![alone(&visit)],
+            true => vec![single_draft(&visit)],
             false => {
                 let lines = visit.body.split(|byte| *byte == b'\n');
                 let lines = lines.filter(|line| !line.trim_ascii().is_empty());
@@ -62,7 +62,7 @@ impl Batch {
     /// Resets the request's connection.
     pub(super) fn reset(&self) {
         if let Some(visit) = &self.visit {
-            visit.cutter.reset();
+            visit.close_handle.reset();
         }
     }
 
@@ -86,19 +86,19 @@ impl Batch {
         };
         match (self.single, &answers[0]) {
             (true, one) if one["ack"].is_object() => {
-                visit.say(200, "application/json", one["ack"].to_string());
+                visit.respond_with(200, "application/json", one["ack"].to_string());
             }
             (true, one) => visit.refuse(&one["error"]),
             (false, _) => {
                 let lines = answers.iter().map(|line| format!("{line}\n"));
-                visit.say(200, "application/x-ndjson", lines.collect::<String>());
+                visit.respond_with(200, "application/x-ndjson", lines.collect::<String>());
             }
         }
     }
 }
 
 /// The draft of `POST /v1/publish`.
-fn alone(visit: &Visit) -> Value {
+fn single_draft(visit: &MockRequest) -> Value {
     let content_type = visit.header("content-type");
     let text = || json!(String::from_utf8_lossy(&visit.body));
     let data = match content_type.contains("json") {

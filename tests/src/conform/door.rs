@@ -1,5 +1,5 @@
-//! The listeners of a transcript's mock server. Each request becomes a `Visit`, to which the player
-//! responds.
+//! The listeners of a transcript's mock server. Each request becomes a `MockRequest`, to which the
+//! player responds.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -23,13 +23,13 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::socket::{Cutter, Knife, Socket};
+use super::socket::{CloseHandle, Socket, Splitter};
 use crate::port::free_port;
 
 pub(super) type Body = BoxBody<Bytes, Infallible>;
 
 /// The next part of a streaming body.
-pub(super) enum Bit {
+pub(super) enum BodyPart {
     Data(Bytes),
     /// Closes the connection after the preceding data.
     Cut {
@@ -70,7 +70,7 @@ impl Kind {
 }
 
 /// A request that is waiting for its response.
-pub(super) struct Visit {
+pub(super) struct MockRequest {
     /// The index of the address that received it.
     pub(super) at: usize,
     pub(super) kind: Kind,
@@ -79,11 +79,11 @@ pub(super) struct Visit {
     pub(super) body: Bytes,
     /// Present for a WebSocket request.
     pub(super) upgrade: Option<OnUpgrade>,
-    pub(super) cutter: Arc<Cutter>,
+    pub(super) close_handle: Arc<CloseHandle>,
     answer: oneshot::Sender<Response<Body>>,
 }
 
-impl Visit {
+impl MockRequest {
     /// The values of a parameter, in their order.
     pub(super) fn query(&self, name: &str) -> Vec<String> {
         let pairs = self.uri.query().unwrap_or_default().split('&');
@@ -107,7 +107,7 @@ impl Visit {
     }
 
     /// Responds with a complete body.
-    pub(super) fn say(self, status: u16, content_type: &str, body: impl Into<Bytes>) {
+    pub(super) fn respond_with(self, status: u16, content_type: &str, body: impl Into<Bytes>) {
         let response = Response::builder()
             .status(status)
             .header("content-type", content_type)
@@ -116,14 +116,14 @@ impl Visit {
     }
 
     /// Responds with a streaming body, which ends when the sender is dropped.
-    pub(super) fn stream(self, content_type: &str) -> mpsc::UnboundedSender<Bit> {
-        let (bits, body) = mpsc::unbounded_channel();
-        let cutter = Arc::clone(&self.cutter);
+    pub(super) fn stream(self, content_type: &str) -> mpsc::UnboundedSender<BodyPart> {
+        let (parts, body) = mpsc::unbounded_channel();
+        let close_handle = Arc::clone(&self.close_handle);
         let body = UnboundedReceiverStream::new(body).filter_map(move |bit| {
             ready(match bit {
-                Bit::Data(bytes) => Some(Ok(Frame::data(bytes))),
-                Bit::Cut { resets } => {
-                    cutter.once_written(resets);
+                BodyPart::Data(bytes) => Some(Ok(Frame::data(bytes))),
+                BodyPart::Cut { resets } => {
+                    close_handle.close_after_flush(resets);
                     None
                 }
             })
@@ -133,7 +133,7 @@ impl Visit {
             .header("cache-control", "no-store, no-transform")
             .body(http_body_util::BodyExt::boxed(StreamBody::new(body)));
         self.answer(response.expect("a plain answer"));
-        bits
+        parts
     }
 
     /// Responds with a problem document and the HTTP status of its code.
@@ -146,7 +146,7 @@ impl Visit {
             "/v1/errors/{}",
             problem["code"].as_str().unwrap_or("")
         ));
-        self.say(status, "application/problem+json", body.to_string());
+        self.respond_with(status, "application/problem+json", body.to_string());
     }
 
     /// Accepts the WebSocket upgrade.
@@ -184,25 +184,26 @@ fn decode(text: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// One address. While it is closed, connections to it are refused.
-pub(super) struct Door {
+/// The listener at one address, which transcripts call a `door`. While it is closed, connections to
+/// it are refused.
+pub(super) struct MockListener {
     at: usize,
     port: u16,
-    knife: Arc<Knife>,
-    visits: mpsc::UnboundedSender<Visit>,
+    splitter: Arc<Splitter>,
+    visits: mpsc::UnboundedSender<MockRequest>,
     listening: Option<AbortOnDropHandle<()>>,
 }
 
-impl Door {
+impl MockListener {
     pub(super) async fn open_new(
         at: usize,
-        knife: &Arc<Knife>,
-        visits: &mpsc::UnboundedSender<Visit>,
+        splitter: &Arc<Splitter>,
+        visits: &mpsc::UnboundedSender<MockRequest>,
     ) -> Result<Self> {
         let mut door = Self {
             at,
             port: free_port()?,
-            knife: Arc::clone(knife),
+            splitter: Arc::clone(splitter),
             visits: visits.clone(),
             listening: None,
         };
@@ -220,13 +221,13 @@ impl Door {
         }
         let listener = TcpListener::bind(("127.0.0.1", self.port)).await;
         let listener = listener.with_context(|| format!("listening on port {}", self.port))?;
-        let (at, knife, visits) = (self.at, Arc::clone(&self.knife), self.visits.clone());
+        let (at, splitter, visits) = (self.at, Arc::clone(&self.splitter), self.visits.clone());
         let listening = async move {
             while let Ok((stream, _)) = listener.accept().await {
                 drop(stream.set_nodelay(true));
-                let cutter = Arc::new(Cutter::default());
-                let socket = Socket::new(stream, Arc::clone(&knife), Arc::clone(&cutter));
-                tokio::spawn(serve(socket, at, cutter, visits.clone()));
+                let close_handle = Arc::new(CloseHandle::default());
+                let socket = Socket::new(stream, Arc::clone(&splitter), Arc::clone(&close_handle));
+                tokio::spawn(serve(socket, at, close_handle, visits.clone()));
             }
         };
         self.listening = Some(AbortOnDropHandle::new(tokio::spawn(listening)));
@@ -250,20 +251,20 @@ impl Door {
 async fn serve(
     socket: Socket,
     at: usize,
-    cutter: Arc<Cutter>,
-    visits: mpsc::UnboundedSender<Visit>,
+    close_handle: Arc<CloseHandle>,
+    visits: mpsc::UnboundedSender<MockRequest>,
 ) {
     let service = service_fn(|request: Request<Incoming>| {
-        let (cutter, visits) = (Arc::clone(&cutter), visits.clone());
+        let (close_handle, visits) = (Arc::clone(&close_handle), visits.clone());
         async move {
             if request.method() == Method::OPTIONS {
-                return Ok(allowed());
+                return Ok(preflight_response());
             }
-            let (answer, answered) = oneshot::channel();
-            let visit = visit(request, at, cutter, answer).await?;
+            let (answer, response_rx) = oneshot::channel();
+            let visit = visit(request, at, close_handle, answer).await?;
             drop(visits.send(visit));
             // Without a response the connection closes, as if the server had exited.
-            answered.await.map_err(anyhow::Error::from)
+            response_rx.await.map_err(anyhow::Error::from)
         }
     });
     // Keep-alive is off, so that a client cannot reuse a connection to an address that is closed.
@@ -277,25 +278,25 @@ async fn serve(
 async fn visit(
     mut request: Request<Incoming>,
     at: usize,
-    cutter: Arc<Cutter>,
+    close_handle: Arc<CloseHandle>,
     answer: oneshot::Sender<Response<Body>>,
-) -> Result<Visit> {
+) -> Result<MockRequest> {
     let kind = Kind::of(request.uri());
     let upgrade = (kind == Kind::Ws).then(|| hyper::upgrade::on(&mut request));
     let (head, body) = request.into_parts();
-    Ok(Visit {
+    Ok(MockRequest {
         at,
         kind,
         uri: head.uri,
         headers: head.headers,
         body: body.collect().await?.to_bytes(),
         upgrade,
-        cutter,
+        close_handle,
         answer,
     })
 }
 
-fn allowed() -> Response<Body> {
+fn preflight_response() -> Response<Body> {
     let mut response = Response::new(Empty::new().boxed());
     *response.status_mut() = StatusCode::NO_CONTENT;
     response

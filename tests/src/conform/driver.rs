@@ -13,7 +13,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::{Mutex, mpsc};
 
 /// The number of standard error lines to keep.
-const ERRORS: usize = 40;
+const MAX_STDERR_LINES: usize = 40;
 
 /// A running driver.
 pub(super) struct Driver {
@@ -37,20 +37,20 @@ impl Driver {
         let out = child.stdout.take().context("no standard output")?;
         let err = child.stderr.take().context("no standard error")?;
         let errors = Arc::new(parking_lot::Mutex::new(Vec::new()));
-        let (told, strange) = (Arc::clone(&errors), Arc::clone(&errors));
+        let (stderr_lines, invalid_lines) = (Arc::clone(&errors), Arc::clone(&errors));
         tokio::spawn(async move {
             let mut out = BufReader::new(out).lines();
             while let Ok(Some(line)) = out.next_line().await {
                 match serde_json::from_str(&line) {
                     Ok(seen) => drop(lines.send(seen)),
-                    Err(_) => keep(&strange, format!("(no JSON) {line}")),
+                    Err(_) => keep(&invalid_lines, format!("(no JSON) {line}")),
                 }
             }
         });
         tokio::spawn(async move {
             let mut err = BufReader::new(err).lines();
             while let Ok(Some(line)) = err.next_line().await {
-                keep(&told, line);
+                keep(&stderr_lines, line);
             }
         });
         Ok(Self {
@@ -61,12 +61,12 @@ impl Driver {
     }
 
     /// Sends a command.
-    pub(super) async fn tell(&self, command: &Value) -> Result<()> {
-        self.tell_all(std::slice::from_ref(command)).await
+    pub(super) async fn send_command(&self, command: &Value) -> Result<()> {
+        self.send_all(std::slice::from_ref(command)).await
     }
 
     /// Sends several commands in one write, so that the driver can start them in the same tick.
-    pub(super) async fn tell_all(&self, all: &[Value]) -> Result<()> {
+    pub(super) async fn send_all(&self, all: &[Value]) -> Result<()> {
         let mut commands = self.commands.lock().await;
         let commands = commands.as_mut().context("it was told to end")?;
         let lines: String = all.iter().map(|command| format!("{command}\n")).collect();
@@ -92,7 +92,7 @@ impl Driver {
 
 fn keep(lines: &parking_lot::Mutex<Vec<String>>, line: String) {
     let mut lines = lines.lock();
-    if lines.len() == ERRORS {
+    if lines.len() == MAX_STDERR_LINES {
         lines.remove(0);
     }
     lines.push(line);

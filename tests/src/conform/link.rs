@@ -18,20 +18,20 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role};
 
-use super::door::{Bit, Kind, Visit};
+use super::door::{BodyPart, Kind, MockRequest};
 use super::json::text;
-use super::socket::{ARRIVED, Cutter};
-use super::spelling::{asked, events, subscribed};
+use super::socket::{CloseHandle, RESET_DELAY};
+use super::spelling::{events, subscribe_frames, subscribed};
 
 /// A frame of a client, and the link it came on.
 #[derive(Clone, Debug)]
-pub(super) struct Heard {
+pub(super) struct ReceivedFrame {
     pub(super) link: usize,
     pub(super) frame: Value,
 }
 
 /// A command for a WebSocket task.
-enum Order {
+enum WsCommand {
     Text(String),
     Close(u16, String),
     /// Closes the connection, with a reset or as an exiting process would.
@@ -42,16 +42,16 @@ enum Order {
     Stall,
 }
 
-enum Way {
-    Ws(mpsc::UnboundedSender<Order>),
+enum LinkTransport {
+    Ws(mpsc::UnboundedSender<WsCommand>),
     Sse(Events),
     Poll(Box<Polls>),
 }
 
 /// An event stream. Its headers are sent with the first event, so it can be rejected until then.
 enum Events {
-    Asked(Box<Visit>),
-    Open(mpsc::UnboundedSender<Bit>),
+    Requested(Box<MockRequest>),
+    Open(mpsc::UnboundedSender<BodyPart>),
     Over,
 }
 
@@ -60,12 +60,12 @@ pub(super) struct Link {
     pub(super) kind: Kind,
     /// The index of the address that received it.
     pub(super) at: usize,
-    pub(super) cutter: Arc<Cutter>,
-    way: Way,
+    pub(super) close_handle: Arc<CloseHandle>,
+    transport: LinkTransport,
     /// The position of each topic after the last item sent.
-    stands: BTreeMap<String, Position>,
+    positions: BTreeMap<String, Position>,
     /// The requested start of each topic, until something is sent for it.
-    asked: BTreeMap<String, Value>,
+    requested_starts: BTreeMap<String, Value>,
     stalled: bool,
     /// Whether the session was ended, so that the client's next poll starts a new one.
     over: bool,
@@ -74,10 +74,10 @@ pub(super) struct Link {
 /// The data not yet sent to a polling client, and its pending poll.
 #[derive(Default)]
 struct Polls {
-    waiting: Option<Visit>,
+    waiting: Option<MockRequest>,
     topics: BTreeMap<String, Value>,
     /// The client's position in each topic after the last response.
-    told: BTreeMap<String, Position>,
+    client_positions: BTreeMap<String, Position>,
     items: Vec<Value>,
     /// Whether a response is due, with or without items.
     due: bool,
@@ -88,24 +88,30 @@ struct Polls {
 }
 
 impl Link {
-    /// Accepts a visit as the session of this number.
+    /// Accepts a request as the session with this number.
     pub(super) fn accept(
         number: usize,
-        mut visit: Visit,
-        heard: &mpsc::UnboundedSender<Heard>,
+        mut visit: MockRequest,
+        frame_tx: &mpsc::UnboundedSender<ReceivedFrame>,
     ) -> Self {
-        let (kind, at, cutter) = (visit.kind, visit.at, Arc::clone(&visit.cutter));
-        let way = match kind {
+        let (kind, at, close_handle) = (visit.kind, visit.at, Arc::clone(&visit.close_handle));
+        let transport = match kind {
             Kind::Ws => {
-                let (orders, to_do) = mpsc::unbounded_channel();
+                let (commands, command_rx) = mpsc::unbounded_channel();
                 let upgrade = visit.upgrade.take().expect("a WebSocket upgrades");
                 visit.answer_upgrade();
-                let heard = heard.clone();
-                tokio::spawn(carry(upgrade, number, Arc::clone(&cutter), to_do, heard));
-                Way::Ws(orders)
+                let frame_tx = frame_tx.clone();
+                tokio::spawn(run_websocket(
+                    upgrade,
+                    number,
+                    Arc::clone(&close_handle),
+                    command_rx,
+                    frame_tx,
+                ));
+                LinkTransport::Ws(commands)
             }
-            Kind::Sse => Way::Sse(Events::Asked(Box::new(visit))),
-            Kind::Poll | Kind::Publish | Kind::Other => Way::Poll(Box::new(Polls {
+            Kind::Sse => LinkTransport::Sse(Events::Requested(Box::new(visit))),
+            Kind::Poll | Kind::Publish | Kind::Other => LinkTransport::Poll(Box::new(Polls {
                 waiting: Some(visit),
                 ..Polls::default()
             })),
@@ -113,29 +119,29 @@ impl Link {
         Self {
             kind,
             at,
-            cutter,
-            way,
-            stands: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            close_handle,
+            transport,
+            positions: BTreeMap::new(),
+            requested_starts: BTreeMap::new(),
             stalled: false,
             over: false,
         }
     }
 
     /// Accepts a poll that continues from this session's position. Returns any other request.
-    pub(super) fn go_on(&mut self, visit: Visit) -> Option<Visit> {
-        let Way::Poll(polls) = &mut self.way else {
+    pub(super) fn continue_with_poll(&mut self, visit: MockRequest) -> Option<MockRequest> {
+        let LinkTransport::Poll(polls) = &mut self.transport else {
             return Some(visit);
         };
-        let frames = asked(&visit);
+        let frames = subscribe_frames(&visit);
         let same = |frame: &Value| {
-            let at = polls.told.get(text(frame, "topic"));
+            let at = polls.client_positions.get(text(frame, "topic"));
             at.is_some_and(|at| frame["from"] == at.to_string())
         };
-        if self.over || frames.len() != polls.told.len() || !frames.iter().all(same) {
+        if self.over || frames.len() != polls.client_positions.len() || !frames.iter().all(same) {
             return Some(visit);
         }
-        self.cutter = Arc::clone(&visit.cutter);
+        self.close_handle = Arc::clone(&visit.close_handle);
         polls.waiting = Some(visit);
         self.flush();
         None
@@ -145,29 +151,29 @@ impl Link {
     pub(super) fn has_any(&self, frames: &[Value]) -> bool {
         let has = |frame: &Value| {
             let topic = text(frame, "topic");
-            self.stands.contains_key(topic) || self.asked.contains_key(topic)
+            self.positions.contains_key(topic) || self.requested_starts.contains_key(topic)
         };
         frames.iter().any(has)
     }
 
     /// Returns the position of a topic that a new request from the same client asks for again, as
     /// when it adds a topic to its URL. Returns `None` if this session did not send that position.
-    pub(super) fn knows(&self, frame: &Value) -> Option<Position> {
+    pub(super) fn resumable_position(&self, frame: &Value) -> Option<Position> {
         let topic = text(frame, "topic");
-        let stands = match &self.way {
-            Way::Poll(polls) => &polls.told,
-            Way::Ws(_) | Way::Sse(_) => &self.stands,
+        let positions = match &self.transport {
+            LinkTransport::Poll(polls) => &polls.client_positions,
+            LinkTransport::Ws(_) | LinkTransport::Sse(_) => &self.positions,
         };
-        let at = stands.get(topic).filter(|_| !self.over)?;
+        let at = positions.get(topic).filter(|_| !self.over)?;
         let from = &frame["from"];
-        let same = *from == at.to_string() || self.asked.get(topic) == Some(from);
+        let same = *from == at.to_string() || self.requested_starts.get(topic) == Some(from);
         same.then_some(*at)
     }
 
     /// Takes the items that no poll has received. The next poll gets them, whatever its topics.
-    pub(super) fn untold(&mut self) -> Vec<Value> {
-        match &mut self.way {
-            Way::Poll(polls) if !self.over => std::mem::take(&mut polls.items),
+    pub(super) fn take_unsent_items(&mut self) -> Vec<Value> {
+        match &mut self.transport {
+            LinkTransport::Poll(polls) if !self.over => std::mem::take(&mut polls.items),
             _ => Vec::new(),
         }
     }
@@ -180,16 +186,16 @@ impl Link {
         } else {
             &Value::Null
         };
-        let said = subscribed(&frame["topic"], &head, from);
-        self.follow(&said);
-        match &mut self.way {
+        let confirmation = subscribed(&frame["topic"], &head, from);
+        self.update_positions(&confirmation);
+        match &mut self.transport {
             // This is sent with the next items.
-            Way::Poll(polls) => {
+            LinkTransport::Poll(polls) => {
                 let topic = text(frame, "topic");
-                polls.topics.insert(topic.to_owned(), said);
+                polls.topics.insert(topic.to_owned(), confirmation);
                 Ok(())
             }
-            Way::Ws(_) | Way::Sse(_) => self.send(&said),
+            LinkTransport::Ws(_) | LinkTransport::Sse(_) => self.send(&confirmation),
         }
     }
 
@@ -198,31 +204,32 @@ impl Link {
         if self.stalled {
             bail!("this connection is silent, as the transcript says");
         }
-        let cursors = self.follow_each(frame);
+        let cursors = self.apply_and_get_cursors(frame);
         let cursor = self.cursor();
         let kind = text(frame, "type");
-        match &mut self.way {
-            Way::Ws(orders) => {
+        match &mut self.transport {
+            LinkTransport::Ws(commands) => {
                 let mut frame = frame.clone();
                 if matches!(kind, "subscribed" | "items") {
                     frame["cursor"] = json!(cursor);
                 }
-                drop(orders.send(Order::Text(frame.to_string())));
+                drop(commands.send(WsCommand::Text(frame.to_string())));
                 if kind == "disconnect" {
                     let name = text(&frame, "code");
                     let number = Code::by_name(name).and_then(Code::ws).unwrap_or(1011);
-                    drop(orders.send(Order::Close(number, name.to_owned())));
+                    drop(commands.send(WsCommand::Close(number, name.to_owned())));
                 }
             }
-            Way::Sse(stream) => {
-                let passes = matches!(frame["advice"].as_str(), Some("retry_later" | "reroute"));
+            LinkTransport::Sse(stream) => {
+                let is_temporary =
+                    matches!(frame["advice"].as_str(), Some("retry_later" | "reroute"));
                 match std::mem::replace(stream, Events::Over) {
-                    Events::Asked(visit) if kind == "error" && !passes => {
+                    Events::Requested(visit) if kind == "error" && !is_temporary => {
                         self.over = true;
                         visit.refuse(frame);
                         return Ok(());
                     }
-                    Events::Asked(_) | Events::Open(_) if kind == "error" => {
+                    Events::Requested(_) | Events::Open(_) if kind == "error" => {
                         bail!("an event stream says `disconnect`, not `error`");
                     }
                     open => *stream = open,
@@ -233,7 +240,7 @@ impl Link {
                     self.over = true;
                 }
             }
-            Way::Poll(polls) => match kind {
+            LinkTransport::Poll(polls) => match kind {
                 "subscribed" => {
                     let topic = text(frame, "topic").to_owned();
                     // A client that is behind gets this together with the items.
@@ -255,10 +262,10 @@ impl Link {
 
     /// Sends a text as it is, on a WebSocket.
     pub(super) fn send_text(&mut self, text: &str) -> Result<()> {
-        match &mut self.way {
-            Way::Ws(orders) => drop(orders.send(Order::Text(text.to_owned()))),
-            Way::Sse(stream) => stream.send(text.to_owned()),
-            Way::Poll(_) => bail!("a poll has no text of its own"),
+        match &mut self.transport {
+            LinkTransport::Ws(commands) => drop(commands.send(WsCommand::Text(text.to_owned()))),
+            LinkTransport::Sse(stream) => stream.send(text.to_owned()),
+            LinkTransport::Poll(_) => bail!("a poll has no text of its own"),
         }
         Ok(())
     }
@@ -266,10 +273,12 @@ impl Link {
     /// Closes with a code. Over HTTP, the response ends.
     pub(super) fn close(&mut self, code: u16, reason: &str) {
         self.over = true;
-        match &mut self.way {
-            Way::Ws(orders) => drop(orders.send(Order::Close(code, reason.to_owned()))),
-            Way::Sse(stream) => *stream = Events::Over,
-            Way::Poll(polls) => polls.waiting = None,
+        match &mut self.transport {
+            LinkTransport::Ws(commands) => {
+                drop(commands.send(WsCommand::Close(code, reason.to_owned())))
+            }
+            LinkTransport::Sse(stream) => *stream = Events::Over,
+            LinkTransport::Poll(polls) => polls.waiting = None,
         }
     }
 
@@ -277,57 +286,60 @@ impl Link {
     /// would.
     pub(super) fn cut(&mut self, resets: bool) {
         self.over = true;
-        match &self.way {
-            Way::Ws(orders) if !self.stalled => drop(orders.send(Order::Cut { resets })),
-            Way::Sse(Events::Open(bits)) if !self.stalled => {
-                drop(bits.send(Bit::Cut { resets }));
+        match &self.transport {
+            LinkTransport::Ws(commands) if !self.stalled => {
+                drop(commands.send(WsCommand::Cut { resets }))
             }
-            _ => self.cutter.now(resets),
+            LinkTransport::Sse(Events::Open(bits)) if !self.stalled => {
+                drop(bits.send(BodyPart::Cut { resets }));
+            }
+            _ => self.close_handle.close_now(resets),
         }
     }
 
     /// Resets the connection after `bytes` more bytes have been delivered.
     pub(super) fn cut_after(&mut self, bytes: u64) {
-        match &mut self.way {
+        match &mut self.transport {
             // The next poll may use another connection.
-            Way::Poll(polls) => polls.cut_after = Some(bytes),
-            Way::Ws(_) | Way::Sse(_) => self.cutter.reset_after(bytes),
+            LinkTransport::Poll(polls) => polls.cut_after = Some(bytes),
+            LinkTransport::Ws(_) | LinkTransport::Sse(_) => self.close_handle.reset_after(bytes),
         }
     }
 
     /// Lets the client see that it is connected, without sending a frame.
     pub(super) fn open(&mut self) {
-        if let Way::Sse(stream) = &mut self.way {
+        if let LinkTransport::Sse(stream) = &mut self.transport {
             stream.open();
         }
     }
 
     /// Records the requested start of a topic.
-    pub(super) fn on_asked(&mut self, frame: &Value) {
+    pub(super) fn on_subscribe(&mut self, frame: &Value) {
         let topic = text(frame, "topic");
-        self.asked.insert(topic.to_owned(), frame["from"].clone());
+        self.requested_starts
+            .insert(topic.to_owned(), frame["from"].clone());
     }
 
     /// Stops sending and reading.
     pub(super) fn stall(&mut self) {
         self.stalled = true;
-        if let Way::Ws(orders) = &self.way {
-            drop(orders.send(Order::Stall));
+        if let LinkTransport::Ws(commands) = &self.transport {
+            drop(commands.send(WsCommand::Stall));
         }
     }
 
     /// Applies a frame and returns the cursor after each of its items, or the single cursor of any
     /// other frame. With several topics only the last item has a cursor, as in a real node's
     /// events.
-    fn follow_each(&mut self, frame: &Value) -> Vec<String> {
+    fn apply_and_get_cursors(&mut self, frame: &Value) -> Vec<String> {
         let Some(items) = frame["items"].as_array() else {
-            self.follow(frame);
+            self.update_positions(frame);
             return vec![self.cursor()];
         };
         let mut cursors = Vec::new();
         for (number, item) in (1..).zip(items) {
-            self.follow(&json!({"items": [item]}));
-            let has_one = self.stands.len() == 1 || number == items.len();
+            self.update_positions(&json!({"items": [item]}));
+            let has_one = self.positions.len() == 1 || number == items.len();
             cursors.push(if has_one {
                 self.cursor()
             } else {
@@ -338,21 +350,25 @@ impl Link {
     }
 
     /// Updates the topic positions from this frame.
-    fn follow(&mut self, frame: &Value) {
-        let place = |text: &Value| text.as_str().and_then(|text| text.parse::<Position>().ok());
+    fn update_positions(&mut self, frame: &Value) {
+        let parse_position =
+            |text: &Value| text.as_str().and_then(|text| text.parse::<Position>().ok());
         if frame["type"] == "subscribed"
             && let Some(topic) = frame["topic"].as_str()
-            && let Some(at) = place(&frame["from"]).or_else(|| place(&frame["head"]))
+            && let Some(at) =
+                parse_position(&frame["from"]).or_else(|| parse_position(&frame["head"]))
         {
-            self.stands.insert(topic.to_owned(), at);
+            self.positions.insert(topic.to_owned(), at);
         }
         for item in frame["items"].as_array().into_iter().flatten() {
             let topic = text(item, "topic");
-            self.asked.remove(topic);
-            let Some(at) = place(&item["position"]).or_else(|| place(&item["to"])) else {
+            self.requested_starts.remove(topic);
+            let Some(at) =
+                parse_position(&item["position"]).or_else(|| parse_position(&item["to"]))
+            else {
                 continue;
             };
-            let highest = self.stands.entry(topic.to_owned()).or_insert(at);
+            let highest = self.positions.entry(topic.to_owned()).or_insert(at);
             *highest = match item["reason"] == "position_ahead" {
                 true => at,
                 false => at.max(*highest),
@@ -362,7 +378,7 @@ impl Link {
 
     fn cursor(&self) -> String {
         let mut cursor = Cursor::default();
-        for (topic, at) in &self.stands {
+        for (topic, at) in &self.positions {
             if let Ok(topic) = topic.parse::<TopicName>() {
                 cursor.set(topic.hash64(), *at);
             }
@@ -373,7 +389,7 @@ impl Link {
     /// Responds to the pending poll if there is anything to send.
     fn flush(&mut self) {
         let cursor = self.cursor();
-        let Way::Poll(polls) = &mut self.way else {
+        let LinkTransport::Poll(polls) = &mut self.transport else {
             return;
         };
         if self.stalled || !(polls.due || polls.refusal.is_some()) {
@@ -387,7 +403,7 @@ impl Link {
             let topic = text(frame, "topic");
             polls.topics.contains_key(topic)
         };
-        if polls.refusal.is_none() && !asked(&visit).iter().all(attached) {
+        if polls.refusal.is_none() && !subscribe_frames(&visit).iter().all(attached) {
             polls.waiting = Some(visit);
             return;
         }
@@ -397,19 +413,19 @@ impl Link {
         }
         polls.due = false;
         if let Some(bytes) = polls.cut_after.take() {
-            visit.cutter.reset_after(bytes);
+            visit.close_handle.reset_after(bytes);
         }
         let items = std::mem::take(&mut polls.items);
         let answer =
             json!({"topics": polls.topics, "items": items, "more": false, "cursor": cursor});
-        visit.say(200, "application/json", answer.to_string());
-        polls.told.clone_from(&self.stands);
+        visit.respond_with(200, "application/json", answer.to_string());
+        polls.client_positions.clone_from(&self.positions);
         // The next poll continues from here.
-        for (topic, told) in &mut polls.topics {
-            let at = self.stands.get(topic).map(ToString::to_string);
-            told["answer"] = json!("recovered");
-            told["from"] = json!(at);
-            told["head"] = json!(at);
+        for (topic, status) in &mut polls.topics {
+            let at = self.positions.get(topic).map(ToString::to_string);
+            status["answer"] = json!("recovered");
+            status["from"] = json!(at);
+            status["head"] = json!(at);
         }
     }
 }
@@ -417,7 +433,7 @@ impl Link {
 impl Events {
     fn open(&mut self) {
         *self = match std::mem::replace(self, Self::Over) {
-            Self::Asked(visit) => Self::Open(visit.stream("text/event-stream")),
+            Self::Requested(visit) => Self::Open(visit.stream("text/event-stream")),
             other => other,
         };
     }
@@ -425,18 +441,18 @@ impl Events {
     fn send(&mut self, text: String) {
         self.open();
         if let Self::Open(bits) = self {
-            drop(bits.send(Bit::Data(text.into())));
+            drop(bits.send(BodyPart::Data(text.into())));
         }
     }
 }
 
 /// Carries frames between a WebSocket and the player.
-async fn carry(
+async fn run_websocket(
     upgrade: OnUpgrade,
     link: usize,
-    cutter: Arc<Cutter>,
-    mut orders: mpsc::UnboundedReceiver<Order>,
-    heard: mpsc::UnboundedSender<Heard>,
+    close_handle: Arc<CloseHandle>,
+    mut commands: mpsc::UnboundedReceiver<WsCommand>,
+    frame_tx: mpsc::UnboundedSender<ReceivedFrame>,
 ) {
     let Ok(upgraded) = upgrade.await else {
         return;
@@ -445,22 +461,22 @@ async fn carry(
         WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, None).await;
     loop {
         let frame = tokio::select! { biased;
-            order = orders.recv() => match order {
-                Some(Order::Text(text)) => match socket.send(Message::text(text)).await {
+            command = commands.recv() => match command {
+                Some(WsCommand::Text(text)) => match socket.send(Message::text(text)).await {
                     Ok(()) => continue,
                     Err(_) => return,
                 },
-                Some(Order::Close(code, reason)) => {
+                Some(WsCommand::Close(code, reason)) => {
                     let frame = CloseFrame { code: code.into(), reason: reason.into() };
                     drop(socket.close(Some(frame)).await);
                     continue;
                 }
-                Some(Order::Cut { resets }) => {
-                    tokio::time::sleep(ARRIVED).await;
-                    cutter.now(resets);
+                Some(WsCommand::Cut { resets }) => {
+                    tokio::time::sleep(RESET_DELAY).await;
+                    close_handle.close_now(resets);
                     continue;
                 }
-                Some(Order::Stall) | None => return cutter.cut().await,
+                Some(WsCommand::Stall) | None => return close_handle.cut().await,
             },
             message = socket.next() => match message {
                 Some(Ok(Message::Text(text))) if text.as_str() == "ping" => json!({"type": "ping"}),
@@ -475,6 +491,6 @@ async fn carry(
             },
         };
         // The frames of a rejected client have no receiver.
-        drop(heard.send(Heard { link, frame }));
+        drop(frame_tx.send(ReceivedFrame { link, frame }));
     }
 }

@@ -12,36 +12,36 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use super::batch::Batch;
-use super::door::{Door, Kind, Visit};
+use super::door::{Kind, MockListener, MockRequest};
 use super::driver::Driver;
 use super::json::{millis, text};
-use super::link::{Heard, Link};
+use super::link::{Link, ReceivedFrame};
 use super::script::{self, Script};
-use super::socket::{Knife, Pieces};
+use super::socket::{Pieces, Splitter};
 use super::spelling;
 
 /// The timeout of a step, long enough for a busy machine. Transcripts set their own if it matters.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a driver may take to start.
-const START: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to watch for unexpected activity after the last step.
-const AFTERWARDS: Duration = Duration::from_millis(60);
+const FINAL_QUIET_PERIOD: Duration = Duration::from_millis(60);
 /// The link number of drafts received by POST.
 const BY_POST: usize = usize::MAX;
 
 pub(super) fn timeout_of(step: &Value) -> Duration {
-    millis(step, "within_ms").unwrap_or(PATIENCE)
+    millis(step, "within_ms").unwrap_or(STEP_TIMEOUT)
 }
 
 /// How a transcript is played.
 #[derive(Clone, Debug)]
-pub(super) struct Staging {
+pub(super) struct PlayOptions {
     pub(super) driver: String,
     /// The client's only transport, or `None` if the client chooses.
     pub(super) over: Option<Kind>,
     pub(super) pieces: Pieces,
     /// The driver prints the status.
-    pub(super) tells: bool,
+    pub(super) reports_status: bool,
 }
 
 /// The result of playing a transcript.
@@ -52,11 +52,11 @@ pub(super) struct Played {
 }
 
 /// Plays a transcript. An error describes the expected and the actual behaviour.
-pub(super) async fn play(script: &Script, staging: &Staging) -> Result<Played> {
+pub(super) async fn play(script: &Script, options: &PlayOptions) -> Result<Played> {
     let began = Instant::now();
-    let knife = Arc::new(Knife::new(staging.pieces));
-    let mut player = Player::new(script, staging, &knife).await?;
-    if staging.tells {
+    let splitter = Arc::new(Splitter::new(options.pieces));
+    let mut player = Player::new(script, options, &splitter).await?;
+    if options.reports_status {
         player.begin().await?;
     }
     for (number, step) in (1..).zip(&script.steps) {
@@ -66,9 +66,9 @@ pub(super) async fn play(script: &Script, staging: &Staging) -> Result<Played> {
             format!("step {number}, {step}{rest}")
         })?;
     }
-    player.nothing_else().await?;
+    player.assert_nothing_else().await?;
     Ok(Played {
-        sent: knife.sent(),
+        sent: splitter.sent(),
         took: began.elapsed(),
     })
 }
@@ -77,30 +77,30 @@ pub(super) struct Player<'a> {
     script: &'a Script,
     over: Option<Kind>,
     pub(super) driver: Driver,
-    pub(super) doors: Vec<Door>,
+    pub(super) listeners: Vec<MockListener>,
     /// Overrides by address and request kind. Without one, the server responds normally.
     pub(super) rules: BTreeMap<(usize, &'static str), Value>,
     pub(super) links: Vec<Link>,
     /// Links that the transcript does not mention. They are closed with the player.
     pub(super) parked: Vec<Link>,
     pub(super) batches: Vec<Batch>,
-    pages: BTreeMap<u64, Visit>,
+    pages: BTreeMap<u64, MockRequest>,
     /// Requests that never get a response.
-    pub(super) silent: Vec<Visit>,
+    pub(super) silent: Vec<MockRequest>,
     /// Frames and lines that no step has consumed yet.
-    pub(super) frames: Vec<Heard>,
+    pub(super) frames: Vec<ReceivedFrame>,
     pub(super) lines: Vec<Value>,
-    pub(super) named: BTreeMap<String, Heard>,
+    pub(super) named: BTreeMap<String, ReceivedFrame>,
     /// The latest `subscribe` of each topic, and the `hello` of each link.
-    pub(super) subscribes: BTreeMap<String, Heard>,
+    pub(super) subscribes: BTreeMap<String, ReceivedFrame>,
     hellos: BTreeMap<usize, Value>,
     /// Whether the driver has reported that its client is closed, after which it may exit.
     closed: bool,
     next: u64,
-    visits: mpsc::UnboundedReceiver<Visit>,
-    heard: mpsc::UnboundedReceiver<Heard>,
-    told: mpsc::UnboundedReceiver<Value>,
-    hears: mpsc::UnboundedSender<Heard>,
+    visits: mpsc::UnboundedReceiver<MockRequest>,
+    frame_rx: mpsc::UnboundedReceiver<ReceivedFrame>,
+    line_rx: mpsc::UnboundedReceiver<Value>,
+    frame_tx: mpsc::UnboundedSender<ReceivedFrame>,
     /// The index of the address that the client used last.
     pub(super) address: usize,
     /// When the last step was over.
@@ -108,29 +108,33 @@ pub(super) struct Player<'a> {
 }
 
 impl<'a> Player<'a> {
-    async fn new(script: &'a Script, staging: &Staging, knife: &Arc<Knife>) -> Result<Self> {
+    async fn new(
+        script: &'a Script,
+        options: &PlayOptions,
+        splitter: &Arc<Splitter>,
+    ) -> Result<Self> {
         let (visit, visits) = mpsc::unbounded_channel();
-        let (hears, heard) = mpsc::unbounded_channel();
-        let (tells, told) = mpsc::unbounded_channel();
-        let mut doors = Vec::new();
+        let (frame_tx, frame_rx) = mpsc::unbounded_channel();
+        let (line_tx, line_rx) = mpsc::unbounded_channel();
+        let mut listeners = Vec::new();
         for at in 0..script.addresses {
-            doors.push(Door::open_new(at, knife, &visit).await?);
+            listeners.push(MockListener::open_new(at, splitter, &visit).await?);
         }
-        let driver = Driver::start(&staging.driver, tells)?;
+        let driver = Driver::start(&options.driver, line_tx)?;
         let mut connect = json!({"do": "connect"});
-        connect["urls"] = doors.iter().map(Door::url).collect();
-        if let Some(over) = staging.over {
+        connect["urls"] = listeners.iter().map(MockListener::url).collect();
+        if let Some(over) = options.over {
             connect["transports"] = json!([over.as_str()]);
         }
         for (name, value) in &script.connect {
             connect[name] = value.clone();
         }
-        driver.tell(&connect).await?;
+        driver.send_command(&connect).await?;
         Ok(Self {
             script,
-            over: staging.over,
+            over: options.over,
             driver,
-            doors,
+            listeners,
             rules: BTreeMap::new(),
             links: Vec::new(),
             parked: Vec::new(),
@@ -145,9 +149,9 @@ impl<'a> Player<'a> {
             closed: false,
             next: 1 << 32,
             visits,
-            heard,
-            told,
-            hears,
+            frame_rx,
+            line_rx,
+            frame_tx,
             address: 0,
             since: Instant::now(),
         })
@@ -155,12 +159,14 @@ impl<'a> Player<'a> {
 
     /// Waits until the driver has created its client, so that startup time counts against no step.
     async fn begin(&mut self) -> Result<()> {
-        let told = self
-            .until(START, |player| Ok((!player.lines.is_empty()).then_some(())))
+        let started = self
+            .until(START_TIMEOUT, |player| {
+                Ok((!player.lines.is_empty()).then_some(()))
+            })
             .await?;
-        told.with_context(|| {
+        started.with_context(|| {
             format!(
-                "no status after `connect` within {START:?}{}",
+                "no status after `connect` within {START_TIMEOUT:?}{}",
                 self.unread()
             )
         })?;
@@ -179,11 +185,11 @@ impl<'a> Player<'a> {
             if let Some(found) = pick(self)? {
                 return Ok(Some(found));
             }
-            let ended = self.closed && self.told.is_closed() && self.told.is_empty();
+            let ended = self.closed && self.line_rx.is_closed() && self.line_rx.is_empty();
             tokio::select! { biased;
-                visit = self.visits.recv() => self.enter(visit.context("no door")?)?,
-                heard = self.heard.recv() => self.hear(heard.context("no link")?)?,
-                line = self.told.recv(), if !ended => match line {
+                visit = self.visits.recv() => self.on_request(visit.context("no door")?)?,
+                received = self.frame_rx.recv() => self.on_client_frame(received.context("no link")?)?,
+                line = self.line_rx.recv(), if !ended => match line {
                     Some(line) => {
                         self.closed |= line["saw"] == "closed";
                         self.lines.push(line);
@@ -197,13 +203,13 @@ impl<'a> Player<'a> {
     }
 
     /// Waits for the first frame with the expected type and, if one is given, topic.
-    pub(super) async fn expect(&mut self, step: &Value) -> Result<Heard> {
+    pub(super) async fn expect(&mut self, step: &Value) -> Result<ReceivedFrame> {
         let wanted = &step["expect"];
         let limit = timeout_of(step) + millis(step, "after_ms").unwrap_or_default();
-        let same = |heard: &Heard, name: &str| {
+        let same = |received: &ReceivedFrame, name: &str| {
             wanted
                 .get(name)
-                .is_none_or(|value| *value == heard.frame[name])
+                .is_none_or(|value| *value == received.frame[name])
         };
         let found = self
             .until(limit, |player| {
@@ -214,12 +220,12 @@ impl<'a> Player<'a> {
                 Ok(at.map(|at| player.frames.remove(at)))
             })
             .await?;
-        let heard = found.with_context(|| format!("it did not come within {limit:?}"))?;
-        if let Some(why) = script::difference(wanted, &heard.frame, &[]) {
-            bail!("{why}\n  came: {}", heard.frame);
+        let received = found.with_context(|| format!("it did not come within {limit:?}"))?;
+        if let Some(why) = script::difference(wanted, &received.frame, &[]) {
+            bail!("{why}\n  came: {}", received.frame);
         }
         self.check_not_early(step)?;
-        if let Some(link) = self.links.get(heard.link) {
+        if let Some(link) = self.links.get(received.link) {
             let other = link.at != self.address;
             ensure!(
                 other || step["at"] != "other",
@@ -230,11 +236,11 @@ impl<'a> Player<'a> {
         if let Some(over) = step["over"].as_str() {
             let there = self
                 .links
-                .get(heard.link)
+                .get(received.link)
                 .map_or("post", |link| link.kind.as_str());
             ensure!(there == over, "it came over {there}");
         }
-        Ok(heard)
+        Ok(received)
     }
 
     /// Fails if the step's `after_ms` has not passed since the previous step.
@@ -245,25 +251,25 @@ impl<'a> Player<'a> {
     }
 
     /// Returns the frame that an earlier step has named with `as`.
-    pub(super) fn frame_named(&self, name: &str) -> Result<&Heard> {
+    pub(super) fn frame_named(&self, name: &str) -> Result<&ReceivedFrame> {
         let frame = self.named.get(name);
         frame.with_context(|| format!("nothing came that is named `{name}`"))
     }
 
     /// Accepts a request, or applies the override that the transcript has set.
-    fn enter(&mut self, visit: Visit) -> Result<()> {
+    fn on_request(&mut self, visit: MockRequest) -> Result<()> {
         ensure!(
             visit.query("token").is_empty(),
             "a token is in the URL: {}",
             visit.uri
         );
-        if !self.doors[visit.at].is_open() {
+        if !self.listeners[visit.at].is_open() {
             // The request used an older connection, and a server that is down responds on none.
-            visit.cutter.reset();
+            visit.close_handle.reset();
             return Ok(());
         }
         if let Some(rule) = self.rules.get(&(visit.at, visit.kind.as_str())).cloned() {
-            return self.turn_away(visit, &rule);
+            return self.apply_override(visit, &rule);
         }
         match visit.kind {
             Kind::Publish => {
@@ -271,8 +277,11 @@ impl<'a> Player<'a> {
                 self.next = batch.end();
                 self.batches.push(batch);
                 let link = BY_POST;
-                self.frames
-                    .extend(drafts.into_iter().map(|frame| Heard { link, frame }));
+                self.frames.extend(
+                    drafts
+                        .into_iter()
+                        .map(|frame| ReceivedFrame { link, frame }),
+                );
             }
             Kind::Other => bail!("nothing is at {}", visit.uri),
             Kind::Poll if self.is_page(&visit) => {
@@ -281,7 +290,7 @@ impl<'a> Player<'a> {
                     "type": "page", "id": self.next, "topic": value("topic"), "from": value("from"),
                     "limit": value("limit"), "min_position": value("min_position"),
                 });
-                self.frames.push(Heard {
+                self.frames.push(ReceivedFrame {
                     link: BY_POST,
                     frame,
                 });
@@ -294,51 +303,51 @@ impl<'a> Player<'a> {
                     self.hellos
                         .insert(self.links.len(), json!({"token": token}));
                 }
-                let link = Link::accept(self.links.len(), visit, &self.hears);
+                let link = Link::accept(self.links.len(), visit, &self.frame_tx);
                 self.links.push(link);
             }
-            Kind::Sse | Kind::Poll => self.attend(visit)?,
+            Kind::Sse | Kind::Poll => self.on_stream_or_poll(visit)?,
         }
         Ok(())
     }
 
     /// Handles a stream or poll request. It inherits the topic state of an earlier request.
-    fn attend(&mut self, mut visit: Visit) -> Result<()> {
+    fn on_stream_or_poll(&mut self, mut visit: MockRequest) -> Result<()> {
         let number = self.links.len();
         // Some clients have a request for all topics, others one for each.
         for link in self.links.iter_mut().rev() {
-            match link.go_on(visit) {
+            match link.continue_with_poll(visit) {
                 None => return Ok(()),
                 Some(other) => visit = other,
             }
         }
-        let asked = spelling::asked(&visit);
-        let earlier = |link: &Link| link.kind != Kind::Ws && link.has_any(&asked);
+        let subscribe_frames = spelling::subscribe_frames(&visit);
+        let earlier = |link: &Link| link.kind != Kind::Ws && link.has_any(&subscribe_frames);
         let before = self.links.iter().rposition(earlier);
         if let Some(before) = before {
             // The new request replaces the subscriptions of the earlier one.
-            self.frames.retain(|heard| heard.link != before);
+            self.frames.retain(|received| received.link != before);
         }
-        let untold = before.map(|before| self.links[before].untold());
-        let mut link = Link::accept(number, visit, &self.hears);
-        for frame in asked {
-            let heard = Heard {
+        let unsent = before.map(|before| self.links[before].take_unsent_items());
+        let mut link = Link::accept(number, visit, &self.frame_tx);
+        for frame in subscribe_frames {
+            let received = ReceivedFrame {
                 link: number,
                 frame,
             };
-            match before.and_then(|before| self.links[before].knows(&heard.frame)) {
+            match before.and_then(|before| self.links[before].resumable_position(&received.frame)) {
                 Some(at) => {
-                    link.resume(&heard.frame, at)?;
-                    let topic = text(&heard.frame, "topic");
-                    self.subscribes.insert(topic.to_owned(), heard);
+                    link.resume(&received.frame, at)?;
+                    let topic = text(&received.frame, "topic");
+                    self.subscribes.insert(topic.to_owned(), received);
                 }
                 None => {
-                    link.on_asked(&heard.frame);
-                    drop(self.hears.send(heard));
+                    link.on_subscribe(&received.frame);
+                    drop(self.frame_tx.send(received));
                 }
             }
         }
-        if let Some(items) = untold.filter(|items| !items.is_empty()) {
+        if let Some(items) = unsent.filter(|items| !items.is_empty()) {
             link.send(&json!({"type": "items", "items": items}))?;
         }
         self.links.push(link);
@@ -347,7 +356,7 @@ impl<'a> Player<'a> {
 
     /// Returns whether this poll reads a page: it does not wait, and is not how the client
     /// subscribes.
-    fn is_page(&self, visit: &Visit) -> bool {
+    fn is_page(&self, visit: &MockRequest) -> bool {
         // `min_position` waits for a write, not for what comes next.
         let waits = !visit.query("wait").is_empty() && visit.query("min_position").is_empty();
         let mut steps = self.script.steps.iter();
@@ -355,11 +364,11 @@ impl<'a> Player<'a> {
         !waits && (pages || matches!(self.over, Some(Kind::Ws | Kind::Sse)))
     }
 
-    fn hear(&mut self, mut heard: Heard) -> Result<()> {
-        let kind = text(&heard.frame, "type").to_owned();
+    fn on_client_frame(&mut self, mut received: ReceivedFrame) -> Result<()> {
+        let kind = text(&received.frame, "type").to_owned();
         match kind.as_str() {
             "hello" => {
-                let hello = &heard.frame;
+                let hello = &received.frame;
                 let mut welcome = json!({
                     "type": "welcome", "id": hello["id"], "session": "s-1", "node": "n1",
                     "heartbeat_ms": hello["heartbeat_ms"].as_u64().unwrap_or(15_000),
@@ -369,51 +378,51 @@ impl<'a> Player<'a> {
                 for (name, value) in &self.script.welcome {
                     welcome[name] = value.clone();
                 }
-                self.links[heard.link].send(&welcome)?;
+                self.links[received.link].send(&welcome)?;
                 let mut hello = hello.clone();
-                let earlier = self.hellos.get(&heard.link);
+                let earlier = self.hellos.get(&received.link);
                 if let (None, Some(earlier)) = (hello.get("token"), earlier) {
                     hello["token"] = earlier["token"].clone();
                 }
-                self.hellos.insert(heard.link, hello);
+                self.hellos.insert(received.link, hello);
             }
             "subscribe" => {
-                let hello = self.hellos.get(&heard.link);
-                spelling::place(&mut heard.frame, hello);
+                let hello = self.hellos.get(&received.link);
+                spelling::resolve_start(&mut received.frame, hello);
                 if let Some(token) = hello.and_then(|hello| hello.get("token")) {
-                    heard.frame["token"] = token.clone();
+                    received.frame["token"] = token.clone();
                 }
-                let topic = text(&heard.frame, "topic").to_owned();
-                self.subscribes.insert(topic, heard.clone());
+                let topic = text(&received.frame, "topic").to_owned();
+                self.subscribes.insert(topic, received.clone());
             }
             "ping" => {
-                let pong = json!({"type": "pong", "id": heard.frame["id"]});
+                let pong = json!({"type": "pong", "id": received.frame["id"]});
                 // A stalled link sends no pong.
-                drop(self.links[heard.link].send(&pong));
+                drop(self.links[received.link].send(&pong));
             }
             "unsubscribe" => {
-                let (id, topic) = (&heard.frame["id"], &heard.frame["topic"]);
+                let (id, topic) = (&received.frame["id"], &received.frame["topic"]);
                 let left = json!({"type": "unsubscribed", "id": id, "topic": topic});
-                drop(self.links[heard.link].send(&left));
+                drop(self.links[received.link].send(&left));
             }
             _ => {}
         }
-        self.frames.push(heard);
+        self.frames.push(received);
         Ok(())
     }
 
     /// Responds to a page request.
-    pub(super) fn show(&mut self, name: &str, answer: &Value) -> Result<()> {
-        let heard = self.frame_named(name)?;
-        let id = heard.frame["id"].as_u64().unwrap_or_default();
-        let topic = text(&heard.frame, "topic").to_owned();
+    pub(super) fn respond_with_page(&mut self, name: &str, answer: &Value) -> Result<()> {
+        let received = self.frame_named(name)?;
+        let id = received.frame["id"].as_u64().unwrap_or_default();
+        let topic = text(&received.frame, "topic").to_owned();
         let visit = self.pages.remove(&id).context("it was answered before")?;
         let items = script::items(&answer["items"])?;
         let mut about = json!({"class": "durable", "answer": "recovered", "head": answer["head"]});
         about["from"] = answer["from"].clone();
         let more = answer["more"].as_bool().unwrap_or(false);
         let body = json!({"topics": {topic: about}, "items": items, "more": more, "cursor": ""});
-        visit.say(200, "application/json", body.to_string());
+        visit.respond_with(200, "application/json", body.to_string());
         Ok(())
     }
 
@@ -424,7 +433,7 @@ impl<'a> Player<'a> {
             named.transpose()?,
             topic.and_then(|topic| self.subscribes.get(topic)),
         ) {
-            (Some(heard), _) | (None, Some(heard)) => heard.link,
+            (Some(received), _) | (None, Some(received)) => received.link,
             (None, None) => self.links.len().saturating_sub(1),
         };
         self.links.get_mut(number).context("no connection is open")
@@ -433,8 +442,8 @@ impl<'a> Player<'a> {
     /// Describes the unconsumed frames and lines, for error messages.
     fn unread(&self) -> String {
         let mut text = String::new();
-        for heard in self.frames.iter().take(12) {
-            write!(text, "\n  also from the client: {}", heard.frame).expect("memory");
+        for received in self.frames.iter().take(12) {
+            write!(text, "\n  also from the client: {}", received.frame).expect("memory");
         }
         for line in self.lines.iter().take(12) {
             write!(text, "\n  also from the driver: {line}").expect("memory");
@@ -447,17 +456,17 @@ impl<'a> Player<'a> {
     }
 
     /// Fails if any significant frame or line is left unconsumed.
-    pub(super) async fn nothing_else(&mut self) -> Result<()> {
-        self.until(AFTERWARDS, |_| Ok(None::<()>)).await?;
-        let heard = self.frames.iter().find(|one| {
+    pub(super) async fn assert_nothing_else(&mut self) -> Result<()> {
+        self.until(FINAL_QUIET_PERIOD, |_| Ok(None::<()>)).await?;
+        let received = self.frames.iter().find(|one| {
             let kind = text(&one.frame, "type");
             !matches!(
                 kind,
                 "hello" | "ping" | "unsubscribe" | "closed" | "refresh"
             )
         });
-        if let Some(heard) = heard {
-            bail!("the client also sent {}{}", heard.frame, self.unread());
+        if let Some(received) = received {
+            bail!("the client also sent {}{}", received.frame, self.unread());
         }
         let line = self.lines.iter().find(|line| {
             let kind = line["saw"].as_str().unwrap_or_default();

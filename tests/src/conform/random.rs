@@ -24,17 +24,17 @@ use parking_lot::Mutex;
 
 use super::plan::Plan;
 use super::relay::Relay;
-use super::runs::say;
+use super::runs::print_line;
 use backend::Backend;
 use names::Names;
-use run::{Finished, Stage, run};
+use run::{Finished, RunContext, run};
 use scenario::Scenario;
 
 const TRANSPORTS: [&str; 6] = ["ws", "sse", "poll", "shortpoll", "tail", "grpc"];
 /// The first runs start this far apart, so that their drivers do not all load at once.
 const STAGGER: Duration = Duration::from_millis(400);
 /// A failure shows at most this many verdicts.
-const SHOWN: usize = 5;
+const MAX_SHOWN_VERDICTS: usize = 5;
 
 /// The results of all runs so far.
 #[derive(Default)]
@@ -83,17 +83,17 @@ pub async fn run_seeds(plan: &Plan, seeds: RangeInclusive<u64>) -> Result<bool> 
     });
     try_join_all(workers).await?;
     let Summary { totals, seeds } = summary.into_inner();
-    say(totals.to_string().trim_end())?;
+    print_line(totals.to_string().trim_end())?;
     for (over, (passed, failed)) in &seeds {
         let failed = failed.iter().map(|seed| format!(", seed {seed} failed"));
-        say(&format!(
+        print_line(&format!(
             "{over}: {passed} seeds passed{}",
             failed.collect::<String>()
         ))?;
     }
     let passed: u64 = seeds.values().map(|(passed, _)| passed).sum();
     let failed: u64 = seeds.values().map(|(_, failed)| failed.len() as u64).sum();
-    say(&format!(
+    print_line(&format!(
         "{passed} of {} runs passed in {} s",
         passed + failed,
         began.elapsed().as_secs()
@@ -117,7 +117,7 @@ async fn work<'a>(
     while let Some((seed, over)) = next() {
         let names = Names(format!("{over}{seed}"));
         let slack = Duration::from_secs(plan.slack);
-        let stage = Stage {
+        let context = RunContext {
             driver: &plan.driver,
             over,
             slack,
@@ -125,14 +125,14 @@ async fn work<'a>(
             relay: &relay,
         };
         let began = Instant::now();
-        let finished = run(&stage, &Scenario::of(seed, &names), &names).await?;
+        let finished = run(&context, &Scenario::of(seed, &names), &names).await?;
         if plan.keep.is_some() {
             let log = finished.journal.whole() + &finished.errors;
             std::fs::write(dir.join(format!("seed-{seed}-{over}.log")), log)?;
         }
         let failure = explain(&finished)?;
         let label = format!("seed {seed} [{over}]");
-        say(&match &failure {
+        print_line(&match &failure {
             None => format!("ok      {label}: {} s", began.elapsed().as_secs()),
             Some(why) => {
                 let driver = plan.driver.replace('\'', r"'\''");
@@ -161,7 +161,7 @@ fn explain(finished: &Finished) -> Result<Option<String>> {
         errors,
     } = finished;
     let mut text = String::new();
-    for violation in report.violations.iter().take(SHOWN) {
+    for violation in report.violations.iter().take(MAX_SHOWN_VERDICTS) {
         writeln!(text, "{violation}")?;
     }
     if let Some(error) = error {

@@ -25,8 +25,8 @@ pub(super) enum Fault {
 
 /// How new connections are treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Weather {
-    Fair,
+pub(super) enum ConnectionPolicy {
+    Forward,
     /// Responds like a proxy whose upstream is down.
     BadGateway,
     /// Resets requests whose path has this prefix.
@@ -65,14 +65,14 @@ impl Limits {
 }
 
 /// How long `Fault::Cut` waits for its remaining bytes.
-const QUIET: Duration = Duration::from_millis(300);
+const CUT_TIMEOUT: Duration = Duration::from_millis(300);
 /// After a refusal, the rest of the request is read for at most this long.
 const LINGER: Duration = Duration::from_secs(10);
 
 /// A proxy with one address for each node.
 pub(super) struct Relay {
     urls: Vec<String>,
-    weather: watch::Sender<Weather>,
+    connection_policy: watch::Sender<ConnectionPolicy>,
     limits: watch::Sender<Limits>,
     faults: watch::Sender<Option<Fault>>,
     _listening: Vec<AbortOnDropHandle<()>>,
@@ -80,7 +80,7 @@ pub(super) struct Relay {
 
 impl Relay {
     pub(super) async fn open(nodes: &[String]) -> Result<Self> {
-        let weather = watch::Sender::new(Weather::Fair);
+        let connection_policy = watch::Sender::new(ConnectionPolicy::Forward);
         let limits = watch::Sender::new(Limits::NONE);
         let faults = watch::Sender::new(None);
         let (mut urls, mut listening) = (Vec::new(), Vec::new());
@@ -89,23 +89,24 @@ impl Relay {
             let mut listener = TcpListener::bind(("127.0.0.1", port)).await?;
             urls.push(format!("http://127.0.0.1:{port}"));
             let (node, faults) = (node.clone(), faults.clone());
-            let (mut weather, limits) = (weather.subscribe(), limits.subscribe());
+            let (mut connection_policy, limits) =
+                (connection_policy.subscribe(), limits.subscribe());
             let accepting = async move {
-                while let Ok((open, client)) = accept(listener, &mut weather).await {
+                while let Ok((open, client)) = accept(listener, &mut connection_policy).await {
                     listener = open;
                     let (node, faults) = (node.clone(), faults.subscribe());
-                    let (now, limits) = (*weather.borrow(), *limits.borrow());
+                    let (now, limits) = (*connection_policy.borrow(), *limits.borrow());
                     // Connection errors are for the client to handle.
-                    tokio::spawn(
-                        async move { drop(carry(client, &node, now, limits, faults).await) },
-                    );
+                    tokio::spawn(async move {
+                        drop(proxy_connection(client, &node, now, limits, faults).await)
+                    });
                 }
             };
             listening.push(AbortOnDropHandle::new(tokio::spawn(accepting)));
         }
         Ok(Self {
             urls,
-            weather,
+            connection_policy,
             limits,
             faults,
             _listening: listening,
@@ -117,37 +118,40 @@ impl Relay {
     }
 
     /// Sets how new connections are treated.
-    pub(super) fn turn(&self, weather: Weather) {
-        self.weather.send_replace(weather);
+    pub(super) fn set_connection_policy(&self, connection_policy: ConnectionPolicy) {
+        self.connection_policy.send_replace(connection_policy);
     }
 
     /// Sets the limits for new connections.
-    pub(super) fn limit(&self, limits: Limits) {
+    pub(super) fn set_limits(&self, limits: Limits) {
         self.limits.send_replace(limits);
     }
 
     /// Applies a fault to the open connections.
-    pub(super) fn strike(&self, fault: Fault) {
+    pub(super) fn inject_fault(&self, fault: Fault) {
         self.faults.send_replace(Some(fault));
     }
 }
 
-/// Waits for a connection. The port is closed while the weather is `Down`, so the listener may be a new one.
+/// Waits for a connection. The port is closed while the policy is `Down`, so the listener may be a
+/// new one.
 async fn accept(
     mut listener: TcpListener,
-    weather: &mut watch::Receiver<Weather>,
+    connection_policy: &mut watch::Receiver<ConnectionPolicy>,
 ) -> Result<(TcpListener, TcpStream)> {
     let address = listener.local_addr()?;
     loop {
         let accepted = tokio::select! { biased;
-            down = weather.wait_for(|now| *now == Weather::Down) => down.map(|_| None)?,
+            down = connection_policy.wait_for(|now| *now == ConnectionPolicy::Down) => down.map(|_| None)?,
             accepted = listener.accept() => Some(accepted),
         };
         if let Some(accepted) = accepted {
             return Ok((listener, accepted?.0));
         }
         drop(listener);
-        weather.wait_for(|now| *now != Weather::Down).await?;
+        connection_policy
+            .wait_for(|now| *now != ConnectionPolicy::Down)
+            .await?;
         listener = TcpListener::bind(address).await?;
     }
 }
@@ -168,23 +172,23 @@ async fn refuse(mut client: TcpStream, status: &str) -> Result<()> {
 }
 
 /// Carries bytes between a client and a node until either ends, or a fault ends them.
-async fn carry(
+async fn proxy_connection(
     mut client: TcpStream,
     node: &str,
-    weather: Weather,
+    connection_policy: ConnectionPolicy,
     limits: Limits,
     mut faults: watch::Receiver<Option<Fault>>,
 ) -> Result<()> {
     client.set_nodelay(true)?;
     let mut buffer = vec![0; 16 << 10];
     let read = client.read(&mut buffer).await?;
-    let asked = &buffer[..read];
-    match weather {
-        Weather::Fair => {}
-        Weather::BadGateway => return refuse(client, "502 Bad Gateway").await,
-        Weather::Down => return Ok(client.set_zero_linger()?),
-        Weather::Blocked(path) => {
-            let line = asked
+    let first_bytes = &buffer[..read];
+    match connection_policy {
+        ConnectionPolicy::Forward => {}
+        ConnectionPolicy::BadGateway => return refuse(client, "502 Bad Gateway").await,
+        ConnectionPolicy::Down => return Ok(client.set_zero_linger()?),
+        ConnectionPolicy::Blocked(path) => {
+            let line = first_bytes
                 .split(|byte| *byte == b'\r')
                 .next()
                 .unwrap_or_default();
@@ -197,7 +201,7 @@ async fn carry(
             }
         }
     }
-    if let Some(status) = limits.refusal(asked) {
+    if let Some(status) = limits.refusal(first_bytes) {
         return refuse(client, status).await;
     }
     let connected = TcpStream::connect(node).await;
@@ -206,7 +210,7 @@ async fn carry(
         return Ok(client.set_zero_linger()?);
     };
     server.set_nodelay(true)?;
-    server.write_all(asked).await?;
+    server.write_all(first_bytes).await?;
     let mut back = vec![0; 16 << 10];
     loop {
         tokio::select! { biased;
@@ -220,11 +224,11 @@ async fn carry(
                         continue;
                     }
                     Some(Fault::Cut { after }) => {
-                        let last = last_bytes(&mut client, &mut server, after);
-                        drop(timeout(QUIET, last).await);
+                        let last = forward_last_bytes(&mut client, &mut server, after);
+                        drop(timeout(CUT_TIMEOUT, last).await);
                     }
                     Some(Fault::Swallow(time)) => {
-                        let lost = lose(&mut client, &mut server);
+                        let lost = discard_traffic(&mut client, &mut server);
                         drop(timeout(time, lost).await);
                     }
                 }
@@ -248,7 +252,11 @@ async fn carry(
 }
 
 /// Forwards up to `left` more bytes to the client.
-async fn last_bytes(client: &mut TcpStream, server: &mut TcpStream, mut left: usize) -> Result<()> {
+async fn forward_last_bytes(
+    client: &mut TcpStream,
+    server: &mut TcpStream,
+    mut left: usize,
+) -> Result<()> {
     let mut buffer = vec![0; 4 << 10];
     while left > 0 {
         let read = server.read(&mut buffer).await?;
@@ -263,7 +271,7 @@ async fn last_bytes(client: &mut TcpStream, server: &mut TcpStream, mut left: us
 }
 
 /// Reads and discards data from both sides.
-async fn lose(client: &mut TcpStream, server: &mut TcpStream) -> Result<()> {
+async fn discard_traffic(client: &mut TcpStream, server: &mut TcpStream) -> Result<()> {
     let (mut up, mut down) = (vec![0; 4 << 10], vec![0; 4 << 10]);
     loop {
         let read = tokio::select! {

@@ -9,12 +9,12 @@ use futures_util::{StreamExt as _, stream};
 
 use super::door::Kind;
 use super::plan::Plan;
-use super::player::{Played, Staging, play};
-use super::script::{CAN, Script, read_all};
+use super::player::{PlayOptions, Played, play};
+use super::script::{OPTIONAL_FEATURES, Script, read_all};
 use super::socket::Pieces;
 
 /// A transcript that takes longer is played byte by byte, but not with individual splits.
-const LONG: Duration = Duration::from_secs(3);
+const MAX_SPLIT_DURATION: Duration = Duration::from_secs(3);
 
 /// Plays the transcripts of a plan and prints each result. Returns true if all passed.
 pub async fn play_all(plan: &Plan) -> Result<bool> {
@@ -32,7 +32,7 @@ pub async fn play_all(plan: &Plan) -> Result<bool> {
     );
     if plan.list {
         for script in &scripts {
-            say(&format!("{} ({})", script.name, script.rules.join(", ")))?;
+            print_line(&format!("{} ({})", script.name, script.rules.join(", ")))?;
         }
         return Ok(true);
     }
@@ -40,14 +40,17 @@ pub async fn play_all(plan: &Plan) -> Result<bool> {
     let wanted = |over: Option<Kind>| {
         over.is_none_or(|kind| plan.over.iter().any(|name| name == kind.as_str()))
     };
-    if let Some(strange) = plan
+    if let Some(unknown) = plan
         .without
         .iter()
-        .find(|name| !CAN.contains(&name.as_str()))
+        .find(|name| !OPTIONAL_FEATURES.contains(&name.as_str()))
     {
-        bail!("--without {strange}: it can be {}", CAN.join(" or "));
+        bail!(
+            "--without {unknown}: it can be {}",
+            OPTIONAL_FEATURES.join(" or ")
+        );
     }
-    let lacks = |need: &String| match CAN.contains(&need.as_str()) {
+    let lacks = |need: &String| match OPTIONAL_FEATURES.contains(&need.as_str()) {
         true => plan.without.contains(need),
         false => !plan.over.contains(need),
     };
@@ -55,15 +58,15 @@ pub async fn play_all(plan: &Plan) -> Result<bool> {
         .into_iter()
         .partition(|script| !script.needs.iter().any(lacks));
     for Script { name, needs, .. } in &left_out {
-        say(&format!(
+        print_line(&format!(
             "left out: {name}, which needs {}",
             needs.join(", ")
         ))?;
     }
-    let tells = !plan.without.iter().any(|name| name == "status");
-    if !tells {
+    let reports_status = !plan.without.iter().any(|name| name == "status");
+    if !reports_status {
         scripts.iter_mut().for_each(Script::without_status);
-        say("left out: all steps that see a `status`")?;
+        print_line("left out: all steps that see a `status`")?;
     }
     let runs = scripts.iter().flat_map(|script| {
         let over = script.over.iter().copied().filter(|over| wanted(*over));
@@ -74,19 +77,19 @@ pub async fn play_all(plan: &Plan) -> Result<bool> {
     let (count, mut failed) = (runs.len(), Vec::new());
     let mut results = stream::iter(runs.into_iter().zip(0_usize..))
         .map(|((script, over), number)| {
-            let staging = Staging {
+            let options = PlayOptions {
                 driver: driver.clone(),
                 over,
                 pieces: match plan.once && !number.is_multiple_of(2) {
                     true => Pieces::Each,
                     false => Pieces::Whole,
                 },
-                tells,
+                reports_status,
             };
             async move {
                 let played = match plan.once {
-                    true => play(script, &staging).await.map(|played| (played.took, 1)),
-                    false => in_pieces(script, staging, plan.places).await,
+                    true => play(script, &options).await.map(|played| (played.took, 1)),
+                    false => in_pieces(script, options, plan.places).await,
                 };
                 (label(script, over), played)
             }
@@ -96,42 +99,42 @@ pub async fn play_all(plan: &Plan) -> Result<bool> {
         match result {
             Ok((took, times)) => {
                 let took = took.as_secs_f64();
-                say(&format!(
+                print_line(&format!(
                     "ok      {label}: {took:.1} s, played {times} times"
                 ))?;
             }
             Err(why) => {
-                say(&format!("FAILED  {label}: {why:#}"))?;
+                print_line(&format!("FAILED  {label}: {why:#}"))?;
                 failed.push(label);
             }
         }
     }
     let took = began.elapsed().as_secs();
-    say(&format!(
+    print_line(&format!(
         "{} of {count} passed in {took} s, {} transcripts were left out",
         count - failed.len(),
         left_out.len()
     ))?;
     failed.sort();
     for label in &failed {
-        say(&format!("  failed: {label}"))?;
+        print_line(&format!("  failed: {label}"))?;
     }
     Ok(failed.is_empty())
 }
 
 /// Plays a transcript with whole responses, then byte by byte, then with one split at a time.
-async fn in_pieces(script: &Script, staging: Staging, places: u64) -> Result<(Duration, u64)> {
-    let Played { sent, took } = play(script, &staging).await?;
+async fn in_pieces(script: &Script, options: PlayOptions, places: u64) -> Result<(Duration, u64)> {
+    let Played { sent, took } = play(script, &options).await?;
     let mut all = vec![Pieces::Each];
-    if took < LONG && sent > 1 {
+    if took < MAX_SPLIT_DURATION && sent > 1 {
         let places = places.min(sent - 1);
         all.extend((1..=places).map(|n| Pieces::At(n * sent / (places + 1))));
     }
     let times = 1 + all.len() as u64;
     for pieces in all {
-        let again = Staging {
+        let again = PlayOptions {
             pieces,
-            ..staging.clone()
+            ..options.clone()
         };
         let played = play(script, &again).await;
         played.map_err(|why| match pieces {
@@ -147,6 +150,6 @@ fn label(script: &Script, over: Option<Kind>) -> String {
     format!("{} [{over}]", script.name)
 }
 
-pub(super) fn say(line: &str) -> Result<()> {
+pub(super) fn print_line(line: &str) -> Result<()> {
     Ok(writeln!(std::io::stdout(), "{line}")?)
 }

@@ -81,7 +81,7 @@ fn each(script: &Value) -> Result<Vec<Value>> {
 }
 
 /// The optional client features that `--without` accepts.
-pub(super) const CAN: [&str; 3] = ["shared", "status", "refresh"];
+pub(super) const OPTIONAL_FEATURES: [&str; 3] = ["shared", "status", "refresh"];
 
 impl Script {
     fn read(value: &Value) -> Result<Self> {
@@ -130,8 +130,8 @@ impl Script {
         }
         let needs: Vec<String> = texts("needs").collect();
         for need in &needs {
-            let known =
-                CAN.contains(&need.as_str()) || ["ws", "sse", "poll"].contains(&need.as_str());
+            let known = OPTIONAL_FEATURES.contains(&need.as_str())
+                || ["ws", "sse", "poll"].contains(&need.as_str());
             ensure!(known, "it cannot need `{need}`");
         }
         let object = |member: &str| value[member].as_object().cloned().unwrap_or_default();

@@ -13,14 +13,14 @@ use tokio::time::{Sleep, sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// Long enough for the other side to read what has arrived.
-const APART: Duration = Duration::from_millis(4);
+const SPLIT_PAUSE: Duration = Duration::from_millis(4);
 /// The delay between the last byte and a reset. The kernel holds small writes until earlier ones
 /// are acked, which takes up to 40 ms with a silent peer, and a reset discards them.
-pub(super) const ARRIVED: Duration = Duration::from_millis(120);
+pub(super) const RESET_DELAY: Duration = Duration::from_millis(120);
 /// When sending byte by byte, the number of bytes between two pauses.
-const RUN: u64 = 13;
+const BYTES_BETWEEN_PAUSES: u64 = 13;
 /// Splitting beyond this many bytes would test nothing new.
-const ALONE: u64 = 4 << 10;
+const MAX_SPLIT_BYTES: u64 = 4 << 10;
 
 /// Where the responses of a run are split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,12 +35,12 @@ pub(super) enum Pieces {
 
 /// State shared by the connections of a run: where to split, and how much has been sent.
 #[derive(Debug)]
-pub(super) struct Knife {
+pub(super) struct Splitter {
     pieces: Pieces,
     sent: AtomicU64,
 }
 
-impl Knife {
+impl Splitter {
     pub(super) fn new(pieces: Pieces) -> Self {
         Self {
             pieces,
@@ -54,10 +54,10 @@ impl Knife {
     }
 
     /// Returns how many of `wanted` bytes to send in one write.
-    fn most(&self, wanted: usize) -> usize {
+    fn write_size(&self, wanted: usize) -> usize {
         match self.pieces {
             Pieces::Whole => wanted,
-            Pieces::Each if self.sent() < ALONE => wanted.min(1),
+            Pieces::Each if self.sent() < MAX_SPLIT_BYTES => wanted.min(1),
             Pieces::Each => wanted,
             Pieces::At(place) => match place.checked_sub(self.sent()) {
                 None | Some(0) => wanted,
@@ -72,7 +72,7 @@ impl Knife {
         let sent = self.sent.fetch_add(count, Ordering::Relaxed) + count;
         match self.pieces {
             Pieces::Whole => false,
-            Pieces::Each => sent < ALONE && sent.is_multiple_of(RUN),
+            Pieces::Each => sent < MAX_SPLIT_BYTES && sent.is_multiple_of(BYTES_BETWEEN_PAUSES),
             Pieces::At(place) => sent == place,
         }
     }
@@ -80,47 +80,47 @@ impl Knife {
 
 /// Ends a connection from outside.
 #[derive(Debug)]
-pub(super) struct Cutter {
+pub(super) struct CloseHandle {
     ended: CancellationToken,
     /// Whether to close normally instead of with a reset.
-    politely: AtomicBool,
+    graceful: AtomicBool,
     /// The number of bytes that may be sent before the connection is closed.
     left: AtomicU64,
     /// Whether to close as soon as all pending data is written.
     last: AtomicBool,
 }
 
-impl Default for Cutter {
+impl Default for CloseHandle {
     fn default() -> Self {
         Self {
             ended: CancellationToken::new(),
-            politely: AtomicBool::new(false),
+            graceful: AtomicBool::new(false),
             left: AtomicU64::new(u64::MAX),
             last: AtomicBool::new(false),
         }
     }
 }
 
-impl Cutter {
+impl CloseHandle {
     /// Resets the connection immediately.
     pub(super) fn reset(&self) {
-        self.now(true);
+        self.close_now(true);
     }
 
     /// Closes the connection immediately, as an exiting process would.
     pub(super) fn end(&self) {
-        self.now(false);
+        self.close_now(false);
     }
 
     /// Closes the connection immediately, with a reset if `resets` is true.
-    pub(super) fn now(&self, resets: bool) {
-        self.politely.store(!resets, Ordering::Relaxed);
+    pub(super) fn close_now(&self, resets: bool) {
+        self.graceful.store(!resets, Ordering::Relaxed);
         self.ended.cancel();
     }
 
     /// Closes the connection once all pending data is written.
-    pub(super) fn once_written(&self, resets: bool) {
-        self.politely.store(!resets, Ordering::Relaxed);
+    pub(super) fn close_after_flush(&self, resets: bool) {
+        self.graceful.store(!resets, Ordering::Relaxed);
         self.last.store(true, Ordering::Relaxed);
     }
 
@@ -138,8 +138,8 @@ impl Cutter {
 /// One connection of a client.
 pub(super) struct Socket {
     stream: TcpStream,
-    knife: Arc<Knife>,
-    cutter: Arc<Cutter>,
+    splitter: Arc<Splitter>,
+    close_handle: Arc<CloseHandle>,
     ended: Pin<Box<WaitForCancellationFutureOwned>>,
     pause: Option<Pin<Box<Sleep>>>,
     /// The delay between the last write and the close.
@@ -147,12 +147,16 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream, knife: Arc<Knife>, cutter: Arc<Cutter>) -> Self {
-        let ended = Box::pin(cutter.ended.clone().cancelled_owned());
+    pub(super) fn new(
+        stream: TcpStream,
+        splitter: Arc<Splitter>,
+        close_handle: Arc<CloseHandle>,
+    ) -> Self {
+        let ended = Box::pin(close_handle.ended.clone().cancelled_owned());
         Self {
             stream,
-            knife,
-            cutter,
+            splitter,
+            close_handle,
             ended,
             pause: None,
             rest: None,
@@ -164,7 +168,7 @@ impl Socket {
         if self.ended.as_mut().poll(cx).is_pending() {
             return Ok(());
         }
-        if !self.cutter.politely.load(Ordering::Relaxed) {
+        if !self.close_handle.graceful.load(Ordering::Relaxed) {
             self.stream.set_zero_linger()?;
         }
         Err(io::ErrorKind::ConnectionReset.into())
@@ -193,22 +197,22 @@ impl AsyncWrite for Socket {
             ready!(pause.as_mut().poll(cx));
             self.pause = None;
         }
-        let left = self.cutter.left.load(Ordering::Relaxed);
+        let left = self.close_handle.left.load(Ordering::Relaxed);
         if left == 0 {
-            self.cutter.reset();
+            self.close_handle.reset();
             self.poll_cut(cx)?;
         }
-        let most = self.knife.most(bytes.len());
+        let most = self.splitter.write_size(bytes.len());
         let most = most.min(usize::try_from(left).unwrap_or(most));
         let sent = ready!(Pin::new(&mut self.stream).poll_write(cx, &bytes[..most]))?;
-        let mut apart = self.knife.on_sent(sent);
+        let mut must_pause = self.splitter.on_sent(sent);
         if left != u64::MAX {
             let left = left - sent as u64;
-            self.cutter.left.store(left, Ordering::Relaxed);
-            apart |= left == 0;
+            self.close_handle.left.store(left, Ordering::Relaxed);
+            must_pause |= left == 0;
         }
-        if apart {
-            self.pause = Some(Box::pin(sleep(APART)));
+        if must_pause {
+            self.pause = Some(Box::pin(sleep(SPLIT_PAUSE)));
         }
         Poll::Ready(Ok(sent))
     }
@@ -216,10 +220,12 @@ impl AsyncWrite for Socket {
     /// The writer flushes when it has nothing left to write, which triggers a deferred close.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
-        if self.cutter.last.load(Ordering::Relaxed) {
-            let rest = self.rest.get_or_insert_with(|| Box::pin(sleep(ARRIVED)));
+        if self.close_handle.last.load(Ordering::Relaxed) {
+            let rest = self
+                .rest
+                .get_or_insert_with(|| Box::pin(sleep(RESET_DELAY)));
             ready!(rest.as_mut().poll(cx));
-            self.cutter.ended.cancel();
+            self.close_handle.ended.cancel();
             self.poll_cut(cx)?;
         }
         Poll::Ready(Ok(()))

@@ -3,10 +3,10 @@
 use fanfare_core::cursor::Cursor;
 use serde_json::{Value, json};
 
-use super::door::Visit;
+use super::door::MockRequest;
 
 /// Converts the URL of a stream or a poll into one `subscribe` frame per topic.
-pub(super) fn asked(visit: &Visit) -> Vec<Value> {
+pub(super) fn subscribe_frames(visit: &MockRequest) -> Vec<Value> {
     let froms = visit.query("from");
     let cursors = [
         visit.query("cursor"),
@@ -22,14 +22,14 @@ pub(super) fn asked(visit: &Visit) -> Vec<Value> {
         if let Some(token) = token {
             frame["token"] = json!(token);
         }
-        place(&mut frame, None);
+        resolve_start(&mut frame, None);
         frame
     };
     topics.map(subscribe).collect()
 }
 
 /// Sets `from` to the start that a node would use: a position in a cursor takes precedence.
-pub(super) fn place(frame: &mut Value, hello: Option<&Value>) {
+pub(super) fn resolve_start(frame: &mut Value, hello: Option<&Value>) {
     let own = frame["cursor"].as_str();
     let cursor = own.or_else(|| hello?["cursor"].as_str());
     let cursor = cursor.and_then(|text| text.parse::<Cursor>().ok());

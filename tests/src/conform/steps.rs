@@ -7,17 +7,18 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::door::{Kind, Visit};
+use super::door::{Kind, MockRequest};
 use super::json::{positions, substitute, text, without};
-use super::link::{Heard, Link};
+use super::link::{Link, ReceivedFrame};
 use super::player::{Player, timeout_of};
 use super::script::{self, step_of};
 use super::spelling::subscribed;
 
 /// The lifetime of a connection that is closed soon after it opens.
-const SHORT: Duration = Duration::from_millis(30);
+const SHORT_LIFETIME: Duration = Duration::from_millis(30);
 /// The error page of a proxy whose upstream is down.
-const PAGE: &str = "<html><body><h1>Sorry</h1><p>{\"code\":\"no problem\"}</p></body></html>";
+const PROXY_ERROR_PAGE: &str =
+    "<html><body><h1>Sorry</h1><p>{\"code\":\"no problem\"}</p></body></html>";
 
 impl Player<'_> {
     pub(super) async fn step(&mut self, step: &Value) -> Result<()> {
@@ -37,7 +38,7 @@ impl Player<'_> {
                 self.answer(text(step, "error"), frame)?;
             }
             "reply" => self.answer(text(step, "reply"), without(step, &["reply"]))?,
-            "page" => self.show(step["page"].as_str().unwrap_or_default(), step)?,
+            "page" => self.respond_with_page(step["page"].as_str().unwrap_or_default(), step)?,
             "saw" => {
                 let count = step["count"].as_u64().unwrap_or(1);
                 for number in 1..=count {
@@ -51,7 +52,7 @@ impl Player<'_> {
                 let time = step["quiet"].as_u64().context("`quiet` is a number")?;
                 self.until(Duration::from_millis(time), |_| Ok(None::<()>))
                     .await?;
-                self.nothing_else().await?;
+                self.assert_nothing_else().await?;
             }
             other => bail!("`{other}` does nothing"),
         }
@@ -71,7 +72,7 @@ impl Player<'_> {
                     command["data"] = json!(number);
                 }
             }
-            self.driver.tell(&command).await?;
+            self.driver.send_command(&command).await?;
         }
         Ok(())
     }
@@ -79,13 +80,13 @@ impl Player<'_> {
     async fn expect_all(&mut self, step: &Value) -> Result<()> {
         let count = step["count"].as_u64();
         for number in 1..=count.unwrap_or(1) {
-            let heard = self.expect(&self.resolved(step, number)?).await?;
+            let received = self.expect(&self.resolved(step, number)?).await?;
             if let Some(name) = step["as"].as_str() {
                 let name = match count {
                     None => name.to_owned(),
                     Some(_) => format!("{name}{number}"),
                 };
-                self.named.insert(name, heard);
+                self.named.insert(name, received);
             }
         }
         Ok(())
@@ -113,20 +114,20 @@ impl Player<'_> {
         if step["from"].is_string() {
             asked["expect"]["from"] = step["from"].clone();
         }
-        let heard = self.expect(&asked).await?;
-        let from = &heard.frame["from"];
+        let received = self.expect(&asked).await?;
+        let from = &received.frame["from"];
         let is_position = |text: &str| text.parse::<fanfare_client::Position>().is_ok();
         let start = match from.as_str().is_some_and(is_position) {
             true => from,
             false => &step["start"],
         };
         let mut answer = subscribed(&step["serve"], &step["head"], start);
-        if let Some(id) = heard.frame.get("id") {
+        if let Some(id) = received.frame.get("id") {
             answer["id"] = id.clone();
         }
         let link = self
             .links
-            .get_mut(heard.link)
+            .get_mut(received.link)
             .context("no connection is open")?;
         link.send(&answer)
     }
@@ -151,7 +152,7 @@ impl Player<'_> {
                     frame["class"] = json!("durable");
                 }
                 let asked = topic.as_ref().and_then(|topic| self.subscribes.get(topic));
-                if let Some(id) = asked.and_then(|heard| heard.frame.get("id")) {
+                if let Some(id) = asked.and_then(|received| received.frame.get("id")) {
                     frame["id"] = id.clone();
                 }
             }
@@ -187,7 +188,7 @@ impl Player<'_> {
         if let Some(open) = self.links.get_mut(link) {
             if open.kind != Kind::Ws {
                 // A request is refused as a whole.
-                self.frames.retain(|heard| heard.link != link);
+                self.frames.retain(|received| received.link != link);
             }
             return open.send(&frame);
         }
@@ -274,7 +275,7 @@ impl Player<'_> {
     /// `door`: sets how new requests are treated, at one address (`at`) or at all of them.
     async fn door(&mut self, step: &Value) -> Result<()> {
         let only = (step["at"] == "last").then_some(self.address);
-        for (at, door) in self.doors.iter_mut().enumerate() {
+        for (at, door) in self.listeners.iter_mut().enumerate() {
             if only.is_some_and(|only| only != at) {
                 continue;
             }
@@ -304,10 +305,10 @@ impl Player<'_> {
     }
 
     /// Applies a `door` rule to a request instead of serving it.
-    pub(super) fn turn_away(&mut self, visit: Visit, rule: &Value) -> Result<()> {
-        let cutter = std::sync::Arc::clone(&visit.cutter);
+    pub(super) fn apply_override(&mut self, visit: MockRequest, rule: &Value) -> Result<()> {
+        let close_handle = std::sync::Arc::clone(&visit.close_handle);
         let opened = |visit| {
-            let (mute, _) = mpsc::unbounded_channel::<Heard>();
+            let (mute, _) = mpsc::unbounded_channel::<ReceivedFrame>();
             let mut link = Link::accept(usize::MAX, visit, &mute);
             link.open();
             link
@@ -317,7 +318,7 @@ impl Player<'_> {
                 let status = status
                     .as_u64()
                     .and_then(|status| u16::try_from(status).ok());
-                visit.say(status.unwrap_or(502), "text/html", PAGE);
+                visit.respond_with(status.unwrap_or(502), "text/html", PROXY_ERROR_PAGE);
             }
             // A node sends the error after the upgrade, because browsers hide rejected handshakes.
             rule if visit.kind == Kind::Ws && rule["code"].is_string() => {
@@ -338,11 +339,11 @@ impl Player<'_> {
             rule if rule == "dies" => {
                 self.parked.push(opened(visit));
                 tokio::spawn(async move {
-                    sleep(SHORT).await;
-                    cutter.end();
+                    sleep(SHORT_LIFETIME).await;
+                    close_handle.end();
                 });
             }
-            _ => cutter.reset(),
+            _ => close_handle.reset(),
         }
         Ok(())
     }

@@ -15,27 +15,27 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::plan::Plan;
-use super::relay::{Fault, Relay, Weather};
+use super::relay::{ConnectionPolicy, Fault, Relay};
 use super::witness::{TOPICS, Witness};
 use crate::load::clients::record_replicas;
 use crate::process::Processes;
 use crate::wire::grpc::{self, pb};
 
 /// The time allowed for recovery after the last fault.
-const HEAL: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time allowed for a client to reconnect without `retry`, which includes its backoff.
-const ALONE: Duration = Duration::from_secs(90);
+const UNAIDED_RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// The interval at which `retry` is called while waiting.
-const PRESSED: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of messages delivered between two disconnects.
-const BETWEEN: u64 = 10;
+const MESSAGES_BETWEEN_CUTS: u64 = 10;
 
 /// Disconnects the client `reconnects` times. Returns true if its application was unaffected.
 pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
     let scratch = tempfile::tempdir()?;
     let dir = plan.keep.as_deref().unwrap_or(scratch.path());
     std::fs::create_dir_all(dir)?;
-    say("starting three nodes")?;
+    print_line("starting three nodes")?;
     let mut cluster = Processes::start(3, dir, 4).await?;
     // Retain enough that nothing is trimmed while a client is disconnected.
     let (address, class) = (&cluster.nodes[0].node.grpc, pb::Class::Unspecified);
@@ -58,76 +58,82 @@ pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
         if time.is_some_and(|time| began.elapsed() >= time) {
             break;
         }
-        let fault = strike(&relay, number).await;
+        let fault = inject_round_fault(&relay, number).await;
         witness.fault(&fault);
         if number % 100 == 50 {
             kill(&mut cluster, &witness).await?;
         }
         // One time in 200, the client must reconnect without `retry`.
-        let alone = number % 200 == 199;
+        let unaided = number % 200 == 199;
         let before = witness.seen();
-        let limit = if alone { ALONE } else { HEAL };
-        let goes_on = witness.until(limit, |witness| witness.seen() >= before + BETWEEN);
+        let limit = if unaided {
+            UNAIDED_RECOVERY_TIMEOUT
+        } else {
+            RECOVERY_TIMEOUT
+        };
+        let resumed = witness.until(limit, |witness| {
+            witness.seen() >= before + MESSAGES_BETWEEN_CUTS
+        });
         // Keep calling `retry`: a client that has not noticed the disconnect yet ignores the call
         // and backs off afterwards.
-        let pressing = async {
-            if alone {
+        let retrying = async {
+            if unaided {
                 return std::future::pending().await;
             }
             loop {
                 witness.retry().await?;
-                sleep(PRESSED).await;
+                sleep(RETRY_INTERVAL).await;
             }
         };
         let back = tokio::select! {
-            back = goes_on => back,
-            failed = pressing => failed,
+            back = resumed => back,
+            failed = retrying => failed,
         };
         back.with_context(|| format!("after cut {number} ({fault}) the messages did not go on"))?;
         cuts = number;
         if number % 10 == 0 || number == reconnects {
             let (acks, messages) = (events.acks(), events.messages());
             let time = began.elapsed().as_secs();
-            say(&format!(
+            print_line(&format!(
                 "{number:>5}/{reconnects} cuts   {acks} acks   {messages} messages   {time} s"
             ))?;
         }
     }
     let acks = events.acks();
     let time = began.elapsed().as_secs().max(1);
-    say(&format!(
+    print_line(&format!(
         "{cuts} cuts in {time} s, {} messages a second",
         acks / time
     ))?;
-    witness.finish(HEAL).await?;
-    judge(&cluster, &events, dir).await
+    witness.finish(RECOVERY_TIMEOUT).await?;
+    verify_run(&cluster, &events, dir).await
 }
 
 /// Injects the fault for this round, waits for it to end, and returns its name.
-async fn strike(relay: &Relay, number: u64) -> String {
+async fn inject_round_fault(relay: &Relay, number: u64) -> String {
     let after = rand::rng().random_range(0..400);
     let cut = Fault::Cut { after };
     let some_time = Duration::from_millis(rand::rng().random_range(50..800));
     let blocked = ["/v1/ws", "/v1/sse", "/v1/poll"];
-    let (fault, weather) = match number % 6 {
-        0 => (cut, Weather::BadGateway),
-        1 | 4 => (cut, Weather::Fair),
-        2 => (Fault::Swallow(some_time), Weather::Fair),
-        3 => (Fault::Delay(some_time), Weather::Fair),
+    let (fault, connection_policy) = match number % 6 {
+        0 => (cut, ConnectionPolicy::BadGateway),
+        1 | 4 => (cut, ConnectionPolicy::Forward),
+        2 => (Fault::Swallow(some_time), ConnectionPolicy::Forward),
+        3 => (Fault::Delay(some_time), ConnectionPolicy::Forward),
         _ => {
             let turn = usize::try_from(number / 6).unwrap_or(0) % blocked.len();
-            (cut, Weather::Blocked(blocked[turn]))
+            (cut, ConnectionPolicy::Blocked(blocked[turn]))
         }
     };
-    relay.turn(weather);
-    relay.strike(fault);
+    relay.set_connection_policy(connection_policy);
+    relay.inject_fault(fault);
     // Wait for the duration of the fault. A delay is followed by a reset.
     sleep(some_time).await;
     if matches!(fault, Fault::Delay(_)) {
-        relay.strike(cut);
+        relay.inject_fault(cut);
     }
-    relay.turn(Weather::Fair);
-    format!("{fault:?}, {weather:?}")
+    relay.set_connection_policy(ConnectionPolicy::Forward);
+    format!("{fault:?}, {connection_policy:?}")
 }
 
 /// Kills a node and starts it again.
@@ -141,7 +147,7 @@ async fn kill(cluster: &mut Processes, witness: &Witness) -> Result<()> {
 }
 
 /// Compares what the nodes hold with what the application saw.
-async fn judge(cluster: &Processes, events: &EventLog, dir: &Path) -> Result<bool> {
+async fn verify_run(cluster: &Processes, events: &EventLog, dir: &Path) -> Result<bool> {
     cluster.ready().await?;
     let topics = TOPICS.map(str::to_owned);
     let replicas = record_replicas(events, &cluster.nodes[0].node, &topics).await?;
@@ -161,7 +167,7 @@ async fn judge(cluster: &Processes, events: &EventLog, dir: &Path) -> Result<boo
 }
 
 /// Prints progress. A closed standard error is ignored.
-fn say(line: &str) -> Result<()> {
+fn print_line(line: &str) -> Result<()> {
     drop(writeln!(std::io::stderr(), "{line}"));
     Ok(())
 }

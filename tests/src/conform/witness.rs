@@ -23,11 +23,11 @@ pub(super) const TOPICS: [&str; 2] = ["torture.a", "torture.b"];
 const READER: &str = "reader";
 const PUBLISHER: &str = "publisher";
 /// The limit on pending drafts, below the 1,000 that a client queues.
-const MOST: usize = 800;
+const MAX_PENDING: usize = 800;
 
 /// The state reported by both drivers so far.
 #[derive(Default)]
-struct Notes {
+struct Observed {
     /// Drafts without an outcome, by their number.
     waiting: Mutex<BTreeMap<u64, &'static str>>,
     ready: Mutex<BTreeMap<String, Position>>,
@@ -35,13 +35,13 @@ struct Notes {
     seen: AtomicU64,
     over: AtomicBool,
     /// The first violation, if any.
-    wrong: Mutex<Option<String>>,
+    violation: Mutex<Option<String>>,
 }
 
 /// The running drivers.
 pub(super) struct Witness {
     events: Arc<EventLog>,
-    notes: Arc<Notes>,
+    observed: Arc<Observed>,
     reader: Driver,
     publisher: Arc<tokio::sync::Mutex<Driver>>,
     _tasks: Vec<AbortOnDropHandle<()>>,
@@ -55,13 +55,13 @@ impl Witness {
         events: &Arc<EventLog>,
         rate: u64,
     ) -> Result<Self> {
-        let notes = Arc::<Notes>::default();
+        let observed = Arc::<Observed>::default();
         let (read, seen) = mpsc::unbounded_channel();
-        let (published, said) = mpsc::unbounded_channel();
+        let (published, publisher_lines) = mpsc::unbounded_channel();
         let reader = Driver::start(driver, read)?;
         let publisher = Driver::start(driver, published)?;
-        reader.tell(&connect(urls)).await?;
-        publisher.tell(&connect(urls)).await?;
+        reader.send_command(&connect(urls)).await?;
+        publisher.send_command(&connect(urls)).await?;
         for topic in TOPICS {
             let event = Event::Subscribe {
                 sub: READER.to_owned(),
@@ -73,40 +73,40 @@ impl Witness {
             };
             events.record(READER, event);
             let command = json!({"do": "subscribe", "as": topic, "topic": topic});
-            reader.tell(&command).await?;
+            reader.send_command(&command).await?;
         }
         let publisher = Arc::new(tokio::sync::Mutex::new(publisher));
         let listen = |mut lines: mpsc::UnboundedReceiver<Value>, by: &'static str| {
-            let (events, notes) = (Arc::clone(events), Arc::clone(&notes));
+            let (events, observed) = (Arc::clone(events), Arc::clone(&observed));
             AbortOnDropHandle::new(tokio::spawn(async move {
                 while let Some(line) = lines.recv().await {
-                    if let Err(why) = notes.hear(&events, by, &line) {
-                        notes
-                            .wrong
+                    if let Err(why) = observed.on_driver_line(&events, by, &line) {
+                        observed
+                            .violation
                             .lock()
                             .get_or_insert(format!("{by}: {why:#}: {line}"));
                     }
                 }
-                if !notes.over.load(Ordering::Relaxed) {
-                    notes
-                        .wrong
+                if !observed.over.load(Ordering::Relaxed) {
+                    observed
+                        .violation
                         .lock()
                         .get_or_insert(format!("the driver of the {by} has ended"));
                 }
             }))
         };
-        let mut tasks = vec![listen(seen, READER), listen(said, PUBLISHER)];
+        let mut tasks = vec![listen(seen, READER), listen(publisher_lines, PUBLISHER)];
         let mut witness = Self {
             events: Arc::clone(events),
-            notes: Arc::clone(&notes),
+            observed: Arc::clone(&observed),
             reader,
             publisher: Arc::clone(&publisher),
             _tasks: Vec::new(),
         };
-        let all_ready = |witness: &Self| witness.notes.ready.lock().len() == TOPICS.len();
+        let all_ready = |witness: &Self| witness.observed.ready.lock().len() == TOPICS.len();
         let ready = witness.until(Duration::from_secs(30), all_ready).await;
         ready.context("the subscriptions were not answered")?;
-        let publishing = publish(publisher, Arc::clone(events), notes, rate);
+        let publishing = publish(publisher, Arc::clone(events), observed, rate);
         tasks.push(AbortOnDropHandle::new(tokio::spawn(publishing)));
         witness._tasks = tasks;
         Ok(witness)
@@ -114,7 +114,7 @@ impl Witness {
 
     /// Messages that arrived.
     pub(super) fn seen(&self) -> u64 {
-        self.notes.seen.load(Ordering::Relaxed)
+        self.observed.seen.load(Ordering::Relaxed)
     }
 
     pub(super) fn fault(&self, fault: &str) {
@@ -129,17 +129,17 @@ impl Witness {
     /// Has both clients connect now.
     pub(super) async fn retry(&self) -> Result<()> {
         let retry = json!({"do": "retry"});
-        self.reader.tell(&retry).await?;
-        self.publisher.lock().await.tell(&retry).await
+        self.reader.send_command(&retry).await?;
+        self.publisher.lock().await.send_command(&retry).await
     }
 
     /// Waits until the drivers' output satisfies a condition.
     pub(super) async fn until(&self, limit: Duration, is: impl Fn(&Self) -> bool) -> Result<()> {
         let waited = wait::until("the clients", limit, || async {
-            if let Some(wrong) = &*self.notes.wrong.lock() {
-                return Ok(Err(anyhow!("{wrong}")));
+            if let Some(violation) = &*self.observed.violation.lock() {
+                return Ok(Err(anyhow!("{violation}")));
             }
-            let waiting = self.notes.waiting.lock().len();
+            let waiting = self.observed.waiting.lock().len();
             ensure!(
                 is(self),
                 "{} messages seen, {waiting} drafts wait",
@@ -147,20 +147,23 @@ impl Witness {
             );
             Ok::<_, anyhow::Error>(Ok(()))
         });
-        let told = || self.reader.errors();
-        waited.await.with_context(told)?.with_context(told)
+        let driver_errors = || self.reader.errors();
+        waited
+            .await
+            .with_context(driver_errors)?
+            .with_context(driver_errors)
     }
 
     /// Stops publishing, waits until every draft has an outcome and every acked message is
     /// delivered, and stops both drivers.
     pub(super) async fn finish(&mut self, limit: Duration) -> Result<()> {
-        self.notes.over.store(true, Ordering::Relaxed);
+        self.observed.over.store(true, Ordering::Relaxed);
         // A draft whose outcome is unknown is tried for a minute.
-        let answered = |witness: &Self| witness.notes.waiting.lock().is_empty();
+        let answered = |witness: &Self| witness.observed.waiting.lock().is_empty();
         let all_answered = self.until(Duration::from_secs(90), answered).await;
         all_answered.context("drafts have no outcome")?;
         let all = |witness: &Self| {
-            let reached = witness.notes.reached.lock();
+            let reached = witness.observed.reached.lock();
             TOPICS.iter().all(|topic| {
                 let acked = witness.events.acked(topic).map(checker_position);
                 reached.get(*topic).copied() >= acked
@@ -170,7 +173,7 @@ impl Witness {
             .await
             .context("what was acked did not arrive")?;
         for driver in [&mut self.reader, &mut *self.publisher.lock().await] {
-            driver.tell(&json!({"do": "close"})).await?;
+            driver.send_command(&json!({"do": "close"})).await?;
             ensure!(
                 driver.end(Duration::from_secs(10)).await,
                 "a driver did not end after `close`"
@@ -180,15 +183,16 @@ impl Witness {
     }
 }
 
-impl Notes {
+impl Observed {
     /// Records a line of a driver's output.
-    fn hear(&self, events: &EventLog, by: &str, line: &Value) -> Result<()> {
+    fn on_driver_line(&self, events: &EventLog, by: &str, line: &Value) -> Result<()> {
         let text = |member: &str| line[member].as_str().unwrap_or_default().to_owned();
-        let place = |member: &str| text(member).parse::<Position>().map_err(anyhow::Error::msg);
+        let parse_position =
+            |member: &str| text(member).parse::<Position>().map_err(anyhow::Error::msg);
         let (name, topic) = (text("as"), text("topic"));
         let event = match line["saw"].as_str().unwrap_or_default() {
             "ready" => {
-                let head = place("head")?;
+                let head = parse_position("head")?;
                 self.ready.lock().insert(name.clone(), head);
                 Event::Attached {
                     session: name.clone(),
@@ -199,7 +203,7 @@ impl Notes {
                 }
             }
             "message" => {
-                let (at, data) = (place("position")?, text("data"));
+                let (at, data) = (parse_position("position")?, text("data"));
                 self.seen.fetch_add(1, Ordering::Relaxed);
                 self.reached.lock().insert(topic.clone(), at);
                 Event::Message {
@@ -216,13 +220,13 @@ impl Notes {
                 topic,
                 reason: text("reason"),
                 trimmed_by: None,
-                from: place("from")?,
-                to: place("to")?,
+                from: parse_position("from")?,
+                to: parse_position("to")?,
                 missed: line["missed"].as_u64(),
             },
             "acked" => {
                 let (op, topic) = self.ended(&name)?;
-                let at = place("position")?;
+                let at = parse_position("position")?;
                 Event::Acked {
                     op,
                     topic: topic.to_owned(),
@@ -272,7 +276,7 @@ impl Notes {
 async fn publish(
     driver: Arc<tokio::sync::Mutex<Driver>>,
     events: Arc<EventLog>,
-    notes: Arc<Notes>,
+    observed: Arc<Observed>,
     rate: u64,
 ) {
     let mut tick =
@@ -280,10 +284,10 @@ async fn publish(
     tick.set_missed_tick_behavior(MissedTickBehavior::Burst);
     for number in 1_u64.. {
         tick.tick().await;
-        if notes.over.load(Ordering::Relaxed) {
+        if observed.over.load(Ordering::Relaxed) {
             return;
         }
-        if notes.waiting.lock().len() >= MOST {
+        if observed.waiting.lock().len() >= MAX_PENDING {
             continue;
         }
         let topic = TOPICS[usize::from(number.is_multiple_of(2))];
@@ -304,10 +308,10 @@ async fn publish(
             node: "any".to_owned(),
         };
         events.record(PUBLISHER, event);
-        notes.waiting.lock().insert(op, topic);
+        observed.waiting.lock().insert(op, topic);
         let command = json!({"do": "publish", "as": op.to_string(), "topic": topic, "data": data});
-        if let Err(why) = driver.lock().await.tell(&command).await {
-            notes.wrong.lock().get_or_insert(format!("{why:#}"));
+        if let Err(why) = driver.lock().await.send_command(&command).await {
+            observed.violation.lock().get_or_insert(format!("{why:#}"));
             return;
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
 
-use super::operate::{Operator, tell};
+use super::operate::{Operator, print_progress};
 use super::users::{Connection, QueryTransport, Refused, Visit, query_members};
 use crate::wait;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
@@ -119,7 +119,7 @@ impl Operator<'_> {
         });
         undisturbed.await??;
         let (new, others) = (new.len(), others.len());
-        tell(&format!(
+        print_progress(&format!(
             "{new} new nodes beside {others} old ones refuse presence, and no link breaks"
         ));
         Ok(())
@@ -172,7 +172,7 @@ impl Operator<'_> {
         // This name would be taken if a rejected request had created the key anyway.
         create_key(&self.cluster.nodes[0].node, "here").await?;
         let count = joined.len();
-        tell(&format!(
+        print_progress(&format!(
             "{count} people have joined, and every node lists them"
         ));
         Ok(())

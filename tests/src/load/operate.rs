@@ -236,7 +236,7 @@ impl<'a> Operator<'a> {
     fn note(&self, operation: Operation, subject: &str, before: ClusterStatus) -> Begun {
         let from = self.traffic.events().now();
         self.traffic.fault(operation.as_str(), subject);
-        tell(&format!(
+        print_progress(&format!(
             "{:>7.1} s   {operation} {subject}",
             from.as_secs_f64()
         ));
@@ -264,7 +264,7 @@ impl<'a> Operator<'a> {
         let now = self.traffic.events().now();
         let mut window = begun.window(&now);
         window.touched.extend(begun.before.changed(&after));
-        tell(&format!(
+        print_progress(&format!(
             "{:>7.1} s   calm again; {} shards were touched",
             now.as_secs_f64(),
             window.touched.len()
@@ -349,7 +349,7 @@ fn successor(status: &ClusterStatus, shard: u32) -> Result<(String, String)> {
     Ok((status.name(leader), status.name(target.node)))
 }
 
-pub(super) fn tell(line: &str) {
+pub(super) fn print_progress(line: &str) {
     // Progress output is optional, so a closed stderr is ignored.
     drop(writeln!(std::io::stderr(), "{line}"));
 }

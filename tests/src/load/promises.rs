@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::operator::{CommandOutput, say};
+use crate::operator::{CommandOutput, run_with_timeout};
 use crate::process::Processes;
 use crate::wire::http;
 
@@ -124,7 +124,7 @@ impl Release<'_> {
         command.env("FANFARE_URL", edges.join(","));
         command.env("FANFARE_GRPC", endpoints.join(","));
         let shown = format!("{} {}", self.binary.display(), args.join(" "));
-        say(command, &shown, self.limit).await?.done()
+        run_with_timeout(command, &shown, self.limit).await?.done()
     }
 }
 

@@ -108,7 +108,7 @@ impl Operator<'_> {
             }
             raised += 1;
         }
-        super::operate::tell(&format!("the level was raised by {raised}"));
+        super::operate::print_progress(&format!("the level was raised by {raised}"));
         Ok(raised)
     }
 
@@ -127,7 +127,7 @@ impl Operator<'_> {
         );
         let why = node.tail();
         let why = why.lines().last().unwrap_or_default();
-        super::operate::tell(&format!("the older binary does not start: {why}"));
+        super::operate::print_progress(&format!("the older binary does not start: {why}"));
         Ok(())
     }
 

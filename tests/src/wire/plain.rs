@@ -40,7 +40,7 @@ impl Plain {
     }
 
     /// Sends `METHOD PATH` with headers (each with its line end) and a body, then reads.
-    pub async fn ask(&mut self, what: &str, headers: &str, body: &[u8]) -> Result<Reply> {
+    pub async fn request(&mut self, what: &str, headers: &str, body: &[u8]) -> Result<Reply> {
         self.begin(what, headers, body.len()).await?;
         self.stream.write_all(body).await.context("sending")?;
         self.answer().await

@@ -201,7 +201,7 @@ impl Session {
     /// Reads until an event is queued. Returns false at the end of the stream.
     async fn read(&mut self) -> Result<bool> {
         match &mut self.kind {
-            Kind::Ws(ws) => match ws.hear().await? {
+            Kind::Ws(ws) => match ws.next_event().await? {
                 WsEvent::Frame(frame) => take_frame(&frame, &mut self.waiting, &mut self.cursor)?,
                 WsEvent::Ping => {}
                 WsEvent::Closed { .. } | WsEvent::Cut => return Ok(false),

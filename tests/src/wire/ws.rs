@@ -65,7 +65,7 @@ impl Ws {
     }
 
     /// Returns the next event.
-    pub async fn hear(&mut self) -> Result<WsEvent> {
+    pub async fn next_event(&mut self) -> Result<WsEvent> {
         loop {
             match self.socket.next().await {
                 Some(Ok(Message::Text(text))) => {
@@ -99,7 +99,7 @@ impl Ws {
     /// The next JSON frame, heartbeats and pings skipped.
     pub async fn frame(&mut self) -> Result<Value> {
         loop {
-            match self.hear().await? {
+            match self.next_event().await? {
                 WsEvent::Frame(frame) if frame["type"] == "heartbeat" => {}
                 WsEvent::Frame(frame) => return Ok(frame),
                 WsEvent::Ping => {}

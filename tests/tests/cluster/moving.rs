@@ -137,7 +137,8 @@ impl Ring<'_> {
             .context("no node has less")?;
         let (from, to) = (node_at(&view, source)?, node_at(&view, target)?);
         let movable = view.shards.iter();
-        let movable = movable.filter(|row| row.on(from).is_some() && row.on(to).is_none());
+        let movable =
+            movable.filter(|row| row.replica_on(from).is_some() && row.replica_on(to).is_none());
         let movable: Vec<ShardId> = movable.map(|row| row.id).collect();
         let shard = *movable.choose(rng).context("no shard to move")?;
         let other = (0..NODES).find(|at| ![source, target, planner].contains(at));
@@ -202,10 +203,13 @@ impl Ring<'_> {
         let found = wait::until("the move to be done", TIMEOUT, || async {
             let view = view(self.cluster, seen_by)?;
             let row = view.shard(of.shard).context("no such shard")?;
-            let new = row.on(node_at(&view, of.target)?);
+            let new = row.replica_on(node_at(&view, of.target)?);
             let new = new.with_context(|| format!("not placed: {row:?}"))?;
             ensure!(new > newest, "replica {new} is no newer than {newest}");
-            ensure!(row.on(node_at(&view, of.source)?).is_none(), "{row:?}");
+            ensure!(
+                row.replica_on(node_at(&view, of.source)?).is_none(),
+                "{row:?}"
+            );
             ensure!(row.leaving.is_empty(), "{row:?}");
             Ok(view)
         })
@@ -256,7 +260,7 @@ impl Ring<'_> {
                 let node = node_at(&found, at)?;
                 let rows = found.shards.iter();
                 let planned: BTreeSet<(u32, u64)> = rows
-                    .filter_map(|row| Some((row.id.0, row.on(node)?.0)))
+                    .filter_map(|row| Some((row.id.0, row.replica_on(node)?.0)))
                     .collect();
                 let stored = stored(&self.cluster.data(at))?;
                 ensure!(stored == planned, "n{}: {stored:?}, {planned:?}", at + 1);

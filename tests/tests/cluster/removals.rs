@@ -68,7 +68,7 @@ fn successor_of(view: &View, shard: ShardId) -> Result<usize> {
         // Once it is placed, the new replica has the highest id.
         let newest = row.replicas.iter().max_by_key(|replica| replica.id);
         let is_placed = !row.leaving.is_empty() && newest.is_some_and(|r| r.node == node);
-        if is_placed || row.on(node).is_none() {
+        if is_placed || row.replica_on(node).is_none() {
             return Ok(at);
         }
     }

@@ -84,7 +84,7 @@ fn a_bad_frame_gets_an_error_and_the_session_goes_on() -> Result<()> {
 async fn ending(ws: &mut Ws) -> Result<(String, u16)> {
     let mut code = String::new();
     loop {
-        match ws.hear().await? {
+        match ws.next_event().await? {
             WsEvent::Frame(frame) if frame["type"] == "disconnect" => {
                 code = frame["code"].as_str().unwrap_or("").to_owned();
             }
@@ -138,7 +138,7 @@ fn an_error_in_the_url_is_reported_after_the_upgrade() -> Result<()> {
 async fn receive_without_stall(ws: &mut Ws, first: u64, count: u64) -> Result<()> {
     let mut next = first;
     while next < first + count {
-        match ws.hear().await? {
+        match ws.next_event().await? {
             WsEvent::Frame(frame) if frame["type"] == "items" => {
                 for item in frame["items"].as_array().into_iter().flatten() {
                     let position = item["position"].as_str().unwrap_or_default();

@@ -144,7 +144,7 @@ impl World {
             .env("PATH", format!("{}:{path}", world.join("bin").display()))
             .env_remove("FANFARE_GRPC")
             .current_dir(world);
-        operator::say(command, script, limit).await
+        operator::run_with_timeout(command, script, limit).await
     }
 
     /// The last lines of every host's log, for messages.

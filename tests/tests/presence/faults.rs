@@ -109,7 +109,7 @@ fn five_thousand_members_make_at_most_one_message_a_second() -> Result<()> {
         let mut polls = Plain::open(edge).await?;
         let mut come = async |n: u64| {
             let answer = polls
-                .ask(
+                .request(
                     &format!("GET /v1/poll?join={TOPIC}&member=p{n}&stay=300"),
                     "",
                     b"",

@@ -19,7 +19,7 @@ pub(super) const TOPIC: &str = "chat.7";
 pub(super) const MEMBERS: &str = "$members.chat.7";
 
 /// Sends a frame and returns the response.
-pub(super) async fn ask(ws: &mut Ws, frame: Value) -> Result<Value> {
+pub(super) async fn round_trip(ws: &mut Ws, frame: Value) -> Result<Value> {
     ws.send(&frame).await?;
     ws.frame().await
 }
@@ -27,7 +27,7 @@ pub(super) async fn ask(ws: &mut Ws, frame: Value) -> Result<Value> {
 /// Opens a session and sends `hello`.
 pub(super) async fn session(edge: &str) -> Result<Ws> {
     let mut ws = Ws::open(edge, "").await?;
-    let welcome = ask(&mut ws, json!({"type": "hello"})).await?;
+    let welcome = round_trip(&mut ws, json!({"type": "hello"})).await?;
     ensure!(
         welcome["features"]
             .as_array()
@@ -40,7 +40,7 @@ pub(super) async fn session(edge: &str) -> Result<Ws> {
 /// Opens a session that has joined. It responds to pings only while it is being read.
 pub(super) async fn join(edge: &str, name: &str) -> Result<Ws> {
     let mut ws = session(edge).await?;
-    let joined = ask(
+    let joined = round_trip(
         &mut ws,
         json!({"type": "join", "id": 1, "topic": TOPIC, "member": name}),
     )

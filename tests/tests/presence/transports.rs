@@ -11,7 +11,7 @@ use http_::Method;
 use http_body_util::BodyExt as _;
 use serde_json::json;
 
-use super::people::{Follower, MEMBERS, TOPIC, ask, join, session, settled};
+use super::people::{Follower, MEMBERS, TOPIC, join, round_trip, session, settled};
 use ::http as http_;
 
 fn grpc_join(data: &str) -> pb::SubscribeRequest {
@@ -167,19 +167,19 @@ fn a_websocket_changes_its_data_and_leaves_at_once() -> Result<()> {
         let mut anna = join(edge, "anna").await?;
         follower.until_count(1).await?;
         let again = |member| json!({"type": "join", "id": 2, "topic": TOPIC, "member": member, "data": {"away": true}});
-        ensure!(ask(&mut anna, again("ben")).await?["code"] == "invalid_argument");
-        ensure!(ask(&mut anna, again("anna")).await?["type"] == "joined");
+        ensure!(round_trip(&mut anna, again("ben")).await?["code"] == "invalid_argument");
+        ensure!(round_trip(&mut anna, again("anna")).await?["type"] == "joined");
         let updated =
             json!({"count": 1, "guests": 0, "updated": [{"id": "anna", "data": {"away": true}}]});
         ensure!(follower.until_count(1).await?.said == [updated]);
 
         let leave = json!({"type": "leave", "id": 3, "topic": TOPIC});
         ensure!(
-            ask(&mut anna, leave.clone()).await?
+            round_trip(&mut anna, leave.clone()).await?
                 == json!({"type": "left", "id": 3, "topic": TOPIC})
         );
         ensure!(follower.until_count(0).await?.gone() == ["anna"]);
-        ensure!(ask(&mut anna, leave).await?["code"] == "invalid_argument");
+        ensure!(round_trip(&mut anna, leave).await?["code"] == "invalid_argument");
         Ok(())
     })
 }
@@ -194,14 +194,14 @@ fn a_reconnect_or_a_repeated_poll_keeps_the_data_that_another_device_has_set() -
         follower.until_count(1).await?;
         let frame = |data, age_ms| json!({"type": "join", "id": 2, "topic": TOPIC, "member": "anna", "data": data, "data_age_ms": age_ms});
         let mut phone = session(edge(1)).await?;
-        ensure!(ask(&mut phone, frame(2, 0)).await?["type"] == "joined");
+        ensure!(round_trip(&mut phone, frame(2, 0)).await?["type"] == "joined");
 
         // A node reports its members in order, so Anna's joins there are known once a later member is.
         let mut sockets = Vec::new();
         for at in 0..3 {
             ensure!(http::get(edge(at), &next).await?.status == 200);
             let mut laptop = session(edge(at)).await?;
-            ensure!(ask(&mut laptop, frame(1, 60_000)).await?["type"] == "joined");
+            ensure!(round_trip(&mut laptop, frame(1, 60_000)).await?["type"] == "joined");
             sockets.extend([laptop, join(edge(at), &format!("later{at}")).await?]);
         }
         let seen = follower.until_count(4).await?;
@@ -252,7 +252,7 @@ fn each_limit_has_its_refusal() -> Result<()> {
         let mut ws = session(&node.edge).await?;
         let mut codes = Vec::new();
         for n in 0..300 {
-            let answer = ask(
+            let answer = round_trip(
                 &mut ws,
                 json!({"type": "join", "id": 1, "topic": format!("t{n}")}),
             )
@@ -266,7 +266,7 @@ fn each_limit_has_its_refusal() -> Result<()> {
         let mut pace = tokio::time::interval(std::time::Duration::from_millis(100));
         loop {
             pace.tick().await;
-            let answer = ask(
+            let answer = round_trip(
                 &mut ws,
                 json!({"type": "join", "id": 1, "topic": "one.more"}),
             )

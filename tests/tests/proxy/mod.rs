@@ -33,7 +33,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns false, and prints a notice, if the proxy is not installed.
 fn installed(program: &str) -> Result<bool> {
-    let there = nginx::found(program).is_some();
+    let there = nginx::find_program(program).is_some();
     if !there {
         let required = std::env::var("PROXIES").is_ok_and(|value| value == "required");
         ensure!(!required, "there is no {program}: .ci/install has it");

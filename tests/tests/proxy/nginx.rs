@@ -28,7 +28,7 @@ pub struct Nginx {
 impl Nginx {
     /// Starts nginx in front of `nodes` with the shipped configuration, changed by `edit`.
     pub async fn start(nodes: &[Node], edit: impl Fn(String) -> String) -> Result<Self> {
-        let binary = found("nginx").context("nginx is not installed: call `found` first")?;
+        let binary = find_program("nginx").context("nginx is not installed: call `found` first")?;
         let dir = tempfile::tempdir()?;
         certificate(dir.path())?;
         let local = || Ok::<_, anyhow::Error>(format!("127.0.0.1:{}", free_port()?));
@@ -82,7 +82,7 @@ impl Drop for Nginx {
 }
 
 /// Returns the path of a program, if it is installed.
-pub fn found(program: &str) -> Option<PathBuf> {
+pub fn find_program(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let dirs = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/usr/local/sbin".into()]);
     dirs.map(|dir| dir.join(program))

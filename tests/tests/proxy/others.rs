@@ -11,7 +11,7 @@ use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Node;
 
-use crate::proxy::nginx::found;
+use crate::proxy::nginx::find_program;
 
 const CADDY: &str = include_str!("../../../deploy/caddy/Caddyfile");
 const HAPROXY: &str = include_str!("../../../deploy/haproxy/haproxy.cfg");
@@ -49,7 +49,7 @@ impl Running {
         );
         let file = dir.path().join("Caddyfile");
         fs::write(&file, around + &put(CADDY, &places)?)?;
-        let mut command = Command::new(found("caddy").context("no caddy")?);
+        let mut command = Command::new(find_program("caddy").context("no caddy")?);
         command.args(["run", "--adapter", "caddyfile", "--config"]);
         command.arg(&file).env("HOME", dir.path());
         Self::start(command, dir, edge).await
@@ -69,7 +69,7 @@ impl Running {
         let dir = tempfile::tempdir()?;
         let file = dir.path().join("haproxy.cfg");
         fs::write(&file, put(HAPROXY, &places)?)?;
-        let mut command = Command::new(found("haproxy").context("no haproxy")?);
+        let mut command = Command::new(find_program("haproxy").context("no haproxy")?);
         command.arg("-db").arg("-f").arg(&file);
         Self::start(command, dir, edge).await
     }

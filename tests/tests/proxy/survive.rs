@@ -83,7 +83,7 @@ async fn send_rejected_uploads(edge: &str, all_live: bool) -> Result<()> {
     loop {
         let mut client = Plain::open(edge).await?;
         let refused = client
-            .ask("POST /v1/publish?topic=photos", "", &photo)
+            .request("POST /v1/publish?topic=photos", "", &photo)
             .await;
         if all_live {
             let refused = refused.context("a photo")?;

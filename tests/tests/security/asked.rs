@@ -206,7 +206,7 @@ fn s01_every_endpoint_requires_a_credential() -> Result<()> {
                 continue;
             }
             loop {
-                match ws.hear().await? {
+                match ws.next_event().await? {
                     WsEvent::Closed { code, .. } => {
                         ensure!(code == 4500, "{code}");
                         break;

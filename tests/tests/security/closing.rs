@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::load::{Plan, Traffic};
-use fanfare_tests::operator::say;
+use fanfare_tests::operator::run_with_timeout;
 use fanfare_tests::process::{Process, Processes, binary};
 use fanfare_tests::tunnel::{InnerProtocol, Tunnel};
 use fanfare_tests::wait::{until, within};
@@ -95,7 +95,7 @@ impl World {
         command.env("FANFARE_CA", self.certificates.ca());
         let token = super::token("operator", serde_json::json!({ "admin": true }));
         command.env("FANFARE_TOKEN", token);
-        let output = say(
+        let output = run_with_timeout(
             command,
             "fanfare cluster status --wait 5m",
             TIMEOUT + TIMEOUT,

@@ -50,7 +50,7 @@ fn s48_a_node_survives_descriptor_exhaustion() -> Result<()> {
         let mut publisher = Plain::open(&node.node.edge).await?;
         let payload = "x".repeat(60 << 10);
         let mut publish = async || {
-            let answer = publisher.ask("POST /v1/publish?topic=news", "", payload.as_bytes());
+            let answer = publisher.request("POST /v1/publish?topic=news", "", payload.as_bytes());
             let answer = answer.await?;
             ensure!(answer.status == 200, "{}", answer.body);
             Ok(())

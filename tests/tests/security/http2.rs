@@ -299,9 +299,11 @@ fn s36_no_request_becomes_a_tunnel() -> Result<()> {
         let mut client = Plain::open(edge).await?;
         let upgrade = "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n\
                        HTTP2-Settings: AAMAAABkAARAAAAAAAIAAAAA\r\n";
-        let answer = client.ask("GET /v1/poll?topic=news", upgrade, b"").await?;
+        let answer = client
+            .request("GET /v1/poll?topic=news", upgrade, b"")
+            .await?;
         ensure!(answer.status == 200, "{}", answer.head);
-        let answer = client.ask("CONNECT localhost:80", "", b"").await?;
+        let answer = client.request("CONNECT localhost:80", "", b"").await?;
         ensure!((400..500).contains(&answer.status), "{}", answer.head);
         Ok(())
     })

@@ -472,7 +472,7 @@ fn s19_a_socket_is_told_why_it_ends() -> Result<()> {
         ensure!(ws.frame().await?["type"] == "welcome");
         revoke(cluster, 0, "anna").await?;
         loop {
-            match ws.hear().await? {
+            match ws.next_event().await? {
                 WsEvent::Frame(frame) if frame["type"] == "disconnect" => {
                     ensure!(frame["code"] == "unauthenticated", "{frame}");
                 }

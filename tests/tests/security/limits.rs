@@ -282,7 +282,7 @@ fn s08_frames_before_welcome_have_a_small_limit() -> Result<()> {
         let hello = json!({ "type": "hello", "id": 1, "client": large });
         ws.send(&hello).await?;
         loop {
-            match ws.hear().await? {
+            match ws.next_event().await? {
                 WsEvent::Frame(response) => {
                     ensure!(response["code"] == "payload_too_large", "{response}")
                 }

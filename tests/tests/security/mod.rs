@@ -1,4 +1,4 @@
-//! Security tests: one for each threat, named after its number.
+//! Security tests. The `sNN_` prefix of a name groups the tests of one threat, for use as a filter.
 
 mod alone;
 mod asked;

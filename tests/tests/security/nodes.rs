@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use fanfare_host::{Connector, Stream, TcpConnector};
 use fanfare_tests::certificates::Certificates;
-use fanfare_tests::operator::say;
+use fanfare_tests::operator::run_with_timeout;
 use fanfare_tests::process::{Process, Processes, binary};
 use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
@@ -232,7 +232,7 @@ fn a_secured_node_that_is_left_alone_can_repair_its_cluster() -> Result<()> {
             command.args(["cluster", "repair", "metadata"]);
             command.env("FANFARE_GRPC", format!("http://{}", last.node.grpc));
             command.env("FANFARE_TOKEN", token);
-            say(command, "fanfare cluster repair metadata", TIMEOUT).await
+            run_with_timeout(command, "fanfare cluster repair metadata", TIMEOUT).await
         };
         until("what is left", TIMEOUT, || async {
             let output = repair(&admin).await?;
@@ -264,7 +264,7 @@ fn a_node_with_another_secret_is_named() -> Result<()> {
             let mut command = Command::new(binary()?);
             command.args(["cluster", "status"]);
             command.env("FANFARE_GRPC", &endpoint);
-            say(command, "fanfare cluster status", TIMEOUT).await
+            run_with_timeout(command, "fanfare cluster status", TIMEOUT).await
         };
         until("the warning", TIMEOUT, || async {
             let output = status().await?;

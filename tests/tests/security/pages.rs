@@ -80,7 +80,7 @@ fn s75_dns_rebinding_is_refused() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let ask = async |host: &str, path: &str| {
-            let answer = Plain::open(edge).await?.ask(path, host, b"").await?;
+            let answer = Plain::open(edge).await?.request(path, host, b"").await?;
             Ok::<_, anyhow::Error>((answer.status, answer.body))
         };
         let poll = "GET /v1/poll?topic=news";
@@ -322,7 +322,7 @@ fn s74_every_response_has_the_security_headers() -> Result<()> {
             ("POST /v1/publish/batch", ""),
             ("POST /dev/nodes/9/kill", evil),
         ] {
-            let answer = client.ask(what, headers, b"").await?;
+            let answer = client.request(what, headers, b"").await?;
             let head = answer.head.to_lowercase();
             for wanted in [
                 "x-content-type-options: nosniff",
@@ -341,7 +341,7 @@ fn s74_every_response_has_the_security_headers() -> Result<()> {
             }
         }
         // The `dev` page works offline.
-        let page = client.ask("GET /", "", b"").await?;
+        let page = client.request("GET /", "", b"").await?;
         ensure!(
             page.head
                 .to_lowercase()

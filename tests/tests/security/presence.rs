@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{TIMEOUT, closed, code, get, setup, token};
 
-async fn ask(ws: &mut Ws, frame: Value) -> Result<Value> {
+async fn round_trip(ws: &mut Ws, frame: Value) -> Result<Value> {
     ws.send(&frame).await?;
     ws.frame().await
 }
@@ -88,8 +88,8 @@ fn a_member_id_comes_only_from_the_subject_or_a_backend() -> Result<()> {
             ensure!(code(&get(cluster, as_anna, who.as_deref()).await?)? == "invalid_argument");
         }
         let mut anonymous_socket = Ws::open(&cluster.node(0).edge, "").await?;
-        ask(&mut anonymous_socket, json!({"type": "hello"})).await?;
-        let joined = ask(
+        round_trip(&mut anonymous_socket, json!({"type": "hello"})).await?;
+        let joined = round_trip(
             &mut anonymous_socket,
             json!({"type": "join", "id": 1, "topic": "chat.7", "member": "anna"}),
         )
@@ -124,11 +124,11 @@ fn a_token_sets_the_member_data_and_a_new_one_changes_it_or_ends_the_membership(
     Cluster::run_with(setup, async |cluster| {
         let named = |name: &str| token("anna", json!({"member_data": {"name": name}}));
         let mut ws = Ws::open(&cluster.node(0).edge, "").await?;
-        ask(&mut ws, json!({"type": "hello", "token": named("Anna")})).await?;
+        round_trip(&mut ws, json!({"type": "hello", "token": named("Anna")})).await?;
         let lie = json!({"type": "join", "id": 1, "topic": "chat.7", "data": {"name": "The boss"}});
-        ensure!(ask(&mut ws, lie).await?["code"] == "invalid_argument");
+        ensure!(round_trip(&mut ws, lie).await?["code"] == "invalid_argument");
         ensure!(
-            ask(&mut ws, json!({"type": "join", "id": 2, "topic": "chat.7"})).await?["member"]
+            round_trip(&mut ws, json!({"type": "join", "id": 2, "topic": "chat.7"})).await?["member"]
                 == "anna"
         );
         until_members(
@@ -138,7 +138,7 @@ fn a_token_sets_the_member_data_and_a_new_one_changes_it_or_ends_the_membership(
         )
         .await?;
 
-        ask(
+        round_trip(
             &mut ws,
             json!({"type": "refresh", "id": 3, "token": named("Anna K.")}),
         )
@@ -151,7 +151,7 @@ fn a_token_sets_the_member_data_and_a_new_one_changes_it_or_ends_the_membership(
         .await?;
 
         let less = token("anna", json!({"subscribe": ["chat.7"]}));
-        let left = ask(&mut ws, json!({"type": "refresh", "id": 4, "token": less})).await?;
+        let left = round_trip(&mut ws, json!({"type": "refresh", "id": 4, "token": less})).await?;
         ensure!(
             left["type"] == "left" && left["code"] == "forbidden" && left["id"].is_null(),
             "{left}"

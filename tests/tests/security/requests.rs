@@ -144,11 +144,13 @@ fn s32_a_body_is_limited_in_size() -> Result<()> {
             let bomb = vec![0; 1 << 20];
             let packed = format!("{text}Content-Encoding: gzip\r\n");
             let mut client = Plain::open(edge).await?;
-            let answer = client.ask(publish, &packed, &bomb).await?;
+            let answer = client.request(publish, &packed, &bomb).await?;
             ensure!(answer.status == 415, "{}", answer.body);
-            let answer = client.ask(publish, text, &[b'x'; (64 << 10) + 1]).await?;
+            let answer = client
+                .request(publish, text, &[b'x'; (64 << 10) + 1])
+                .await?;
             ensure!(answer.status == 413, "{}", answer.body);
-            let answer = client.ask(publish, text, &[b'x'; 64 << 10]).await?;
+            let answer = client.request(publish, text, &[b'x'; 64 << 10]).await?;
             ensure!(answer.status == 200, "{}", answer.body);
 
             let mut client = Plain::open(edge).await?;

@@ -214,7 +214,7 @@ fn s27_a_withdrawn_grant_ends_a_long_catch_up() -> Result<()> {
             .await?;
         let mut left = false;
         loop {
-            match ws.hear().await? {
+            match ws.next_event().await? {
                 WsEvent::Frame(frame) if frame["type"] == "unsubscribed" => left = true,
                 WsEvent::Frame(frame) if frame["type"] == "items" => {
                     ensure!(!left, "an item after the end of its topic");

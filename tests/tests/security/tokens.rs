@@ -88,7 +88,7 @@ fn s08_a_socket_without_hello_ends() -> Result<()> {
     closed(1, async |cluster| {
         let mut ws = Ws::open(&cluster.node(0).edge, "").await?;
         loop {
-            match ws.hear().await? {
+            match ws.next_event().await? {
                 WsEvent::Frame(frame) => ensure!(frame["code"] == "hello_timeout", "{frame}"),
                 WsEvent::Closed { reason, .. } => {
                     ensure!(reason == "hello_timeout", "{reason}");
@@ -298,7 +298,7 @@ fn s17_a_session_ends_when_its_token_expires() -> Result<()> {
         ensure!(tail.text().contains("token_expired"), "{}", tail.text());
         ensure!(code(&poll)? == "token_expired");
         loop {
-            match ws.hear().await? {
+            match ws.next_event().await? {
                 WsEvent::Frame(frame) if frame["type"] == "disconnect" => {
                     ensure!(frame["code"] == "token_expired", "{frame}");
                 }

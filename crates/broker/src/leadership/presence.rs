@@ -50,7 +50,7 @@ struct State {
 
 impl Presence {
     pub(crate) fn new(term: Term, deps: &BrokerDeps, running_ms: u64) -> Self {
-        let nodes = deps.view().living().map(|node| node.id).collect();
+        let nodes = deps.view().member_nodes().map(|node| node.id).collect();
         let state = State {
             rooms: Rooms::new(term, nodes, running_ms),
             links: BTreeMap::new(),
@@ -253,7 +253,7 @@ impl State {
                 Notice::Run(listener, run) => {
                     let link = self.link(listener.link);
                     let pushed =
-                        link.map(|link| link.put(|outbox| outbox.run(listener.id, run, now)));
+                        link.map(|link| link.put(|outbox| outbox.queue_run(listener.id, run, now)));
                     gone.extend((pushed != Some(Pushed::Queued)).then_some(listener));
                 }
                 Notice::Ended(listener, why) => {

@@ -210,7 +210,7 @@ impl World {
     }
 
     /// Reports the removed replicas to the metadata group.
-    fn tell(&mut self) {
+    fn report_removed(&mut self) {
         let replicas = left(self.row().leaving.iter(), &self.status());
         let shard = ShardId(0);
         self.view.apply(&Command::Left { shard, replicas });
@@ -250,7 +250,7 @@ impl World {
         match self.draw(8) {
             0 => self.place(),
             1 => self.elect(),
-            2 => self.tell(),
+            2 => self.report_removed(),
             3 => self.delete(),
             4 => self.catch_up(),
             5 => {
@@ -268,7 +268,7 @@ impl World {
         for _ in 0..50 {
             self.catch_up();
             let stepped = self.step(false);
-            self.tell();
+            self.report_removed();
             self.delete();
             self.check();
             if !stepped {

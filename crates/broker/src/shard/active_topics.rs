@@ -273,7 +273,7 @@ impl ActiveTopics {
             false => changes.changed.into_iter().collect(),
         };
         for topic in changed {
-            self.look(&topic, me).await;
+            self.update_listeners(&topic, me).await;
         }
     }
 
@@ -284,12 +284,12 @@ impl ActiveTopics {
     }
 
     /// Updates the listeners that wait for a topic, and starts its actor if it now exists.
-    async fn look(&mut self, topic: &TopicName, me: &ShardRef) {
+    async fn update_listeners(&mut self, topic: &TopicName, me: &ShardRef) {
         let Some(Feed::Absent(fanout)) = self.value.get_mut(topic) else {
             return;
         };
         if self.lead.replica.read().get(topic).is_none() {
-            fanout.look();
+            fanout.send_new_messages();
             return self.forget_if_idle(topic);
         }
         match self.value.remove(topic) {

@@ -18,7 +18,8 @@ impl State {
     /// Requests a handover. It starts once the successor has caught up, and drafts are accepted
     /// until then.
     pub(super) fn on_transfer(&mut self, successor: ReplicaId, me: &ShardRef) {
-        self.handover.want(self.lead.clock.now(), successor);
+        self.handover
+            .request_handover(self.lead.clock.now(), successor);
         self.begin_handover(me);
     }
 
@@ -43,7 +44,10 @@ impl State {
     /// Asks the successor to take over once no proposals are pending.
     pub(super) fn advance_handover(&mut self, me: &ShardRef) {
         let now = self.lead.clock.now();
-        let Some((successor, within)) = self.handover.ask(now, self.drafts.none_in_flight()) else {
+        let Some((successor, within)) = self
+            .handover
+            .take_successor_to_ask(now, self.drafts.none_in_flight())
+        else {
             return;
         };
         let (lead, me) = (Arc::clone(&self.lead), me.clone());
@@ -58,7 +62,7 @@ impl State {
         let now = self.lead.clock.now();
         match done {
             Ok(()) => {
-                if let Some((successor, settled)) = self.handover.asked(now) {
+                if let Some((successor, settled)) = self.handover.on_successor_asked(now) {
                     tracing::debug!(shard = %self.lead.shard, %successor, ?settled, "asking another replica \
                                                                                      to lead");
                 }

@@ -37,7 +37,12 @@ impl State {
         tracing::error!(%shard, why, "a shard's actor failed");
         self.shared.deps.metrics.restarts.inc();
         let now = self.shared.deps.now();
-        if !self.failures.entry(shard).or_default().allows_restart(now) {
+        if !self
+            .failures
+            .entry(shard)
+            .or_default()
+            .record_and_should_restart(now)
+        {
             let why = format!("the actor of shard {shard} keeps failing: {why}");
             self.shared.deps.tasks().give_up(why);
         }

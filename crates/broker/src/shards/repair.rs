@@ -126,7 +126,7 @@ impl State {
         let is_successor = lost.into_iter().any(|replica| replica.node == node);
         let is_planned = view
             .shard(shard)
-            .is_some_and(|row| row.on(node) == Some(id));
+            .is_some_and(|row| row.replica_on(node) == Some(id));
         // Older versions give up a lost replica even if the others are not a majority.
         let may = view.level >= level::SUCCESSORS && is_planned && !is_successor;
         if may && lasts >= self.shared.deps.options.replace_after {

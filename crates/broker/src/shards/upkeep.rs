@@ -224,10 +224,13 @@ impl State {
             let Some(local) = self.shared.directory.get(*shard) else {
                 continue;
             };
-            let replaced = row.on(node).is_some();
-            if given_up || row.is_over(*id) {
+            let replaced = row.replica_on(node).is_some();
+            if given_up || row.predates_repair(*id) {
                 over.push((*shard, local));
-            } else if replaced || view.keeps_leaving() || has_left(&local.group.status(), *id) {
+            } else if replaced
+                || view.tracks_leaving_replicas()
+                || has_left(&local.group.status(), *id)
+            {
                 gone.push((*shard, local));
             }
         }
@@ -243,11 +246,11 @@ impl State {
         }
         let running: BTreeSet<_> = self.placed.iter().map(|(s, id)| (*s, *id)).collect();
         let over = |stored: &(ShardId, ReplicaId)| {
-            view.keeps_leaving()
+            view.tracks_leaving_replicas()
                 && view.has_left(stored.0, stored.1)
                 && view
                     .shard(stored.0)
-                    .is_none_or(|row| !row.is_over(stored.1))
+                    .is_none_or(|row| !row.predates_repair(stored.1))
                 && !running.contains(stored)
         };
         // This is the last copy apart from its replacement, so delete it early only if the log has

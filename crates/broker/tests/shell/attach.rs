@@ -17,7 +17,11 @@ use crate::world::{SHARD, World, eventually, with_timeout};
 async fn an_attachment_at_the_head_gets_what_follows() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    let head = alice.place(draft("news", "before")).await.position.unwrap();
+    let head = alice
+        .publish_committed(draft("news", "before"))
+        .await
+        .position
+        .unwrap();
     let mut edge = Edge::of(&world.node(1).peer);
     let attached = edge.attach("news", None).await;
     assert_eq!((attached.head, attached.exists), (head, true));
@@ -33,7 +37,7 @@ async fn an_attachment_at_the_head_gets_what_follows() {
 }
 
 #[tokio::test]
-async fn a_live_edge_gets_every_message_of_a_topic_that_retains_one() {
+async fn a_live_edge_gets_every_message_when_retain_count_is_1() {
     let world = World::new(1).await;
     let create = TopicCommand::Create {
         name: "score".parse().unwrap(),
@@ -42,7 +46,11 @@ async fn a_live_edge_gets_every_message_of_a_topic_that_retains_one() {
     let made = world.node(1).peer.topics(SHARD, create);
     with_timeout("the topic", made).await.unwrap();
     let mut alice = Publisher::of(&world.node(1).peer);
-    let head = alice.place(draft("score", "0:0")).await.position.unwrap();
+    let head = alice
+        .publish_committed(draft("score", "0:0"))
+        .await
+        .position
+        .unwrap();
     let mut edge = Edge::of(&world.node(1).peer);
     edge.attach("score", None).await;
     // One entry appends many messages, and only one of them is retained.
@@ -54,7 +62,7 @@ async fn a_live_edge_gets_every_message_of_a_topic_that_retains_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiting_edge_gets_the_first_messages_of_topics_that_retain_one() {
+async fn a_waiting_edge_gets_the_first_messages_when_retain_count_is_1() {
     let world = World::new(1).await;
     world.put_rule("score.*", retain(1));
     let mut alice = Publisher::of(&world.node(1).peer);
@@ -78,9 +86,13 @@ async fn a_waiting_edge_gets_the_first_messages_of_topics_that_retain_one() {
 async fn a_lagging_attachment_is_caught_up_or_told_to_read_pages() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    let first = alice.place(draft("news", "0")).await.position.unwrap();
+    let first = alice
+        .publish_committed(draft("news", "0"))
+        .await
+        .position
+        .unwrap();
     for n in 1..=10 {
-        alice.place(draft("news", &n.to_string())).await;
+        alice.publish_committed(draft("news", &n.to_string())).await;
     }
     let mut edge = Edge::of(&world.node(1).peer);
     let Live::Yes(run) = edge.attach("news", Some(first)).await.live else {
@@ -110,7 +122,7 @@ async fn a_waiting_edge_gets_a_new_topic_from_its_first_message() {
     );
     let mut alice = Publisher::of(&world.node(1).peer);
     for text in ["first", "second"] {
-        alice.place(draft("news", text)).await;
+        alice.publish_committed(draft("news", text)).await;
     }
     let (at, payloads) = edge.payloads(attached.head, 2).await;
     assert_eq!(payloads, ["first", "second"]);
@@ -127,7 +139,11 @@ async fn a_waiting_edge_gets_a_new_topic_from_its_first_message() {
 async fn deleting_a_topic_ends_its_attachments_and_waiting_edges_get_the_recreated_topic() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    let old = alice.place(draft("news", "old")).await.position.unwrap();
+    let old = alice
+        .publish_committed(draft("news", "old"))
+        .await
+        .position
+        .unwrap();
     let mut edge = Edge::of(&world.node(1).peer);
     let attached = edge.attach("news", None).await;
     delete(&world.node(1).peer, "news").await;
@@ -139,7 +155,7 @@ async fn deleting_a_topic_ends_its_attachments_and_waiting_edges_get_the_recreat
     );
     let waiting = edge.attach("news", None).await;
     assert!(!waiting.exists && waiting.head > old);
-    alice.place(draft("news", "new")).await;
+    alice.publish_committed(draft("news", "new")).await;
     let (at, payloads) = edge.payloads(waiting.head, 1).await;
     assert_eq!(payloads, ["new"]);
     assert!(at.epoch > old.epoch);
@@ -155,8 +171,8 @@ async fn a_detached_topic_delivers_nothing_and_the_digest_counts_live_attachment
     edge.message(EdgeMessage::Detach(vec![a.id])).await;
     // The response to this request shows that the earlier detach was processed.
     let c = edge.attach("c", None).await;
-    alice.place(draft("a", "unheard")).await;
-    alice.place(draft("b", "heard")).await;
+    alice.publish_committed(draft("a", "unheard")).await;
+    alice.publish_committed(draft("b", "heard")).await;
     let (at, payloads) = edge.payloads(b.head, 1).await;
     assert_eq!(payloads, ["heard"]);
     let term = |topic: &str, at| digest_term(topic.parse::<TopicName>().unwrap().hash64(), at);
@@ -172,7 +188,7 @@ async fn an_edge_that_stops_reading_lags_without_using_memory() {
     edge.attach("news", None).await;
     let big = "x".repeat(64 << 10);
     for _ in 0..250 {
-        alice.place(draft("news", &big)).await;
+        alice.publish_committed(draft("news", &big)).await;
     }
     let (_, why) = edge.ended().await;
     assert_eq!(why, Ended::Lagging);
@@ -183,7 +199,7 @@ async fn an_edge_that_stops_reading_lags_without_using_memory() {
 async fn a_link_that_dies_leaves_no_listener() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    alice.place(draft("news", "a")).await;
+    alice.publish_committed(draft("news", "a")).await;
     let mut edge = Edge::of(&world.node(1).peer);
     edge.attach("news", None).await;
     let metrics = world.node(1).broker.metrics();
@@ -191,10 +207,10 @@ async fn a_link_that_dies_leaves_no_listener() {
     drop(edge);
     eventually("the link is gone", || metrics.delivery_links.get() == 0).await;
     let runs = metrics.runs.get();
-    alice.place(draft("news", "b")).await;
+    alice.publish_committed(draft("news", "b")).await;
     let mut other = Edge::of(&world.node(1).peer);
     other.attach("news", None).await;
-    alice.place(draft("news", "c")).await;
+    alice.publish_committed(draft("news", "c")).await;
     assert!(matches!(other.recv().await, LeaderMessage::Run(_, run, _) if texts(&run) == ["c"]));
     assert_eq!(metrics.runs.get(), runs + 1);
 }
@@ -218,13 +234,17 @@ async fn the_actor_of_an_unused_topic_stops_and_restarts() {
     let world = World::with(1, options).await;
     let metrics = world.node(1).broker.metrics();
     let mut alice = Publisher::of(&world.node(1).peer);
-    let head = alice.place(draft("news", "a")).await.position.unwrap();
+    let head = alice
+        .publish_committed(draft("news", "a"))
+        .await
+        .position
+        .unwrap();
     assert_eq!(metrics.topics.get(), 0, "publishing starts no actor");
     for text in ["b", "c"] {
         let mut edge = Edge::of(&world.node(1).peer);
         let attached = edge.attach("news", None).await;
         assert_eq!(metrics.topics.get(), 1);
-        alice.place(draft("news", text)).await;
+        alice.publish_committed(draft("news", text)).await;
         edge.payloads(attached.head, 1).await;
         drop(edge);
         eventually("the actor is gone", || metrics.topics.get() == 0).await;
@@ -237,7 +257,7 @@ async fn a_leader_without_a_majority_ends_its_attachments() {
     let world = World::new(3).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.node(leader.0).peer);
-    alice.place(draft("news", "1")).await;
+    alice.publish_committed(draft("news", "1")).await;
     let mut edge = Edge::of(&world.node(leader.0).peer);
     let there = edge.attach("news", None).await;
     let absent = edge.attach("later", None).await;

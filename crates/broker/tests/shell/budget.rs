@@ -37,7 +37,9 @@ async fn publish(world: &World, topic: &str, count: u64) -> Position {
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let mut last = Position::NONE;
     for n in 0..count {
-        let receipt = alice.place(draft(topic, &format!("{n:0>180}"))).await;
+        let receipt = alice
+            .publish_committed(draft(topic, &format!("{n:0>180}")))
+            .await;
         last = receipt.position.unwrap();
     }
     last

@@ -67,7 +67,7 @@ impl Publisher {
         answer.verdict
     }
 
-    pub(crate) async fn place(&mut self, draft: Draft) -> Receipt {
+    pub(crate) async fn publish_committed(&mut self, draft: Draft) -> Receipt {
         placed(self.publish(draft).await)
     }
 

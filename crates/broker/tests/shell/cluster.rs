@@ -103,7 +103,7 @@ async fn a_partitioned_leader_reports_proposed_drafts_as_unknown_and_refuses_the
     let world = World::new(3).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
-    alice.place(draft("news", "a")).await;
+    alice.publish_committed(draft("news", "a")).await;
     alice.timeout_ms = 1_500;
     world.net.cut(leader);
     let pending = refused(alice.publish(draft("news", "b")).await);
@@ -130,7 +130,7 @@ async fn a_leader_that_shuts_down_reports_pending_drafts_as_unknown() {
     let mut world = World::new(3).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
-    alice.place(draft("news", "a")).await;
+    alice.publish_committed(draft("news", "a")).await;
     world.net.cut(leader);
     let seq = alice.send(draft("news", "b")).await;
     let metrics = world.metrics(leader);

@@ -48,18 +48,18 @@ async fn assert_rebuilt(world: &World, leader: NodeId, odd: NodeId) {
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     placed(alice.publish(draft("news", "b")).await);
     eventually("a successor", || {
-        world.tell();
+        world.deliver_reports();
         status(world, odd).is_some_and(|now| now.replica != old)
     })
     .await;
     eventually("the same state everywhere", || {
-        world.tell();
+        world.deliver_reports();
         let all: Vec<_> = world.nodes.keys().map(|node| world.chain(*node)).collect();
         all[0].is_some() && all.iter().all(|other| *other == all[0])
     })
     .await;
     eventually("no difference", || {
-        world.tell();
+        world.deliver_reports();
         let mut all = world.nodes.keys().filter_map(|node| status(world, *node));
         all.all(|now| now.checksums.unlike.is_empty() && !now.halted)
     })
@@ -95,7 +95,7 @@ async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let last = placed(alice.publish(draft("news", "b")).await);
     eventually("a shard that halts", || {
-        world.tell();
+        world.deliver_reports();
         status(&world, leader).unwrap().halted
     })
     .await;
@@ -105,7 +105,7 @@ async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
     let before = Position::new(last.position.unwrap().epoch.0, 0);
     for node in &all {
         eventually("diverged replicas must not serve reads", || {
-            world.tell();
+            world.deliver_reports();
             let all = world.reports.borrow().unlike.len();
             all == 2
         })
@@ -126,7 +126,7 @@ async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
         view.departing.insert(leader, None);
     });
     eventually("the one that stays leads", || {
-        world.tell();
+        world.deliver_reports();
         status(&world, other).is_some_and(|now| now.leads && !now.halted)
     })
     .await;
@@ -147,7 +147,7 @@ async fn replicas_of_different_releases_may_differ_and_lose_nothing() {
     let mut alice = Publisher::of(&world.nodes[&all[0]].peer);
     placed(alice.publish(draft("news", "b")).await);
     eventually("the divergence is reported", || {
-        world.tell();
+        world.deliver_reports();
         status(&world, all[0]).unwrap().checksums.unlike == odd[..1]
     })
     .await;

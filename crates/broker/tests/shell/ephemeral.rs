@@ -27,7 +27,9 @@ async fn messages_are_placed_and_delivered_without_the_log() {
     let before = world.node(1).broker.status()[0].group.last_index;
     let mut alice = Publisher::of(&world.node(1).peer);
     for n in 0..20 {
-        let receipt = alice.place(draft("live.a", &n.to_string())).await;
+        let receipt = alice
+            .publish_committed(draft("live.a", &n.to_string()))
+            .await;
         assert_eq!(receipt.reached, Reached::Ephemeral);
         assert_eq!(receipt.position.map(|p| p.epoch), Some(attached.head.epoch));
     }
@@ -48,8 +50,8 @@ async fn messages_are_placed_and_delivered_without_the_log() {
 async fn an_ephemeral_stream_deduplicates_by_key() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    let first = alice.place(keyed("live.a", "x", "k")).await;
-    let repeat = alice.place(keyed("live.a", "x", "k")).await;
+    let first = alice.publish_committed(keyed("live.a", "x", "k")).await;
+    let repeat = alice.publish_committed(keyed("live.a", "x", "k")).await;
     assert_eq!((repeat.position, repeat.duplicate), (first.position, true));
 }
 
@@ -57,7 +59,11 @@ async fn an_ephemeral_stream_deduplicates_by_key() {
 async fn a_new_leader_starts_new_streams_and_reports_it() {
     let mut world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    let old = alice.place(draft("live.a", "x")).await.position.unwrap();
+    let old = alice
+        .publish_committed(draft("live.a", "x"))
+        .await
+        .position
+        .unwrap();
     let node = world.leader().await;
     world.stop(node).await;
     world.start(node).await;
@@ -78,10 +84,18 @@ async fn deleting_ends_the_stream_and_the_next_epoch_is_higher() {
     let mut alice = Publisher::of(&world.node(1).peer);
     let mut edge = Edge::of(&world.node(1).peer);
     let attached = edge.attach("live.a", None).await;
-    let old = alice.place(draft("live.a", "x")).await.position.unwrap();
+    let old = alice
+        .publish_committed(draft("live.a", "x"))
+        .await
+        .position
+        .unwrap();
     delete(&world.node(1).peer, "live.a").await;
     assert_eq!(edge.ended().await, (attached.id, Ended::StreamEnded));
-    let new = alice.place(draft("live.a", "y")).await.position.unwrap();
+    let new = alice
+        .publish_committed(draft("live.a", "y"))
+        .await
+        .position
+        .unwrap();
     assert!(new.epoch > old.epoch);
     assert_eq!(new.offset.0, 1);
 }
@@ -106,8 +120,12 @@ async fn admin_commands_see_the_stream_of_an_ephemeral_topic() {
     let mut alice = Publisher::of(peer);
     let mut seen = Vec::new();
     for name in ["live.made", "live.used"] {
-        alice.place(draft(name, "x")).await;
-        let head = alice.place(draft(name, "y")).await.position.unwrap();
+        alice.publish_committed(draft(name, "x")).await;
+        let head = alice
+            .publish_committed(draft(name, "y"))
+            .await
+            .position
+            .unwrap();
         let info = topics(get(name)).await.unwrap().remove(0);
         assert_eq!((info.head, info.epoch), (head, head.epoch), "{name}");
         assert_eq!(info.start, Position::new(head.epoch.0, 1));
@@ -168,13 +186,17 @@ async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
 async fn waiting_for_an_ephemeral_head_does_not_use_the_log() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    let first = alice.place(draft("live.a", "a")).await.position.unwrap();
+    let first = alice
+        .publish_committed(draft("live.a", "a"))
+        .await
+        .position
+        .unwrap();
     let next = ResumeRequest {
         min_position: Some(first.next()),
         ..request("live.a", Since::Latest)
     };
     let waiting = resume_from(&world.node(1).peer, next, 20_000);
-    let (resumed, second) = tokio::join!(waiting, alice.place(draft("live.a", "b")));
+    let (resumed, second) = tokio::join!(waiting, alice.publish_committed(draft("live.a", "b")));
     assert_eq!(Some(resumed.unwrap().head), second.position);
 }
 
@@ -182,8 +204,12 @@ async fn waiting_for_an_ephemeral_head_does_not_use_the_log() {
 async fn a_late_edge_catches_up_from_the_streams_beginning() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    let first = alice.place(draft("live.a", "a")).await.position.unwrap();
-    alice.place(draft("live.a", "b")).await;
+    let first = alice
+        .publish_committed(draft("live.a", "a"))
+        .await
+        .position
+        .unwrap();
+    alice.publish_committed(draft("live.a", "b")).await;
     let mut edge = Edge::of(&world.node(1).peer);
     let begin = Position::new(first.epoch.0, 0);
     let Live::Yes(run) = edge.attach("live.a", Some(begin)).await.live else {
@@ -198,13 +224,17 @@ async fn rules_that_make_a_topic_durable_end_its_stream() {
     let mut alice = Publisher::of(&world.node(1).peer);
     let mut edge = Edge::of(&world.node(1).peer);
     let attached = edge.attach("live.a", None).await;
-    let old = alice.place(draft("live.a", "x")).await.position.unwrap();
+    let old = alice
+        .publish_committed(draft("live.a", "x"))
+        .await
+        .position
+        .unwrap();
     world.change(|view| {
         view.rules.version += 1;
         assert!(view.rules.remove(&"live.*".parse().unwrap()));
     });
     assert_eq!(edge.ended().await, (attached.id, Ended::StreamEnded));
-    let receipt = alice.place(draft("live.a", "y")).await;
+    let receipt = alice.publish_committed(draft("live.a", "y")).await;
     assert_eq!(receipt.reached, Reached::Durable);
     assert!(receipt.position.unwrap().epoch > old.epoch);
 }
@@ -215,7 +245,7 @@ async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
     let leader = world.leader().await;
     let peer = &world.nodes[&leader].peer;
     let mut alice = Publisher::of(peer);
-    alice.place(draft("live.a", "x")).await;
+    alice.publish_committed(draft("live.a", "x")).await;
     world.net.cut(leader);
     // The leader may keep accepting drafts until an election timeout has passed.
     let refused = loop {
@@ -243,8 +273,16 @@ async fn an_idle_topic_uses_no_resources_and_its_stream_continues() {
     let mut alice = Publisher::of(peer);
     let mut edge = Edge::of(peer);
     let attached = edge.attach("live.a", None).await;
-    let first = alice.place(draft("live.a", "x")).await.position.unwrap();
-    let last = alice.place(draft("live.a", "y")).await.position.unwrap();
+    let first = alice
+        .publish_committed(draft("live.a", "x"))
+        .await
+        .position
+        .unwrap();
+    let last = alice
+        .publish_committed(draft("live.a", "y"))
+        .await
+        .position
+        .unwrap();
     let metrics = world.node(1).broker.metrics();
     assert_eq!(metrics.topics.get(), 1);
     edge.message(EdgeMessage::Detach(vec![attached.id])).await;
@@ -262,7 +300,11 @@ async fn an_idle_topic_uses_no_resources_and_its_stream_continues() {
     };
     assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Age));
     assert_eq!((gap.to, gap.missed), (last, Some(1)));
-    let next = alice.place(draft("live.a", "z")).await.position.unwrap();
+    let next = alice
+        .publish_committed(draft("live.a", "z"))
+        .await
+        .position
+        .unwrap();
     assert_eq!(next, last.next());
 }
 
@@ -294,7 +336,9 @@ async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     let mut edge = Edge::of(peer);
     let attached = edge.attach("live.a", None).await;
     let mut alice = Publisher::of(peer);
-    let first = alice.place(draft("live.a", "over a link")).await;
+    let first = alice
+        .publish_committed(draft("live.a", "over a link"))
+        .await;
     let second = place("live.a").unwrap();
     let next = first.position.map(Position::next);
     assert_eq!((second.position, second.reached), (next, first.reached));
@@ -302,13 +346,17 @@ async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     assert_eq!(payloads, ["over a link", "at once"]);
     let keyed = keyed("live.a", "x", "k");
     let placed = peer.place(SHARD, &keyed).unwrap();
-    let repeat = alice.place(keyed).await;
+    let repeat = alice.publish_committed(keyed).await;
     assert_eq!((repeat.position, repeat.duplicate), (placed.position, true));
     Edge::of(peer).attach("news", None).await;
     assert_eq!(place("news"), None, "it is on disk");
     delete(peer, "live.a").await;
     assert_eq!(place("live.a"), None, "its stream has ended");
-    let restarted = alice.place(draft("live.a", "x")).await.position.unwrap();
+    let restarted = alice
+        .publish_committed(draft("live.a", "x"))
+        .await
+        .position
+        .unwrap();
     assert!(restarted.epoch > attached.head.epoch);
 }
 
@@ -353,7 +401,11 @@ async fn a_topic_that_goes_idle_keeps_its_fast_path_messages() {
     let world = world_with_retention(moment, moment).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
-    let mut last = alice.place(draft("live.a", "x")).await.position.unwrap();
+    let mut last = alice
+        .publish_committed(draft("live.a", "x"))
+        .await
+        .position
+        .unwrap();
     let (mut at_once, mut over_link) = (0, 0);
     // Pause for both less and more than the linger time, so that some drafts arrive while the topic
     // is being retired.
@@ -363,7 +415,7 @@ async fn a_topic_that_goes_idle_keeps_its_fast_path_messages() {
             receipt
         } else {
             over_link += 1;
-            alice.place(draft("live.a", "x")).await
+            alice.publish_committed(draft("live.a", "x")).await
         };
         assert_eq!(receipt.position, Some(last.next()), "one was lost");
         last = last.next();

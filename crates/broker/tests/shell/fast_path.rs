@@ -9,7 +9,7 @@ use fanfare_core::position::Position;
 use crate::clients::{Edge, Publisher, draft};
 use crate::world::{SHARD, World, eventually};
 
-fn place(world: &World, node: NodeId) -> Option<Position> {
+fn publish_on_fast_path(world: &World, node: NodeId) -> Option<Position> {
     let peer = &world.nodes[&node].peer;
     peer.place(SHARD, &draft("live.a", "x"))?.position
 }
@@ -25,7 +25,10 @@ async fn world_with_a_topic() -> (World, NodeId, Edge) {
     let leader = world.leader().await;
     let mut edge = Edge::of(&world.nodes[&leader].peer);
     edge.attach("live.a", None).await;
-    eventually("a message is placed", || place(&world, leader).is_some()).await;
+    eventually("a message is placed", || {
+        publish_on_fast_path(&world, leader).is_some()
+    })
+    .await;
     (world, leader, edge)
 }
 
@@ -41,7 +44,7 @@ async fn a_leader_without_a_majority_places_nothing() {
         !broker.status()[0].leads
     })
     .await;
-    assert_eq!(place(&world, leader), None);
+    assert_eq!(publish_on_fast_path(&world, leader), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -52,19 +55,19 @@ async fn a_leader_places_nothing_during_a_handover_and_continues_if_that_fails()
     // asked to lead.
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     world.net.cut(NodeId(successor));
-    alice.place(draft("news", "a")).await;
-    let mut last = place(&world, leader).unwrap();
+    alice.publish_committed(draft("news", "a")).await;
+    let mut last = publish_on_fast_path(&world, leader).unwrap();
     let broker = &world.nodes[&leader].broker;
     eventually("messages are held back", || {
         assert!(broker.transfer(SHARD, ReplicaId(successor)));
-        let placed = place(&world, leader);
+        let placed = publish_on_fast_path(&world, leader);
         last = placed.unwrap_or(last);
         placed.is_none()
     })
     .await;
     let mut next = None;
     eventually("the leadership continues", || {
-        next = place(&world, leader);
+        next = publish_on_fast_path(&world, leader);
         next.is_some()
     })
     .await;

@@ -37,7 +37,7 @@ async fn publishers_and_edges_of_the_old_leader_are_told_the_new_one_and_its_ter
     let (new, replica) = successor(old);
     let before = term(&world, old);
     let mut alice = Publisher::of(&world.nodes[&old].peer);
-    alice.place(draft("news", "a")).await;
+    alice.publish_committed(draft("news", "a")).await;
     let mut edge = Edge::of(&world.nodes[&old].peer);
     let attached = edge.attach("news", None).await;
     assert!(world.nodes[&old].broker.transfer(SHARD, replica));
@@ -54,7 +54,7 @@ async fn publishers_and_edges_of_the_old_leader_are_told_the_new_one_and_its_ter
     assert_eq!(to.leader, Some(new));
     // A request that arrives immediately waits at the successor until that can serve.
     Publisher::of(&world.nodes[&new].peer)
-        .place(draft("news", "b"))
+        .publish_committed(draft("news", "b"))
         .await;
     let mut edge = Edge::of(&world.nodes[&new].peer);
     edge.attach("news", None).await;

@@ -42,8 +42,8 @@ async fn receipts_come_in_the_order_of_the_drafts() {
 async fn a_duplicate_gets_the_original_position_and_a_different_payload_is_refused() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    let first = alice.place(keyed("news", "a", "k")).await;
-    let repeat = alice.place(keyed("news", "a", "k")).await;
+    let first = alice.publish_committed(keyed("news", "a", "k")).await;
+    let repeat = alice.publish_committed(keyed("news", "a", "k")).await;
     assert_eq!(repeat.position, first.position);
     assert!(repeat.duplicate && !first.duplicate);
     let other = refused(alice.publish(keyed("news", "b", "k")).await);
@@ -67,14 +67,14 @@ async fn a_failed_expectation_reports_the_head() {
         expect: Some(Position::NONE),
         ..draft("news", "a")
     };
-    let head = alice.place(first.clone()).await.position;
+    let head = alice.publish_committed(first.clone()).await.position;
     let again = refused(alice.publish(first).await);
     assert_eq!((again.code, again.head), (Code::ExpectationFailed, head));
     let next = Draft {
         expect: head,
         ..draft("news", "b")
     };
-    assert!(alice.place(next).await.position > head);
+    assert!(alice.publish_committed(next).await.position > head);
 }
 
 #[tokio::test]
@@ -92,8 +92,8 @@ async fn a_redirected_run_stays_closed_when_the_node_becomes_leader() {
         Verdict::Reroute(_)
     ));
     alice.run = 2;
-    let first = alice.place(draft("news", "a")).await;
-    let second = alice.place(draft("news", "b")).await;
+    let first = alice.publish_committed(draft("news", "a")).await;
+    let second = alice.publish_committed(draft("news", "b")).await;
     assert_eq!(first.position.map(Position::next), second.position);
 }
 
@@ -111,7 +111,13 @@ async fn a_draft_without_room_for_its_bytes_is_refused_and_not_placed() {
         (Code::Overloaded, Outcome::NotPlaced)
     );
     for _ in 0..20 {
-        assert!(alice.place(draft("news", "small")).await.position.is_some());
+        assert!(
+            alice
+                .publish_committed(draft("news", "small"))
+                .await
+                .position
+                .is_some()
+        );
     }
     assert_eq!(world.node(1).broker.metrics().overloaded.get(), 1);
 }
@@ -139,7 +145,7 @@ async fn acked_messages_and_keys_survive_a_restart() {
     let mut last = None;
     for n in 0..50 {
         last = alice
-            .place(keyed("news", &n.to_string(), &n.to_string()))
+            .publish_committed(keyed("news", &n.to_string(), &n.to_string()))
             .await
             .position;
     }
@@ -148,9 +154,9 @@ async fn acked_messages_and_keys_survive_a_restart() {
     world.start(node).await;
     world.leader().await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    let repeat = alice.place(keyed("news", "49", "49")).await;
+    let repeat = alice.publish_committed(keyed("news", "49", "49")).await;
     assert_eq!((repeat.position, repeat.duplicate), (last, true));
-    let next = alice.place(draft("news", "next")).await;
+    let next = alice.publish_committed(draft("news", "next")).await;
     assert_eq!(next.position, last.map(Position::next));
 }
 
@@ -164,7 +170,9 @@ async fn a_full_disk_refuses_drafts_and_places_none() {
         (full.code, full.outcome),
         (Code::StorageFull, Outcome::NotPlaced)
     );
-    let live = alice.place(draft("live.a", "needs no disk")).await;
+    let live = alice
+        .publish_committed(draft("live.a", "needs no disk"))
+        .await;
     assert_eq!(live.reached, Reached::Ephemeral);
 }
 
@@ -175,7 +183,9 @@ async fn a_log_that_has_grown_is_replaced_by_a_snapshot_and_nothing_is_lost() {
     let mut alice = Publisher::of(&world.node(1).peer);
     let text = "x".repeat(1_000);
     for n in 0..200 {
-        alice.place(keyed("news", &text, &n.to_string())).await;
+        alice
+            .publish_committed(keyed("news", &text, &n.to_string()))
+            .await;
     }
     eventually("a snapshot", || {
         world.node(1).broker.status()[0].group.snapshot > 0
@@ -189,5 +199,10 @@ async fn a_log_that_has_grown_is_replaced_by_a_snapshot_and_nothing_is_lost() {
     assert_eq!(again.topics[0].records, dump.topics[0].records);
     assert_eq!(again.topics[0].chain, dump.topics[0].chain);
     let mut alice = Publisher::of(&world.node(1).peer);
-    assert!(alice.place(keyed("news", &text, "7")).await.duplicate);
+    assert!(
+        alice
+            .publish_committed(keyed("news", &text, "7"))
+            .await
+            .duplicate
+    );
 }

@@ -18,7 +18,11 @@ async fn a_resume_waits_for_its_minimum_position_until_the_timeout() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
-    let first = alice.place(draft("news", "a")).await.position.unwrap();
+    let first = alice
+        .publish_committed(draft("news", "a"))
+        .await
+        .position
+        .unwrap();
     let wanted = ResumeRequest {
         min_position: Some(first.next()),
         ..request("news", Since::Latest)
@@ -28,7 +32,7 @@ async fn a_resume_waits_for_its_minimum_position_until_the_timeout() {
         Code::NotReady
     );
     let waits = resume_from(peer, wanted, 20_000);
-    let (resumed, next) = tokio::join!(waits, alice.place(draft("news", "b")));
+    let (resumed, next) = tokio::join!(waits, alice.publish_committed(draft("news", "b")));
     assert_eq!(Some(resumed.unwrap().head), next.position);
 }
 
@@ -37,7 +41,11 @@ async fn a_position_above_the_head_is_reported_and_counted() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
-    let head = alice.place(draft("news", "a")).await.position.unwrap();
+    let head = alice
+        .publish_committed(draft("news", "a"))
+        .await
+        .position
+        .unwrap();
     let ahead = Position::new(head.epoch.0, 40);
     let resumed = resume_from(peer, request("news", Since::After(ahead)), 0)
         .await
@@ -62,10 +70,14 @@ async fn pages_bring_a_reader_to_the_head() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
-    let mut last = alice.place(draft("news", "0")).await.position.unwrap();
+    let mut last = alice
+        .publish_committed(draft("news", "0"))
+        .await
+        .position
+        .unwrap();
     for n in 1..250 {
         last = alice
-            .place(draft("news", &n.to_string()))
+            .publish_committed(draft("news", &n.to_string()))
             .await
             .position
             .unwrap();
@@ -132,7 +144,7 @@ async fn topic_rules_can_change_once_every_replica_supports_it() {
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
     for n in 0..10 {
-        alice.place(draft("news", &n.to_string())).await;
+        alice.publish_committed(draft("news", &n.to_string())).await;
     }
     let mut edge = Edge::of(peer);
     let attached = edge.attach("news", None).await;
@@ -180,7 +192,7 @@ async fn new_rules_of_the_view_reach_the_shard() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     for n in 0..10 {
-        alice.place(draft("news", &n.to_string())).await;
+        alice.publish_committed(draft("news", &n.to_string())).await;
     }
     world.put_rule("news", retain(3));
     crate::world::eventually("the history is trimmed", || {
@@ -195,7 +207,9 @@ async fn a_poll_reaches_the_head_that_a_session_was_told_for_a_missing_topic() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
     // Each new topic raises the epoch that the next one would get.
-    Publisher::of(peer).place(draft("other", "a")).await;
+    Publisher::of(peer)
+        .publish_committed(draft("other", "a"))
+        .await;
     let mut asked = request("news", Since::Latest);
     let head = resume_from(peer, asked.clone(), 0).await.unwrap().head;
     asked.poll = true;

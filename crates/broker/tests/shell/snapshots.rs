@@ -16,8 +16,14 @@ async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions()
     let mut world = World::tuned(3, options, |world| world.snapshot_after = 64 << 10).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
-    let first = alice.place(keyed("news", "first", "first")).await;
-    let ended = alice.place(draft("old", "gone")).await.position.unwrap();
+    let first = alice
+        .publish_committed(keyed("news", "first", "first"))
+        .await;
+    let ended = alice
+        .publish_committed(draft("old", "gone"))
+        .await
+        .position
+        .unwrap();
     let away = NodeId(leader.0 % 3 + 1);
     eventually("the follower has it", || {
         world.chain(away) == world.chain(leader)
@@ -36,10 +42,12 @@ async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions()
     let mut n = 0;
     while n < 200 || !purged(&world) {
         assert!(n < 100_000, "nothing is purged");
-        alice.place(keyed("news", &text, &n.to_string())).await;
+        alice
+            .publish_committed(keyed("news", &text, &n.to_string()))
+            .await;
         n += 1;
     }
-    let last = alice.place(keyed("news", "last", "last")).await;
+    let last = alice.publish_committed(keyed("news", "last", "last")).await;
     let last = last.position.unwrap();
 
     world.start(away).await;
@@ -62,9 +70,9 @@ async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions()
     .await;
     let peer = world.nodes[&away].peer.clone();
     let mut bob = Publisher::of(&peer);
-    let again = bob.place(keyed("news", "first", "first")).await;
+    let again = bob.publish_committed(keyed("news", "first", "first")).await;
     assert_eq!((again.position, again.duplicate), (first.position, true));
-    let next = bob.place(draft("news", "next")).await;
+    let next = bob.publish_committed(draft("news", "next")).await;
     assert_eq!(next.position, Some(last.next()));
     let before = Position::new(last.epoch.0, last.offset.0 - 2);
     let after = page(&peer, "news", before, true).await.unwrap();
@@ -90,7 +98,7 @@ async fn a_full_disk_reclaims_messages_that_are_not_retained() {
     // Fill several segments, of which the topic retains a part. This is far too little to make a
     // snapshot due.
     for _ in 0..200 {
-        alice.place(draft("news", &text)).await;
+        alice.publish_committed(draft("news", &text)).await;
     }
     let purged = |world: &World| {
         let status = world.node(1).broker.status();

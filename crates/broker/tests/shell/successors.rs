@@ -18,7 +18,7 @@ async fn a_replica_that_keeps_failing_to_start_is_replaced_without_loss() {
     let mut world = World::with(3, options).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
-    alice.place(draft("news", "a")).await;
+    alice.publish_committed(draft("news", "a")).await;
     let away = NodeId(leader.0 % 3 + 1);
     let old = world.nodes[&away].broker.status()[0].replica;
     world.stop(away).await;
@@ -26,7 +26,7 @@ async fn a_replica_that_keeps_failing_to_start_is_replaced_without_loss() {
     let files = world.disk(away).join(format!("replicas/shard-0-{old}"));
     RealDisk.create_dir_all(&files.join("written.new")).unwrap();
     world.start(away).await;
-    alice.place(draft("news", "b")).await;
+    alice.publish_committed(draft("news", "b")).await;
 
     eventually("a successor", || {
         world.view.borrow().is_given_up(SHARD, old)
@@ -52,7 +52,7 @@ async fn a_lost_replica_keeps_its_files_until_its_successor_votes() {
     let world = World::new(3).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
-    alice.place(draft("news", "a")).await;
+    alice.publish_committed(draft("news", "a")).await;
     let away = NodeId(leader.0 % 3 + 1);
     let old = world.nodes[&away].broker.status()[0].replica;
     let files = world.disk(away).join(format!("replicas/shard-0-{old}"));

@@ -13,7 +13,7 @@ use fanfare_broker::{Broker, BrokerDeps, BrokerOptions, Metrics};
 use fanfare_consensus::barrier::{Barrier, Barriers};
 use fanfare_consensus::{
     Call, Codec, GroupDeps, Kind, Malformed, Pace, RaftServer, Reserve, Route, Store, StoreOptions,
-    TransportError, Wire,
+    Transport, TransportError,
 };
 use fanfare_core::checksums::{RULES, Reports};
 use fanfare_core::id::{ClusterId, NodeId, ReplicaId, ShardId};
@@ -108,7 +108,7 @@ struct TestTransport {
     tasks: Tasks,
 }
 
-impl Wire for TestTransport {
+impl Transport for TestTransport {
     fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let server = self.net.server(&call.route);
         Box::pin(async move { server?.serve(call).await })
@@ -330,7 +330,7 @@ impl World {
     }
 
     /// Delivers every node's replica reports to all nodes.
-    pub(crate) fn tell(&self) {
+    pub(crate) fn deliver_reports(&self) {
         let mut reports = Reports::default();
         for row in self.nodes.values().flat_map(|node| node.broker.status()) {
             reports.add(row.replica, self.rules, row.checksums);

@@ -92,7 +92,7 @@ impl Calls {
         for record in self.all.iter().filter(|record| record.returned.is_none()) {
             let timeout = record.timeout(timeouts, access);
             if now > record.began + timeout {
-                report.give(
+                report.record_violation(
                     Verdict::Late,
                     &record.call.name,
                     format!("it has not returned after {timeout:?}"),
@@ -111,13 +111,13 @@ impl Calls {
     ) -> Option<usize> {
         let waits = |record: &Record| record.call.name == name && record.returned.is_none();
         let Some(index) = self.all.iter().position(waits) else {
-            report.give(Verdict::Repeated, name, "it returned twice");
+            report.record_violation(Verdict::Repeated, name, "it returned twice");
             return None;
         };
         let record = &mut self.all[index];
         let (count, drafts) = (results.len(), record.call.drafts.len());
         if record.call.kind == CallKind::Bulk && count != drafts {
-            report.give(
+            report.record_violation(
                 Verdict::Rejected,
                 name,
                 format!("it has {count} results for {drafts} messages"),
@@ -148,7 +148,9 @@ impl Calls {
                     ledger.placed(&draft.id, *offset, now, report);
                     report.totals.count("messages acked");
                 }
-                Ok(None) => report.give(Verdict::Phantom, &draft.id, "its ack has no position"),
+                Ok(None) => {
+                    report.record_violation(Verdict::Phantom, &draft.id, "its ack has no position")
+                }
                 Err(Failure { code, .. }) => {
                     report.totals.count(&format!("messages failed: {code}"))
                 }
@@ -193,7 +195,7 @@ impl Calls {
                 }
         };
         let mut reject = |subject: &str, code: &str| {
-            report.give(
+            report.record_violation(
                 Verdict::Rejected,
                 subject,
                 format!("{name} failed with {code} after {elapsed:.1?}"),
@@ -240,13 +242,15 @@ impl Calls {
             let lane = (record.call.kind != CallKind::Publish).then_some(&record.call.name);
             for (draft, outcome) in record.outcomes() {
                 match (outcome, stored(draft)) {
-                    (Ok(_), None) => {
-                        report.give(Verdict::Lost, &draft.id, "it was acked, and is not stored")
-                    }
+                    (Ok(_), None) => report.record_violation(
+                        Verdict::Lost,
+                        &draft.id,
+                        "it was acked, and is not stored",
+                    ),
                     (Ok(_), Some(offset)) => {
                         let before = newest.insert((lane, &draft.topic.name), (offset, &draft.id));
                         if let Some((_, earlier)) = before.filter(|(before, _)| *before > offset) {
-                            report.give(
+                            report.record_violation(
                                 Verdict::PublisherOrder,
                                 &draft.id,
                                 format!("it is stored before {earlier}"),
@@ -260,7 +264,7 @@ impl Calls {
                         }),
                         Some(offset),
                     ) => {
-                        report.give(
+                        report.record_violation(
                             Verdict::AbortedRead,
                             &draft.id,
                             format!("it failed with {code}, and is at {offset}"),
@@ -280,7 +284,7 @@ impl Calls {
             if record.is_stream()
                 && let Some((one, next)) = pairs.find(broken)
             {
-                report.give(
+                report.record_violation(
                     Verdict::Hole,
                     &record.call.name,
                     format!("{} is stored without {} before it", next.id, one.id),
@@ -289,7 +293,7 @@ impl Calls {
         }
         for (code, draft, began) in &self.followers {
             if !self.follows_failure(draft, *began) {
-                report.give(
+                report.record_violation(
                     Verdict::Rejected,
                     &draft.id,
                     format!("it failed with {code}, and no earlier failure explains that"),

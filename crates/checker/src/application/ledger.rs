@@ -48,12 +48,12 @@ impl Ledger {
     /// Records the offset of a message, which must agree with all earlier observations.
     pub(super) fn placed(&mut self, id: &str, offset: u64, now: Duration, report: &mut Report) {
         let Some(entry) = self.entries.get_mut(id) else {
-            return report.give(Verdict::Phantom, id, "it was never published");
+            return report.record_violation(Verdict::Phantom, id, "it was never published");
         };
         entry.known.get_or_insert(now);
         let first = *entry.offset.get_or_insert(offset);
         if first != offset {
-            report.give(
+            report.record_violation(
                 Verdict::Duplicated,
                 id,
                 format!("it is at {first} and at {offset}"),
@@ -65,7 +65,7 @@ impl Ledger {
             .or_default();
         let other = slots.entry(offset).or_insert_with(|| id.to_owned());
         if other != id {
-            report.give(
+            report.record_violation(
                 Verdict::Phantom,
                 id,
                 format!("its offset {offset} belongs to {other}"),
@@ -87,14 +87,14 @@ impl Ledger {
             return;
         };
         if entry.draft.topic.name != *topic || entry.draft.digest != message.digest {
-            report.give(
+            report.record_violation(
                 Verdict::Phantom,
                 id,
                 format!("it was not published to {topic} with this content"),
             );
         }
         if entry.own && !access.may_author(by, entry.sent) {
-            report.give(
+            report.record_violation(
                 Verdict::WrongAuthor,
                 id,
                 format!("its author is {by:?}, which did not publish it"),

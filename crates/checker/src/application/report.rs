@@ -100,7 +100,12 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn give(&mut self, verdict: Verdict, subject: &str, proof: impl Into<String>) {
+    pub(super) fn record_violation(
+        &mut self,
+        verdict: Verdict,
+        subject: &str,
+        proof: impl Into<String>,
+    ) {
         self.violations.push(Violation {
             verdict,
             subject: subject.to_owned(),

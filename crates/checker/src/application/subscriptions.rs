@@ -117,7 +117,7 @@ impl Subscriptions {
             .get(name)
             .is_none_or(|one| one.request.topic.name != *topic)
         {
-            return report.give(
+            return report.record_violation(
                 Verdict::Phantom,
                 name,
                 format!("it received {id} of {topic}"),
@@ -129,7 +129,7 @@ impl Subscriptions {
             .zip(sent)
             .is_some_and(|(locked, sent)| sent > locked + REVOCATION);
         if late || !access.ever_permitted(topic) {
-            report.give(
+            report.record_violation(
                 Verdict::Leak,
                 name,
                 format!("it received {id}, though its user may not read {topic}"),
@@ -151,7 +151,7 @@ impl Subscriptions {
             .get(name)
             .is_none_or(|one| one.request.topic.kind != TopicKind::Trimmed)
         {
-            report.give(
+            report.record_violation(
                 Verdict::FalseGap,
                 name,
                 format!("the messages from {from} to {to} are retained"),
@@ -167,17 +167,17 @@ impl Subscriptions {
         };
         let wanted = one.request.from;
         match one.received {
-            _ if one.done => report.give(
+            _ if one.done => report.record_violation(
                 Verdict::Repeated,
                 name,
                 format!("it received {to} after its end"),
             ),
-            Some((_, last)) if from > last => report.give(
+            Some((_, last)) if from > last => report.record_violation(
                 Verdict::Skip,
                 name,
                 format!("it went from {last} to {}", from + 1),
             ),
-            Some((_, last)) if from < last => report.give(
+            Some((_, last)) if from < last => report.record_violation(
                 Verdict::Repeated,
                 name,
                 format!("it went from {last} back to {}", from + 1),
@@ -186,7 +186,7 @@ impl Subscriptions {
             None => {
                 let (low, _) = one.start(ledger);
                 if from < low {
-                    report.give(
+                    report.record_violation(
                         Verdict::TooOld,
                         name,
                         format!("{wanted:?} began after {from}, which is below {low}"),
@@ -221,7 +221,7 @@ impl Subscriptions {
         };
         if !justified {
             let code = code.unwrap_or("no error");
-            report.give(
+            report.record_violation(
                 Verdict::GaveUp,
                 name,
                 format!("its subscription to {} ended with {code}", topic.name),
@@ -265,7 +265,7 @@ impl Subscriptions {
             let (_, high) = one.start(ledger);
             if let Some((first, _)) = one.received.filter(|(first, _)| *first > high) {
                 let wanted = one.request.from;
-                report.give(
+                report.record_violation(
                     Verdict::Skip,
                     name,
                     format!("{wanted:?} began after {first}, which is above {high}"),

@@ -80,7 +80,7 @@ impl ContractChecker {
         topic.durable.get_or_insert(durable);
         topic.served = topic.served.max(Some(attempt.t));
         if *reached < asked {
-            report.give(Verdict::Downgraded, name, || {
+            report.record_violation(Verdict::Downgraded, name, || {
                 format!("draft {draft}, of a {class} topic, is acked at {at} as {reached:?}")
             });
         }
@@ -90,15 +90,17 @@ impl ContractChecker {
         if let (Some(key), Some(window)) = (attempt.key, window) {
             match topic.keys.acked(key, &attempt, at, line.t, window) {
                 Some(Misuse::OtherPayload(first)) => {
-                    return report.give(Verdict::KeyMismatch, name, || {
+                    return report.record_violation(Verdict::KeyMismatch, name, || {
                         format!(
                             "draft {draft} is acked at {at}, its key has another payload in {first}"
                         )
                     });
                 }
-                Some(Misuse::Second(first)) => report.give(Verdict::Duplicated, name, || {
-                    format!("draft {draft} is acked at {at}, its key is in {first}")
-                }),
+                Some(Misuse::Second(first)) => {
+                    report.record_violation(Verdict::Duplicated, name, || {
+                        format!("draft {draft} is acked at {at}, its key is in {first}")
+                    })
+                }
                 None => {}
             }
         }
@@ -159,7 +161,7 @@ impl ContractChecker {
             let once = draft.sendings == 1 && (same || !draft.keyed);
             if once || (keyed && same) {
                 let (topic, report) = self.split(duplicate.topic);
-                report.give(Verdict::Duplicated, &topic.name, || {
+                report.record_violation(Verdict::Duplicated, &topic.name, || {
                     format!(
                         "draft {}, sent {} times, is in {} and {}",
                         draft.name, draft.sendings, duplicate.first, duplicate.second

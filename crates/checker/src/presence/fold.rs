@@ -74,7 +74,7 @@ impl Fold {
     }
 
     fn check_list(&self, list: &Statement) -> Option<Mismatch> {
-        let wrong = |what, who| Mismatch::new(Verdict::Misfolded, what, who);
+        let wrong = |what, who| Mismatch::new(Verdict::InconsistentList, what, who);
         for (id, data) in &list.members {
             match self.members.get(id) {
                 None => return wrong("has what no change has added:", Some(*id)),
@@ -99,7 +99,7 @@ impl Fold {
     }
 
     fn check_change(&self, change: &Statement) -> Option<Mismatch> {
-        let wrong = |what, who| Mismatch::new(Verdict::Misfolded, what, who);
+        let wrong = |what, who| Mismatch::new(Verdict::InconsistentList, what, who);
         let is_known = |id: &Name| self.members.contains_key(id);
         if change.partial != self.partial {
             return wrong("begins or ends `partial` without a list", None);

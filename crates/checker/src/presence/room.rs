@@ -116,9 +116,14 @@ impl Room {
 }
 
 impl RoomChecker<'_> {
-    fn give(&mut self, verdict: Verdict, claim: Claim, what: impl FnOnce(&Room) -> String) {
+    fn record_violation(
+        &mut self,
+        verdict: Verdict,
+        claim: Claim,
+        what: impl FnOnce(&Room) -> String,
+    ) {
         let proof = || format!("{claim} {}", what(self.room));
-        self.report.give(verdict, self.topic, proof);
+        self.report.record_violation(verdict, self.topic, proof);
     }
 
     fn messages(&mut self) {
@@ -160,7 +165,7 @@ impl RoomChecker<'_> {
                 self.settles_in_time(begun, claim);
             }
             if let Some(mismatch) = fold.as_ref().and_then(|fold| fold.mismatch(message)) {
-                self.give(mismatch.verdict, claim, |room| mismatch.proof(&room.ids));
+                self.record_violation(mismatch.verdict, claim, |room| mismatch.proof(&room.ids));
             }
             match &mut fold {
                 Some(fold) => fold.take(message),
@@ -205,12 +210,12 @@ impl RoomChecker<'_> {
         let begins = offset == 0 || self.room.gaps.contains(&Position { offset, ..at });
         if begins && !message.is_list {
             let what = "begins the stream, or follows a gap";
-            self.give(Verdict::NoList, claim, |_| what.to_owned());
+            self.record_violation(Verdict::NoList, claim, |_| what.to_owned());
         }
         self.named(statement, claim);
         if statement.is_settling() && !(statement.joined.is_empty() && statement.left.is_empty()) {
             let what = "is settling, and has `joined` or `left`";
-            self.give(Verdict::Unsettled, claim, |_| what.to_owned());
+            self.record_violation(Verdict::Unsettled, claim, |_| what.to_owned());
         } else if !statement.partial {
             self.joins_and_leaves(statement, claim);
         }
@@ -224,7 +229,7 @@ impl RoomChecker<'_> {
                 first.is_some_and(|first| *first <= claim.during.to)
             };
             if let Some(data) = data.filter(|data| !was_set(*data)) {
-                self.give(Verdict::Stranger, claim, |room| {
+                self.record_violation(Verdict::UnknownMember, claim, |room| {
                     let (id, data) = (room.ids.text(id), room.data.text(data));
                     format!("has {id} with {data}, which it never sent")
                 });
@@ -241,10 +246,10 @@ impl RoomChecker<'_> {
         }
         let last = may.until(claim.during.to).next();
         match last {
-            Some(Span { to, .. }) => self.give(Verdict::Ghost, claim, |room| {
+            Some(Span { to, .. }) => self.record_violation(Verdict::Ghost, claim, |room| {
                 format!("has {}, which should have left by {to}", room.ids.text(id))
             }),
-            None => self.give(Verdict::Stranger, claim, |room| {
+            None => self.record_violation(Verdict::UnknownMember, claim, |room| {
                 format!("has {}, which has not joined", room.ids.text(id))
             }),
         }
@@ -265,7 +270,7 @@ impl RoomChecker<'_> {
         let joined = statement.joined.iter().map(|(id, _)| (*id, "joined"));
         for (id, word) in joined.chain(statement.left.iter().map(|id| (*id, "left"))) {
             if let Some(since) = self.required_since(id, statement.count, claim) {
-                self.give(Verdict::Flapped, claim, |room| {
+                self.record_violation(Verdict::Flapped, claim, |room| {
                     let id = room.ids.text(id);
                     format!("says that {id} has {word}, but it should be present since {since}")
                 });
@@ -283,7 +288,7 @@ impl RoomChecker<'_> {
         } = self.times;
         let due = unreliable.after(begun, GRACE + lag + send_interval(None));
         if claim.during.from > due {
-            self.give(Verdict::Unsettled, claim, |_| {
+            self.record_violation(Verdict::Unsettled, claim, |_| {
                 format!("comes while the list is settling, which had to end at {due}")
             });
         }
@@ -313,7 +318,7 @@ impl RoomChecker<'_> {
         for id in (0..).map(Name).take(self.obligations.members.len()) {
             let due = self.required_since(id, Some(count), claim);
             if let Some(since) = due.filter(|_| !has(id)) {
-                self.give(Verdict::Absent, claim, |room| {
+                self.record_violation(Verdict::Absent, claim, |room| {
                     let id = room.ids.text(id);
                     format!("lacks {id}, which should be present since {since}")
                 });
@@ -338,11 +343,11 @@ impl RoomChecker<'_> {
             // Test runs never run out of memory, and an unexplained `partial` would excuse every
             // absence.
             let what = "is partial, but is not a sample";
-            return self.give(Verdict::Miscounted, claim, |_| what.to_owned());
+            return self.record_violation(Verdict::Miscounted, claim, |_| what.to_owned());
         }
         let members = count.checked_sub(guests);
         if !members.is_some_and(|it| of_members.contains(&it)) || !of_guests.contains(&guests) {
-            self.give(Verdict::Miscounted, claim, |_| {
+            self.record_violation(Verdict::Miscounted, claim, |_| {
                 format!("counts {count} with {guests} guests, and there are {of_members:?} members and {of_guests:?} guests")
             });
         }

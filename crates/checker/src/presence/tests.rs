@@ -111,27 +111,35 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
         a.join(10, "cem", "n1");
         a.change(14, change(4, &["cem"], &[]));
     }),
-    ("a list adds without a change", Verdict::Misfolded, |a| {
-        a.join(10, "cem", "n1");
-        a.list(10, list(&["anna", "ben", "cem"]));
-    }),
-    ("a list drops without a change", Verdict::Misfolded, |a| {
-        a.leave(10, "ben");
-        a.list(10, list(&["anna"]));
-    }),
-    ("a list has new data", Verdict::Misfolded, |a| {
+    (
+        "a list adds without a change",
+        Verdict::InconsistentList,
+        |a| {
+            a.join(10, "cem", "n1");
+            a.list(10, list(&["anna", "ben", "cem"]));
+        },
+    ),
+    (
+        "a list drops without a change",
+        Verdict::InconsistentList,
+        |a| {
+            a.leave(10, "ben");
+            a.list(10, list(&["anna"]));
+        },
+    ),
+    ("a list has new data", Verdict::InconsistentList, |a| {
         a.say(10, "ben", "busy");
         a.list(10, list(&["anna", "ben=busy"]));
     }),
-    ("somebody leaves twice", Verdict::Misfolded, |a| {
+    ("somebody leaves twice", Verdict::InconsistentList, |a| {
         a.leave(10, "ben");
         a.change(10, left(2, "ben"));
         a.change(11, left(2, "ben"));
     }),
-    ("an id that nobody has", Verdict::Stranger, |a| {
+    ("an id that nobody has", Verdict::UnknownMember, |a| {
         a.answer(12, list(&["anna", "ben", "eve"]));
     }),
-    ("data that another has said", Verdict::Stranger, |a| {
+    ("data that another has said", Verdict::UnknownMember, |a| {
         a.say(10, "ben", "busy");
         a.answer(12, list(&["anna=busy", "ben"]));
     }),

@@ -38,9 +38,9 @@ pub fn shards(args: &Shards) -> Result<(), Failure> {
 
 pub fn drain(args: &Drain) -> Result<(), Failure> {
     let name = &args.node;
-    let change_to = ClusterChange::Drain { node: name.clone() };
-    change(&args.wait, &change_to, None, |view, node| {
-        let led = led(view, node);
+    let request = ClusterChange::Drain { node: name.clone() };
+    apply_and_wait(&args.wait, &request, None, |view, node| {
+        let led = count_led_or_leaderless(view, node);
         Progress {
             left: led,
             text: format!("{name} leads {led} shards"),
@@ -55,18 +55,24 @@ pub fn drain(args: &Drain) -> Result<(), Failure> {
 
 pub fn remove(args: &Remove) -> Result<(), Failure> {
     let (name, node) = (&args.node, args.node.clone());
-    let (change_to, act) = if args.stay {
+    let (request, consequence) = if args.stay {
         (ClusterChange::Stay { node }, None)
     } else if args.fewer_replicas {
-        let act = "this permanently removes it now, and leaves its shards with one replica fewer";
-        (ClusterChange::RemoveNow { node }, Some(act))
+        let consequence =
+            "this permanently removes it now, and leaves its shards with one replica fewer";
+        (ClusterChange::RemoveNow { node }, Some(consequence))
     } else {
-        let act = "this permanently removes it after its replicas have moved";
-        (ClusterChange::Remove { node }, Some(act))
+        let consequence = "this permanently removes it after its replicas have moved";
+        (ClusterChange::Remove { node }, Some(consequence))
     };
-    let question = act.filter(|_| !args.yes).map(|act| (name.as_str(), act));
-    change(&args.wait, &change_to, question, |view, node| {
-        match args.stay {
+    let confirmation = consequence
+        .filter(|_| !args.yes)
+        .map(|consequence| (name.as_str(), consequence));
+    apply_and_wait(
+        &args.wait,
+        &request,
+        confirmation,
+        |view, node| match args.stay {
             true => Progress {
                 left: 0,
                 text: String::new(),
@@ -74,8 +80,8 @@ pub fn remove(args: &Remove) -> Result<(), Failure> {
                 result: format!("{name} stays; restart it to serve clients again"),
             },
             false => leaving(view, node, name),
-        }
-    })
+        },
+    )
 }
 
 pub fn replace(args: &Replace) -> Result<(), Failure> {
@@ -85,18 +91,18 @@ pub fn replace(args: &Replace) -> Result<(), Failure> {
         yes,
         wait,
     } = args;
-    let change_to = ClusterChange::Replace {
+    let request = ClusterChange::Replace {
         old: old.clone(),
         new: new.clone(),
     };
-    let act = "this permanently removes it after the new node has taken over";
-    let question = (!yes).then_some((old.as_str(), act));
-    change(wait, &change_to, question, |view, node| {
+    let consequence = "this permanently removes it after the new node has taken over";
+    let confirmation = (!yes).then_some((old.as_str(), consequence));
+    apply_and_wait(wait, &request, confirmation, |view, node| {
         let mut progress = leaving(view, node, old);
-        let waits = non_voting_replicas(view, new);
-        if progress.done && waits > 0 {
+        let non_voting = non_voting_replicas(view, new);
+        if progress.done && non_voting > 0 {
             progress.done = false;
-            progress.text = format!("{new} cannot vote yet in {waits} shards");
+            progress.text = format!("{new} cannot vote yet in {non_voting} shards");
         }
         progress.result = format!("{old} is removed for good, {new} has taken over");
         progress
@@ -130,10 +136,11 @@ pub fn transfer(args: &Transfer) -> Result<(), Failure> {
                 });
             }
             if machine.clock.now().saturating_sub(began) >= wait.timeout {
-                let now = leader.map_or_else(|| "nobody".to_owned(), |id| name_of(&view, id));
+                let leader_name =
+                    leader.map_or_else(|| "nobody".to_owned(), |id| name_of(&view, id));
                 let why = "check that it is running and up to date with `fanfare cluster shards`";
                 return Err(Failure::Unsuccessful(format!(
-                    "shard {shard} is still led by {now}. {node} did not take over: {why}"
+                    "shard {shard} is still led by {leader_name}. {node} did not take over: {why}"
                 )));
             }
             machine.clock.sleep(POLL_INTERVAL / 5).await;
@@ -166,52 +173,55 @@ struct Progress {
     result: String,
 }
 
-/// Requests a change and shows its progress. For an irreversible change, `question` holds the
+/// Requests a change and shows its progress. For an irreversible change, `confirmation` holds the
 /// node's name and the consequence that the user must confirm.
-fn change(
+fn apply_and_wait(
     wait: &Wait,
     change: &ClusterChange,
-    question: Option<(&str, &str)>,
+    confirmation: Option<(&str, &str)>,
     progress: impl Fn(&Overview, NodeId) -> Progress,
 ) -> Result<(), Failure> {
     connection::run_admin(&wait.connection, async |machine, admin| {
-        if let Some((node, act)) = question.filter(|_| ask::is_interactive(false)) {
-            let text = format!("{}: {act}", describe_node(&admin.overview().await?, node)?);
+        if let Some((node, consequence)) = confirmation.filter(|_| ask::is_interactive(false)) {
+            let text = format!(
+                "{}: {consequence}",
+                describe_node(&admin.overview().await?, node)?
+            );
             ask::confirm(&text, false).await?;
         }
         let began = machine.clock.now();
-        let mut waits = false;
-        let changed = loop {
-            let changed = admin.change(change).await;
+        let mut wait_announced = false;
+        let accepted = loop {
+            let accepted = admin.change(change).await;
             // After a repair, a shard has no majority for a short time.
             if let (ClusterChange::Replace { .. }, Err(AdminError::Refused(server_error))) =
-                (change, &changed)
+                (change, &accepted)
                 && server_error.problem.code.known() == Some(Code::NoQuorum)
                 && machine.clock.now().saturating_sub(began) < QUORUM_TIMEOUT.min(wait.timeout)
             {
-                if !std::mem::replace(&mut waits, true) {
+                if !std::mem::replace(&mut wait_announced, true) {
                     output::note(&format!("waiting up to {QUORUM_TIMEOUT:?}: {server_error}"));
                 }
                 machine.clock.sleep(POLL_INTERVAL).await;
                 continue;
             }
-            break changed?;
+            break accepted?;
         };
-        let Some(changed) = changed else {
+        let Some(accepted) = accepted else {
             return Ok(());
         };
         let mut last = String::new();
         loop {
             match admin.overview().await {
                 // The responding node may be behind the one that committed the change.
-                Ok(view) if view.version >= changed.version => {
-                    let now = progress(&view, changed.node);
-                    if now.done || wait.no_wait {
-                        return print_result(wait, changed.node, &now);
+                Ok(view) if view.version >= accepted.version => {
+                    let current = progress(&view, accepted.node);
+                    if current.done || wait.no_wait {
+                        return print_result(wait, accepted.node, &current);
                     }
-                    if now.text != last {
-                        print_progress(wait, changed.node, &now)?;
-                        last.clone_from(&now.text);
+                    if current.text != last {
+                        print_progress(wait, accepted.node, &current)?;
+                        last.clone_from(&current.text);
                     }
                 }
                 Ok(_) => {}
@@ -241,25 +251,30 @@ fn change(
     })
 }
 
-fn print_progress(wait: &Wait, node: NodeId, now: &Progress) -> Result<(), Failure> {
+fn print_progress(wait: &Wait, node: NodeId, progress: &Progress) -> Result<(), Failure> {
     if wait.json {
-        let line = json!({ "node": node.0, "done": false, "left": now.left, "text": now.text });
+        let line =
+            json!({ "node": node.0, "done": false, "left": progress.left, "text": progress.text });
         return output::line(&line.to_string());
     }
     if std::io::stderr().is_terminal() {
-        output::note(&now.text);
+        output::note(&progress.text);
     }
     Ok(())
 }
 
-fn print_result(wait: &Wait, node: NodeId, now: &Progress) -> Result<(), Failure> {
-    output::line(&match (wait.json, now.done) {
+fn print_result(wait: &Wait, node: NodeId, progress: &Progress) -> Result<(), Failure> {
+    output::line(&match (wait.json, progress.done) {
         (true, done) => {
-            let text = if done { &now.result } else { &now.text };
-            json!({ "node": node.0, "done": done, "left": now.left, "text": text }).to_string()
+            let text = if done {
+                &progress.result
+            } else {
+                &progress.text
+            };
+            json!({ "node": node.0, "done": done, "left": progress.left, "text": text }).to_string()
         }
-        (false, true) => now.result.clone(),
-        (false, false) => format!("started: {}", now.text),
+        (false, true) => progress.result.clone(),
+        (false, false) => format!("started: {}", progress.text),
     })
 }
 
@@ -288,11 +303,11 @@ fn non_voting_replicas(view: &Overview, name: &str) -> usize {
     let Ok(node) = find(view, name) else {
         return 0;
     };
-    let waits = |row: &&ShardOverview| {
+    let has_non_voter = |row: &&ShardOverview| {
         let mut replicas = row.replicas.iter();
         replicas.any(|replica| replica.node == node && replica.votes == Some(false))
     };
-    view.shards.iter().filter(waits).count()
+    view.shards.iter().filter(has_non_voter).count()
 }
 
 fn has_replica(row: &ShardOverview, node: NodeId) -> bool {
@@ -301,7 +316,7 @@ fn has_replica(row: &ShardOverview, node: NodeId) -> bool {
 }
 
 /// Counts the shards that the node leads, or could come to lead because they have no leader.
-fn led(view: &Overview, node: NodeId) -> usize {
+fn count_led_or_leaderless(view: &Overview, node: NodeId) -> usize {
     let leads = |row: &&ShardOverview| row.leader == Some(node) || row.leader.is_none();
     let rows = view.shards.iter().filter(|row| has_replica(row, node));
     rows.filter(leads).count()
@@ -339,11 +354,18 @@ mod tests {
             ..Overview::default()
         };
         let node = NodeId(1);
-        assert_eq!(led(&view(vec![shard(Some(1), &[1, 2], &[])]), node), 1);
+        assert_eq!(
+            count_led_or_leaderless(&view(vec![shard(Some(1), &[1, 2], &[])]), node),
+            1
+        );
         let nobody = shard(None, &[1, 2], &[]);
-        assert_eq!(led(&view(vec![nobody]), node), 1, "it may lead again");
+        assert_eq!(
+            count_led_or_leaderless(&view(vec![nobody]), node),
+            1,
+            "it may lead again"
+        );
         let others = vec![shard(Some(2), &[1, 2], &[]), shard(None, &[2, 3], &[])];
-        assert_eq!(led(&view(others), node), 0);
+        assert_eq!(count_led_or_leaderless(&view(others), node), 0);
     }
 
     #[test]

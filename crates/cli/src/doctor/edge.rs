@@ -16,7 +16,7 @@ use super::report::{EDGE, Report, Section, shown};
 use super::streams::{self, CheckContext};
 use crate::args::Doctor;
 use crate::ask::count;
-use crate::failure::{Failure, typed};
+use crate::failure::{Failure, or_usage_error};
 use crate::paint::{Painter, Progress};
 use crate::port::Port;
 use crate::{connection, output};
@@ -26,9 +26,9 @@ const WRITE_HTTPS: &str = "this port expects TLS: write https://";
 
 pub(super) fn run(args: &Doctor) -> Result<(), Failure> {
     let target = Target::read(&args.target).map_err(|e| Failure::Usage(e.to_string()))?;
-    let topic = typed(&format!("--topic `{}`", args.topic), args.topic.parse())?;
+    let topic = or_usage_error(&format!("--topic `{}`", args.topic), args.topic.parse())?;
     let grpc = args.grpc.as_deref().map(Address::read);
-    let grpc = typed("--grpc", grpc.transpose())?;
+    let grpc = or_usage_error("--grpc", grpc.transpose())?;
     connection::run_authenticated(&args.token, async |machine: Machine| {
         let context = CheckContext {
             probe: Probe::new(machine.clone(), target),

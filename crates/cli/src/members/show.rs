@@ -7,7 +7,7 @@ use fanfare_core::presence::Counts;
 use serde_json::json;
 
 use crate::ask::count;
-use crate::table::{inert, sanitize};
+use crate::table::{escape_for_terminal, sanitize};
 
 /// Maximum characters of member data in a table. `--json` prints all of it.
 const MAX_DATA_CHARS: usize = 100;
@@ -70,14 +70,17 @@ impl Heading {
 
 pub fn cells(member: &Member) -> [String; 2] {
     let data = member.data.as_deref().unwrap_or("-");
-    [inert(&member.id), sanitize(data, MAX_DATA_CHARS)]
+    [
+        escape_for_terminal(&member.id),
+        sanitize(data, MAX_DATA_CHARS),
+    ]
 }
 
 /// Formats one line per member, prefixed with `word`.
 pub fn lines<'a>(word: &str, members: impl IntoIterator<Item = &'a Member>) -> Vec<String> {
     let line = |Member { id, data, .. }: &Member| match data {
-        Some(data) => inert(&format!("{word:<7} {id} {data}")),
-        None => inert(&format!("{word:<7} {id}")),
+        Some(data) => escape_for_terminal(&format!("{word:<7} {id} {data}")),
+        None => escape_for_terminal(&format!("{word:<7} {id}")),
     };
     members.into_iter().map(line).collect()
 }
@@ -99,7 +102,7 @@ pub fn list_json<'a>(
     more: bool,
 ) -> String {
     let (begin, members) = (heading.json(topic), array(members));
-    inert(&format!("{begin},\"members\":{members},\"more\":{more}}}"))
+    escape_for_terminal(&format!("{begin},\"members\":{members},\"more\":{more}}}"))
 }
 
 /// Formats a change like the data of a `$change` event, with the topic added.
@@ -114,7 +117,7 @@ pub fn change_json(topic: &TopicName, heading: Heading, change: &Change) -> Stri
         let ids: Vec<_> = change.left.iter().map(|member| &member.id).collect();
         out.push_str(&format!(",\"left\":{}", json!(ids)));
     }
-    inert(&(out + "}"))
+    escape_for_terminal(&(out + "}"))
 }
 
 /// Formats members as a JSON array. Their data is copied verbatim, because parsing it could lose

@@ -9,7 +9,7 @@ use fanfare_core::name::TopicName;
 use tokio::io::Stdin;
 
 use crate::args::Publish;
-use crate::failure::{Failure, typed};
+use crate::failure::{Failure, or_usage_error};
 use crate::text::{self, Lines};
 
 /// The fields that all drafts of a command share.
@@ -44,18 +44,18 @@ impl Template {
         let event = args.event.as_ref().map(|event| event.parse()).transpose();
         let meta = Meta {
             content_type: ContentType::default(),
-            event: typed("--event", event)?,
-            tags: typed("--tag", Tags::new(tags))?,
+            event: or_usage_error("--event", event)?,
+            tags: or_usage_error("--tag", Tags::new(tags))?,
         };
         let named = args.content_type.as_ref().map(|named| named.parse());
         let topic = args.topic.parse::<TopicName>();
-        let topic = typed("TOPIC", topic.map_err(|why| why.explain(&args.topic)))?;
+        let topic = or_usage_error("TOPIC", topic.map_err(|why| why.explain(&args.topic)))?;
         let mut draft = Draft::new(topic, ContentType::default(), Bytes::new());
         draft.content.meta = Arc::new(meta);
         draft.ack = Ack::spelled(&args.ack).unwrap_or_default();
         let template = Self {
             draft,
-            named_type: typed("--type", named.transpose())?,
+            named_type: or_usage_error("--type", named.transpose())?,
             key: args.key.clone(),
             numbered: stdin || args.count > 1,
         };
@@ -83,7 +83,7 @@ impl Template {
             true => format!("{key}-{number}"),
             false => key.clone(),
         };
-        typed("--key", Key::new(Bytes::from(text))).map(Some)
+        or_usage_error("--key", Key::new(Bytes::from(text))).map(Some)
     }
 
     pub(super) fn draft(&self, number: u64, payload: Bytes) -> Result<Draft, Failure> {
@@ -131,7 +131,7 @@ impl Source {
             data => match data.strip_prefix('@') {
                 None => Bytes::from(data.to_owned()),
                 Some(path) => {
-                    let bytes = typed(path, tokio::fs::read(path).await)?;
+                    let bytes = or_usage_error(path, tokio::fs::read(path).await)?;
                     match is_text {
                         true => text::payload(bytes),
                         false => bytes.into(),
@@ -151,7 +151,7 @@ impl Source {
                 *left -= 1;
                 Ok(Some(payload.clone()))
             }
-            Self::Lines(lines) => typed("standard input", lines.next().await),
+            Self::Lines(lines) => or_usage_error("standard input", lines.next().await),
         }
     }
 }

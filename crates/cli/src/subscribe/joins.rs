@@ -7,7 +7,7 @@ use futures_util::future::{select_all, try_join_all};
 use serde_json::value::RawValue;
 
 use crate::args::Joins;
-use crate::failure::{Failure, typed};
+use crate::failure::{Failure, or_usage_error};
 use crate::{connection, output};
 
 /// The topics to join, and the member ID and data to join with.
@@ -22,8 +22,8 @@ impl JoinRequest {
         let mut topics = Vec::new();
         for name in &args.join {
             let flag = format!("--join `{name}`");
-            let topic = typed(&flag, name.parse())?;
-            typed(&flag, members_of(&topic).map_err(|why| why.detail))?;
+            let topic = or_usage_error(&flag, name.parse())?;
+            or_usage_error(&flag, members_of(&topic).map_err(|why| why.detail))?;
             if topics.contains(&topic) {
                 return Err(Failure::Usage(format!("{flag}: it is given twice")));
             }
@@ -39,8 +39,8 @@ impl JoinRequest {
         let data = data.map(|data| RawValue::from_string(data.to_string()));
         Ok(Self {
             topics,
-            member: typed("--member", member)?,
-            data: typed("--data", data.transpose())?,
+            member: or_usage_error("--member", member)?,
+            data: or_usage_error("--data", data.transpose())?,
         })
     }
 

@@ -15,7 +15,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Client, SUBSCRIBE_WAIT, read};
+use super::{Client, SUBSCRIBE_WAIT, parse_topic};
 use crate::chain::Chain;
 use crate::closing::Closing;
 use crate::error::Error;
@@ -55,7 +55,7 @@ impl Client {
     pub fn publish(&self, topic: impl fmt::Display, payload: impl Into<Payload>) -> Publish {
         Publish {
             client: self.clone(),
-            topic: read(topic),
+            topic: parse_topic(topic),
             payload: payload.into(),
             event: None,
             tags: Vec::new(),
@@ -106,7 +106,7 @@ impl Client {
         machine.tasks.spawn(forward(
             receiver,
             publisher.clone(),
-            inner.asked.clone(),
+            inner.pending_subscribes.clone(),
             inner.closing.clone(),
             machine.clock.clone(),
         ));
@@ -114,14 +114,14 @@ impl Client {
     }
 
     fn check_open(&self) -> Result<(), Error> {
-        let why = self.0.closing.why();
-        why.map_or(Ok(()), |why| Err(why.into_not_placed()))
+        let reason = self.0.closing.why();
+        reason.map_or(Ok(()), |reason| Err(reason.into_not_published()))
     }
 
     async fn submit(&self, draft: Draft) -> Result<Pending, Error> {
         self.check_open()?;
         let drafts = &self.publisher().drafts;
-        let chain = drafts.chains.next(&draft.topic)?;
+        let chain = drafts.chains.for_next_message(&draft.topic)?;
         if chain.overflows(drafts.open.len() >= MAX_PENDING) {
             return Err(too_many().into());
         }
@@ -139,10 +139,11 @@ impl Client {
     ) -> Result<Pending, Error> {
         self.check_open()?;
         let drafts = &self.publisher().drafts;
-        drafts.open.below(MAX_PENDING_BULK).await;
+        drafts.open.wait_until_below(MAX_PENDING_BULK).await;
         self.check_open()?;
-        // An unobserved failure of a single message stops a series, too.
-        drafts.chains.next(&draft.topic)?;
+        // Only the error matters here: an unobserved failure of a single message also stops a
+        // series.
+        drafts.chains.for_next_message(&draft.topic)?;
         Ok(self.enqueue(draft, series, since).await)
     }
 
@@ -176,14 +177,14 @@ fn too_many() -> PublishError {
 async fn forward(
     mut queue: mpsc::Receiver<Queued>,
     publisher: Arc<Publisher>,
-    asked: Arc<Operations>,
+    pending_subscribes: Arc<Operations>,
     closing: Closing,
     clock: Arc<dyn Clock>,
 ) {
     while let Some(Queued { job, _taken }) = queue.recv().await {
         // Otherwise a caller that subscribes and publishes at once could miss its own message.
         tokio::select! { biased;
-            () = asked.earlier() => {}
+            () = pending_subscribes.wait_for_earlier() => {}
             _ = closing.closed() => {}
             () = clock.sleep_until(job.submitted.saturating_add(SUBSCRIBE_WAIT)) => {}
         }
@@ -246,8 +247,9 @@ impl Publish {
     /// call waits only while the publisher has no room for more messages in flight. Once the future
     /// has been polled, the message is published even if the future is dropped.
     ///
-    /// Fails once with `earlier_failed` if an earlier message of the topic timed out and nothing
-    /// has reported that. To stream messages that belong together, use [`Client::stream`].
+    /// If an earlier message to this topic timed out and the application has not seen that error,
+    /// this call fails with `earlier_failed`. Later calls proceed normally. To stream messages that
+    /// belong together, use [`Client::stream`].
     pub async fn submit(self) -> Result<Pending, Error> {
         let client = self.client.clone();
         client.submit(self.draft()?).await

@@ -52,14 +52,14 @@ async fn where_no_web_socket_gets_through_messages_go_over_http() {
     let publish = publish.event("score").tag("lang", "en").key("goal-2");
     let acked = publish.expect(Position::new(7, 44)).await.unwrap();
     assert_eq!(acked.position, Some(Position::new(7, 45)));
-    let asked = edge.asked();
-    assert_eq!(asked.len(), 2);
+    let requests = edge.received_requests();
+    assert_eq!(requests.len(), 2);
     let put = "/v1/publish?topic=news&event=score&tag=lang%3Aen&expect=7-44&timeout=5";
-    assert_eq!(asked[1].uri, put);
-    assert_eq!(asked[1].headers["idempotency-key"], "\"goal-2\"");
-    assert_eq!(asked[1].headers["authorization"], "Bearer secret");
-    assert_eq!(asked[1].headers["content-type"], "application/json");
-    assert_eq!(asked[1].body, r#"{"home":2}"#);
+    assert_eq!(requests[1].uri, put);
+    assert_eq!(requests[1].headers["idempotency-key"], "\"goal-2\"");
+    assert_eq!(requests[1].headers["authorization"], "Bearer secret");
+    assert_eq!(requests[1].headers["content-type"], "application/json");
+    assert_eq!(requests[1].body, r#"{"home":2}"#);
 }
 
 #[tokio::test]
@@ -86,9 +86,13 @@ async fn a_subscription_begins_when_confirmed_and_resumes_after_a_cut() {
     assert_eq!(got, expected.map(|(text, old)| (text.to_owned(), old)));
     assert_eq!(news.position(), Position::new(7, 43));
     assert_eq!(news.head(), news.position());
-    let asked = edge.asked();
-    assert!(asked[1].uri.contains("from=last%3A1"), "{}", asked[1].uri);
-    assert!(asked[2].uri.contains("from=7-42"), "{}", asked[2].uri);
+    let requests = edge.received_requests();
+    assert!(
+        requests[1].uri.contains("from=last%3A1"),
+        "{}",
+        requests[1].uri
+    );
+    assert!(requests[2].uri.contains("from=7-42"), "{}", requests[2].uri);
 }
 
 #[tokio::test]
@@ -104,14 +108,14 @@ async fn a_refused_subscription_fails_at_once_and_permanently() {
     let edge = FakeEdge::start(move |_| silent_after(&[SUBSCRIBED, ended])).await;
     let client = client(&[&edge]).transports([Transport::Sse]);
     let news = client.subscribe("news").await.unwrap();
-    let told: Vec<_> = news
+    let reported: Vec<_> = news
         .into_stream()
         .map(|item| item.unwrap_err())
         .collect()
         .await;
-    assert_eq!(told.len(), 1, "the stream ends with the error");
-    assert_eq!(told[0].code(), "disconnected");
-    assert_eq!(told[0].outcome(), Outcome::None);
+    assert_eq!(reported.len(), 1, "the stream ends with the error");
+    assert_eq!(reported[0].code(), "disconnected");
+    assert_eq!(reported[0].outcome(), Outcome::None);
 }
 
 #[tokio::test]
@@ -134,8 +138,12 @@ async fn a_message_waits_for_the_subscription_asked_for_before_it_but_not_for_ev
         () = publishing => {}
     }
     assert!(clock.now() - began >= SUBSCRIBE_WAIT);
-    assert_eq!(client.0.asked.len(), 0, "nobody waits for it any more");
-    assert!(edge.asked()[0].uri.starts_with("/v1/sse"));
+    assert_eq!(
+        client.0.pending_subscribes.len(),
+        0,
+        "nobody waits for it any more"
+    );
+    assert!(edge.received_requests()[0].uri.starts_with("/v1/sse"));
 }
 
 #[tokio::test]
@@ -175,15 +183,15 @@ async fn close_settles_pending_messages_and_refuses_new_ones() {
     let mut news = client.subscribe("news").await.unwrap();
     let mut sent = client.publish("news", "one").submit().await.unwrap();
     let mut unsent = client.publish("news", "two").submit().await.unwrap();
-    while edge.asked().len() < 2 {
+    while edge.received_requests().len() < 2 {
         tokio::task::yield_now().await;
     }
     client.close().await.unwrap();
-    let told =
-        [sent.outcome().await, unsent.outcome().await].map(|told| Error::from(told.unwrap_err()));
-    assert_eq!(told[0].outcome(), Outcome::Unknown);
+    let reported = [sent.outcome().await, unsent.outcome().await]
+        .map(|result| Error::from(result.unwrap_err()));
+    assert_eq!(reported[0].outcome(), Outcome::Unknown);
     assert_eq!(
-        (told[1].outcome(), told[1].code()),
+        (reported[1].outcome(), reported[1].code()),
         (Outcome::NotPlaced, "closed")
     );
     assert_eq!(news.next().await, Err(Error::Ended));
@@ -202,8 +210,8 @@ async fn an_unpolled_message_blocks_neither_other_messages_nor_close() {
     for one in &mut left {
         drop(futures_util::poll!(one));
     }
-    let told = client.publish("news", "another").await.unwrap_err();
-    assert_eq!(told.outcome(), Outcome::NotPlaced);
+    let reported = client.publish("news", "another").await.unwrap_err();
+    assert_eq!(reported.outcome(), Outcome::NotPlaced);
     client.close().await.unwrap();
 }
 
@@ -215,16 +223,16 @@ async fn a_client_without_credentials_is_signed_out() {
     machine.tokens = Arc::new(Renewing(None));
     let client = over_http(machine, &edge);
     let mut news = client.subscribe("news").await.unwrap();
-    let told = [
+    let reported = [
         news.next().await.err(),
         client.publish("news", "hi").await.err(),
     ];
-    let told = told.map(Option::unwrap);
+    let reported = reported.map(Option::unwrap);
     assert_eq!(
-        told.clone().map(|error| error.outcome()),
+        reported.clone().map(|error| error.outcome()),
         [Outcome::None, Outcome::NotPlaced]
     );
-    assert!(told.iter().all(|error| error.code() == "signed_out"));
+    assert!(reported.iter().all(|error| error.code() == "signed_out"));
 }
 
 #[tokio::test]
@@ -242,12 +250,12 @@ async fn a_thousand_messages_may_wait_and_no_more() {
 #[tokio::test]
 async fn calls_time_out_if_no_node_is_reachable() {
     let client = Client::with(machine(), offline().await).timeout(Duration::from_secs(3));
-    let told = [
+    let reported = [
         client.publish("news", "hi").await.unwrap_err(),
         client.subscribe("news").await.err().unwrap(),
         client.page("news").await.unwrap_err(),
     ];
-    for error in told {
+    for error in reported {
         assert!(matches!(error, Error::Unreachable(_)), "{error}");
         assert_eq!(error.outcome(), Outcome::NotPlaced);
     }
@@ -316,7 +324,11 @@ async fn older_messages_are_read_a_page_at_a_time() {
         "a gap in the place of what is gone"
     );
     assert!(!oldest.more);
-    let uris: Vec<_> = edge.asked().into_iter().map(|asked| asked.uri).collect();
+    let uris: Vec<_> = edge
+        .received_requests()
+        .into_iter()
+        .map(|request| request.uri)
+        .collect();
     assert_eq!(uris[0], "/v1/poll?topic=news&from=last:2&limit=2");
     assert_eq!(
         uris[1],

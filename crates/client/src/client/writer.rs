@@ -63,7 +63,7 @@ impl Writer {
 
     /// Waits until all messages written so far are acked. Cancel safe.
     pub async fn flush(&mut self) -> Result<(), Error> {
-        self.series.chain.open.earlier().await;
+        self.series.chain.open.wait_for_earlier().await;
         self.check()
     }
 

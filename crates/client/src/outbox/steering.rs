@@ -5,23 +5,24 @@ use std::time::Duration;
 
 use fanfare_core::code::Outcome;
 
-use super::{Outbox, Report, Row};
+use super::{Entry, Outbox, Report};
 use crate::server_error::{Ending, ServerError, Status};
 
 impl Outbox {
-    fn take_back(&mut self, id: u64, error: Box<ServerError>) -> Option<Row> {
+    /// Removes a draft from those in flight, and records the error that it got.
+    fn remove_failed(&mut self, id: u64, error: Box<ServerError>) -> Option<Entry> {
         let mut row = self.in_flight.remove(&id)?;
-        self.windows.on_back(&row.draft.topic);
+        self.windows.on_request_finished(&row.draft.topic);
         if error.problem.publish_outcome() == Outcome::Unknown {
             row.mark_unknown();
         }
-        row.last = Some(Ending::Told(error));
+        row.last_error = Some(Ending::Told(error));
         Some(row)
     }
 
     /// Fails a refused draft permanently, regardless of the node's advice.
     pub(crate) fn refuse(&mut self, id: u64, error: Box<ServerError>) -> Option<Report> {
-        let row = self.take_back(id, error)?;
+        let row = self.remove_failed(id, error)?;
         Some(self.end(row))
     }
 
@@ -33,9 +34,9 @@ impl Outbox {
         error: Box<ServerError>,
         now: Duration,
     ) -> Option<Report> {
-        let mut row = self.take_back(id, error)?;
+        let mut row = self.remove_failed(id, error)?;
         if let Some(error) = row.cancelled.take() {
-            row.last = Some(Ending::Told(error));
+            row.last_error = Some(Ending::Told(error));
             return Some(self.end(row));
         }
         if row.unknown && row.draft.key.is_none() {
@@ -44,8 +45,10 @@ impl Outbox {
         if !row.unknown && row.age_ms == 0 {
             row.first_sent = None;
         }
-        row.last = row.last.map(|refusal| Ending::no_token_after(&refusal));
-        (row.held, row.at) = (true, now);
+        row.last_error = row
+            .last_error
+            .map(|refusal| Ending::no_token_after(&refusal));
+        (row.held, row.due_or_sent_at) = (true, now);
         self.windows.on_failure(&row.draft.topic, Duration::ZERO);
         self.waiting.insert(id, row);
         None
@@ -56,19 +59,20 @@ impl Outbox {
         let Some(row) = self.in_flight.get_mut(&id) else {
             return;
         };
-        let had_no_other_cause = !row.unknown || row.unknown_if_it_fits;
-        row.unknown_if_it_fits = had_no_other_cause && error.status == Status::Http(413);
+        let no_other_attempt_is_unknown = !row.unknown || row.unknown_only_due_to_413;
+        row.unknown_only_due_to_413 =
+            no_other_attempt_is_unknown && error.status == Status::Http(413);
         row.unknown = true;
-        row.last = Some(error.clone().into());
+        row.last_error = Some(error.clone().into());
     }
 
-    /// Puts back a draft whose batch was rejected, so that it is due again at once. Returns a
+    /// Requeues a draft whose batch was rejected, so that it is due again at once. Returns a
     /// report if it was cancelled in the meantime. Only drafts with keys are sent in batches.
-    pub(crate) fn put_back(&mut self, id: u64, now: Duration) -> Option<Report> {
+    pub(crate) fn requeue(&mut self, id: u64, now: Duration) -> Option<Report> {
         let mut row = self.in_flight.remove(&id)?;
-        self.windows.on_back(&row.draft.topic);
+        self.windows.on_request_finished(&row.draft.topic);
         if let Some(error) = row.cancelled.take() {
-            row.last = Some(Ending::Told(error));
+            row.last_error = Some(Ending::Told(error));
             return Some(self.end(row));
         }
         if !row.unknown && row.age_ms == 0 {
@@ -76,7 +80,7 @@ impl Outbox {
         }
         // The draft itself has not failed, so it is only waiting for its turn again.
         row.was_sent &= row.unknown || row.tries > 0;
-        row.at = now;
+        row.due_or_sent_at = now;
         self.waiting.insert(id, row);
         None
     }
@@ -100,7 +104,7 @@ impl Outbox {
 
     pub(super) fn cancel_rows(
         &mut self,
-        which: impl Fn(u64, &Row) -> bool,
+        which: impl Fn(u64, &Entry) -> bool,
         error: &ServerError,
     ) -> Vec<(u64, Report)> {
         for (id, row) in &mut self.in_flight {
@@ -113,33 +117,33 @@ impl Outbox {
         let mut reports = Vec::new();
         for id in ids {
             if let Some(mut row) = self.waiting.remove(&id) {
-                row.last = Some(error.clone().into());
+                row.last_error = Some(error.clone().into());
                 reports.push((id, self.end(row)));
             }
         }
         reports
     }
 
-    /// Gives a new draft the reason why no node can be reached, in case it times out before the
-    /// next attempt.
-    pub(crate) fn explain(&mut self, id: u64, why: &Ending) {
+    /// Stores the current connection error on a new draft, to be reported if it times out before
+    /// the next attempt.
+    pub(crate) fn set_last_error(&mut self, id: u64, why: &Ending) {
         if let Some(row) = self.waiting.get_mut(&id) {
-            row.last = Some(why.clone());
+            row.last_error = Some(why.clone());
         }
     }
 
     /// Records an ack over HTTP. This restarts the timeout of drafts that are only waiting for
     /// their first request.
-    pub(crate) fn on_turn(&mut self, now: Duration) {
-        self.turn_at = now;
+    pub(crate) fn on_http_ack(&mut self, now: Duration) {
+        self.last_http_ack_at = now;
     }
 
     /// Ends the backoff of all drafts that no node has asked to wait, because the network may be
     /// back.
-    pub(crate) fn hurry(&mut self, now: Duration) {
+    pub(crate) fn retry_now(&mut self, now: Duration) {
         for row in self.waiting.values_mut() {
-            if !matches!(row.last, Some(Ending::Told(_))) {
-                (row.at, row.tries) = (row.at.min(now), 0);
+            if !matches!(row.last_error, Some(Ending::Told(_))) {
+                (row.due_or_sent_at, row.tries) = (row.due_or_sent_at.min(now), 0);
             }
         }
     }

@@ -80,10 +80,10 @@ fn temporary_refusals_are_retried_without_a_key_until_the_timeout() {
         }
         assert!(now < 40 * S);
     };
-    let Err(PublishError::Refused(told)) = report else {
+    let Err(PublishError::Refused(server_error)) = report else {
         panic!("{report:?}")
     };
-    assert_eq!(told.problem.code.known(), Some(Code::NoQuorum));
+    assert_eq!(server_error.problem.code.known(), Some(Code::NoQuorum));
     assert!(now > 25 * S);
 }
 
@@ -195,11 +195,17 @@ fn an_oversized_draft_is_refused_before_it_is_sent() {
     large.content.payload = vec![b'x'; 65_536].into();
     assert_eq!(too_large(&large), None);
     large.content.payload = vec![b'x'; 65_537].into();
-    let Some(PublishError::Refused(told)) = too_large(&large) else {
+    let Some(PublishError::Refused(server_error)) = too_large(&large) else {
         panic!("it would be sent");
     };
-    assert_eq!(told.problem.code.known(), Some(Code::PayloadTooLarge));
-    assert!(told.problem.detail.contains("64 KiB"), "{told}");
+    assert_eq!(
+        server_error.problem.code.known(),
+        Some(Code::PayloadTooLarge)
+    );
+    assert!(
+        server_error.problem.detail.contains("64 KiB"),
+        "{server_error}"
+    );
 }
 
 #[test]
@@ -209,13 +215,13 @@ fn the_drafts_of_a_rejected_batch_do_not_time_out_while_the_queue_moves() {
         outbox.push(draft(topic, Some("k")), S);
     }
     for id in ids(&mut outbox, S) {
-        assert_eq!(outbox.put_back(id, S), None);
+        assert_eq!(outbox.requeue(id, S), None);
     }
     for now in [20 * S, 40 * S, 60 * S] {
         assert_eq!(outbox.expire(now), []);
         let due = outbox.next_due(now).unwrap();
         outbox.on_sent(due.id, Ok(acked(due.draft.topic.as_str(), 1)), now, 0);
-        outbox.on_turn(now);
+        outbox.on_http_ack(now);
     }
     assert!(outbox.is_empty());
 }

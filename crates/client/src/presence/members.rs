@@ -58,8 +58,9 @@ impl Members {
             // This event is from a newer node.
             Some(_) | None => return Ok(None),
         };
-        let said = ReceivedMembers::read(message.bytes()).map_err(|why| message.invalid(&why))?;
-        Ok(self.roster.fold(is_list, said))
+        let received =
+            ReceivedMembers::read(message.bytes()).map_err(|why| message.invalid(&why))?;
+        Ok(self.roster.fold(is_list, received))
     }
 
     /// Returns the members, sorted by id.

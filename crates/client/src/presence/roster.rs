@@ -38,15 +38,15 @@ pub(super) struct Roster {
 
 impl Roster {
     /// Applies a list or a change. Returns `None` if nothing has changed.
-    pub(super) fn fold(&mut self, is_list: bool, said: ReceivedMembers) -> Option<Change> {
+    pub(super) fn fold(&mut self, is_list: bool, received: ReceivedMembers) -> Option<Change> {
         let before = (self.counts, self.settling, self.partial);
-        self.settling = said.list.counts.is_none();
-        self.counts = said.list.counts.or(self.counts);
+        self.settling = received.list.counts.is_none();
+        self.counts = received.list.counts.or(self.counts);
         // Messages during settling only add members, so a sample stays a sample.
-        self.partial = said.list.partial || (self.settling && self.partial);
+        self.partial = received.list.partial || (self.settling && self.partial);
         let replaces = is_list && !self.settling;
 
-        let named = [said.list.members, said.joined, said.updated];
+        let named = [received.list.members, received.joined, received.updated];
         let named = named.into_iter().flatten().map(Member::of);
         let named: BTreeMap<_, _> = named.map(|one| (one.id.clone(), one)).collect();
         let mut change = Change::default();
@@ -54,7 +54,7 @@ impl Roster {
             let gone = self.here.extract_if(.., |id, _| !named.contains_key(id));
             change.left.extend(gone.map(|(_, member)| member));
         }
-        let gone = said.left.iter().map(|id| self.here.remove(id.as_str()));
+        let gone = received.left.iter().map(|id| self.here.remove(id.as_str()));
         change.left.extend(gone.flatten());
         for (id, member) in named {
             match self.here.insert(id, member.clone()) {
@@ -83,8 +83,8 @@ mod tests {
 
     /// Applies a message, and returns the change as `+joined ~updated -left`.
     fn fold(roster: &mut Roster, json: &str) -> Option<String> {
-        let said = ReceivedMembers::read(json.as_bytes()).unwrap();
-        let change = roster.fold(json.contains("\"members\""), said)?;
+        let received = ReceivedMembers::read(json.as_bytes()).unwrap();
+        let change = roster.fold(json.contains("\"members\""), received)?;
         let lists = [
             ('+', change.joined),
             ('~', change.updated),

@@ -94,7 +94,7 @@ async fn a_visit_joins_again_at_another_node_with_its_newest_data() {
     let rejoin = joins.recv().await.unwrap();
     assert!(rejoin.contains("&data=2&data_age_ms="), "{rejoin}");
     assert_eq!(
-        first.asked()[0].uri,
+        first.received_requests()[0].uri,
         "/v1/sse?join=chat&member=anna&data=1&heartbeat=5"
     );
     client.close().await.unwrap();
@@ -141,13 +141,13 @@ async fn a_visit_outlives_data_that_is_refused() {
     let refused = visit.update(&2).await.unwrap_err();
     assert_eq!(refused.code(), "invalid_argument");
     visit.update(&3).await.unwrap();
-    let last = edge.asked().pop().unwrap().uri;
+    let last = edge.received_requests().pop().unwrap().uri;
     assert!(last.contains("data=3"), "{last}");
 }
 
 #[test]
 fn the_rejoin_delay_is_random_and_at_most_four_seconds() {
-    let waits = (0..40_000).map(|chance| capped_delay(back_off(10, chance), chance));
+    let waits = (0..40_000).map(|random| capped_delay(back_off(10, random), random));
     let waits: Vec<_> = waits.collect();
     assert_eq!(waits.iter().max(), Some(&Duration::from_secs(4)));
     assert_ne!(waits[20_000], waits[20_001]);
@@ -174,7 +174,7 @@ async fn invalid_presence_arguments_are_not_sent() {
     });
     let wanted = "topic topic member data limit member after";
     assert_eq!(fields.join(" "), wanted);
-    assert!(edge.asked().is_empty());
+    assert!(edge.received_requests().is_empty());
 }
 
 #[tokio::test]
@@ -185,10 +185,10 @@ async fn an_older_node_is_named_as_such_over_http() {
     })
     .await;
     let client = over_sse(&[&edge]);
-    let asked = client.who("chat").await.unwrap_err();
-    assert_eq!(asked.code(), "unsupported");
-    assert!(asked.to_string().contains("fanfare cluster upgrade"));
-    assert_eq!(client.join("chat").await.err(), Some(asked));
+    let refusal = client.who("chat").await.unwrap_err();
+    assert_eq!(refusal.code(), "unsupported");
+    assert!(refusal.to_string().contains("fanfare cluster upgrade"));
+    assert_eq!(client.join("chat").await.err(), Some(refusal));
 }
 
 #[tokio::test]
@@ -205,8 +205,8 @@ async fn an_older_node_is_named_as_such_over_grpc() {
     })
     .await;
     let client = Client::with(real_time(), Endpoints::read(&[], &[&older.url]).unwrap());
-    let asked = client.who("chat").await;
-    assert_eq!(asked.unwrap_err().code(), "unsupported");
+    let result = client.who("chat").await;
+    assert_eq!(result.unwrap_err().code(), "unsupported");
 }
 
 #[tokio::test]
@@ -248,7 +248,7 @@ async fn a_long_list_of_ids_is_split_until_a_proxy_accepts_it() {
     assert_eq!(found, wanted);
     assert_eq!((page.count, page.more), (Some(250), false));
     assert!(
-        edge.asked()
+        edge.received_requests()
             .iter()
             .all(|request| request.uri.len() <= 7_500)
     );

@@ -93,7 +93,7 @@ impl Join {
         let first = DataUpdate {
             number: 1,
             data: join.data.clone(),
-            set: Stamp::of(&*self.requester.machine.clock),
+            set: Stamp::read(&*self.requester.machine.clock),
         };
         let (update, updates) = watch::channel(first);
         let (report, state) = watch::channel(VisitState::default());
@@ -149,7 +149,7 @@ impl Visit {
     pub async fn update(&mut self, data: &(impl Serialize + ?Sized)) -> Result<(), Error> {
         let data = Some(data_of(data)?);
         let number = self.update.borrow().number + 1;
-        let set = Stamp::of(&**self.clock);
+        let set = Stamp::read(&**self.clock);
         self.update.send_replace(DataUpdate { number, data, set });
         self.answer(number).await
     }

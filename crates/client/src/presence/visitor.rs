@@ -131,7 +131,7 @@ impl PresenceTask {
             login: requester.tokens.login(),
             denied: None,
             token_deadline: deadline,
-            awake: Stamp::of(&*requester.machine.clock),
+            awake: Stamp::read(&*requester.machine.clock),
             join,
             data_set,
             lacks_data_age: false,
@@ -168,7 +168,7 @@ impl PresenceTask {
                 self.leave().await;
                 logged_out()
             }
-            why = caught(self.stay(&mut signals.hurry)) => why.unwrap_or_else(|panic| {
+            why = caught(self.stay(&mut signals.retry_now)) => why.unwrap_or_else(|panic| {
                 Error::Unreachable(format!("the task that keeps the member has stopped: {panic}"))
             }),
         };
@@ -189,9 +189,9 @@ impl PresenceTask {
         fanfare_host::within(&*self.requester.machine.clock, SHORT_TIMEOUT, left).await;
     }
 
-    async fn stay(&mut self, hurry: &mut watch::Receiver<()>) -> Error {
+    async fn stay(&mut self, retry_now: &mut watch::Receiver<()>) -> Error {
         loop {
-            let Err(over) = self.run_session(hurry).await;
+            let Err(over) = self.run_session(retry_now).await;
             self.session = None;
             self.credential.on_disconnect();
             let (healthy, sent) = (std::mem::take(&mut self.healthy), self.sent.take());
@@ -205,8 +205,8 @@ impl PresenceTask {
             };
             tokio::select! { biased;
                 () = self.requester.machine.clock.sleep(after) => {}
-                Ok(()) = hurry.changed() => self.reconnect.on_hurry(self.requester.machine.clock.now()),
-                _ = self.awake.slept(&*self.requester.machine.clock) => self.requester.tokens.retry(),
+                Ok(()) = retry_now.changed() => self.reconnect.on_retry_now(self.requester.machine.clock.now()),
+                _ = self.awake.wait_for_resume(&*self.requester.machine.clock) => self.requester.tokens.retry(),
             }
         }
     }
@@ -214,7 +214,7 @@ impl PresenceTask {
     /// Runs one session, from connecting to its end.
     async fn run_session(
         &mut self,
-        hurry: &mut watch::Receiver<()>,
+        retry_now: &mut watch::Receiver<()>,
     ) -> Result<Infallible, SessionEnd> {
         let clock = self.requester.machine.clock.clone();
         let token = self.next_token().await.map_err(SessionEnd::Fatal)?;
@@ -254,14 +254,14 @@ impl PresenceTask {
                     }
                 }
                 true = next_update(&mut self.updates, answered, clock.sleep_until(paced)), if self.healthy && self.sent.is_none() => self.update().await?,
-                Ok(()) = hurry.changed() => {
+                Ok(()) = retry_now.changed() => {
                     session.ping();
                     silent_at = silent_at.min(clock.now().saturating_add(SHORT_TIMEOUT));
-                    self.reconnect.on_hurry(clock.now());
+                    self.reconnect.on_retry_now(clock.now());
                 }
                 () = self.credential.changed() => {}
-                slept = self.awake.slept(&*clock) => {
-                    self.reconnect.on_hurry(clock.now());
+                slept = self.awake.wait_for_resume(&*clock) => {
+                    self.reconnect.on_retry_now(clock.now());
                     silent_at = silent_at.saturating_sub(slept);
                 }
                 () = clock.sleep_until(silent_at) => return Err(silence()),

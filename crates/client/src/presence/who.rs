@@ -87,7 +87,7 @@ impl Who {
         })
     }
 
-    async fn ask(self) -> Result<MemberPage, Error> {
+    async fn fetch_page(self) -> Result<MemberPage, Error> {
         let (requester, query) = (&self.requester, &self.query?);
         members_of(&query.topic)?;
         query.check().map_err(|why| {
@@ -96,7 +96,7 @@ impl Who {
             Error::invalid(named.next().unwrap_or("member"), &why.detail)
         })?;
         let is_grpc = requester.endpoints.edges.is_empty();
-        let ask = |address, token: Option<String>| async move {
+        let attempt = |address, token: Option<String>| async move {
             let response = match is_grpc {
                 true => {
                     let client = requester.machine.grpc_with(&address, token.as_deref())?;
@@ -110,7 +110,11 @@ impl Who {
             })
         };
         let list = requester
-            .ask(&query.topic, requester.endpoints.addresses(is_grpc), ask)
+            .request_with_retries(
+                &query.topic,
+                requester.endpoints.addresses(is_grpc),
+                attempt,
+            )
             .await?;
         Ok(MemberPage {
             members: list.members.into_iter().map(Member::of).collect(),
@@ -195,6 +199,6 @@ impl IntoFuture for Who {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        self.ask().boxed()
+        self.fetch_page().boxed()
     }
 }

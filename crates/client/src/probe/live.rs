@@ -15,7 +15,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use super::{Answered, Probe, Silence, Target, ours, proxy, with_topic};
-use crate::http::piece;
+use crate::http::next_chunk;
 
 /// How many of the latest bytes are kept for searching.
 const SEARCH_WINDOW: usize = 64 << 10;
@@ -219,7 +219,7 @@ impl Live {
 
     /// Opens the stream, or reads one chunk. Cancel safe.
     async fn step(&mut self) -> Result<(), Shut> {
-        let said = |seen: &str, how: String| match ended_by(seen) {
+        let shut_reason = |seen: &str, how: String| match ended_by(seen) {
             Some(code) => Shut::Told(code),
             None => Shut::Cut(how),
         };
@@ -232,9 +232,9 @@ impl Live {
                 return Ok(());
             }
             State::Shut(shut) => return Err(shut.clone()),
-            State::Open(Source::Body(body)) => match piece(body).await {
+            State::Open(Source::Body(body)) => match next_chunk(body).await {
                 Ok(bytes) => bytes,
-                Err(cut) => return Err(said(&self.seen, cut.to_string())),
+                Err(cut) => return Err(shut_reason(&self.seen, cut.to_string())),
             },
             State::Open(Source::Ws(socket)) => match socket.next().await {
                 Some(Ok(Message::Text(text))) => Bytes::from(text.as_bytes().to_vec()),
@@ -243,9 +243,9 @@ impl Live {
                 )) => Bytes::new(),
                 Some(Ok(Message::Close(_))) | None => {
                     let how = "the socket was closed".to_owned();
-                    return Err(said(&self.seen, how));
+                    return Err(shut_reason(&self.seen, how));
                 }
-                Some(Err(error)) => return Err(said(&self.seen, error.to_string())),
+                Some(Err(error)) => return Err(shut_reason(&self.seen, error.to_string())),
             },
         };
         self.heard += 1;
@@ -275,8 +275,8 @@ mod tests {
 
     #[test]
     fn a_disconnect_frame_is_distinguished_from_a_cut() {
-        let said = "event: $disconnect\ndata: {\"type\":\"disconnect\",\"code\":\"draining\"}\n\n";
-        assert_eq!(ended_by(said), Some("draining".to_owned()));
+        let text = "event: $disconnect\ndata: {\"type\":\"disconnect\",\"code\":\"draining\"}\n\n";
+        assert_eq!(ended_by(text), Some("draining".to_owned()));
         assert_eq!(
             ended_by("data: {\"type\":\"message\",\"code\":\"x\"}"),
             None

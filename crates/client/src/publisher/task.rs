@@ -98,7 +98,7 @@ impl PublishTask {
             refresh_due: None,
             unreachable: None,
             acked_at: Duration::ZERO,
-            awake: Stamp::of(&*machine.clock),
+            awake: Stamp::read(&*machine.clock),
         };
         let (jobs, queue) = mpsc::channel(1);
         machine.tasks.spawn(task.run(queue));
@@ -181,7 +181,7 @@ impl PublishTask {
                 },
                 // An attempt to connect is not interrupted. The notification stays pending until it
                 // has ended.
-                () = setup.status.hurry.notified(), if !opening => self.hurry(),
+                () = setup.status.retry_now.notified(), if !opening => self.retry_now(),
                 () = watch.wait(&self.credential) => {}
                 () = sleep(clock, wake) => {}
             }
@@ -219,7 +219,7 @@ impl PublishTask {
         };
         let id = self.outbox.push(job.draft, taken);
         if let Some(why) = &self.unreachable {
-            self.outbox.explain(id, why);
+            self.outbox.set_last_error(id, why);
         }
         self.waiters.insert(id, waiter);
     }
@@ -247,7 +247,7 @@ impl PublishTask {
     }
 
     fn send_due(&mut self, now: Duration) {
-        let (status, patience) = (&self.setup.status, self.setup.options.patience);
+        let (status, timeouts) = (&self.setup.status, self.setup.options.patience);
         match &mut self.line {
             Line::Down { .. } | Line::Opening(_) | Line::Stream { drafts: None, .. } => {}
             Line::Stream {
@@ -262,7 +262,7 @@ impl PublishTask {
                     room.send(StreamDraft {
                         seq: due.id,
                         draft: due.draft,
-                        within: patience.sending,
+                        within: timeouts.sending,
                         in_order: due.in_order,
                     });
                 }
@@ -279,7 +279,7 @@ impl PublishTask {
                 let (machine, header) = (self.setup.machine.clone(), header.clone());
                 let request = async move {
                     let header = header.as_deref();
-                    let uploaded = sending::send(&machine, &mut idle, upload, &patience, header);
+                    let uploaded = sending::send(&machine, &mut idle, upload, &timeouts, header);
                     (uploaded.await, idle)
                 };
                 *work = Some(request.boxed());

@@ -211,10 +211,13 @@ async fn an_unknown_outcome_is_retried_and_a_refusal_is_reported() {
     let publisher = Publisher::start(machine(), grpc(&[&served]), PublishOptions::default());
     let acked = publisher.publish(numbered(1)).await.unwrap();
     assert_eq!(acked.position, Some(Position::new(7, 2)));
-    let Err(PublishError::Refused(told)) = publisher.publish(numbered(2)).await else {
+    let Err(PublishError::Refused(server_error)) = publisher.publish(numbered(2)).await else {
         panic!("not refused")
     };
-    assert_eq!(told.problem.code.known(), Some(Code::IdempotencyMismatch));
+    assert_eq!(
+        server_error.problem.code.known(),
+        Some(Code::IdempotencyMismatch)
+    );
     assert_eq!(served.got().len(), 3, "a definite failure is not repeated");
 }
 
@@ -293,16 +296,16 @@ async fn over_http_an_unknown_draft_is_repeated_with_the_age_of_its_key() {
     let publisher = Publisher::start(machine(), FakeEdge::endpoints(&[&edge]), options);
     let acked = publisher.publish(numbered(1)).await.unwrap();
     assert_eq!(acked.position, Some(Position::new(7, 45)));
-    let asked = edge.asked();
-    assert_eq!(asked.len(), 4);
+    let requests = edge.received_requests();
+    assert_eq!(requests.len(), 4);
     assert!(
-        asked
+        requests
             .iter()
-            .all(|a| a.headers["idempotency-key"] == asked[0].headers["idempotency-key"])
+            .all(|a| a.headers["idempotency-key"] == requests[0].headers["idempotency-key"])
     );
-    assert!(asked.iter().all(|a| a.body == "m1"));
-    assert!(!asked[0].headers.contains_key("idempotency-age"));
-    assert!(asked[3].headers.contains_key("idempotency-age"));
+    assert!(requests.iter().all(|a| a.body == "m1"));
+    assert!(!requests[0].headers.contains_key("idempotency-age"));
+    assert!(requests[3].headers.contains_key("idempotency-age"));
     let refused = publisher.publish(numbered(2)).await;
     assert!(
         matches!(refused, Err(PublishError::Refused(_))),
@@ -338,7 +341,7 @@ async fn a_draft_that_failed_for_its_token_stops_the_next_one_of_its_topic() {
     options.patience.refused = Duration::from_secs(3_600);
     let publisher = Publisher::start(machine, grpc(&[&served]), options);
     drop(publisher.submit(numbered(1)).await.unwrap());
-    publisher.drafts.open.earlier().await;
+    publisher.drafts.open.wait_for_earlier().await;
 
     let next = publisher.publish(numbered(2)).await;
     assert!(next.is_err_and(|error| error.is_earlier_failed()));

@@ -51,10 +51,10 @@ async fn drafts_are_acked_and_refused_one_by_one() {
     let offset = |acked: crate::Acked| acked.position.unwrap().offset.0;
     assert_eq!(offset(pending[0].outcome().await.unwrap()), 1);
     let refused = pending[1].outcome().await.unwrap_err();
-    let PublishError::Refused(told) = refused else {
+    let PublishError::Refused(server_error) = refused else {
         panic!("{refused}")
     };
-    assert_eq!(told.problem.code, Named::Known(Code::Forbidden));
+    assert_eq!(server_error.problem.code, Named::Known(Code::Forbidden));
     assert_eq!(offset(pending[2].outcome().await.unwrap()), 2);
     assert_eq!(edge.received(&["publish"], 1).await[0]["topic"], "news");
     assert_eq!(publisher.sent_again(), 0);
@@ -95,8 +95,11 @@ async fn a_draft_times_out_if_the_node_does_not_respond() {
     options.patience.refused = Duration::from_millis(100);
     let publisher = Publisher::start(machine, silent.endpoints(), options);
     let began = clock.now();
-    let told = publisher.publish(draft("news", None)).await.unwrap_err();
-    assert!(matches!(told, PublishError::Unreachable(_)), "{told}");
+    let server_error = publisher.publish(draft("news", None)).await.unwrap_err();
+    assert!(
+        matches!(server_error, PublishError::Unreachable(_)),
+        "{server_error}"
+    );
     let waited = clock.now() - began;
     assert!(
         waited < Duration::from_secs(5),

@@ -53,8 +53,8 @@ async fn topics_are_spread_over_more_requests_until_a_proxy_takes_their_urls() {
     let topics: Vec<String> = (0..100).map(|n| format!("org.{n:080}")).collect();
     let (attached, _) = outcome(&edge, &[Transport::Sse], &topics).await;
     assert_eq!(attached, 100);
-    let asked = edge.asked();
-    assert!(asked.len() <= 6 && asked.iter().all(|one| one.uri.len() < 8_000));
+    let requests = edge.received_requests();
+    assert!(requests.len() <= 6 && requests.iter().all(|one| one.uri.len() < 8_000));
 }
 
 #[tokio::test]

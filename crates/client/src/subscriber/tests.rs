@@ -66,7 +66,7 @@ async fn a_cut_event_stream_is_resumed_after_the_last_item_processed() {
         [at(42), at(43)],
         "7-42 once"
     );
-    let asked = edge.asked();
+    let asked = edge.received_requests();
     assert_eq!(asked[0].uri, "/v1/sse?topic=news&from=latest&heartbeat=15");
     assert!(asked[1].uri.ends_with("&cursor=C42"), "{}", asked[1].uri);
     assert_eq!(
@@ -103,7 +103,7 @@ async fn half_a_write_is_resumed_from_the_old_cursor_and_what_was_done_is_droppe
         items(&mut subscriber, 4).await,
         [at(1), at(1), at(2), at(2)]
     );
-    assert!(edge.asked()[1].uri.ends_with("&cursor=B0"));
+    assert!(edge.received_requests()[1].uri.ends_with("&cursor=B0"));
     subscriber.processed();
     assert_eq!(
         subscriber.progress().to_string(),
@@ -137,7 +137,11 @@ async fn each_poll_continues_from_the_last_and_gaps_are_delivered() {
     }
     assert_eq!(positions, [at(41), at(91)]);
     assert_eq!(reasons, [Reason::Other("eclipse".to_owned())]);
-    let uris: Vec<String> = edge.asked().into_iter().map(|asked| asked.uri).collect();
+    let uris: Vec<String> = edge
+        .received_requests()
+        .into_iter()
+        .map(|asked| asked.uri)
+        .collect();
     assert!(
         !uris[0].contains("wait") && uris[0].ends_with("cursor=C40"),
         "the first response does not wait: {uris:?}"
@@ -165,7 +169,7 @@ async fn a_node_that_leaves_is_left_at_once_for_the_next_address() {
         }
     }
     assert_eq!(waits, [Duration::ZERO]);
-    assert!(staying.asked()[0].uri.ends_with("&cursor=C41"));
+    assert!(staying.received_requests()[0].uri.ends_with("&cursor=C41"));
 }
 
 #[tokio::test]
@@ -199,11 +203,11 @@ async fn a_permanent_refusal_stops_the_subscriber() {
     })
     .await;
     let mut subscriber = subscriber(machine(), &edge, Transport::Tail);
-    let Err(Stopped::Told(told)) = subscriber.next().await else {
+    let Err(Stopped::Told(server_error)) = subscriber.next().await else {
         panic!("not told")
     };
-    assert_eq!(told.to_string(), "forbidden: no grant");
-    assert_eq!(edge.asked().len(), 1);
+    assert_eq!(server_error.to_string(), "forbidden: no grant");
+    assert_eq!(edge.received_requests().len(), 1);
 }
 
 #[tokio::test]
@@ -314,7 +318,7 @@ async fn a_subscriber_connects_even_if_next_keeps_being_cancelled() {
             Some(_) | None => tokio::task::yield_now().await,
         }
     }
-    assert_eq!(edge.asked().len(), 2, "no request was given up");
+    assert_eq!(edge.received_requests().len(), 2, "no request was given up");
 }
 
 #[tokio::test]
@@ -333,7 +337,11 @@ async fn each_topic_has_its_own_start_in_a_url_unless_the_node_is_too_old_for_th
     };
     let mut subscriber = Subscriber::new(machine(), edge.server.endpoints(), options);
     assert_eq!(items(&mut subscriber, 1).await, [at(42)]);
-    let uris: Vec<String> = edge.asked().into_iter().map(|asked| asked.uri).collect();
+    let uris: Vec<String> = edge
+        .received_requests()
+        .into_iter()
+        .map(|asked| asked.uri)
+        .collect();
     let asked = "/v1/sse?topic=news&topic=chat&from=latest&from=last%3A5&heartbeat=15";
     assert_eq!(uris[0], asked);
     assert_eq!(
@@ -349,7 +357,7 @@ async fn a_retry_just_before_a_cut_skips_the_backoff() {
     let mut waits = Vec::new();
     while waits.len() < 6 {
         match subscriber.next().await.unwrap() {
-            Event::Attached(_) => subscriber.hurry(),
+            Event::Attached(_) => subscriber.retry_now(),
             Event::Resuming { after, .. } => waits.push(after),
             Event::Message(_) | Event::Gap(_) | Event::TopicEnded(_) => panic!("nothing was sent"),
         }
@@ -369,7 +377,7 @@ async fn a_retry_detects_a_dead_connection_within_seconds() {
     let began = clock.now();
     // The user keeps pressing the retry button.
     let message = loop {
-        subscriber.hurry();
+        subscriber.retry_now();
         let waited = clock.now() - began;
         assert!(
             waited < Duration::from_secs(30),

@@ -53,9 +53,9 @@ struct Current {
 impl Current {
     /// Plans the renewal after 75 to 85 % of the remaining time, so that clients do not all ask at
     /// once.
-    fn plan(&mut self, now: Duration, chance: u64) {
+    fn plan(&mut self, now: Duration, random: u64) {
         let left = self.ends_at.unwrap_or(now).saturating_sub(now);
-        let share = 750 + u32::try_from(chance % 101).unwrap_or(0);
+        let share = 750 + u32::try_from(random % 101).unwrap_or(0);
         let after = (left / 1_000).saturating_mul(share);
         self.renew_at = (left >= SPACING).then(|| now.saturating_add(after));
     }
@@ -134,7 +134,7 @@ impl State {
         current.filter(|current| current.token.serial == token.serial)
     }
 
-    fn want(&mut self, reason: TokenReason) {
+    fn request_token(&mut self, reason: TokenReason) {
         self.wanted = self.calls + 1;
         if self.reason != Some(TokenReason::Refused) {
             self.reason = Some(reason);
@@ -146,15 +146,18 @@ impl State {
         let Some(current) = &mut self.current else {
             return;
         };
-        let is_due = current.renew_at.take_if(|due| *due <= at.now).is_some();
+        let is_due = current
+            .renew_at
+            .take_if(|due| *due <= at.monotonic)
+            .is_some();
         let age = at.since(current.received);
         if current.lifetime.take_if(|most| age > *most).is_some() {
-            current.unusable_since.get_or_insert(at.now);
+            current.unusable_since.get_or_insert(at.monotonic);
             self.reason.get_or_insert(TokenReason::Expiring);
         }
         if is_due && !self.needs_call() {
             self.reason = None;
-            self.want(TokenReason::Expiring);
+            self.request_token(TokenReason::Expiring);
         }
     }
 
@@ -201,7 +204,7 @@ impl State {
         topics: Vec<TopicName>,
         fetched: Fetched,
         at: Stamp,
-        chance: u64,
+        random: u64,
     ) {
         let is_last = call == self.calls;
         if is_last {
@@ -223,22 +226,22 @@ impl State {
             Err(why) => Err(why),
         };
         match secret {
-            Ok(secret) => self.on_token(call, topics, secret, at, chance),
+            Ok(secret) => self.on_token(call, topics, secret, at, random),
             Err(why) if self.retry_limit == Some(Duration::ZERO) => {
                 self.ended = Some(ServerError::illegal_token(why).into());
             }
-            Err(why) if is_last => self.on_failure(why, at.now, chance),
+            Err(why) if is_last => self.on_failure(why, at.monotonic, random),
             Err(_) => {}
         }
     }
 
-    fn on_failure(&mut self, mut why: String, now: Duration, chance: u64) {
+    fn on_failure(&mut self, mut why: String, now: Duration, random: u64) {
         if let Some(secret) = self.newest().and_then(|token| token.secret.as_ref()) {
             why = why.replace(secret.expose(), "…");
         }
         // The pause stays short, because the client has no other way to learn that the network is
         // back.
-        let pause = MIN_PAUSE + back_off(self.failures.min(1), chance);
+        let pause = MIN_PAUSE + back_off(self.failures.min(1), random);
         self.not_before = now.saturating_add(pause);
         self.failures = self.failures.saturating_add(1);
         if self.failures.is_power_of_two() {
@@ -253,7 +256,7 @@ impl State {
         topics: Vec<TopicName>,
         secret: Option<Secret>,
         at: Stamp,
-        chance: u64,
+        random: u64,
     ) {
         self.failure = None;
         let claims = secret.as_ref().map(Claims::of).unwrap_or_default();
@@ -266,7 +269,7 @@ impl State {
             topics: topics.into_iter().collect(),
         };
         if last.as_ref().is_some_and(|old| old.secret == token.secret) {
-            self.on_same(token, at.now, chance);
+            self.on_same(token, at.monotonic, random);
         } else {
             if let Some(subject) = &claims.subject
                 && self.user.get_or_insert_with(|| subject.clone()) != subject
@@ -289,12 +292,12 @@ impl State {
                 // A token that expires on arrival must not make the client fetch tokens in a tight
                 // loop.
                 lifetime: validity.map(|(most, _)| most.max(SPACING)),
-                ends_at: validity.map(|(_, left)| at.now.saturating_add(left)),
+                ends_at: validity.map(|(_, left)| at.monotonic.saturating_add(left)),
                 renew_at: None,
                 excused: false,
                 unusable_since: None,
             };
-            current.plan(at.now, chance);
+            current.plan(at.monotonic, random);
             self.current = Some(current);
         }
         if !self.needs_call() {
@@ -304,13 +307,13 @@ impl State {
     }
 
     /// Handles a call that returned the token that the client already has.
-    fn on_same(&mut self, mut token: Token, now: Duration, chance: u64) {
+    fn on_same(&mut self, mut token: Token, now: Duration, random: u64) {
         let Some(current) = &mut self.current else {
             return;
         };
         let Some(since) = current.unusable_since else {
             current.token = Arc::new(token);
-            return current.plan(now, chance);
+            return current.plan(now, random);
         };
         let refusal = self.refusal.as_ref();
         // An expiry is certain only if both the token's claims and a node agree on it.
@@ -326,7 +329,7 @@ impl State {
             Some(_) => SPACING,
             None => MAX_PAUSE,
         };
-        let pause = SPACING + back_off(self.failures, chance);
+        let pause = SPACING + back_off(self.failures, random);
         self.not_before = now.saturating_add(pause.min(longest));
         self.failures = self.failures.saturating_add(1);
 
@@ -361,11 +364,11 @@ impl State {
     }
 
     /// Records the expiry that a node reported for this token.
-    pub(super) fn on_expiry(&mut self, token: &Token, left: Duration, now: Duration, chance: u64) {
+    pub(super) fn on_expiry(&mut self, token: &Token, left: Duration, now: Duration, random: u64) {
         if let Some(current) = self.with_serial(token) {
             let planned = current.renew_at;
             current.ends_at = Some(now.saturating_add(left));
-            current.plan(now, chance);
+            current.plan(now, random);
             // Otherwise each new connection would postpone the renewal.
             current.renew_at = planned.into_iter().chain(current.renew_at).min();
         }
@@ -394,10 +397,10 @@ impl State {
         let fresh = current.lifetime.map_or(FRESH, |most| FRESH.min(most / 2));
         let is_strike = counts && !current.excused && at.since(current.received) < fresh;
         let is_news = current.unusable_since.is_none();
-        current.unusable_since.get_or_insert(at.now);
+        current.unusable_since.get_or_insert(at.monotonic);
         current.excused = true;
         self.refusal = Some(Box::new(error.clone()));
-        self.refused_since.get_or_insert(at.now);
+        self.refused_since.get_or_insert(at.monotonic);
         self.reason = Some(TokenReason::Refused);
         if !is_news {
             return;
@@ -406,11 +409,11 @@ impl State {
         if self.strikes >= STRIKES {
             self.ended.clone_from(&self.refusal);
         }
-        let last = self.last_refused_at.replace(at.now);
+        let last = self.last_refused_at.replace(at.monotonic);
         self.not_before = match self.refusals {
-            0 => last.map_or(at.now, |last| last.saturating_add(SPACING)),
-            1..=STRIKES => at.now.saturating_add(SPACING),
-            _ => at.now.saturating_add(MAX_PAUSE),
+            0 => last.map_or(at.monotonic, |last| last.saturating_add(SPACING)),
+            1..=STRIKES => at.monotonic.saturating_add(SPACING),
+            _ => at.monotonic.saturating_add(MAX_PAUSE),
         };
         self.refusals = self.refusals.saturating_add(1);
     }
@@ -425,7 +428,7 @@ impl State {
             self.wanted = self.wanted.max(self.calls);
             self.reason.get_or_insert(TokenReason::Refused);
         } else {
-            self.want(TokenReason::Refused);
+            self.request_token(TokenReason::Refused);
             self.not_before = self.not_before.max(self.next_for_topic);
         }
         true
@@ -433,7 +436,7 @@ impl State {
 
     /// Requests a new token now. Returns the number of the first call that satisfies the request.
     pub(super) fn on_refresh(&mut self) -> u64 {
-        self.want(TokenReason::Expiring);
+        self.request_token(TokenReason::Expiring);
         self.urgent = true;
         self.wanted
     }

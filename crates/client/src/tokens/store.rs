@@ -238,8 +238,8 @@ impl Store {
 
     pub(crate) fn on_expiry(&self, token: &Token, left: Duration) {
         if !self.is_fixed {
-            let (now, chance) = (self.machine.clock.now(), self.machine.chance.next_u64());
-            self.update(|state| state.on_expiry(token, left, now, chance));
+            let (now, random) = (self.machine.clock.now(), self.machine.chance.next_u64());
+            self.update(|state| state.on_expiry(token, left, now, random));
         }
     }
 
@@ -249,7 +249,7 @@ impl Store {
 
     /// Records a refusal. `counts` is false if the connection continues with an older token.
     pub(crate) fn on_refused(&self, token: &Token, error: &ServerError, counts: bool) {
-        let at = Stamp::of(&*self.machine.clock);
+        let at = Stamp::read(&*self.machine.clock);
         self.update(|state| state.on_refused(token, error, counts, at));
     }
 
@@ -266,7 +266,7 @@ impl Store {
                 return Err(error.clone());
             }
             if !self.is_fixed {
-                state.on_time(Stamp::of(&*self.machine.clock));
+                state.on_time(Stamp::read(&*self.machine.clock));
             }
             (state.usable().cloned(), state.needs_call())
         };
@@ -332,12 +332,12 @@ impl Store {
     }
 
     fn on_result(&self, (call, topics, fetched): (u64, Vec<TopicName>, Fetched)) {
-        let at = Stamp::of(&*self.machine.clock);
-        let chance = match self.is_fixed {
+        let at = Stamp::read(&*self.machine.clock);
+        let random = match self.is_fixed {
             true => 0,
             false => self.machine.chance.next_u64(),
         };
-        self.update(|state| state.on_result(call, topics, fetched, at, chance));
+        self.update(|state| state.on_result(call, topics, fetched, at, random));
     }
 }
 

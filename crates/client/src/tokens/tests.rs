@@ -28,14 +28,14 @@ impl Story {
 
     fn of(state: State) -> Self {
         let at = Stamp {
-            now: S,
+            monotonic: S,
             wall_ms: 1_000_000,
         };
         Self { state, at }
     }
 
     fn pass(&mut self, time: Duration) {
-        self.at.now += time;
+        self.at.monotonic += time;
         self.at.wall_ms += u64::try_from(time.as_millis()).unwrap();
         self.state.on_time(self.at);
     }
@@ -43,9 +43,9 @@ impl Story {
     /// Waits for the next call, and returns how long that took.
     fn begin(&mut self) -> (Duration, TokenRequest) {
         let due = self.state.call_at().expect("no call is needed");
-        let wait = due.saturating_sub(self.at.now);
+        let wait = due.saturating_sub(self.at.monotonic);
         self.pass(wait);
-        (wait, self.state.begin_call(self.at.now))
+        (wait, self.state.begin_call(self.at.monotonic))
     }
 
     fn finish(&mut self, call: u64, topics: Vec<TopicName>, token: &str) {
@@ -68,8 +68,10 @@ impl Story {
     }
 
     fn refuse(&mut self, code: &str) {
-        let told = ServerError::from_http(401, json!({ "code": code }).to_string().as_bytes());
-        self.state.on_refused(&self.token(), &told, true, self.at);
+        let server_error =
+            ServerError::from_http(401, json!({ "code": code }).to_string().as_bytes());
+        self.state
+            .on_refused(&self.token(), &server_error, true, self.at);
     }
 
     fn ended(&self) -> Option<&str> {
@@ -264,7 +266,7 @@ fn retry_ends_the_pause_after_a_strike_but_outlasts_the_second_of_a_revocation()
         }
         story.refuse("unauthenticated");
     }
-    assert_eq!(story.state.call_at(), Some(story.at.now + 5 * S));
+    assert_eq!(story.state.call_at(), Some(story.at.monotonic + 5 * S));
     story.state.on_retry();
     assert_eq!(story.fetch("new"), S);
 }

@@ -52,23 +52,23 @@ impl Grpc {
         if std::mem::take(&mut self.joined) {
             return Ok(SessionEvent::Joined);
         }
-        let Some(heard) = self.events.next().await? else {
+        let Some(event) = self.events.next().await? else {
             return Err(Ending::Cut("the stream ended".to_owned()));
         };
-        Ok(match heard {
-            GrpcEvent::Subscribed(said) => {
+        Ok(match event {
+            GrpcEvent::Subscribed(subscribed) => {
                 let attached = Attached {
-                    topic: said.topic,
-                    answer: match said.answer {
+                    topic: subscribed.topic,
+                    answer: match subscribed.answer {
                         Some(GrpcAnswer::Recovered) => AnswerKind::Recovered.into(),
                         Some(GrpcAnswer::Gap) => AnswerKind::Gap.into(),
                         Some(GrpcAnswer::Latest) => AnswerKind::Latest.into(),
                         None => Named::Other("other".to_owned()),
                     },
-                    from: said.from,
-                    head: said.head,
+                    from: subscribed.from,
+                    head: subscribed.head,
                 };
-                SessionEvent::Attached(attached, said.cursor)
+                SessionEvent::Attached(attached, subscribed.cursor)
             }
             GrpcEvent::Items { items, cursor } => {
                 SessionEvent::Items(items.into_iter().map(received).collect(), cursor)

@@ -13,7 +13,7 @@ use super::url::{self, Route};
 use super::{Attached, SessionEvent, SessionRequest, malformed};
 use crate::endpoint::Address;
 use crate::http::Http;
-use crate::machine::{Machine, Work};
+use crate::machine::{Machine, StoredFuture};
 use crate::server_error::Ending;
 
 /// How long a long poll waits. This is safe behind proxies (protocol section 6).
@@ -29,7 +29,7 @@ pub(crate) struct Poll {
     /// `None` while a request is in flight.
     http: Option<Http>,
     /// The request in flight. It is stored here so that cancelling `next` does not lose it.
-    in_flight: Option<Work<PollResult>>,
+    in_flight: Option<StoredFuture<PollResult>>,
     wanted: SessionRequest,
     wait: Duration,
     every: Duration,
@@ -77,7 +77,7 @@ impl Poll {
             return Ok(events);
         }
         self.machine.clock.sleep_until(self.due).await;
-        let body = self.ask().await?;
+        let body = self.next_response().await?;
         if !std::mem::replace(&mut self.begun, true) {
             let joined = self.wanted.join.as_ref().map(|_| SessionEvent::Joined);
             self.events.extend(joined);
@@ -102,7 +102,7 @@ impl Poll {
     }
 
     /// Returns the response to the next request. Cancel safe.
-    async fn ask(&mut self) -> Result<PollBody, Ending> {
+    async fn next_response(&mut self) -> Result<PollBody, Ending> {
         if let Some(http) = self.http.take() {
             self.in_flight = Some(Mutex::new(self.request(http)));
         }

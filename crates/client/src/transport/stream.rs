@@ -1,4 +1,4 @@
-//! A session over a streaming response: server-sent events, or a tail of JSON lines.
+//! A session over a streaming response: server-sent events, or the JSON lines of `/v1/tail`.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use super::url::{self, Route};
 use super::{SessionEvent, SessionRequest, malformed, session_event};
 use crate::endpoint::Address;
-use crate::http::{Http, piece};
+use crate::http::{Http, next_chunk};
 use crate::machine::Machine;
 use crate::server_error::Ending;
 
@@ -39,28 +39,29 @@ struct FirstEvent {
 }
 
 impl FirstEvent {
-    fn ends_in(&mut self, piece: &[u8]) -> bool {
-        let bytes = piece.iter().filter(|byte| **byte != b'\r');
+    fn ends_in(&mut self, chunk: &[u8]) -> bool {
+        let bytes = chunk.iter().filter(|byte| **byte != b'\r');
         let mut newlines = bytes.map(|byte| *byte == b'\n');
         newlines.any(|newline| std::mem::replace(&mut self.after_newline, newline) && newline)
     }
 }
 
-/// Opens an event stream, or a `tail`.
+/// Opens `/v1/tail` if `tail` is true, and otherwise an event stream.
 pub(super) async fn open(
     machine: &Machine,
     address: Address,
-    wanted: &SessionRequest,
+    session: &SessionRequest,
     tail: bool,
 ) -> Result<Body, Ending> {
     let (route, framer) = match tail {
         true => (Route::Tail, Framer::Lines(Lines::new(MAX_EVENT))),
         false => (Route::Sse, Framer::Events(Parser::new(MAX_EVENT))),
     };
-    let request = url::get(route, wanted, wanted.cursor.as_deref())?;
+    let request = url::get(route, session, session.cursor.as_deref())?;
     let body = Http::new(machine.clone(), address).open(request).await?;
-    let joins = wanted.join.is_some();
-    // A tail reports a refused join in its status, so an open one has joined.
+    let joins = session.join.is_some();
+    // `/v1/tail` rejects a join with an HTTP error status, so a successful response means that the
+    // join succeeded.
     let joined = (joins && tail).then_some(Ok(SessionEvent::Joined));
     Ok(Body {
         body,
@@ -76,22 +77,22 @@ impl Body {
             if let Some(events) = self.events.pop_front() {
                 return events;
             }
-            let piece = piece(&mut self.body).await?;
+            let chunk = next_chunk(&mut self.body).await?;
             let events = &mut self.events;
-            let cut = match &mut self.framer {
-                Framer::Lines(lines) => lines.push(&piece, |line| {
+            let parse_result = match &mut self.framer {
+                Framer::Lines(lines) => lines.push(&chunk, |line| {
                     let frame = ServerFrame::read(line).map_err(malformed);
                     events.push_back(frame.and_then(session_event));
                 }),
                 Framer::Events(parser) => {
                     let mut items = Vec::new();
-                    let cut = parser.push(&piece, &mut items);
+                    let parse_result = parser.push(&chunk, &mut items);
                     events.extend(items.into_iter().map(sse_event));
-                    cut
+                    parse_result
                 }
             };
-            cut.map_err(malformed)?;
-            let is_first = self.first.take_if(|first| first.ends_in(&piece)).is_some();
+            parse_result.map_err(malformed)?;
+            let is_first = self.first.take_if(|first| first.ends_in(&chunk)).is_some();
             if is_first && events.iter().all(Result::is_ok) {
                 events.push_front(Ok(SessionEvent::Joined));
             }

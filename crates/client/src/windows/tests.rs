@@ -44,7 +44,7 @@ impl Node {
         }
     }
 
-    fn judge(&mut self, due: &Due, chance: &SeededRng) -> Sent {
+    fn respond(&mut self, due: &Due, rng: &SeededRng) -> Sent {
         let topic = &due.draft.topic;
         self.judged += 1;
         let turn = Turn {
@@ -62,13 +62,13 @@ impl Node {
         ];
         let refusal = match admitted {
             Err(refusal) => refusal,
-            Ok(()) if chance.below(100) >= self.refuses => {
+            Ok(()) if rng.below(100) >= self.refuses => {
                 return Ok(self.place(&due.draft));
             }
             Ok(()) => {
-                let code = codes[usize::try_from(chance.below(5)).unwrap()];
-                let refusal = Refusal::for_publish(code, "as it is").retry_after(chance.below(500));
-                if refusal.outcome == Outcome::Unknown && chance.below(2) == 0 {
+                let code = codes[usize::try_from(rng.below(5)).unwrap()];
+                let refusal = Refusal::for_publish(code, "as it is").retry_after(rng.below(500));
+                if refusal.outcome == Outcome::Unknown && rng.below(2) == 0 {
                     self.place(&due.draft);
                 }
                 self.holds.note(topic, turn, &refusal);
@@ -88,7 +88,7 @@ struct Story {
 
 /// Runs a publisher and its node until every draft has an outcome.
 fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
-    let chance = SeededRng::new(seed);
+    let rng = SeededRng::new(seed);
     let mut node = Node {
         orders,
         refuses,
@@ -103,9 +103,9 @@ fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
     let (mut now, mut taken) = (Duration::from_secs(1), 0);
     while reports.len() < usize::try_from(DRAFTS).unwrap() {
         reports.extend(outbox.expire(now));
-        match chance.below(100) {
+        match rng.below(100) {
             0..30 if taken < DRAFTS && outbox.len() < WINDOW => {
-                let topic = TOPICS[usize::try_from(chance.below(2)).unwrap()];
+                let topic = TOPICS[usize::try_from(rng.below(2)).unwrap()];
                 let key = Key::new(Bytes::from(taken.to_string())).unwrap();
                 let key = Some(key);
                 taken = outbox.push(
@@ -118,28 +118,26 @@ fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
             }
             30..60 => up.extend(std::iter::from_fn(|| outbox.next_due(now))),
             60..80 => {
-                let judged = up
-                    .pop_front()
-                    .map(|due| (due.id, node.judge(&due, &chance)));
+                let judged = up.pop_front().map(|due| (due.id, node.respond(&due, &rng)));
                 down.extend(judged);
             }
             80..98 => {
                 if let Some((id, sent)) = down.pop_front() {
-                    let report = outbox.on_sent(id, sent, now, chance.next_u64());
+                    let report = outbox.on_sent(id, sent, now, rng.next_u64());
                     reports.extend(report.map(|report| (id, report)));
                 }
             }
             98 => {
                 // The stream breaks, and the node still processes some of the unread drafts.
-                let read = usize::try_from(chance.below(8)).unwrap();
+                let read = usize::try_from(rng.below(8)).unwrap();
                 for due in up.drain(..).take(read) {
-                    node.judge(&due, &chance).ok();
+                    node.respond(&due, &rng).ok();
                 }
                 down.clear();
                 node.holds = Holds::default();
                 reports.extend(outbox.on_broken("cut", now));
             }
-            _ => now += Duration::from_millis(chance.below(4_000)),
+            _ => now += Duration::from_millis(rng.below(4_000)),
         }
     }
     assert!(outbox.is_empty());
@@ -167,14 +165,14 @@ fn placed(node: &Node, topic: &str) -> Vec<u64> {
 #[test]
 fn drafts_are_stored_once_and_in_order_despite_refusals() {
     for seed in 0..400 {
-        let told = run(seed, true, 5 + seed % 60, true);
-        assert!(told.reports.values().all(Result::is_ok), "seed {seed}");
+        let story = run(seed, true, 5 + seed % 60, true);
+        assert!(story.reports.values().all(Result::is_ok), "seed {seed}");
         for topic in TOPICS {
-            let placed = placed(&told.node, topic);
+            let placed = placed(&story.node, topic);
             assert!(placed.is_sorted(), "seed {seed}: {placed:?}");
         }
-        assert_eq!(told.node.log.len() as u64, DRAFTS, "seed {seed}");
-        assert_eq!(told.overtaken, 0, "seed {seed}");
+        assert_eq!(story.node.log.len() as u64, DRAFTS, "seed {seed}");
+        assert_eq!(story.overtaken, 0, "seed {seed}");
     }
 }
 
@@ -182,16 +180,16 @@ fn drafts_are_stored_once_and_in_order_despite_refusals() {
 fn failed_drafts_are_reported_and_the_others_stay_in_order() {
     let mut missing = 0;
     for seed in 0..400 {
-        let told = run(seed, true, 90, false);
+        let story = run(seed, true, 90, false);
         for topic in TOPICS {
-            let placed = placed(&told.node, topic);
+            let placed = placed(&story.node, topic);
             assert!(placed.is_sorted(), "seed {seed}: {placed:?}");
         }
         let all: Vec<u64> = TOPICS
             .iter()
-            .flat_map(|topic| placed(&told.node, topic))
+            .flat_map(|topic| placed(&story.node, topic))
             .collect();
-        for (id, report) in &told.reports {
+        for (id, report) in &story.reports {
             let there = all.contains(id);
             match report {
                 Ok(_) => assert!(there, "seed {seed}: {id} was acked"),
@@ -208,13 +206,13 @@ fn failed_drafts_are_reported_and_the_others_stay_in_order() {
 fn a_node_of_an_older_release_loses_nothing_and_is_noticed_if_it_lets_one_overtake() {
     let mut noticed = 0;
     for seed in 0..400 {
-        let told = run(seed, false, 10, true);
-        assert_eq!(told.node.log.len() as u64, DRAFTS, "seed {seed}");
+        let story = run(seed, false, 10, true);
+        assert_eq!(story.node.log.len() as u64, DRAFTS, "seed {seed}");
         let sorted = TOPICS
             .iter()
-            .all(|topic| placed(&told.node, topic).is_sorted());
-        assert_eq!(told.overtaken == 0, sorted, "seed {seed}");
-        noticed += told.overtaken;
+            .all(|topic| placed(&story.node, topic).is_sorted());
+        assert_eq!(story.overtaken == 0, sorted, "seed {seed}");
+        noticed += story.overtaken;
     }
     assert!(noticed > 0);
 }

@@ -29,7 +29,7 @@ impl Scenario {
     fn of(shards: u32) -> Self {
         let view = cluster_at(1, 3, shards);
         let led = view.shards.iter().map(|row| {
-            let leader = row.preferred.and_then(|node| row.on(node)).unwrap();
+            let leader = row.preferred.and_then(|node| row.replica_on(node)).unwrap();
             (row.id, (leader, Term(1)))
         });
         Self {
@@ -190,7 +190,12 @@ fn a_node_with_a_slow_disk_hands_its_shards_to_the_least_loaded_nodes_and_gets_t
         row.preferred != Some(NodeId(1))
     });
     let shard = *shard.unwrap().0;
-    let slow = story.view.shard(shard).unwrap().on(NodeId(1)).unwrap();
+    let slow = story
+        .view
+        .shard(shard)
+        .unwrap()
+        .replica_on(NodeId(1))
+        .unwrap();
     story.led.insert(shard, (slow, Term(99)));
     assert_eq!(story.rounds(100, 200).len(), 1);
     assert_eq!(lead(&story), [0, 6, 6]);

@@ -10,7 +10,7 @@ use fanfare_rpc::members::Stage;
 #[tokio::test]
 async fn init_creates_a_cluster_and_every_node_gets_its_view() {
     let world = World::of(&THREE, 1);
-    let nodes = world.found(4).await;
+    let nodes = world.bootstrap_cluster(4).await;
     for (node, handle) in &nodes {
         let view = until(handle, |view| {
             view.nodes
@@ -56,7 +56,7 @@ async fn a_single_node_forms_a_cluster() {
 #[tokio::test]
 async fn of_five_nodes_three_vote_and_all_hold_the_view() {
     let world = World::of(&["n1", "n2", "n3", "n4", "n5"], 3);
-    let nodes = world.found(8).await;
+    let nodes = world.bootstrap_cluster(8).await;
     let (_, last) = &nodes[4];
     assert_eq!(last.status().voters.len(), 3);
     let Ok(Outcome::Done { version }) = last.propose(&policy(5)).await else {
@@ -131,7 +131,7 @@ async fn an_interrupted_init_can_be_resumed() {
 #[tokio::test]
 async fn a_shard_with_a_leader_is_recorded_as_begun() {
     let world = World::of(&THREE, 16);
-    let nodes = world.found(3).await;
+    let nodes = world.bootstrap_cluster(3).await;
     let view = nodes[0].1.view().borrow().clone();
     let row = view.shard(ShardId(1)).unwrap();
     let home = row.replicas[0];

@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 #[tokio::test]
 async fn a_proposal_finds_the_next_leader_when_the_first_dies() {
     let world = World::of(&THREE, 4);
-    let mut nodes = world.found(2).await;
+    let mut nodes = world.bootstrap_cluster(2).await;
     let leader = nodes[0].1.leader().unwrap();
     let at = nodes
         .iter()
@@ -38,7 +38,7 @@ async fn a_proposal_finds_the_next_leader_when_the_first_dies() {
 #[tokio::test]
 async fn a_proposal_whose_response_is_lost_is_not_applied_twice() {
     let world = World::of(&THREE, 22);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     let leader = nodes[0].1.leader().unwrap();
     let (leading, others): (Vec<_>, Vec<_>) = nodes
         .iter()
@@ -65,7 +65,7 @@ async fn a_proposal_whose_response_is_lost_is_not_applied_twice() {
 #[tokio::test]
 async fn a_leader_partitioned_only_from_the_other_voters_looks_up_the_new_leader() {
     let world = World::of(&THREE, 24);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     let old = nodes[0].1.leader().unwrap();
     let (leading, others): (Vec<_>, Vec<_>) = nodes
         .iter()
@@ -83,7 +83,7 @@ async fn a_leader_partitioned_only_from_the_other_voters_looks_up_the_new_leader
 #[tokio::test]
 async fn without_a_majority_a_proposal_fails_and_reports_its_possible_outcome() {
     let world = World::of(&THREE, 5);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     for _ in 0..2 {
         let (dead, handle) = nodes.remove(0);
         dead.kill(Some(handle)).await;
@@ -104,7 +104,7 @@ async fn without_a_majority_a_proposal_fails_and_reports_its_possible_outcome() 
 #[tokio::test]
 async fn a_proposal_that_no_node_accepted_is_reported_as_not_proposed_at_any_timeout() {
     let world = World::of(&THREE, 25);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     for name in THREE {
         world.net.cut(name, Cut::Groups);
     }
@@ -127,7 +127,7 @@ async fn a_proposal_that_no_node_accepted_is_reported_as_not_proposed_at_any_tim
 async fn a_node_with_late_responses_and_no_heartbeats_is_not_considered_lost() {
     let mut world = World::of(&THREE, 80);
     world.call = Duration::from_secs(6);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     let (first, late) = (&nodes[0].1, nodes[2].1.identity().node);
     world.net.lose_heartbeats("n3");
     wait_until(|| !first.seen()[&late].alive).await;
@@ -139,7 +139,7 @@ async fn a_node_with_late_responses_and_no_heartbeats_is_not_considered_lost() {
 #[tokio::test]
 async fn a_silent_node_is_suspected_and_notified_until_its_heartbeats_return() {
     let world = World::of(&THREE, 15);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     let (node, handle) = nodes.remove(2);
     let id = handle.identity().node;
     let first = &nodes[0].1;
@@ -159,7 +159,7 @@ async fn a_silent_node_is_suspected_and_notified_until_its_heartbeats_return() {
 #[tokio::test]
 async fn a_lost_voter_is_replaced_by_a_learner() {
     let world = World::of(&["n1", "n2", "n3", "n4"], 18);
-    let mut nodes = world.found(2).await;
+    let mut nodes = world.bootstrap_cluster(2).await;
     let id = stop(&mut nodes, "n2").await.node;
     world.wipe("n2");
     let why = refused(world.boot("n2")).await;
@@ -181,7 +181,7 @@ async fn a_lost_voter_is_replaced_by_a_learner() {
 #[tokio::test]
 async fn a_replacement_under_the_same_name_is_another_node() {
     let world = World::of(&THREE, 19);
-    let mut nodes = world.found(2).await;
+    let mut nodes = world.bootstrap_cluster(2).await;
     let old = stop(&mut nodes, "n2").await;
     world.wipe("n2");
     let why = refused(world.boot("n2")).await;
@@ -223,7 +223,7 @@ async fn a_replacement_under_the_same_name_is_another_node() {
 #[tokio::test]
 async fn an_interrupted_admission_can_be_resumed() {
     let world = World::of(&["n1"], 20);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     let first = &nodes[0].1;
     let new = world.boot("n2");
     world.net.lose_adoptions("n2", true);
@@ -244,7 +244,7 @@ async fn an_interrupted_admission_can_be_resumed() {
 #[tokio::test]
 async fn a_second_node_is_refused_while_its_name_is_being_admitted() {
     let world = World::of(&["n1"], 25);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     let first = &nodes[0].1;
     let (new, twin) = (world.boot("n2"), world.twin_of("n2"));
     world.net.lose_adoptions("n2", true);
@@ -270,7 +270,7 @@ async fn a_second_node_is_refused_while_its_name_is_being_admitted() {
 #[tokio::test]
 async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
     let world = World::of(&THREE, 21);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     let third = stop(&mut nodes, "n3").await.node;
     let _again = world.boot("n3").join().await;
     let (first, handle) = &nodes[0];
@@ -341,14 +341,16 @@ async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
 #[tokio::test]
 async fn an_admitted_node_gets_shards_once_they_have_leaders() {
     let world = World::of(&THREE, 23);
-    let nodes = world.found(4).await;
+    let nodes = world.bootstrap_cluster(4).await;
     let first = &nodes[0].1;
     let new = world.boot("n4");
     let handle = admit(first, &new).await;
     let admitted = handle.identity().node;
     let view = handle.view().borrow().clone();
     assert!(
-        view.shards.iter().all(|row| row.on(admitted).is_none()),
+        view.shards
+            .iter()
+            .all(|row| row.replica_on(admitted).is_none()),
         "they have no leader"
     );
     // Report each shard as led by its first replica, with the others as followers.
@@ -364,16 +366,19 @@ async fn an_admitted_node_gets_shards_once_they_have_leaders() {
         node.replicas.send_replace(leads.collect());
     }
     let view = until(&handle, |view| {
-        view.shards.iter().any(|row| row.on(admitted).is_some())
+        view.shards
+            .iter()
+            .any(|row| row.replica_on(admitted).is_some())
     })
     .await;
     let moved = view
         .shards
         .iter()
-        .filter(|row| row.on(admitted).is_some())
+        .filter(|row| row.replica_on(admitted).is_some())
         .count();
     assert!(moved <= 2, "{moved} moves at once");
     let old = view.meta.iter().map(|r| r.id).max().unwrap();
-    let fresh = |row: &fanfare_core::view::ShardRow| row.on(admitted).is_none_or(|id| id > old);
+    let fresh =
+        |row: &fanfare_core::view::ShardRow| row.replica_on(admitted).is_none_or(|id| id > old);
     assert!(view.shards.iter().all(fresh));
 }

@@ -18,7 +18,7 @@ use fanfare_host::{Disk as _, Open, RealDisk};
 #[tokio::test]
 async fn a_restarted_node_comes_back_with_the_next_generation() {
     let world = World::of(&THREE, 6);
-    let mut nodes = world.found(2).await;
+    let mut nodes = world.bootstrap_cluster(2).await;
     let id = stop(&mut nodes, "n2").await.node;
     let again = world.boot("n2");
     let handle = again.join().await;
@@ -34,7 +34,7 @@ async fn a_restarted_node_comes_back_with_the_next_generation() {
 #[tokio::test]
 async fn a_cluster_recovers_after_a_full_stop() {
     let world = World::of(&THREE, 7);
-    let nodes = world.found(2).await;
+    let nodes = world.bootstrap_cluster(2).await;
     assert_done(&nodes[2].1.propose(&policy(77)).await);
     for (node, handle) in nodes {
         node.kill(Some(handle)).await;
@@ -54,7 +54,7 @@ async fn a_cluster_recovers_after_a_full_stop() {
 #[tokio::test]
 async fn nodes_with_new_addresses_find_each_other_through_one_valid_seed() {
     let mut world = World::of(&THREE, 81);
-    for (node, handle) in world.found(1).await {
+    for (node, handle) in world.bootstrap_cluster(1).await {
         node.kill(Some(handle)).await;
     }
     world.seeds = Some(vec!["n2"]);
@@ -76,7 +76,7 @@ async fn nodes_with_new_addresses_find_each_other_through_one_valid_seed() {
 #[tokio::test]
 async fn an_isolated_node_reports_the_peers_it_cannot_reach() {
     let world = World::of(&THREE, 75);
-    for (node, handle) in world.found(1).await {
+    for (node, handle) in world.bootstrap_cluster(1).await {
         node.kill(Some(handle)).await;
     }
     let first = world.boot("n1");
@@ -92,7 +92,7 @@ async fn an_isolated_node_reports_the_peers_it_cannot_reach() {
 #[tokio::test]
 async fn a_node_reports_that_its_advertised_address_is_wrong() {
     let world = World::of(&THREE, 78);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n3").await;
     // It can reach the others, but nothing listens at its advertised address.
     let again = world.boot_advertising("n3", "n9:7070");
@@ -120,7 +120,7 @@ async fn every_node_detects_a_skewed_clock() {
     const DAY: u64 = 86_400_000;
     let mut world = World::of(&THREE, 77);
     world.ahead.insert("n3", 3 * DAY);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     let off = nodes[2].1.identity().node;
     let about = |ms: i64, days: u64| ms.abs_diff(i64::try_from(days * DAY).unwrap()) < DAY;
     for (_, handle) in &nodes {
@@ -148,7 +148,7 @@ async fn a_node_reports_that_its_cluster_is_not_initialized() {
 #[tokio::test]
 async fn a_node_that_lost_its_data_does_not_suggest_init() {
     let world = World::of(&THREE, 81);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     world.wipe("n2");
     world.net.cut("n2", Cut::All);
@@ -171,7 +171,7 @@ async fn a_node_that_lost_its_data_does_not_suggest_init() {
 #[tokio::test]
 async fn a_node_with_a_wiped_disk_is_refused_at_startup() {
     let world = World::of(&THREE, 8);
-    let mut nodes = world.found(2).await;
+    let mut nodes = world.bootstrap_cluster(2).await;
     let id = stop(&mut nodes, "n2").await.node;
     world.wipe("n2");
     for attempt in ["recorded", "known"] {
@@ -191,7 +191,7 @@ async fn a_node_with_a_wiped_disk_is_refused_at_startup() {
 #[tokio::test]
 async fn a_node_that_lost_only_its_log_is_refused_at_startup() {
     let world = World::of(&THREE, 9);
-    let mut nodes = world.found(2).await;
+    let mut nodes = world.bootstrap_cluster(2).await;
     let id = stop(&mut nodes, "n3").await.node;
     std::fs::remove_dir_all(world.dir("n3").join("store")).unwrap();
     let node = world.boot("n3");
@@ -210,7 +210,7 @@ async fn a_node_that_lost_only_its_log_is_refused_at_startup() {
 #[tokio::test]
 async fn a_log_without_its_marker_is_not_touched() {
     let world = World::of(&THREE, 10);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n1").await;
     let dir = world.dir("n1");
     for path in RealDisk.list(&dir).unwrap() {
@@ -229,7 +229,7 @@ async fn a_log_without_its_marker_is_not_touched() {
 #[tokio::test]
 async fn a_node_with_the_disk_of_another_node_does_not_start() {
     let world = World::of(&THREE, 11);
-    let mut nodes = world.found(2).await;
+    let mut nodes = world.bootstrap_cluster(2).await;
     for _ in 0..2 {
         let (node, handle) = nodes.pop().unwrap();
         node.kill(Some(handle)).await;
@@ -259,7 +259,7 @@ async fn a_node_with_the_disk_of_another_node_does_not_start() {
 #[tokio::test]
 async fn a_second_node_with_the_name_of_a_live_one_is_refused_without_harm() {
     let world = World::of(&["n1", "n2"], 12);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     // This node uses the name n2 at another address, while the real n2 is alive.
     let twin = world.twin_of("n2");
     let refused = twin.start().await;
@@ -278,7 +278,7 @@ async fn a_second_node_with_the_name_of_a_live_one_is_refused_without_harm() {
 #[tokio::test]
 async fn a_drain_is_seen_by_all_and_ends_with_the_next_start() {
     let world = World::of(&THREE, 17);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     let (node, handle) = nodes.remove(0);
     let id: NodeId = handle.identity().node;
     handle.drain().await.unwrap();
@@ -300,7 +300,7 @@ async fn corrupt_metadata_of_a_running_node_is_rewritten_from_memory() {
     // Use a long election timeout, so that the leader does not change before it finds the
     // corruption.
     world.election = Duration::from_secs(1);
-    let mut nodes = world.found(2).await;
+    let mut nodes = world.bootstrap_cluster(2).await;
     stop(&mut nodes, "n3").await;
     let pattern = "rots.while.it.runs";
     let rule = Command::PutRule {
@@ -348,7 +348,7 @@ fn flip(dir: &Path, text: &str) {
 #[tokio::test]
 async fn a_node_initialized_by_mistake_reports_it_once_its_seeds_are_corrected() {
     let mut world = World::of(&THREE, 84);
-    let _others = world.found(1).await;
+    let _others = world.bootstrap_cluster(1).await;
     world.seeds = Some(Vec::new());
     let alone = world.boot("n4");
     assert!(alone.cluster.others().is_empty());

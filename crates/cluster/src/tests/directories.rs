@@ -49,7 +49,7 @@ async fn join_then_stop(world: &World, name: &str) {
 #[tokio::test]
 async fn a_node_is_refused_until_its_missing_log_is_restored() {
     let world = World::of(&THREE, 60);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     let store = world.dir("n2").join("store");
     let aside = world.dir("aside");
@@ -73,7 +73,7 @@ async fn a_node_is_refused_until_its_missing_log_is_restored() {
 #[tokio::test]
 async fn a_metadata_replica_continues_without_its_directory() {
     let world = World::of(&THREE, 61);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     std::fs::remove_dir_all(world.dir("n2").join("store/replicas")).unwrap();
     join_then_stop(&world, "n2").await;
@@ -82,13 +82,13 @@ async fn a_metadata_replica_continues_without_its_directory() {
 #[tokio::test]
 async fn a_node_starts_without_its_view_hint() {
     let world = World::of(&THREE, 62);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     std::fs::remove_file(crate::hint::path(&world.dir("n2"))).unwrap();
     join_then_stop(&world, "n2").await;
     // A hint from another cluster is ignored too.
     let other = World::of(&THREE, 63);
-    drop(other.found(1).await);
+    drop(other.bootstrap_cluster(1).await);
     let foreign = crate::hint::path(&other.dir("n3"));
     std::fs::copy(foreign, crate::hint::path(&world.dir("n2"))).unwrap();
     join_then_stop(&world, "n2").await;
@@ -97,7 +97,7 @@ async fn a_node_starts_without_its_view_hint() {
 #[tokio::test]
 async fn a_marker_can_be_restored_from_the_log_directory_or_a_backup() {
     let world = World::of(&THREE, 64);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     let marker = world.dir("n2").join("identity");
     let old = world.dir("old");
@@ -122,7 +122,7 @@ async fn a_marker_can_be_restored_from_the_log_directory_or_a_backup() {
 #[tokio::test]
 async fn a_directory_restored_from_a_backup_never_runs() {
     let world = World::of(&THREE, 65);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     let (dir, backup) = (world.dir("n2"), world.dir("backup"));
     copy(&dir, &backup);
@@ -143,7 +143,7 @@ async fn a_directory_restored_from_a_backup_never_runs() {
 #[tokio::test]
 async fn a_copy_is_refused_while_its_original_runs() {
     let world = World::of(&THREE, 66);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     copy(&world.dir("n2"), &world.dir("twin"));
     for _ in 0..3 {
         let why = refused(world.twin_of("n2")).await;
@@ -190,11 +190,14 @@ async fn outdated_twin(world: &World, nodes: &mut Vec<(Node, ClusterHandle)>) ->
 #[tokio::test]
 async fn a_copy_of_a_running_node_is_refused_while_the_original_is_down() {
     let world = World::of(&THREE, 73);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     outdated_twin(&world, &mut nodes).await;
     for _ in 0..3 {
         let why = refused(world.twin_of("n2")).await;
-        assert!(matches!(why, StartError::RanOn { .. }), "{why:?}");
+        assert!(
+            matches!(why, StartError::OriginalRanAfterCopy { .. }),
+            "{why:?}"
+        );
     }
     join_then_stop(&world, "n2").await;
     let why = refused(world.twin_of("n2")).await;
@@ -204,7 +207,7 @@ async fn a_copy_of_a_running_node_is_refused_while_the_original_is_down() {
 #[tokio::test]
 async fn a_copy_is_refused_after_a_rolling_restart_of_the_other_nodes() {
     let world = World::of(&THREE, 82);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     let (last, copied) = outdated_twin(&world, &mut nodes).await;
     for name in ["n1", "n3"] {
         stop(&mut nodes, name).await;
@@ -214,13 +217,16 @@ async fn a_copy_is_refused_after_a_rolling_restart_of_the_other_nodes() {
         wait_until(|| min_known_renewals(&nodes, last) > copied).await;
     }
     let why = refused(world.twin_of("n2")).await;
-    assert!(matches!(why, StartError::RanOn { .. }), "{why:?}");
+    assert!(
+        matches!(why, StartError::OriginalRanAfterCopy { .. }),
+        "{why:?}"
+    );
 }
 
 #[tokio::test]
 async fn a_copy_is_refused_even_if_its_heartbeat_arrives_first() {
     let world = World::of(&THREE, 78);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     let (last, _) = outdated_twin(&world, &mut nodes).await;
     // Simulate a copy that started while isolated, kept running, and now sends heartbeats.
     let next = last.next();
@@ -239,13 +245,16 @@ async fn a_copy_is_refused_even_if_its_heartbeat_arrives_first() {
         assert!(response.is_ok(), "{response:?}");
     }
     let why = refused(world.twin_of("n2")).await;
-    assert!(matches!(why, StartError::RanOn { .. }), "{why:?}");
+    assert!(
+        matches!(why, StartError::OriginalRanAfterCopy { .. }),
+        "{why:?}"
+    );
 }
 
 #[tokio::test]
 async fn a_current_log_is_accepted_with_stale_files_restored_next_to_it() {
     let world = World::of(&THREE, 79);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     let (dir, old) = (world.dir("n2"), world.dir("old"));
     std::fs::create_dir(&old).unwrap();
@@ -268,7 +277,7 @@ async fn a_current_log_is_accepted_with_stale_files_restored_next_to_it() {
 async fn a_node_that_renews_its_directory_constantly_recovers_from_every_crash() {
     let mut world = World::of(&THREE, 74);
     world.renew = Duration::from_millis(100);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     for _ in 0..5 {
         join_then_stop(&world, "n2").await;
@@ -281,7 +290,7 @@ async fn a_node_that_renews_its_directory_constantly_recovers_from_every_crash()
 #[tokio::test]
 async fn a_copy_started_in_isolation_is_refused_on_reconnect() {
     let mut world = World::of(&THREE, 67);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     let (dir, backup) = (world.dir("n2"), world.dir("backup"));
     copy(&dir, &backup);
@@ -325,7 +334,7 @@ async fn start_alone(world: &mut World, name: &str) {
 #[tokio::test]
 async fn isolated_restarts_do_not_make_a_stale_copy_acceptable() {
     let mut world = World::of(&THREE, 71);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     let (dir, backup, newest) = (world.dir("n2"), world.dir("backup"), world.dir("newest"));
     copy(&dir, &backup);
@@ -344,7 +353,7 @@ async fn isolated_restarts_do_not_make_a_stale_copy_acceptable() {
 #[tokio::test]
 async fn the_real_directory_is_accepted_after_a_start_with_an_empty_one() {
     let world = World::of(&THREE, 68);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     let (dir, aside) = (world.dir("n2"), world.dir("aside"));
     copy(&dir, &aside);
@@ -364,7 +373,7 @@ async fn the_real_directory_is_accepted_after_a_start_with_an_empty_one() {
 #[tokio::test]
 async fn a_partitioned_node_clears_its_data_loss_state_on_reconnect() {
     let world = World::of(&THREE, 69);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     world.net.cut("n2", super::net::Cut::All);
     let store = |view: &View| view.node_named("n2").unwrap().store;
     // Another machine with this name is refused while the real node counts as alive. After that,
@@ -387,7 +396,7 @@ async fn a_partitioned_node_clears_its_data_loss_state_on_reconnect() {
 #[tokio::test]
 async fn a_rolled_back_metadata_replica_is_replaced() {
     let world = World::of(&THREE, 70);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     let leader = nodes[0].1.leader().unwrap();
     let victim = nodes.iter().find(|(_, h)| h.identity().node != leader);
     let (name, old) = victim

@@ -14,7 +14,7 @@ use fanfare_core::view::{Command, Outcome, Refusal};
 )]
 async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     let mut world = World::of(&THREE, 21);
-    let mut nodes = world.found(2).await;
+    let mut nodes = world.bootstrap_cluster(2).await;
     let raise = Command::SetLevel { level: KNOWN + 1 };
     world.level = KNOWN + 1;
     let hint = hint::path(&world.dir("n1"));
@@ -82,7 +82,7 @@ async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
     let mut world = World::of(&THREE, 22);
     world.level = 1;
     world.history_budget = 7_000;
-    let mut nodes = world.found(2).await;
+    let mut nodes = world.bootstrap_cluster(2).await;
     world.level = KNOWN;
     for name in THREE {
         let (node, handle) = nodes.remove(0);
@@ -116,7 +116,7 @@ async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
 async fn a_budget_that_changes_while_a_node_runs_reaches_the_others() {
     let mut world = World::of(&THREE, 25);
     world.history_budget = 7_000;
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     let (node, handle) = &nodes[2];
     let id = handle.identity().node;
     for budget in [3_000, 7_000] {
@@ -130,7 +130,7 @@ async fn raising_to_level_2_is_refused_while_a_replica_moves() {
     let shard = ShardId(0);
     let mut world = World::of(&["n1"], 24);
     world.level = 1;
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n1").await;
     world.level = KNOWN;
     let node = world.boot("n1");

@@ -11,7 +11,7 @@ use fanfare_rpc::members::ReplicaStatus;
 #[tokio::test]
 async fn an_empty_node_that_finds_a_cluster_joins_it() {
     let world = World::of(&THREE, 40).admitting(Admission::Open);
-    let nodes = world.found(2).await;
+    let nodes = world.bootstrap_cluster(2).await;
     let handle = world.boot("n4").join().await;
     assert_eq!(handle.identity().node, NodeId(4));
     let view = until(&nodes[0].1, |view| {
@@ -27,7 +27,7 @@ async fn an_empty_node_that_finds_a_cluster_joins_it() {
 #[tokio::test]
 async fn an_admitted_node_starts_even_if_its_join_request_gets_no_response() {
     let world = World::of(&THREE, 44).admitting(Admission::Open);
-    let _nodes = world.found(1).await;
+    let _nodes = world.bootstrap_cluster(1).await;
     for seed in THREE {
         world.net.lose_joins(seed);
     }
@@ -38,7 +38,7 @@ async fn an_admitted_node_starts_even_if_its_join_request_gets_no_response() {
 #[tokio::test]
 async fn a_closed_cluster_does_not_admit_nodes_automatically() {
     let world = World::of(&THREE, 41);
-    let nodes = world.found(2).await;
+    let nodes = world.bootstrap_cluster(2).await;
     let new = world.boot("n4");
     let waiting = async {
         world.net.wait_for_retry("n4").await;
@@ -52,7 +52,7 @@ async fn a_closed_cluster_does_not_admit_nodes_automatically() {
 #[tokio::test]
 async fn a_refused_node_reports_the_reason() {
     let world = World::of(&THREE, 42).admitting(Admission::Open);
-    let nodes = world.found(2).await;
+    let nodes = world.bootstrap_cluster(2).await;
     let first = &nodes[0].1;
     // An admission for this name is already in progress, with a disk id that the cluster would not
     // choose.
@@ -107,7 +107,7 @@ async fn move_until_gone(nodes: &[(super::world::Node, ClusterHandle)], node: No
 #[tokio::test]
 async fn a_departing_node_gives_up_all_replicas_and_is_removed() {
     let world = World::of(&["n1", "n2", "n3", "n4"], 43);
-    let nodes = world.found(4).await;
+    let nodes = world.bootstrap_cluster(4).await;
     let first = &nodes[0].1;
     let node = first.identity().node;
     for shard in (0..4).map(ShardId) {
@@ -135,7 +135,7 @@ async fn a_departing_node_gives_up_all_replicas_and_is_removed() {
     wait_until(|| handle.status().voters == stayed).await;
     for (row, old) in view.shards.iter().zip(&before.shards) {
         for replica in &row.replicas {
-            let kept = old.on(replica.node) == Some(replica.id);
+            let kept = old.replica_on(replica.node) == Some(replica.id);
             assert!(
                 kept || replica.id.0 >= before.next_replica,
                 "{replica:?} reuses an id"

@@ -18,7 +18,7 @@ fn assert_wrong_cluster(why: &StartError) {
 async fn a_node_whose_seeds_point_to_another_cluster_does_not_join_it() {
     let mut world = World::of(&THREE, 80).admitting(Admission::Open);
     world.cluster = "prod";
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     world.cluster = "staging";
     assert_wrong_cluster(&refused(world.boot("n4")).await);
     // A node is also refused if its name exists in the other cluster.
@@ -32,7 +32,7 @@ async fn a_node_whose_seeds_point_to_another_cluster_does_not_join_it() {
 async fn other_members_are_asked_for_the_cluster_name_if_the_seed_has_none() {
     let mut world = World::of(&THREE, 81).admitting(Admission::Open);
     world.cluster = "prod";
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n1").await;
     // Older releases report no cluster name.
     world.cluster = "";
@@ -47,7 +47,7 @@ async fn other_members_are_asked_for_the_cluster_name_if_the_seed_has_none() {
 #[tokio::test]
 async fn a_cluster_whose_members_report_no_name_still_admits_nodes() {
     let mut world = World::of(&THREE, 82).admitting(Admission::Open);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     world.cluster = "prod";
     world.boot("n4").join().await;
     until(&nodes[0].1, |view| view.node_named("n4").is_some()).await;

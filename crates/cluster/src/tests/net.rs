@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_consensus::{Call, RaftServer, Route, TransportError, Wire};
+use fanfare_consensus::{Call, RaftServer, Route, Transport, TransportError};
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::repair::Copy;
 use fanfare_core::view::{Command, Outcome, View};
@@ -254,7 +254,7 @@ impl Link {
     }
 }
 
-impl Wire for Link {
+impl Transport for Link {
     fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let server = self.server(call.route.to);
         async move { server?.serve(call).await }.boxed()

@@ -37,7 +37,7 @@ async fn assert_exits_and_is_refused(
 #[tokio::test]
 async fn a_node_removed_during_a_partition_stops_on_reconnect() {
     let world = World::of(&THREE, 50);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     let cut_off = nodes.remove(1);
     let node = cut_off.1.identity().node;
     world.net.cut("n2", Cut::All);
@@ -53,7 +53,7 @@ async fn a_node_removed_during_a_partition_stops_on_reconnect() {
 #[tokio::test]
 async fn a_node_stays_while_the_successor_of_a_lost_replica_does_not_vote() {
     let world = World::of(&THREE, 58);
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     let (shard, handle) = (ShardId(0), &nodes[0].1);
     let replicas = handle.view().borrow().shards[0].replicas.clone();
     let lost = Command::ReplicasLost {
@@ -72,7 +72,7 @@ async fn a_node_stays_while_the_successor_of_a_lost_replica_does_not_vote() {
 #[tokio::test]
 async fn nodes_removed_during_a_partition_do_not_form_a_second_cluster() {
     let world = World::of(&THREE, 51);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     let (_first, handle) = nodes.remove(0);
     world.net.cut("n1", Cut::All);
     let lost: BTreeSet<NodeId> = nodes.iter().map(|(_, h)| h.identity().node).collect();
@@ -105,12 +105,12 @@ async fn a_node_is_not_removed_after_its_removal_was_reported_as_cancelled() {
             }
         }
     });
-    let nodes = world.found(1).await;
+    let nodes = world.bootstrap_cluster(1).await;
     let (_, handle) = &nodes[0];
     let view = handle.view().borrow().clone();
     let row = view.shard(ShardId(0)).unwrap();
     let mut all = view.nodes.keys().copied();
-    let node = all.find(|id| row.on(*id).is_none()).unwrap();
+    let node = all.find(|id| row.replica_on(*id).is_none()).unwrap();
     let departs = Command::Depart {
         node,
         successor: None,
@@ -132,7 +132,7 @@ async fn a_node_is_not_removed_after_its_removal_was_reported_as_cancelled() {
 #[tokio::test]
 async fn a_node_that_rejoins_under_its_old_name_is_not_treated_as_a_copy() {
     let world = World::of(&THREE, 59).admitting(Admission::Open);
-    let mut nodes = world.found(1).await;
+    let mut nodes = world.bootstrap_cluster(1).await;
     let node = stop(&mut nodes, "n3").await.node;
     let remove = Command::RemoveNode { node };
     assert_done(&nodes[0].1.propose_within(&remove, TIMEOUT).await);

@@ -7,7 +7,7 @@ use super::{THREE, policy};
 async fn a_node_that_joins_late_learns_the_view_by_a_snapshot() {
     let mut world = World::of(&THREE, 31);
     world.snapshot_after = 2 << 10;
-    let nodes = world.found(2).await;
+    let nodes = world.bootstrap_cluster(2).await;
     let first = &nodes[0].1;
     for max_topics in 1..=200 {
         first.propose(&policy(max_topics)).await.unwrap();

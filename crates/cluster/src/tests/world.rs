@@ -189,7 +189,7 @@ impl World {
             routes,
             replicas: reported,
             reach: watch::channel(None).1,
-            standstill: watch::channel(None).1,
+            pause_delay: watch::channel(None).1,
             access: Arc::new(|| 0),
             copies: watch::channel(Vec::new()).1,
             barriers: self.barriers.clone(),
@@ -244,7 +244,7 @@ impl World {
     }
 
     /// Boots all seeds, and creates a cluster by calling `init` on the first.
-    pub(super) async fn found(&self, shards: u32) -> Vec<(Node, ClusterHandle)> {
+    pub(super) async fn bootstrap_cluster(&self, shards: u32) -> Vec<(Node, ClusterHandle)> {
         let nodes: Vec<Node> = self.names.iter().map(|name| self.boot(name)).collect();
         let starting = futures_util::future::join_all(nodes.iter().map(Node::start));
         let (handles, cluster) = tokio::join!(starting, nodes[0].init(shards));

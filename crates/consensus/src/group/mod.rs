@@ -28,7 +28,7 @@ use crate::runtime;
 use crate::server::RaftHandler;
 use crate::snapshot::{Receiver, Sender, Snapshots, Transfers};
 use crate::storage::{Damage, LogStore};
-use crate::{Codec, GroupId, Log, Pace, RaftServer, Role, StateMachine, Store, Wire};
+use crate::{Codec, GroupId, Log, Pace, RaftServer, Role, StateMachine, Store, Transport};
 pub use compact::{Due, SnapshotError};
 pub use hand_over::HandOverError;
 pub use members::{ChangeError, InitializeError};
@@ -119,7 +119,7 @@ impl GroupConfig {
 pub struct GroupDeps {
     pub store: Store,
     pub server: RaftServer,
-    pub wire: Arc<dyn Wire>,
+    pub wire: Arc<dyn Transport>,
     pub clock: Arc<dyn Clock>,
     pub tasks: Tasks,
     /// The shared tick of the node's leaders.

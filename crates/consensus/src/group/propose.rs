@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fanfare_core::id::{ReplicaId, Term};
 use fanfare_core::injected::bug;
-use fanfare_host::{Clock, within as in_time};
+use fanfare_host::{Clock, within as with_timeout};
 use openraft::ReadPolicy;
 use openraft::errors::{
     ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError,
@@ -33,7 +33,7 @@ impl<M: StateMachine> Proposal<M> {
         within: Duration,
     ) -> Result<(LogPosition, M::Outcome), ProposeError> {
         let clock = Arc::clone(&self.clock);
-        let outcome = in_time(clock.as_ref(), within, self.applied()).await;
+        let outcome = with_timeout(clock.as_ref(), within, self.applied()).await;
         outcome.unwrap_or(Err(ProposeError::Unknown))
     }
 
@@ -70,7 +70,7 @@ impl<M: StateMachine> Group<M> {
         within: Duration,
     ) -> Result<(LogPosition, M::Outcome), ProposeError> {
         let proposed = async { self.submit(term, command).await?.applied().await };
-        let outcome = in_time(self.0.clock.as_ref(), within, proposed).await;
+        let outcome = with_timeout(self.0.clock.as_ref(), within, proposed).await;
         outcome.unwrap_or(Err(ProposeError::Unknown))
     }
 
@@ -118,8 +118,8 @@ impl<M: StateMachine> Group<M> {
             let state = ready.map_err(|_| ConfirmError::Stopped)?;
             Ok(position(state.read_log_id().log_id()))
         };
-        let in_time = in_time(self.0.clock.as_ref(), within, confirmed).await;
-        in_time.unwrap_or(Err(ConfirmError::NoQuorum))
+        let result = with_timeout(self.0.clock.as_ref(), within, confirmed).await;
+        result.unwrap_or(Err(ConfirmError::NoQuorum))
     }
 }
 

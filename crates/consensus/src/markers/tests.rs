@@ -212,7 +212,10 @@ async fn missing_inner_markers_are_written_despite_a_power_cut_at_any_point() {
         let cut = journal.cut(call);
         for mut ending in power_cut_outcomes(cut.open(), 16, &rng) {
             let left = cut.disk(&mut ending);
-            let when = format!("cut at call {call} after\n{}", journal.tell(call, 12));
+            let when = format!(
+                "cut at call {call} after\n{}",
+                journal.describe_calls(call, 12)
+            );
             let found = start(&left).await;
             assert!(
                 matches!(&found, Ok(last) if *last == at(0)),

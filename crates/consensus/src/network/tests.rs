@@ -29,7 +29,7 @@ impl World {
     }
 }
 
-impl Wire for World {
+impl Transport for World {
     fn call(&self, _: Call) -> BoxFuture<'static, Response> {
         Box::pin(std::future::pending())
     }

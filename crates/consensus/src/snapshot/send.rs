@@ -19,7 +19,7 @@ use super::{SnapshotFile, Snapshots};
 use crate::format::{Reply, chunk, offer, read_reply};
 use crate::machine::reading;
 use crate::raft_types::Vote;
-use crate::{Route, TransportError, Wire};
+use crate::{Route, Transport, TransportError};
 
 /// The size of a chunk in bytes.
 pub(crate) const CHUNK: u64 = 512 << 10;
@@ -70,7 +70,7 @@ impl Sender {
     /// leaves the receiving replica unchanged.
     pub(crate) async fn send(
         &self,
-        wire: &dyn Wire,
+        wire: &dyn Transport,
         route: Route,
         vote: &Vote,
         file: SnapshotFile,

@@ -167,7 +167,7 @@ async fn start_alone(cluster: &mut Cluster, id: ReplicaId) {
 }
 
 /// Sends snapshot messages to a replica as a leader would, and returns the final reply.
-async fn give(
+async fn send_snapshot(
     cluster: &Cluster,
     to: ReplicaId,
     pieces: Vec<Bytes>,
@@ -224,7 +224,7 @@ async fn s65_an_incomplete_snapshot_is_refused_and_changes_nothing() {
         ("no offer", vec![chunk(GROUP, 0, &bytes)]),
     ];
     for (what, pieces) in bad {
-        let ended = give(&cluster, away, pieces).await;
+        let ended = send_snapshot(&cluster, away, pieces).await;
         match what {
             "a flipped bit" => assert!(matches!(ended, Ok(Reply::Corrupt(_))), "{ended:?}"),
             _ => assert!(ended.is_err(), "{what}: {ended:?}"),
@@ -234,7 +234,7 @@ async fn s65_an_incomplete_snapshot_is_refused_and_changes_nothing() {
     }
     // An extra chunk arrives after the end.
     let whole = vec![open(term), chunk(GROUP, 0, &bytes), chunk(GROUP, 0, half)];
-    let ended = give(&cluster, away, whole).await;
+    let ended = send_snapshot(&cluster, away, whole).await;
     assert!(matches!(ended, Ok(Reply::Done(_))), "{ended:?}");
 }
 
@@ -261,7 +261,7 @@ async fn a_sender_with_an_old_term_is_rejected() {
         .until(|role| role.leader.is_some())
         .await;
     let pieces = vec![offer(&vote(0), &file.meta, file.length)];
-    let ended = give(&cluster, away, pieces).await;
+    let ended = send_snapshot(&cluster, away, pieces).await;
     assert!(
         matches!(ended, Ok(Reply::Done(vote)) if vote.leader_id.term > 0),
         "{ended:?}"

@@ -20,7 +20,7 @@ use super::power::Power;
 use super::{Counter, Numbers, TestClock, bytes_of, put_file};
 use crate::{
     Call, Group, GroupConfig, GroupDeps, GroupId, Kind, Pace, RaftServer, Role, Route, Store,
-    StoreOptions, TransportError, Wire,
+    StoreOptions, Transport, TransportError,
 };
 
 /// A timeout that is longer than any step of a test.
@@ -99,7 +99,7 @@ impl TestNetwork {
     }
 }
 
-impl Wire for TestNetwork {
+impl Transport for TestNetwork {
     fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         Box::pin(self.clone().carry(call))
     }

@@ -27,7 +27,7 @@ fn the_power_may_go_off_at_any_call() {
             for mut ending in power_cut_outcomes(cut.open(), MAX_OUTCOMES, &rng) {
                 disks += 1;
                 let disk = cut.disk(&mut ending);
-                let last = scripted_run.disk.tell(call, 12);
+                let last = scripted_run.disk.describe_calls(call, 12);
                 let when = format!("seed {seed}, cut at call {call} after\n{last}");
                 let (wal, _) = scripted_run.find(disk.clone(), &wanted, &when);
                 assert_writable(&disk, wal, &when);

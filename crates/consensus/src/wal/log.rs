@@ -392,7 +392,7 @@ impl Writer {
         sync_time.begin();
         let end = matches!(work, Work::End(_));
         let going_idle = !matches!(work, Work::Jobs(_));
-        let (Work::Jobs(jobs) | Work::Quiet(jobs) | Work::End(jobs)) = work;
+        let (Work::Jobs(jobs) | Work::Idle(jobs) | Work::End(jobs)) = work;
         let committed = if jobs.is_empty() {
             sync_time.cancel();
             Ok(())

@@ -69,7 +69,7 @@ impl Drop for Job {
 pub(super) enum Work {
     Jobs(Vec<Job>),
     /// No urgent job arrived for a while. This holds the non-urgent ones.
-    Quiet(Vec<Job>),
+    Idle(Vec<Job>),
     /// The log is closing. This holds the remaining jobs.
     End(Vec<Job>),
 }
@@ -79,37 +79,37 @@ pub(super) enum Work {
 enum WriterState {
     /// The writer is busy, and checks the queue again before it sleeps.
     #[default]
-    No,
+    Busy,
     /// The writer is sleeping without a timeout, so any job must wake it.
-    UntilAny,
+    SleepingUntilAnyJob,
     /// The writer is sleeping with a short timeout, so only an urgent job must wake it.
-    UntilUrgent,
+    SleepingUntilUrgentJob,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct QueueState {
     jobs: VecDeque<Job>,
     urgent_jobs: usize,
     closed: bool,
-    asleep: WriterState,
+    writer_state: WriterState,
     /// The kind and message of the first failure.
     poison: Option<(io::ErrorKind, String)>,
 }
 
 /// The jobs that wait for the writer, which is a thread or a task.
 pub(super) struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<QueueState>,
     wake: Condvar,
     /// Used instead of `wake` if the writer is a task.
     wake_task: Option<Notify>,
 }
 
 impl Queue {
-    pub(super) fn new(of_task: bool) -> Self {
+    pub(super) fn new(writer_is_task: bool) -> Self {
         Self {
             waiting: Mutex::default(),
             wake: Condvar::new(),
-            wake_task: of_task.then(Notify::new),
+            wake_task: writer_is_task.then(Notify::new),
         }
     }
 
@@ -122,45 +122,48 @@ impl Queue {
             None if waiting.closed => Some(io::Error::other("the log is closed")),
             None => None,
         };
-        if let (Some(told), Some(returned)) = (error(), error()) {
+        // `io::Error` cannot be cloned, so the callback and the caller each get their own.
+        if let (Some(callback_error), Some(return_error)) = (error(), error()) {
             drop(waiting);
-            job.complete(Err(told));
-            return Err(returned);
+            job.complete(Err(callback_error));
+            return Err(return_error);
         }
-        let wakes = waiting.push(job);
+        let must_wake = waiting.push(job);
         // Unlock before notifying, because the writer needs the lock as soon as it wakes.
         drop(waiting);
         match &self.wake_task {
             Some(task) => task.notify_one(),
-            None if wakes => drop(self.wake.notify_one()),
+            None if must_wake => drop(self.wake.notify_one()),
             None => {}
         }
         Ok(())
     }
 
-    pub(super) fn take(&self, quiet: bool) -> Work {
+    /// Blocks until there is work. If `may_sleep_indefinitely` is true and no job is queued, it
+    /// waits without the idle timeout.
+    pub(super) fn take(&self, may_sleep_indefinitely: bool) -> Work {
         let mut waiting = self.waiting.lock();
         loop {
             if let Some(work) = waiting.next() {
                 return work;
             }
-            if quiet && waiting.jobs.is_empty() {
-                waiting.asleep = WriterState::UntilAny;
+            if may_sleep_indefinitely && waiting.jobs.is_empty() {
+                waiting.writer_state = WriterState::SleepingUntilAnyJob;
                 self.wake.wait(&mut waiting);
-                waiting.asleep = WriterState::No;
+                waiting.writer_state = WriterState::Busy;
                 continue;
             }
-            waiting.asleep = WriterState::UntilUrgent;
+            waiting.writer_state = WriterState::SleepingUntilUrgentJob;
             let timeout = self.wake.wait_for(&mut waiting, IDLE_TIMEOUT);
-            waiting.asleep = WriterState::No;
+            waiting.writer_state = WriterState::Busy;
             if timeout.timed_out() && waiting.urgent_jobs == 0 && !waiting.closed {
-                return Work::Quiet(waiting.jobs.drain(..).collect());
+                return Work::Idle(waiting.jobs.drain(..).collect());
             }
         }
     }
 
     /// Like `take`, for a writer that is a task and uses the runtime's clock.
-    pub(super) async fn take_in_task(&self, quiet: bool) -> Work {
+    pub(super) async fn take_in_task(&self, may_sleep_indefinitely: bool) -> Work {
         let woken = async || match &self.wake_task {
             Some(task) => task.notified().await,
             None => std::future::pending().await,
@@ -171,14 +174,14 @@ impl Queue {
                 if let Some(work) = waiting.next() {
                     return work;
                 }
-                quiet && waiting.jobs.is_empty()
+                may_sleep_indefinitely && waiting.jobs.is_empty()
             };
             if idle {
                 woken().await;
             } else if tokio::time::timeout(IDLE_TIMEOUT, woken()).await.is_err() {
                 let mut waiting = self.waiting.lock();
                 if waiting.urgent_jobs == 0 && !waiting.closed {
-                    return Work::Quiet(waiting.jobs.drain(..).collect());
+                    return Work::Idle(waiting.jobs.drain(..).collect());
                 }
             }
         }
@@ -206,20 +209,20 @@ impl Queue {
     }
 }
 
-impl Waiting {
+impl QueueState {
     /// Adds a job, and returns true if the writer must be woken.
     fn push(&mut self, job: Job) -> bool {
-        let wakes = match self.asleep {
-            WriterState::No => false,
-            WriterState::UntilAny => true,
-            WriterState::UntilUrgent => job.urgent,
+        let must_wake = match self.writer_state {
+            WriterState::Busy => false,
+            WriterState::SleepingUntilAnyJob => true,
+            WriterState::SleepingUntilUrgentJob => job.urgent,
         };
-        if wakes {
-            self.asleep = WriterState::No;
+        if must_wake {
+            self.writer_state = WriterState::Busy;
         }
         self.urgent_jobs += usize::from(job.urgent);
         self.jobs.push_back(job);
-        wakes
+        must_wake
     }
 
     /// Takes the work that must be done now, if there is any.
@@ -261,13 +264,13 @@ mod tests {
 
     #[test]
     fn the_writer_is_woken_once_and_only_when_it_has_work() {
-        let mut waiting = Waiting::default();
+        let mut waiting = QueueState::default();
         assert!(!waiting.push(job(true)), "the writer is busy");
-        waiting.asleep = WriterState::UntilUrgent;
+        waiting.writer_state = WriterState::SleepingUntilUrgentJob;
         assert!(!waiting.push(job(false)), "the writer will check soon");
         assert!(waiting.push(job(true)));
         assert!(!waiting.push(job(true)), "the writer is already woken");
-        waiting.asleep = WriterState::UntilAny;
+        waiting.writer_state = WriterState::SleepingUntilAnyJob;
         assert!(
             waiting.push(job(false)),
             "nothing else would trigger the write"

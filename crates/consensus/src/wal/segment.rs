@@ -242,7 +242,7 @@ pub(super) fn open(disk: &dyn Disk, path: &Path, number: u64) -> Result<Segment,
 /// A source of new segments.
 pub(super) trait SegmentSource: Send {
     /// Announces that segment `number` will be needed.
-    fn ask(&mut self, number: u64);
+    fn prepare_segment(&mut self, number: u64);
     /// Returns segment `number`, whether or not it was announced.
     fn take(&mut self, number: u64) -> io::Result<Segment>;
 }
@@ -265,7 +265,7 @@ impl SegmentFactory {
 
 /// Creates each segment on demand.
 impl SegmentSource for SegmentFactory {
-    fn ask(&mut self, _number: u64) {}
+    fn prepare_segment(&mut self, _number: u64) {}
 
     fn take(&mut self, number: u64) -> io::Result<Segment> {
         self.make(number)
@@ -318,7 +318,7 @@ impl Drop for Preallocator {
 }
 
 impl SegmentSource for Preallocator {
-    fn ask(&mut self, number: u64) {
+    fn prepare_segment(&mut self, number: u64) {
         if self.asked.is_none()
             && let Some(asks) = &self.asks
             && asks.try_send(number).is_ok()

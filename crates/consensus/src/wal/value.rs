@@ -109,7 +109,7 @@ impl Wal {
         } else {
             Box::new(factory)
         };
-        supply.ask(current.number + 1);
+        supply.prepare_segment(current.number + 1);
         let durable = (current.number, at);
         let mut wal = Self {
             disk,
@@ -374,7 +374,7 @@ impl Wal {
         let number = self.current.number + 1;
         let named = name_segment("creating", &self.dir, number);
         let next = self.supply.take(number).map_err(named)?;
-        self.supply.ask(next.number + 1);
+        self.supply.prepare_segment(next.number + 1);
         self.index.lock().begin(next.clone());
         self.current = next;
         self.at = BODY;

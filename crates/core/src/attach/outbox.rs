@@ -48,7 +48,7 @@ pub enum Pushed {
     /// The run will be sent.
     Queued,
     /// The attachment has ended: it was detached earlier, or it ends now because it is lagging.
-    Over,
+    Ended,
 }
 
 impl Outbox {
@@ -78,13 +78,13 @@ impl Outbox {
     }
 
     /// Queues a run for a live attachment. `since` is the time at which the run became available.
-    pub fn run(&mut self, id: AttachId, run: Run, since: Duration) -> Pushed {
+    pub fn queue_run(&mut self, id: AttachId, run: Run, since: Duration) -> Pushed {
         let Some(row) = self.live.get_mut(&id) else {
-            return Pushed::Over;
+            return Pushed::Ended;
         };
         if row.queued != run.after || self.waiting > Self::MAX_WAITING {
             self.end(id, Ended::Lagging);
-            return Pushed::Over;
+            return Pushed::Ended;
         }
         row.queued = run.end();
         self.waiting += run.cost();

@@ -164,7 +164,10 @@ fn responses_overtake_runs_that_have_no_credit() {
     let mut outbox = outbox();
     let big = |offset| run(offset, 3 << 20);
     for offset in 1..=2 {
-        assert_eq!(outbox.run(AttachId(1), big(offset), NOW), Pushed::Queued);
+        assert_eq!(
+            outbox.queue_run(AttachId(1), big(offset), NOW),
+            Pushed::Queued
+        );
     }
     assert!(matches!(
         outbox.next_message(),
@@ -178,7 +181,7 @@ fn responses_overtake_runs_that_have_no_credit() {
         matches!(outbox.next_message(), Some(LeaderMessage::Run(..))),
         "the last one exceeds the credit"
     );
-    assert_eq!(outbox.run(AttachId(1), big(3), NOW), Pushed::Queued);
+    assert_eq!(outbox.queue_run(AttachId(1), big(3), NOW), Pushed::Queued);
     assert_eq!(outbox.next_message(), None);
     outbox.end(AttachId(9), Ended::Overloaded);
     assert_eq!(
@@ -196,7 +199,7 @@ fn responses_overtake_runs_that_have_no_credit() {
 fn too_much_waiting_ends_the_attachment_as_lagging() {
     let mut outbox = outbox();
     let pushed: Vec<_> = (1..=8)
-        .map(|offset| outbox.run(AttachId(1), run(offset, 1 << 20), NOW))
+        .map(|offset| outbox.queue_run(AttachId(1), run(offset, 1 << 20), NOW))
         .collect();
     assert_eq!(pushed.iter().filter(|p| **p == Pushed::Queued).count(), 4);
     let sent: Vec<_> = std::iter::from_fn(|| outbox.next_message()).collect();
@@ -238,7 +241,7 @@ struct Edge {
 }
 
 impl Edge {
-    fn hear(&mut self, message: LeaderMessage) {
+    fn on_leader_message(&mut self, message: LeaderMessage) {
         match message {
             LeaderMessage::Attached(Attached {
                 id,
@@ -288,7 +291,7 @@ proptest! {
                         let Notice::Run(to, run) = notices else {
                             return Err(TestCaseError::fail("nobody lags behind whole offers"));
                         };
-                        if outbox.run(to.id, run, NOW) == Pushed::Over {
+                        if outbox.queue_run(to.id, run, NOW) == Pushed::Ended {
                             listeners.detach(to);
                         }
                     }
@@ -310,7 +313,7 @@ proptest! {
                     outbox.detach(AttachId(id));
                     while let Some(message) = outbox.next_message() {
                         if !matches!(&message, LeaderMessage::Run(of, ..) if of.0 == id) {
-                            edge.hear(message);
+                            edge.on_leader_message(message);
                         }
                     }
                     edge.live.remove(&AttachId(id));
@@ -318,7 +321,7 @@ proptest! {
                 Event::Credit(bytes) => outbox.credit(bytes),
                 Event::Send => {
                     if let Some(message) = outbox.next_message() {
-                        edge.hear(message);
+                        edge.on_leader_message(message);
                     }
                 }
             }
@@ -327,11 +330,11 @@ proptest! {
         // With enough credit, all remaining listeners reach the head, and both ends agree on it.
         loop {
             while let Some(message) = outbox.next_message() {
-                edge.hear(message);
+                edge.on_leader_message(message);
             }
             outbox.credit(Outbox::WINDOW);
             let Some(message) = outbox.next_message() else { break };
-            edge.hear(message);
+            edge.on_leader_message(message);
         }
         for (id, at) in &edge.live {
             prop_assert_eq!(at.offset.0, head);

@@ -6,7 +6,7 @@ use crate::id::Generation;
 use crate::testing::{cluster, done, started};
 use crate::view::{Command, Outcome, Refusal};
 
-fn tell(view: &mut View, node: u64, history: u64) -> Outcome {
+fn report_budget(view: &mut View, node: u64, history: u64) -> Outcome {
     view.apply(&set_budget(node, history))
 }
 
@@ -41,10 +41,13 @@ fn shares_of_all_shards_fit_the_budget_of_every_node() {
         let mut view = cluster(nodes, shards);
         let budget = |node: NodeId| 10_000 + 777 * node.0;
         for node in 1..=nodes {
-            tell(&mut view, node, budget(NodeId(node)));
+            report_budget(&mut view, node, budget(NodeId(node)));
         }
         for node in (1..=nodes).map(NodeId) {
-            let held = view.shards.iter().filter(|row| row.on(node).is_some());
+            let held = view
+                .shards
+                .iter()
+                .filter(|row| row.replica_on(node).is_some());
             let sum: u64 = held.map(|row| share(&view, row.id, 0)).sum();
             assert!(
                 sum <= budget(node),
@@ -57,17 +60,23 @@ fn shares_of_all_shards_fit_the_budget_of_every_node() {
 #[test]
 fn an_unreported_budget_limits_nothing() {
     let mut view = cluster(3, 2);
-    tell(&mut view, 2, 1_000);
+    report_budget(&mut view, 2, 1_000);
     assert_eq!(share(&view, ShardId(1), u64::MAX), 500);
 }
 
 #[test]
 fn a_budget_is_recorded_once_and_not_from_an_older_generation() {
     let mut view = cluster(1, 1);
-    assert_eq!(tell(&mut view, 1, 1_000), Outcome::Done { version: 2 });
-    assert_eq!(tell(&mut view, 1, 1_000), Outcome::Done { version: 2 });
+    assert_eq!(
+        report_budget(&mut view, 1, 1_000),
+        Outcome::Done { version: 2 }
+    );
+    assert_eq!(
+        report_budget(&mut view, 1, 1_000),
+        Outcome::Done { version: 2 }
+    );
     view.apply(&started(1, 2));
-    let refused = tell(&mut view, 1, 5);
+    let refused = report_budget(&mut view, 1, 5);
     let recorded = Generation(2);
     let node = NodeId(1);
     assert_eq!(
@@ -95,7 +104,7 @@ fn the_fullest_shard_is_the_one_that_will_drop_messages_first() {
     for (node, budget) in [(1, 600), (2, 6_000), (3, 6_000), (4, 6_000)] {
         done(&mut view, &set_budget(node, budget));
     }
-    let small = |shard: &ShardId| view.shard(*shard).unwrap().on(NodeId(1)).is_some();
+    let small = |shard: &ShardId| view.shard(*shard).unwrap().replica_on(NodeId(1)).is_some();
     let shards: Vec<ShardId> = view.shards.iter().map(|row| row.id).collect();
     let first = *shards.iter().find(|shard| small(shard)).unwrap();
     let other = *shards.iter().find(|shard| !small(shard)).unwrap();

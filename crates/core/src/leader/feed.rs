@@ -123,15 +123,15 @@ impl Feed {
     ///
     /// `placed` holds the messages applied since the last call. They are offered first, because the
     /// shard may already have trimmed them. Any further messages are read from the shard.
-    pub fn look(&mut self, shard: &Shard, placed: Vec<Arc<Message>>) -> FeedUpdate {
+    pub fn offer_new_messages(&mut self, shard: &Shard, placed: Vec<Arc<Message>>) -> FeedUpdate {
         let Source::Shard { at, epoch } = &mut self.source else {
             return FeedUpdate::default();
         };
-        let mut look = FeedUpdate::default();
+        let mut update = FeedUpdate::default();
         let placed = following(placed, *at, *epoch);
         if let Some(last) = placed.last() {
             (*at, *epoch) = (last.position, Some(last.position.epoch));
-            look.notices = self.listeners.offer(&placed);
+            update.notices = self.listeners.offer(&placed);
         }
         let before = std::mem::replace(epoch, shard.epoch(&self.topic));
         let is_same_stream = before.is_none() || before == *epoch;
@@ -143,20 +143,20 @@ impl Feed {
             // what they missed.
             other => {
                 *at = other.map_or(*at, |page| page.head);
-                look.notices.extend(self.end_all(&Ended::StreamEnded));
-                return look;
+                update.notices.extend(self.end_all(&Ended::StreamEnded));
+                return update;
             }
         };
         if let Some(gap) = page.gap {
             *at = gap.to;
-            look.notices.extend(self.listeners.trimmed(page.start));
+            update.notices.extend(self.listeners.trimmed(page.start));
         }
         if let Some(last) = page.messages.last() {
             *at = last.position;
-            look.notices.extend(self.listeners.offer(&page.messages));
-            look.more = true;
+            update.notices.extend(self.listeners.offer(&page.messages));
+            update.more = true;
         }
-        look
+        update
     }
 
     /// Appends a draft to an ephemeral topic. Returns `None` if the feed is durable.

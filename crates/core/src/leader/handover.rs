@@ -73,7 +73,7 @@ impl<R> Default for Handover<R> {
 
 impl<R: Request> Handover<R> {
     /// Requests that `successor` take over as soon as it has nearly caught up.
-    pub fn want(&mut self, now: Duration, successor: ReplicaId) {
+    pub fn request_handover(&mut self, now: Duration, successor: ReplicaId) {
         self.wanted = Some((successor, now + CATCH_UP_TIMEOUT));
     }
 
@@ -131,7 +131,11 @@ impl<R: Request> Handover<R> {
 
     /// Returns the replica to ask to take over, and how long it may take to receive the last
     /// entries. Returns `Some` only once, when no batch is in flight any more.
-    pub fn ask(&mut self, now: Duration, none_in_flight: bool) -> Option<(ReplicaId, Duration)> {
+    pub fn take_successor_to_ask(
+        &mut self,
+        now: Duration,
+        none_in_flight: bool,
+    ) -> Option<(ReplicaId, Duration)> {
         if !self.is_settling() || !none_in_flight {
             return None;
         }
@@ -142,7 +146,7 @@ impl<R: Request> Handover<R> {
     }
 
     /// Records that the successor was asked. Returns it and the time since the handover began.
-    pub fn asked(&mut self, now: Duration) -> Option<(ReplicaId, Duration)> {
+    pub fn on_successor_asked(&mut self, now: Duration) -> Option<(ReplicaId, Duration)> {
         let transfer = self.transfer.as_mut()?;
         transfer.step = Step::Asked;
         transfer.until = now + ELECTION_TIMEOUT;
@@ -208,7 +212,7 @@ mod tests {
     fn in_progress() -> Handover<Until> {
         let mut handover = Handover::default();
         assert_eq!(handover.hold(Until(MS)), Err(Until(MS)));
-        handover.want(Duration::ZERO, SUCCESSOR);
+        handover.request_handover(Duration::ZERO, SUCCESSOR);
         let wanted = handover.wanted(MS).unwrap();
         assert_eq!(wanted, SUCCESSOR);
         handover.begin(MS, wanted, [Until(50 * MS)].into_iter());
@@ -219,12 +223,15 @@ mod tests {
     fn a_successor_is_asked_once_after_draining_and_gets_the_held_requests() {
         let mut handover = in_progress();
         assert_eq!(handover.hold(Until(900 * MS)), Ok(()));
-        assert_eq!(handover.ask(2 * MS, false), None);
-        let (successor, within) = handover.ask(11 * MS, true).unwrap();
+        assert_eq!(handover.take_successor_to_ask(2 * MS, false), None);
+        let (successor, within) = handover.take_successor_to_ask(11 * MS, true).unwrap();
         assert_eq!((successor, within), (SUCCESSOR, DRAIN_TIMEOUT - 10 * MS));
-        assert_eq!(handover.ask(12 * MS, true), None);
+        assert_eq!(handover.take_successor_to_ask(12 * MS, true), None);
         assert!(!handover.is_late(900 * MS), "the group says so");
-        assert_eq!(handover.asked(20 * MS), Some((SUCCESSOR, 19 * MS)));
+        assert_eq!(
+            handover.on_successor_asked(20 * MS),
+            Some((SUCCESSOR, 19 * MS))
+        );
         assert_eq!(handover.expire(60 * MS), [Until(50 * MS)]);
         let over = handover.end(70 * MS).unwrap();
         assert_eq!((over.took, over.held), (69 * MS, vec![Until(900 * MS)]));
@@ -237,7 +244,7 @@ mod tests {
         let late = MS + DRAIN_TIMEOUT;
         assert!(!handover.is_late(late - MS) && handover.is_late(late));
         assert_eq!(handover.give_up(late).unwrap().held, [Until(50 * MS)]);
-        handover.want(late, SUCCESSOR);
+        handover.request_handover(late, SUCCESSOR);
         assert_eq!(handover.wanted(late + MS), None);
         assert!(handover.wanted(late + RETRY_DELAY).is_some());
         assert_eq!(handover.wanted(late + CATCH_UP_TIMEOUT), None, "gone");
@@ -246,8 +253,8 @@ mod tests {
     #[test]
     fn a_successor_that_never_takes_over_leaves_the_leadership_where_it_was() {
         let mut handover = in_progress();
-        handover.ask(2 * MS, true).unwrap();
-        handover.asked(3 * MS).unwrap();
+        handover.take_successor_to_ask(2 * MS, true).unwrap();
+        handover.on_successor_asked(3 * MS).unwrap();
         assert!(!handover.is_late(ELECTION_TIMEOUT));
         assert!(handover.is_late(ELECTION_TIMEOUT + 3 * MS));
     }

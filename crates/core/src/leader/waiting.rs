@@ -1,8 +1,8 @@
 //! A queue of requests that wait at a leader, in order of arrival.
 //!
-//! Requests wait in [`ActiveTopics`](super::ActiveTopics) until their topic can have a feed, and in
-//! [`Handover`](super::Handover) until the leader is known. Drafts that wait for a batch are in
-//! [`Drafts`](super::Drafts).
+//! Requests wait in [`ActiveTopics`](super::ActiveTopics) until a [`Feed`](super::Feed) can serve
+//! their topic, and in [`Handover`](super::Handover) until the leader is known. Drafts that wait
+//! for a batch are in [`Drafts`](super::Drafts).
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -71,8 +71,8 @@ impl<R: Request> Waiting<R> {
         self.all.push(request);
     }
 
-    /// Returns true if a draft of the topic is waiting. A later draft must then wait behind it
-    /// (C3), even if the cause of the wait is gone.
+    /// Returns true if a draft of the topic is waiting. A later draft must then wait behind it to
+    /// preserve publish order (C3 in docs/contract.md), even if the cause of the wait is gone.
     pub fn has_draft_of(&self, topic: &TopicName) -> bool {
         self.drafts.has(topic)
     }

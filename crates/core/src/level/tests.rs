@@ -89,7 +89,7 @@ fn a_placement_keeps_the_meaning_of_the_level_that_accepted_it() {
         let mut view = cluster(4, level);
         let shard = ShardId(0);
         done(&mut view, &Command::ShardBegun { shard });
-        let held = |node: &NodeId| view.shards[0].on(*node).is_some();
+        let held = |node: &NodeId| view.shards[0].replica_on(*node).is_some();
         let (mut nodes, spare): (Vec<NodeId>, Vec<NodeId>) =
             view.nodes.keys().copied().partition(held);
         nodes[0] = spare[0];

@@ -25,7 +25,11 @@ fn follow(view: &mut View, away: &BTreeSet<NodeId>) -> usize {
     let mut moved = 0;
     for row in &rows {
         let old = view.shard(row.shard).unwrap();
-        moved += row.nodes.iter().filter(|id| old.on(**id).is_none()).count();
+        moved += row
+            .nodes
+            .iter()
+            .filter(|id| old.replica_on(**id).is_none())
+            .count();
     }
     if !rows.is_empty() {
         let base = view.version;
@@ -43,7 +47,7 @@ fn seats(view: &View, nodes: &BTreeSet<NodeId>) -> BTreeMap<NodeId, usize> {
     let count = |id: &NodeId| {
         view.shards
             .iter()
-            .filter(|row| row.on(*id).is_some())
+            .filter(|row| row.replica_on(*id).is_some())
             .count()
     };
     nodes.iter().map(|id| (*id, count(id))).collect()
@@ -104,7 +108,7 @@ proptest! {
         prop_assert!(moved <= share + 1, "{} moves for a share of {}", moved, share);
         for (old, row) in before.iter().zip(&view.shards) {
             for replica in &old.replicas {
-                prop_assert!(row.on(replica.node).is_none_or(|id| id == replica.id));
+                prop_assert!(row.replica_on(replica.node).is_none_or(|id| id == replica.id));
             }
         }
         prop_assert_eq!(plan(&view, &BTreeSet::new()), vec![]);
@@ -134,7 +138,7 @@ proptest! {
     ) {
         let mut view = cluster(nodes, shards);
         for (at, step) in steps.into_iter().enumerate() {
-            let living: Vec<NodeId> = view.living().map(|node| node.id).collect();
+            let living: Vec<NodeId> = view.member_nodes().map(|node| node.id).collect();
             let one = living.get(usize::from(step) % living.len().max(1)).copied();
             let one = one.unwrap_or(NodeId(0));
             match step % 3 {

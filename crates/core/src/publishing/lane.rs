@@ -16,14 +16,14 @@ use crate::position::Position;
 pub(super) struct Shard {
     pub(super) leader_state: LeaderState,
     /// Counts the changes of the assumed leader. Each run of a lane belongs to one value.
-    pub(super) lead: u64,
+    pub(super) leader_generation: u64,
     /// When the current leader was adopted.
     pub(super) since: Duration,
     /// The highest term seen.
     pub(super) term: Term,
     /// The number of consecutive failures. A response from the leader resets it.
     pub(super) failures: u32,
-    pub(super) look: Option<Duration>,
+    pub(super) check_at: Option<Duration>,
     pub(super) outstanding: Outstanding,
     pub(super) lanes: BTreeMap<StreamId, Lane>,
     /// The lanes that wait for room in the window of unanswered drafts.
@@ -93,7 +93,7 @@ pub(super) enum LeaderState {
     Idle,
     /// The caller is looking up the leader.
     LookingUp,
-    /// The lookup failed, and is retried at the shard's `look` time.
+    /// The lookup failed, and is retried at the shard's `check_at` time.
     BackingOff,
     Known(NodeId),
 }
@@ -103,8 +103,8 @@ pub(super) enum LeaderState {
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     pub(super) run: u32,
-    /// The shard's `lead` at which the run began, or 0 before the first run.
-    pub(super) lead: u64,
+    /// The shard's `leader_generation` at which the run began, or 0 before the first run.
+    pub(super) leader_generation: u64,
     pub(super) node: NodeId,
     pub(super) cursor: Ticket,
     pub(super) sent: usize,

@@ -63,7 +63,10 @@ impl Publishing {
             }
             _ if first => {
                 row.leader_state = LeaderState::LookingUp;
-                self.effects.push(Effect::FindLeader { shard, ask: true });
+                self.effects.push(Effect::FindLeader {
+                    shard,
+                    bypass_cache: true,
+                });
             }
             _ => self.back_off(now, shard),
         }
@@ -75,7 +78,7 @@ impl Publishing {
         let silent = row.outstanding.silent(now);
         row.leader_state = LeaderState::Known(node);
         row.term = row.term.max(term);
-        row.lead += 1;
+        row.leader_generation += 1;
         row.since = now;
         row.outstanding.quiet = (row.outstanding.sent > 0).then_some(now);
         row.outstanding.no_response_since = row.outstanding.quiet;
@@ -97,7 +100,7 @@ impl Publishing {
         let old = row
             .lanes
             .iter()
-            .filter(|(_, l)| l.sent > 0 && l.lead != row.lead);
+            .filter(|(_, l)| l.sent > 0 && l.leader_generation != row.leader_generation);
         let old: Vec<StreamId> = old.map(|(stream, _)| *stream).collect();
         for stream in old {
             self.on_lane_lost(shard, stream);
@@ -113,9 +116,9 @@ impl Publishing {
         self.set_timer(shard, now + delay);
     }
 
-    pub(super) fn look(&mut self, now: Duration, shard: ShardId) {
+    pub(super) fn on_shard_timer(&mut self, now: Duration, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
-        row.look = None;
+        row.check_at = None;
         let needed = row
             .lanes
             .values()
@@ -123,7 +126,10 @@ impl Publishing {
         match row.leader_state {
             LeaderState::BackingOff if needed => {
                 row.leader_state = LeaderState::LookingUp;
-                self.effects.push(Effect::FindLeader { shard, ask: true });
+                self.effects.push(Effect::FindLeader {
+                    shard,
+                    bypass_cache: true,
+                });
             }
             LeaderState::BackingOff => row.leader_state = LeaderState::Idle,
             LeaderState::Known(_) => {
@@ -140,7 +146,10 @@ impl Publishing {
                 {
                     // Restart the timeout, so that the lookup is repeated at this interval.
                     row.outstanding.no_response_since = Some(now);
-                    self.effects.push(Effect::FindLeader { shard, ask: true });
+                    self.effects.push(Effect::FindLeader {
+                        shard,
+                        bypass_cache: true,
+                    });
                 }
                 if owed {
                     self.set_timer(shard, now + Self::LEADER_SILENCE_TIMEOUT);
@@ -155,7 +164,7 @@ impl Publishing {
 
     pub(super) fn set_timer(&mut self, shard: ShardId, at: Duration) {
         let row = self.shards.entry(shard).or_default();
-        if let Some(old) = row.look.replace(at) {
+        if let Some(old) = row.check_at.replace(at) {
             self.timers.remove(&(old, shard));
         }
         self.timers.insert((at, shard));

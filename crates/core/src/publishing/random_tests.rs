@@ -155,7 +155,7 @@ impl World {
                 let draft = draft(id, topic, keyed);
                 let (now, in_order) = (self.now, in_order && stream == ORDERED);
                 let publishing = &mut self.publishing;
-                let ticket = publishing.follow(now, stream, SHARD, draft, deadline, in_order);
+                let ticket = publishing.submit(now, stream, SHARD, draft, deadline, in_order);
                 self.submitted.push(ticket);
             }
             Step::Pump(id) => {
@@ -171,7 +171,7 @@ impl World {
                 for _ in 0..count {
                     let next = self.nodes.entry(node).or_default().outbox.pop_front();
                     let Some(answer) = next else { break };
-                    self.publishing.verdict(self.now, answer);
+                    self.publishing.on_response(self.now, answer);
                 }
             }
             Step::Break { node, read } => {

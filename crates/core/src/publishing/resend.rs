@@ -11,7 +11,7 @@ impl Publishing {
     /// On the first attempt, an earlier draft may have been refused and a later one stored, with
     /// both responses lost. The later draft then has the lower position. It is reported as unknown,
     /// because the acks of one stream and topic must be in order (C3).
-    pub(super) fn in_order(
+    pub(super) fn check_receipt_order(
         &mut self,
         shard: ShardId,
         stream: StreamId,
@@ -21,11 +21,11 @@ impl Publishing {
         let Some((_, lane)) = lane_mut(&mut self.shards, shard, stream) else {
             return Ok(receipt);
         };
-        let is_resent = |flight: &&mut PendingDraft| flight.maybe_stored;
-        let Some(flight) = lane.pending_drafts.get_mut(&ticket).filter(is_resent) else {
+        let is_resent = |pending: &&mut PendingDraft| pending.maybe_stored;
+        let Some(pending) = lane.pending_drafts.get_mut(&ticket).filter(is_resent) else {
             return Ok(receipt);
         };
-        flight.maybe_stored = false;
+        pending.maybe_stored = false;
         let high = lane.resent_high.entry(receipt.topic.clone()).or_default();
         let late = receipt.position.is_some_and(|position| position < *high);
         *high = receipt
@@ -34,7 +34,7 @@ impl Publishing {
         if !lane
             .pending_drafts
             .values()
-            .any(|flight| flight.maybe_stored)
+            .any(|pending| pending.maybe_stored)
         {
             lane.resent_high.clear();
         }
@@ -58,14 +58,14 @@ impl Publishing {
         let Some((outstanding, lane)) = lane_mut(&mut self.shards, shard, stream) else {
             return;
         };
-        for flight in lane
+        for pending in lane
             .pending_drafts
             .range_mut(from..)
-            .map(|(_, flight)| flight)
+            .map(|(_, pending)| pending)
         {
-            if let Some(seq) = flight.seq.take() {
+            if let Some(seq) = pending.seq.take() {
                 self.sent.remove(&seq);
-                flight.maybe_stored |= maybe_stored;
+                pending.maybe_stored |= maybe_stored;
                 lane.sent -= 1;
                 outstanding.answered();
             }
@@ -83,7 +83,7 @@ impl Publishing {
         let gone: Vec<Ticket> = lane
             .pending_drafts
             .iter()
-            .filter(|(_, flight)| flight.seq.is_some() && flight.draft.key.is_none())
+            .filter(|(_, pending)| pending.seq.is_some() && pending.draft.key.is_none())
             .map(|(ticket, _)| *ticket)
             .collect();
         for ticket in gone {

@@ -12,7 +12,7 @@ const B: NodeId = NodeId(2);
 pub(super) const SHARD: ShardId = ShardId(0);
 
 impl Publishing {
-    fn submit(
+    fn submit_unordered(
         &mut self,
         now: Duration,
         stream: StreamId,
@@ -20,7 +20,7 @@ impl Publishing {
         draft: Draft,
         deadline: Duration,
     ) -> Ticket {
-        self.follow(now, stream, shard, draft, deadline, false)
+        self.submit(now, stream, shard, draft, deadline, false)
     }
 }
 
@@ -89,9 +89,15 @@ fn answers(publishing: &mut Publishing) -> Vec<(u64, &'static str)> {
 }
 
 /// Takes the effects so far, and checks that they are one leader lookup.
-fn assert_seeks(publishing: &mut Publishing, ask: bool) {
+fn assert_seeks(publishing: &mut Publishing, bypass_cache: bool) {
     let effects: Vec<_> = publishing.effects().collect();
-    assert_eq!(effects, [Effect::FindLeader { shard: SHARD, ask }]);
+    assert_eq!(
+        effects,
+        [Effect::FindLeader {
+            shard: SHARD,
+            bypass_cache
+        }]
+    );
 }
 
 /// Takes the effects so far, and counts the leader lookups among them.
@@ -104,7 +110,7 @@ fn seeks(publishing: &mut Publishing) -> usize {
 fn sent_to_a(keyed: &[bool]) -> (Publishing, Vec<PublishRequest>) {
     let mut publishing = Publishing::default();
     for (id, keyed) in (1..).zip(keyed) {
-        publishing.submit(ms(0), 7, SHARD, draft(id, "news", *keyed), ms(5_000));
+        publishing.submit_unordered(ms(0), 7, SHARD, draft(id, "news", *keyed), ms(5_000));
     }
     assert_seeks(&mut publishing, false);
     publishing.leader(ms(0), SHARD, Some(redirect(Some(A), 1)));
@@ -116,34 +122,34 @@ fn sent_to_a(keyed: &[bool]) -> (Publishing, Vec<PublishRequest>) {
 #[test]
 fn a_redirect_sends_the_rest_of_the_run_again_in_order() {
     let (mut publishing, sent) = sent_to_a(&[false, false, false]);
-    publishing.verdict(ms(1), placed(&sent[0], 1));
-    publishing.verdict(ms(1), rerouted(&sent[1], Some(B), 2));
+    publishing.on_response(ms(1), placed(&sent[0], 1));
+    publishing.on_response(ms(1), rerouted(&sent[1], Some(B), 2));
     let again = take_all(&mut publishing, ms(1), B);
     assert_eq!(ids(&again), [2, 3]);
     assert!(again.iter().all(|r| r.run == sent[0].run + 1));
-    publishing.verdict(ms(2), rerouted(&sent[2], Some(B), 2));
+    publishing.on_response(ms(2), rerouted(&sent[2], Some(B), 2));
     assert!(
         take_all(&mut publishing, ms(2), B).is_empty(),
         "its refusal was expected"
     );
-    publishing.verdict(ms(3), placed(&again[0], 2));
-    publishing.verdict(ms(3), placed(&again[1], 3));
+    publishing.on_response(ms(3), placed(&again[0], 2));
+    publishing.on_response(ms(3), placed(&again[1], 3));
     assert_eq!(answers(&mut publishing), [(1, "ok"), (2, "ok"), (3, "ok")]);
 }
 
 #[test]
 fn a_new_run_waits_for_the_responses_of_the_old_one() {
     let (mut publishing, sent) = sent_to_a(&[false, false]);
-    publishing.verdict(ms(1), rerouted(&sent[1], Some(B), 2));
+    publishing.on_response(ms(1), rerouted(&sent[1], Some(B), 2));
     assert!(take_all(&mut publishing, ms(1), B).is_empty());
-    publishing.verdict(ms(2), rerouted(&sent[0], Some(B), 2));
+    publishing.on_response(ms(2), rerouted(&sent[0], Some(B), 2));
     assert_eq!(ids(&take_all(&mut publishing, ms(2), B)), [1, 2]);
 }
 
 #[test]
 fn a_broken_link_sends_only_keyed_drafts_again() {
     let (mut publishing, _) = sent_to_a(&[true, false, true]);
-    let fresh = publishing.submit(ms(1), 7, SHARD, draft(4, "news", false), ms(5_000));
+    let fresh = publishing.submit_unordered(ms(1), 7, SHARD, draft(4, "news", false), ms(5_000));
     publishing.link_lost(ms(1), A);
     assert_eq!(answers(&mut publishing), [(2, "outcome_unknown")]);
     publishing.leader(ms(900), SHARD, Some(redirect(Some(B), 2)));
@@ -164,7 +170,7 @@ fn a_draft_that_may_have_been_proposed_never_fails_definitely() {
     let again = take_all(&mut publishing, ms(1), B);
     let refusal = Refusal::for_publish(Code::Overloaded, "full");
     let verdict = Verdict::Refused(refusal);
-    publishing.verdict(
+    publishing.on_response(
         ms(2),
         PublishAnswer {
             seq: again[0].seq,
@@ -182,7 +188,7 @@ fn a_draft_that_overtook_an_earlier_one_on_a_lost_link_is_not_acked() {
     publishing.leader(ms(1), SHARD, Some(redirect(Some(B), 2)));
     let again = take_all(&mut publishing, ms(1), B);
     for (request, offset) in again.iter().zip([3, 1, 4]) {
-        publishing.verdict(ms(2), placed(request, offset));
+        publishing.on_response(ms(2), placed(request, offset));
     }
     let ends = answers(&mut publishing);
     assert_eq!(ends, [(1, "ok"), (2, "outcome_unknown"), (3, "ok")]);
@@ -191,8 +197,8 @@ fn a_draft_that_overtook_an_earlier_one_on_a_lost_link_is_not_acked() {
 #[test]
 fn the_outcome_at_the_deadline_depends_on_whether_the_draft_was_sent() {
     let (mut publishing, _) = sent_to_a(&[false]);
-    publishing.submit(ms(0), 8, SHARD, draft(2, "news", false), ms(5_000));
-    publishing.submit(ms(0), 8, ShardId(1), draft(3, "chat", false), ms(5_000));
+    publishing.submit_unordered(ms(0), 8, SHARD, draft(2, "news", false), ms(5_000));
+    publishing.submit_unordered(ms(0), 8, ShardId(1), draft(3, "chat", false), ms(5_000));
     assert_eq!(
         publishing.next_wake(),
         Some(Publishing::LEADER_SILENCE_TIMEOUT)
@@ -214,9 +220,9 @@ fn the_outcome_at_the_deadline_depends_on_whether_the_draft_was_sent() {
 #[test]
 fn a_redirect_loop_backs_off() {
     let (mut publishing, sent) = sent_to_a(&[false]);
-    publishing.verdict(ms(1), rerouted(&sent[0], Some(B), 1));
+    publishing.on_response(ms(1), rerouted(&sent[0], Some(B), 1));
     let again = take_all(&mut publishing, ms(1), B);
-    publishing.verdict(ms(2), rerouted(&again[0], Some(A), 1));
+    publishing.on_response(ms(2), rerouted(&again[0], Some(A), 1));
     assert!(take_all(&mut publishing, ms(2), A).is_empty());
     assert_eq!(publishing.effects().count(), 0, "it backs off first");
     let wake = publishing.next_wake().unwrap();
@@ -245,10 +251,10 @@ fn a_silent_leader_is_left_for_one_of_a_newer_term() {
 #[test]
 fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
     let (mut publishing, sent) = sent_to_a(&[true]);
-    publishing.verdict(ms(0), placed(&sent[0], 1));
+    publishing.on_response(ms(0), placed(&sent[0], 1));
     let mut now = ms(0);
     let asked = loop {
-        publishing.submit(now, 7, SHARD, draft(1, "news", true), now + ms(300));
+        publishing.submit_unordered(now, 7, SHARD, draft(1, "news", true), now + ms(300));
         assert_eq!(take_all(&mut publishing, now, A).len(), 1);
         now += ms(300);
         publishing.tick(now);
@@ -259,10 +265,10 @@ fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
     };
     assert!(asked >= Publishing::LEADER_SILENCE_TIMEOUT, "{asked:?}");
     // Once the leader responds again, there is no lookup for the next second.
-    publishing.submit(now, 7, SHARD, draft(2, "news", true), now + ms(300));
+    publishing.submit_unordered(now, 7, SHARD, draft(2, "news", true), now + ms(300));
     let sent = take_all(&mut publishing, now, A);
-    publishing.verdict(now, placed(&sent[0], 1));
-    publishing.submit(now, 7, SHARD, draft(3, "news", true), now + ms(300));
+    publishing.on_response(now, placed(&sent[0], 1));
+    publishing.submit_unordered(now, 7, SHARD, draft(3, "news", true), now + ms(300));
     take_all(&mut publishing, now, A);
     publishing.tick(now + ms(299));
     assert_eq!(seeks(&mut publishing), 0);
@@ -271,8 +277,8 @@ fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
 #[test]
 fn a_stale_leader_is_ignored_until_it_must_have_stepped_down() {
     let (mut publishing, sent) = sent_to_a(&[false, true]);
-    publishing.verdict(ms(1), rerouted(&sent[0], Some(B), 2));
-    publishing.verdict(ms(1), rerouted(&sent[1], Some(B), 2));
+    publishing.on_response(ms(1), rerouted(&sent[0], Some(B), 2));
+    publishing.on_response(ms(1), rerouted(&sent[1], Some(B), 2));
     assert_eq!(ids(&take_all(&mut publishing, ms(1), B)), [1, 2]);
     publishing.link_lost(ms(2), B);
     let mut now = ms(2);
@@ -293,12 +299,12 @@ fn a_stale_leader_is_ignored_until_it_must_have_stepped_down() {
 fn a_leader_learned_without_a_lookup_gets_the_unsent_drafts() {
     let (mut publishing, sent) = sent_to_a(&[false]);
     publishing.leader(ms(10), SHARD, Some(redirect(Some(B), 2)));
-    publishing.submit(ms(10), 7, SHARD, draft(2, "news", false), ms(5_000));
+    publishing.submit_unordered(ms(10), 7, SHARD, draft(2, "news", false), ms(5_000));
     assert!(
         take_all(&mut publishing, ms(10), B).is_empty(),
         "A still has a response pending"
     );
-    publishing.verdict(ms(11), placed(&sent[0], 1));
+    publishing.on_response(ms(11), placed(&sent[0], 1));
     assert_eq!(ids(&take_all(&mut publishing, ms(11), B)), [2]);
 }
 
@@ -306,7 +312,7 @@ fn a_leader_learned_without_a_lookup_gets_the_unsent_drafts() {
 fn the_end_of_a_stream_leaves_nothing_behind() {
     let (mut publishing, sent) = sent_to_a(&[false]);
     publishing.close(7);
-    publishing.verdict(ms(1), placed(&sent[0], 1));
+    publishing.on_response(ms(1), placed(&sent[0], 1));
     assert!(publishing.is_empty());
     assert!(publishing.shards[&SHARD].lanes.is_empty());
     assert!(publishing.streams.is_empty() && publishing.sent.is_empty());
@@ -315,7 +321,7 @@ fn the_end_of_a_stream_leaves_nothing_behind() {
 #[test]
 fn shutdown_distinguishes_sent_from_unsent_drafts() {
     let (mut publishing, _) = sent_to_a(&[false]);
-    publishing.submit(ms(0), 7, SHARD, draft(2, "news", false), ms(5_000));
+    publishing.submit_unordered(ms(0), 7, SHARD, draft(2, "news", false), ms(5_000));
     publishing.end();
     assert_eq!(
         answers(&mut publishing),
@@ -330,9 +336,9 @@ fn an_unresponsive_shard_leaves_link_capacity_for_others() {
     let later = ms(60_000);
     let count = Publishing::WINDOW as u64 + 10;
     for stream in 0..count {
-        publishing.submit(ms(0), stream, hung, draft(stream, "hung", true), later);
+        publishing.submit_unordered(ms(0), stream, hung, draft(stream, "hung", true), later);
     }
-    publishing.submit(ms(0), count, well, draft(count, "well", true), later);
+    publishing.submit_unordered(ms(0), count, well, draft(count, "well", true), later);
     for shard in [hung, well] {
         publishing.leader(ms(0), shard, Some(redirect(Some(A), 1)));
     }
@@ -341,9 +347,9 @@ fn an_unresponsive_shard_leaves_link_capacity_for_others() {
     assert_eq!((of(hung), of(well)), (Publishing::WINDOW, 1));
     // Each response makes room for one more draft, until all are sent.
     for (offset, request) in (1..).zip(&sent[..10]) {
-        publishing.verdict(ms(1), placed(request, offset));
+        publishing.on_response(ms(1), placed(request, offset));
         assert_eq!(take_all(&mut publishing, ms(1), A).len(), 1);
     }
-    publishing.verdict(ms(1), placed(&sent[10], 11));
+    publishing.on_response(ms(1), placed(&sent[10], 11));
     assert!(take_all(&mut publishing, ms(1), A).is_empty());
 }

@@ -50,13 +50,13 @@ impl Node {
             readiness: Readiness::new(Duration::from_millis(500)),
             now: Duration::from_secs(1_000),
         };
-        assert_eq!(node.look(&facts(ALL)), None);
+        assert_eq!(node.evaluate(&facts(ALL)), None);
         node
     }
 
-    fn look(&mut self, facts: &ReadinessInput) -> Option<Reason> {
+    fn evaluate(&mut self, facts: &ReadinessInput) -> Option<Reason> {
         self.now += CHECK_INTERVAL;
-        self.readiness.look(self.now, facts)
+        self.readiness.evaluate(self.now, facts)
     }
 
     /// Runs for `secs` seconds. Returns the final verdict, and when it last changed, if it did.
@@ -67,7 +67,7 @@ impl Node {
         );
         let mut changed = None;
         while self.now < began + Duration::from_secs(secs) {
-            let verdict = self.look(facts);
+            let verdict = self.evaluate(facts);
             if verdict != last {
                 (last, changed) = (verdict, Some(self.now - began - CHECK_INTERVAL));
             }
@@ -79,11 +79,11 @@ impl Node {
 #[test]
 fn a_node_that_starts_is_ready_as_soon_as_it_serves() {
     let mut readiness = Readiness::new(Duration::from_millis(500));
-    let mut look = |ms, facts| readiness.look(Duration::from_millis(ms), &facts);
-    assert_eq!(look(0, shared(0)), Some(Reason::ConnectingToLeaders));
-    assert_eq!(look(200, shared(3)), Some(Reason::ConnectingToLeaders));
-    assert_eq!(look(250, shared(7)), Some(Reason::ConnectingToLeaders));
-    assert_eq!(look(500, shared(8)), None);
+    let mut look = |ms, facts| readiness.evaluate(Duration::from_millis(ms), &facts);
+    assert_eq!(evaluate(0, shared(0)), Some(Reason::ConnectingToLeaders));
+    assert_eq!(evaluate(200, shared(3)), Some(Reason::ConnectingToLeaders));
+    assert_eq!(evaluate(250, shared(7)), Some(Reason::ConnectingToLeaders));
+    assert_eq!(evaluate(500, shared(8)), None);
 }
 
 #[test]
@@ -239,13 +239,13 @@ fn a_full_disk_makes_a_node_unready_unless_no_node_accepts_messages() {
     // Two of three disks are full, and the third node cannot store anything without them.
     assert_eq!(node.run_for(60, &full(vec![too, other(ALL)])), (None, None));
     let expected = Some(Reason::StoreFull);
-    assert_eq!(node.look(&full(vec![other(ALL); 2])), expected);
+    assert_eq!(node.evaluate(&full(vec![other(ALL); 2])), expected);
     assert_eq!(
         node.run_for(9, &full(vec![too, too])),
         (None, Some(Readiness::RECOVERY_TIME))
     );
     // A single node has no alternative, so its full disk is reported.
-    assert_eq!(node.look(&full(Vec::new())), expected);
+    assert_eq!(node.evaluate(&full(Vec::new())), expected);
 }
 
 #[test]
@@ -256,9 +256,9 @@ fn a_store_failure_is_reported_before_its_consequences() {
         ..shared(0)
     };
     let gone = with(Store::Gone, Readiness::DISK_HANG_TIMEOUT);
-    assert_eq!(Node::ready().look(&gone), Some(Reason::StoreGone));
+    assert_eq!(Node::ready().evaluate(&gone), Some(Reason::StoreGone));
     let failed = with(Store::Failed, Duration::ZERO);
-    assert_eq!(Node::ready().look(&failed), Some(Reason::StoreFailed));
+    assert_eq!(Node::ready().evaluate(&failed), Some(Reason::StoreFailed));
     let hangs = with(Store::Takes, Readiness::DISK_HANG_TIMEOUT);
     assert_eq!(Node::ready().run_for(2, &hangs).0, Some(Reason::StoreHangs));
 }
@@ -266,15 +266,15 @@ fn a_store_failure_is_reported_before_its_consequences() {
 #[test]
 fn a_paused_process_checks_again_before_it_reports_a_problem() {
     let mut node = Node::ready();
-    node.look(&shared(0));
+    node.evaluate(&shared(0));
     for _ in 0..3 {
         node.now += Duration::from_secs(600);
         let hung = ReadinessInput {
             writing: Duration::from_secs(600),
             ..shared(0)
         };
-        assert_eq!(node.look(&hung), None);
-        assert_eq!(node.look(&shared(16)), None);
+        assert_eq!(node.evaluate(&hung), None);
+        assert_eq!(node.evaluate(&shared(16)), None);
     }
 }
 

@@ -76,7 +76,14 @@ impl<T: Clone> AttachmentTracker<T> {
     const MAX_LEAVING: usize = 4_096;
 
     /// Records an attach request. Its ID must be new on this link.
-    pub fn ask(&mut self, id: AttachId, shard: ShardId, topic: u64, follower: T, now: Duration) {
+    pub fn on_attach_request(
+        &mut self,
+        id: AttachId,
+        shard: ShardId,
+        topic: u64,
+        follower: T,
+        now: Duration,
+    ) {
         let row = Row {
             shard,
             topic,

@@ -28,7 +28,7 @@ fn tail() -> Tail<&'static str> {
     tail
 }
 
-fn found(tail: &Tail<&'static str>, position: Position) -> &'static str {
+fn lookup(tail: &Tail<&'static str>, position: Position) -> &'static str {
     match tail.next(position) {
         Next::Block(Block::Run(_, run)) => run,
         Next::Block(Block::Gap(_)) => "gap",
@@ -52,20 +52,20 @@ fn a_reader_finds_the_run_that_holds_what_it_misses() {
         (45, "ahead"),
     ];
     for (offset, run) in expected {
-        assert_eq!(found(&tail, at(7, offset)), run, "7-{offset}");
+        assert_eq!(lookup(&tail, at(7, offset)), run, "7-{offset}");
     }
-    assert_eq!(found(&tail, at(6, 42)), "below");
-    assert_eq!(found(&tail, at(8, 42)), "ahead");
+    assert_eq!(lookup(&tail, at(6, 42)), "below");
+    assert_eq!(lookup(&tail, at(8, 42)), "ahead");
 }
 
 #[test]
 fn a_trimmed_tail_keeps_its_newest_run() {
     let mut tail = tail();
     tail.trim(30);
-    assert_eq!(found(&tail, at(7, 40)), "below");
-    assert_eq!(found(&tail, at(7, 41)), "42-43");
+    assert_eq!(lookup(&tail, at(7, 40)), "below");
+    assert_eq!(lookup(&tail, at(7, 41)), "42-43");
     tail.trim(0);
-    assert_eq!(found(&tail, at(7, 43)), "44");
+    assert_eq!(lookup(&tail, at(7, 43)), "44");
     assert_eq!(tail.bytes(), 10);
 }
 
@@ -101,10 +101,10 @@ fn a_gap_is_delivered_only_to_readers_at_its_start() {
     let gap = trimmed(TrimmedBy::Age, at(7, 44), at(7, 50));
     tail.push_gap(gap);
     tail.push_run(span((7, 50), (7, 51), 1), "51", 10).unwrap();
-    assert_eq!(found(&tail, at(7, 44)), "gap");
-    assert_eq!(found(&tail, at(7, 43)), "below");
-    assert_eq!(found(&tail, at(7, 46)), "below");
-    assert_eq!(found(&tail, at(7, 50)), "51");
+    assert_eq!(lookup(&tail, at(7, 44)), "gap");
+    assert_eq!(lookup(&tail, at(7, 43)), "below");
+    assert_eq!(lookup(&tail, at(7, 46)), "below");
+    assert_eq!(lookup(&tail, at(7, 50)), "51");
     assert_eq!(tail.answer(at(7, 44)), Some(Answer::Gap(gap)));
 }
 
@@ -113,26 +113,26 @@ fn a_backward_gap_is_delivered_too() {
     let mut tail = tail();
     let gap = Gap::new(GapReason::PositionAhead, at(7, 44), at(7, 42));
     tail.push_gap(gap);
-    assert_eq!(found(&tail, at(7, 44)), "gap");
-    assert_eq!(found(&tail, at(7, 42)), "head");
+    assert_eq!(lookup(&tail, at(7, 44)), "gap");
+    assert_eq!(lookup(&tail, at(7, 42)), "head");
     tail.push_run(span((7, 42), (7, 43), 1), "new 43", 10)
         .unwrap();
-    assert_eq!(found(&tail, at(7, 42)), "new 43");
-    assert_eq!(found(&tail, at(7, 43)), "head");
+    assert_eq!(lookup(&tail, at(7, 42)), "new 43");
+    assert_eq!(lookup(&tail, at(7, 43)), "head");
 }
 
 #[test]
 fn any_head_of_a_missing_topic_waits_for_its_first_message() {
     let mut tail = Tail::default();
     tail.reset(at(5, 0));
-    assert_eq!(found(&tail, at(5, 0)), "head");
-    assert_eq!(found(&tail, at(6, 0)), "head");
+    assert_eq!(lookup(&tail, at(5, 0)), "head");
+    assert_eq!(lookup(&tail, at(6, 0)), "head");
     tail.push_run(span((5, 0), (9, 1), 2), "born", 10).unwrap();
     for counter in [5, 6, 9] {
-        assert_eq!(found(&tail, at(counter, 0)), "born", "{counter}-0");
+        assert_eq!(lookup(&tail, at(counter, 0)), "born", "{counter}-0");
     }
-    assert_eq!(found(&tail, at(4, 0)), "below");
-    assert_eq!(found(&tail, at(6, 3)), "below");
+    assert_eq!(lookup(&tail, at(4, 0)), "below");
+    assert_eq!(lookup(&tail, at(6, 3)), "below");
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn the_counter_of_a_missing_topic_advances_and_readers_stay_at_the_head() {
     );
     for counter in [5, 7, 8] {
         let at = at(counter, 0);
-        assert_eq!(found(&tail, at), "head");
+        assert_eq!(lookup(&tail, at), "head");
         assert_eq!(tail.answer(at), Some(Answer::Recovered(at)));
     }
     // The run follows an attachment's counter, and no message lies between that and the readers.
@@ -159,7 +159,7 @@ fn the_counter_of_a_missing_topic_advances_and_readers_stay_at_the_head() {
     };
     tail.push_run(born, "born", 10).unwrap();
     for counter in [5, 7, 8] {
-        assert_eq!(found(&tail, at(counter, 0)), "born");
+        assert_eq!(lookup(&tail, at(counter, 0)), "born");
     }
     assert_eq!(
         (tail.resume(), tail.join_point(at(9, 1))),

@@ -190,7 +190,7 @@ impl View {
                 _ => Err(Refusal::NameTaken { node }),
             };
         }
-        if self.living().count() >= Self::MAX_NODES {
+        if self.member_nodes().count() >= Self::MAX_NODES {
             return Err(Refusal::TooManyNodes);
         }
         let node = NodeId(self.next_node);
@@ -316,7 +316,7 @@ impl View {
             if !seen.insert(shard)
                 || !row.is_valid()
                 || !nodes.iter().all(known)
-                || (!self.takes_back() && nodes.iter().any(leaves))
+                || (!self.allows_readding_leaving_replicas() && nodes.iter().any(leaves))
             {
                 return Err(Refusal::BadPlacement { shard });
             }
@@ -377,7 +377,7 @@ impl View {
         if level <= self.level {
             return Err(Refusal::LevelNotAbove { level: self.level });
         }
-        if let Some(below) = self.living().find(|node| node.level < level) {
+        if let Some(below) = self.member_nodes().find(|node| node.level < level) {
             return Err(Refusal::NodeBelow {
                 node: below.id,
                 level: below.level,

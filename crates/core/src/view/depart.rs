@@ -60,7 +60,7 @@ impl View {
             }
         }
         let nodes = self.nodes.values().filter(|node| takes(node)).count();
-        let holds = |row: &&ShardRow| row.on(id).is_some();
+        let holds = |row: &&ShardRow| row.replica_on(id).is_some();
         if let Some(row) = self
             .shards
             .iter()

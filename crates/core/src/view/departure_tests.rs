@@ -42,7 +42,7 @@ fn a_moved_replica_is_reachable_until_its_group_has_removed_it() {
     let row = view
         .shards
         .iter()
-        .find(|row| row.on(NodeId(4)).is_none())
+        .find(|row| row.replica_on(NodeId(4)).is_none())
         .unwrap()
         .clone();
     let from = row.replicas[0];

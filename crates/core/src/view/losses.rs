@@ -35,7 +35,7 @@ impl View {
         if !self.majority_without(&meta_voters(self), id) {
             return Err(Refusal::NoMajority { shard: None });
         }
-        let needs = |row: &&ShardRow| row.on(id).is_some() && !self.votes_without(row, id);
+        let needs = |row: &&ShardRow| row.replica_on(id).is_some() && !self.votes_without(row, id);
         match self.shards.iter().find(needs) {
             Some(row) => Err(Refusal::NoMajority {
                 shard: Some(row.id),
@@ -149,10 +149,16 @@ mod tests {
         let mut view = cluster(5, 4);
         begin_all(&mut view);
         done(&mut view, &Command::MissDisk { node: NodeId(4) });
-        let held = |view: &View, node| view.shards.iter().any(|row| row.on(NodeId(node)).is_some());
+        let held = |view: &View, node| {
+            view.shards
+                .iter()
+                .any(|row| row.replica_on(NodeId(node)).is_some())
+        };
         let both = |view: &View, a, b| {
             let mut rows = view.shards.iter();
-            rows.any(|row| row.on(NodeId(a)).is_some() && row.on(NodeId(b)).is_some())
+            rows.any(|row| {
+                row.replica_on(NodeId(a)).is_some() && row.replica_on(NodeId(b)).is_some()
+            })
         };
         assert!(held(&view, 4));
         for node in [1, 2, 3, 5] {
@@ -175,9 +181,12 @@ mod tests {
         let shard = ShardId(1);
         let lost = |view: &View, node| Command::ReplicasLost {
             node: NodeId(node),
-            replicas: view.shards[1].on(NodeId(node)).into_iter().collect(),
+            replicas: view.shards[1]
+                .replica_on(NodeId(node))
+                .into_iter()
+                .collect(),
         };
-        let old = view.shards[1].on(NodeId(2)).unwrap();
+        let old = view.shards[1].replica_on(NodeId(2)).unwrap();
         let first = lost(&view, 2);
         done(&mut view, &first);
         assert!(view.is_given_up(shard, old) && !view.has_left(shard, old));

@@ -35,7 +35,8 @@ pub struct View {
     /// Nodes that will be removed once their replicas have moved, each with its successor, if one
     /// is named.
     pub departing: BTreeMap<NodeId, Option<NodeId>>,
-    /// Nodes that started on an empty disk. Their data counts as lost until the real disk is back.
+    /// Nodes whose disk is missing: they started on an empty one. Their data counts as lost until
+    /// the real disk is back.
     pub missed: BTreeSet<NodeId>,
     /// Lost replicas, by shard, that have a successor but are still members of their group. They do
     /// not run, and keep their files until the group has removed them.
@@ -164,8 +165,9 @@ impl View {
         self.version > 0
     }
 
-    /// Iterates in ID order over the nodes that have not been removed.
-    pub fn living(&self) -> impl Iterator<Item = &Node> {
+    /// Iterates in ID order over the nodes that have not been removed, including those that are
+    /// down.
+    pub fn member_nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes
             .values()
             .filter(|node| node.state != NodeState::Gone)
@@ -173,13 +175,13 @@ impl View {
 
     /// Returns true if rows list leaving replicas until their groups have removed them. Below that
     /// feature level, a replica must detect its removal by itself.
-    pub fn keeps_leaving(&self) -> bool {
+    pub fn tracks_leaving_replicas(&self) -> bool {
         self.level >= crate::level::LEAVING
     }
 
     /// Returns true if a leaving replica may be placed on its node again. Below that feature level,
     /// such a placement is refused until the group has removed the replica.
-    pub fn takes_back(&self) -> bool {
+    pub fn allows_readding_leaving_replicas(&self) -> bool {
         self.level >= crate::level::TAKES_BACK_LEAVING
     }
 
@@ -248,13 +250,13 @@ impl View {
 
 impl ShardRow {
     /// Returns the shard's replica on a node.
-    pub fn on(&self, node: NodeId) -> Option<ReplicaId> {
+    pub fn replica_on(&self, node: NodeId) -> Option<ReplicaId> {
         self.replicas.iter().find(|r| r.node == node).map(|r| r.id)
     }
 
-    /// Returns true if `replica` belongs to the group from before a repair. No replica follows it,
-    /// and an operator has accepted the loss of its data.
-    pub fn is_over(&self, replica: ReplicaId) -> bool {
+    /// Returns true if `replica` belongs to the group from before a repair. No current replica
+    /// accepts it as leader, and an operator has accepted the loss of its data.
+    pub fn predates_repair(&self, replica: ReplicaId) -> bool {
         self.repaired.is_some_and(|repaired| replica < repaired.to)
     }
 

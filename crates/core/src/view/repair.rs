@@ -85,7 +85,7 @@ impl View {
         // Shards may have rule versions that only the lost copies knew, and these rules must be
         // newer.
         self.rules.version = self.version;
-        let others = self.living().filter(|row| row.id != node);
+        let others = self.member_nodes().filter(|row| row.id != node);
         let others = others.filter(|row| row.store == StoreState::ReadWrite);
         let nodes: Vec<NodeId> = others.map(|row| row.id).collect();
         let first = self.new_replica(node);
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn a_repaired_shard_has_one_fresh_replica_and_is_filled_by_moves() {
         let mut view = cluster(3, 4);
-        let old = view.shards[0].on(NodeId(1)).unwrap();
+        let old = view.shards[0].replica_on(NodeId(1)).unwrap();
         let early = repair(&view, 0, old);
         let no = refused(&mut view, &early);
         assert_eq!(no, Refusal::NotBegun { shard: ShardId(0) });

@@ -118,7 +118,7 @@ fn a_node_that_lost_its_data_never_starts_again() {
 fn a_lost_replica_gets_a_successor_with_a_new_id() {
     let mut view = cluster(3, 4);
     let row = view.shards[1].clone();
-    let old = row.on(NodeId(2)).unwrap();
+    let old = row.replica_on(NodeId(2)).unwrap();
     let lost = |node| Command::ReplicasLost {
         node: NodeId(node),
         replicas: vec![old, ReplicaId(9_999)],
@@ -130,10 +130,13 @@ fn a_lost_replica_gets_a_successor_with_a_new_id() {
     assert_eq!(done(&mut view, &lost(1)), version, "it is not on that node");
     let next = ReplicaId(view.next_replica);
     assert_eq!(done(&mut view, &lost(2)), version + 1);
-    assert_eq!(view.shards[1].on(NodeId(2)), Some(next));
+    assert_eq!(view.shards[1].replica_on(NodeId(2)), Some(next));
     assert_eq!(view.next_replica, next.0 + 1);
     for node in [1, 3] {
-        assert_eq!(view.shards[1].on(NodeId(node)), row.on(NodeId(node)));
+        assert_eq!(
+            view.shards[1].replica_on(NodeId(node)),
+            row.replica_on(NodeId(node))
+        );
     }
     assert_eq!(done(&mut view, &lost(2)), version + 1, "said again");
     let gone = refused(&mut view, &lost(7));
@@ -224,7 +227,7 @@ fn a_leaving_replica_can_be_reinstated_but_gets_a_new_id_once_it_has_left() {
     done(&mut view, &left(before[2]));
     let back = to(&view, home.clone());
     done(&mut view, &back);
-    assert!(view.shards[0].on(home[2]).unwrap() > before[2].id);
+    assert!(view.shards[0].replica_on(home[2]).unwrap() > before[2].id);
 }
 
 #[test]

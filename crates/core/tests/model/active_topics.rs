@@ -83,7 +83,7 @@ impl World {
                 return self.end_attachment(node, link, id, why.to_listener());
             }
         }
-        self.look(shard, node, lead, &topic);
+        self.update_listeners(shard, node, lead, &topic);
         let running_ms = self.running_ms(lead, shard, node);
         let term = lead.term;
         let rows = &self.groups[&shard].replicas[&node].rows;
@@ -149,20 +149,28 @@ impl World {
 
     pub(crate) fn end_topic(&mut self, node: NodeId, mut active: ActiveTopic, why: &Ended) {
         let notices = active.feed.end_all(why);
-        self.tell(node, &mut active.feed, notices);
+        self.queue_notices(node, &mut active.feed, notices);
     }
 
     /// Offers the new messages to the topic's listeners.
-    fn look(&mut self, shard: ShardId, node: NodeId, lead: &mut Leadership, topic: &TopicName) {
+    fn update_listeners(
+        &mut self,
+        shard: ShardId,
+        node: NodeId,
+        lead: &mut Leadership,
+        topic: &TopicName,
+    ) {
         let Some(active) = lead.topics.get_mut(topic) else {
             return;
         };
         active.news = false;
         loop {
             let rows = &self.groups[&shard].replicas[&node].rows;
-            let look = active.feed.look(rows, std::mem::take(&mut active.placed));
-            self.tell(node, &mut active.feed, look.notices);
-            if !look.more {
+            let update = active
+                .feed
+                .offer_new_messages(rows, std::mem::take(&mut active.placed));
+            self.queue_notices(node, &mut active.feed, update.notices);
+            if !update.more {
                 return;
             }
         }
@@ -181,7 +189,7 @@ impl World {
             let notified = lead.topics.iter().filter(|(_, active)| active.news);
             let notified: Vec<TopicName> = notified.map(|(topic, _)| topic.clone()).collect();
             for topic in notified {
-                world.look(shard, node, lead, &topic);
+                world.update_listeners(shard, node, lead, &topic);
             }
             lead.retry = false;
             if lead.drafts.is_ready() {
@@ -211,7 +219,7 @@ impl World {
         for (topic, active) in lead.topics.iter_mut() {
             let rules = self.groups[&shard].replicas[&node].rows.rules_of(topic);
             let notices = active.feed.on_rules(rules, running_ms);
-            self.tell(node, &mut active.feed, notices);
+            self.queue_notices(node, &mut active.feed, notices);
         }
     }
 
@@ -235,7 +243,7 @@ impl World {
             Err(Blocked::Waits) => return lead.topics.wait(Pending::Publish(work)),
             Err(Blocked::Refused(why)) => {
                 let refusal = why.to_publisher(topic);
-                return self.verdict(shard, node, &work, Verdict::Refused(refusal));
+                return self.send_verdict(shard, node, &work, Verdict::Refused(refusal));
             }
         }
         if !self.has_lease(shard, node) {
@@ -248,7 +256,7 @@ impl World {
         };
         let Some((appended, notices)) = active.feed.publish(&draft, running_ms, 0) else {
             let redirect = self.redirect(shard, node);
-            return self.verdict(shard, node, &work, Verdict::Reroute(redirect));
+            return self.send_verdict(shard, node, &work, Verdict::Reroute(redirect));
         };
         let start = active.feed.history().map(|history| history.start());
         self.oracle.trimmed(&topic, start.unwrap_or_default());
@@ -264,9 +272,9 @@ impl World {
             self.oracle
                 .placed(&topic, &message, false, running_ms, window);
         }
-        self.tell(node, &mut active.feed, notices);
+        self.queue_notices(node, &mut active.feed, notices);
         match leader::verdict(&topic, &appended.outcome, Class::Ephemeral) {
-            Some(verdict) => self.verdict(shard, node, &work, verdict),
+            Some(verdict) => self.send_verdict(shard, node, &work, verdict),
             None => self.refuse(shard, node, &work, Code::Overloaded),
         }
     }
@@ -287,13 +295,14 @@ impl World {
     }
 
     /// Queues notices in the outboxes of the listeners' links.
-    pub(crate) fn tell(&mut self, node: NodeId, feed: &mut Feed, notices: Vec<Notice>) {
+    pub(crate) fn queue_notices(&mut self, node: NodeId, feed: &mut Feed, notices: Vec<Notice>) {
         for notices in notices {
             match notices {
                 Notice::Run(who, run) => {
-                    let pushed = self
-                        .link_at(node, who.link)
-                        .map(|link| link.outbox.run(who.id, run, std::time::Duration::ZERO));
+                    let pushed = self.link_at(node, who.link).map(|link| {
+                        link.outbox
+                            .queue_run(who.id, run, std::time::Duration::ZERO)
+                    });
                     if pushed != Some(fanfare_core::attach::Pushed::Queued) {
                         feed.detach(who);
                     }

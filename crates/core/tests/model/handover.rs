@@ -15,7 +15,7 @@ impl World {
             return;
         };
         self.with_leadership(shard, leader, |world, lead| {
-            lead.handover.want(world.now, ReplicaId(to.0));
+            lead.handover.request_handover(world.now, ReplicaId(to.0));
         });
         self.begin_handover(shard, leader);
     }
@@ -38,8 +38,9 @@ impl World {
     /// Asks the successor once nothing is pending. It takes over at once, unless it has died.
     pub(crate) fn hand_over(&mut self, shard: ShardId, node: NodeId) {
         let asked = self.with_leadership(shard, node, |world, lead| {
-            lead.handover.ask(world.now, lead.drafts.none_in_flight())?;
-            lead.handover.asked(world.now)
+            lead.handover
+                .take_successor_to_ask(world.now, lead.drafts.none_in_flight())?;
+            lead.handover.on_successor_asked(world.now)
         });
         let lives = !self.rng.one_in(4) && self.truly_leads(shard, node);
         if let Some((successor, _)) = asked.flatten().filter(|_| lives) {
@@ -58,7 +59,7 @@ impl World {
         let over = self.with_leadership(shard, node, |world, lead| {
             for held in lead.handover.expire(world.now) {
                 if let Pending::Publish(work) = held {
-                    world.verdict(
+                    world.send_verdict(
                         shard,
                         node,
                         &work,

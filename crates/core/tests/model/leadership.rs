@@ -193,7 +193,7 @@ impl World {
         });
         if let Some(work) = slot {
             let redirect = self.redirect(shard, node);
-            self.verdict(shard, node, &work, Verdict::Reroute(redirect));
+            self.send_verdict(shard, node, &work, Verdict::Reroute(redirect));
         }
     }
 
@@ -213,14 +213,14 @@ impl World {
             Decision::Answer(answer) => self.answer(shard, node, answer),
             Decision::Reroute(work) => {
                 let redirect = self.redirect(shard, node);
-                self.verdict(shard, node, &work, Verdict::Reroute(redirect));
+                self.send_verdict(shard, node, &work, Verdict::Reroute(redirect));
             }
             Decision::Ephemeral(work) => self.publish_ephemeral(shard, node, lead, work),
         }
     }
 
     pub(crate) fn answer(&mut self, shard: ShardId, node: NodeId, answer: Answer<Origin>) {
-        self.verdict(shard, node, &answer.work, answer.verdict);
+        self.send_verdict(shard, node, &answer.work, answer.verdict);
     }
 
     /// Closes the open batch and proposes it.
@@ -390,7 +390,7 @@ impl World {
                     self.end_attachment(node, link, attach.id, Ended::NotLeader(redirect));
                 }
                 Pending::Publish(work) => {
-                    self.verdict(shard, node, &work, Verdict::Reroute(redirect));
+                    self.send_verdict(shard, node, &work, Verdict::Reroute(redirect));
                 }
             }
         }
@@ -398,7 +398,7 @@ impl World {
 
     pub(crate) fn refuse(&mut self, shard: ShardId, node: NodeId, work: &Work, code: Code) {
         let refusal = Refusal::for_publish(code, code.title());
-        self.verdict(shard, node, work, Verdict::Refused(refusal));
+        self.send_verdict(shard, node, work, Verdict::Refused(refusal));
     }
 }
 

@@ -51,7 +51,7 @@ impl Link {
         self.next += 1;
         let topic = topic.clone();
         self.following
-            .ask(id, shard, topic.hash64(), topic.clone(), now);
+            .on_attach_request(id, shard, topic.hash64(), topic.clone(), now);
         let attach = Attach {
             id,
             shard,

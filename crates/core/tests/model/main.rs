@@ -138,7 +138,7 @@ fn a_seed_is_deterministic() {
     for seed in [3, 14, 159] {
         let plan = Plan::new(seed);
         assert!(
-            story::tell(&plan, None) == story::tell(&plan, None),
+            story::run_with_log(&plan, None) == story::run_with_log(&plan, None),
             "seed {seed}"
         );
     }

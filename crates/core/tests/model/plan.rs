@@ -127,11 +127,11 @@ impl Plan {
         let total: u64 = kinds.iter().map(|(_, weight)| weight).sum();
         let count = 80 + rng.below(120);
         let max_actions = [4, 20, 60][rng.below(3)];
-        let waits = [3, 6, 12][rng.below(3)];
+        let wait_one_in = [3, 6, 12][rng.below(3)];
         let steps = (0..count)
             .flat_map(|_| {
                 let work = Kind::Run(1 + u32::try_from(rng.below(max_actions)).unwrap_or(0));
-                let kind = if rng.one_in(waits) {
+                let kind = if rng.one_in(wait_one_in) {
                     Kind::Wait(wait(&mut rng))
                 } else {
                     pick_weighted(&kinds, rng.next() % total)

@@ -151,7 +151,7 @@ impl World {
         let edge = self.edge(node);
         let ticket = edge
             .publishing
-            .follow(now, stream, shard, wire, deadline, false);
+            .submit(now, stream, shard, wire, deadline, false);
         edge.tickets.insert(ticket, (publisher, stream, op));
         self.publishing_effects(node);
     }
@@ -202,8 +202,11 @@ impl World {
             }
             for effect in effects {
                 match effect {
-                    Effect::FindLeader { shard, ask } => {
-                        self.edge(node).seeks.insert(shard, ask);
+                    Effect::FindLeader {
+                        shard,
+                        bypass_cache,
+                    } => {
+                        self.edge(node).seeks.insert(shard, bypass_cache);
                     }
                     Effect::Answer(ticket, result) => {
                         if let Some((publisher, _, op)) = self.edge(node).tickets.remove(&ticket) {
@@ -221,12 +224,12 @@ impl World {
 
     /// Completes an edge's leader lookup for a shard.
     pub(crate) fn find_leader(&mut self, edge: NodeId, shard: ShardId) {
-        let Some(ask) = self.edge(edge).seeks.remove(&shard) else {
+        let Some(bypass_cache) = self.edge(edge).seeks.remove(&shard) else {
             return;
         };
         let (leader, term) = self.assumed_leader(edge, shard);
         // A guess has no term, so it could not tell a deposed leader from a newer one (C3).
-        let found = match ask || term.0 == 0 {
+        let found = match bypass_cache || term.0 == 0 {
             true => self.seek(edge, shard),
             false => Some(Redirect {
                 leader: Some(leader),
@@ -278,12 +281,18 @@ impl World {
         if self.groups[&shard].replicas.contains_key(&node) {
             self.on_draft(shard, node, work);
         } else {
-            self.verdict(shard, node, &work, Verdict::Reroute(Redirect::default()));
+            self.send_verdict(shard, node, &work, Verdict::Reroute(Redirect::default()));
         }
     }
 
     /// Sends the node's response to a request.
-    pub(crate) fn verdict(&mut self, shard: ShardId, node: NodeId, work: &Work, verdict: Verdict) {
+    pub(crate) fn send_verdict(
+        &mut self,
+        shard: ShardId,
+        node: NodeId,
+        work: &Work,
+        verdict: Verdict,
+    ) {
         let from = &work.ticket;
         let link = self.publish_links.get_mut(&(from.edge, node));
         let Some(link) = link.filter(|link| link.id == from.link) else {
@@ -313,7 +322,7 @@ impl World {
         {
             self.learn(edge, shard, redirect);
         }
-        self.edge(edge).publishing.verdict(now, answer);
+        self.edge(edge).publishing.on_response(now, answer);
         self.publishing_effects(edge);
     }
 

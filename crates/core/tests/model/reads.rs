@@ -65,7 +65,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(25);
 
 impl World {
-    pub(crate) fn ask(
+    pub(crate) fn start_read(
         &mut self,
         edge: NodeId,
         topic: &TopicName,

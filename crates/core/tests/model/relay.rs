@@ -212,7 +212,7 @@ impl World {
                         after,
                         leader: true,
                     };
-                    self.ask(edge, topic, what, Requester::Relay(pages));
+                    self.start_read(edge, topic, what, Requester::Relay(pages));
                 }
             }
         }

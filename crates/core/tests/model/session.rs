@@ -125,7 +125,7 @@ impl World {
         };
         match known {
             Some(resumed) => self.begin(edge, id, Ok(resumed)),
-            None => self.ask(edge, topic, ReadKind::Resume(since), Requester::Session(id)),
+            None => self.start_read(edge, topic, ReadKind::Resume(since), Requester::Session(id)),
         }
         id
     }
@@ -255,7 +255,7 @@ impl World {
             self.oracle.reach("session: ahead of its relay");
         }
         if page {
-            self.ask(edge, &topic, what, Requester::Session(id));
+            self.start_read(edge, &topic, what, Requester::Session(id));
         }
     }
 

@@ -40,7 +40,7 @@ fn play(world: &mut World, steps: &[Step]) {
 }
 
 /// Runs a plan and returns the log of everything that happened.
-pub(crate) fn tell(plan: &Plan, sabotage: Option<Sabotage>) -> Vec<String> {
+pub(crate) fn run_with_log(plan: &Plan, sabotage: Option<Sabotage>) -> Vec<String> {
     let mut world = World::new(plan, sabotage, sabotage.is_some());
     world.story = Some(Vec::new());
     play(&mut world, &plan.steps);
@@ -82,7 +82,7 @@ pub(crate) fn report(plan: &Plan, sabotage: Option<Sabotage>, broken: &Violation
         short.steps.len(),
         plan.steps.len()
     );
-    for line in tell(&short, sabotage) {
+    for line in run_with_log(&short, sabotage) {
         writeln!(text, "{line}").expect("writing to a string cannot fail");
     }
     writeln!(

@@ -29,7 +29,7 @@ const RETRY_MS: u64 = 2_000;
 pub trait Issuer: fmt::Debug + Send + Sync + 'static {
     /// Requests a fetch because a token needs this key. If the rate limit allows it now, the future completes when the
     /// fetch has ended. Otherwise it completes at once, and the fetch is made later.
-    fn ask(&self, key: &str) -> BoxFuture<'static, ()>;
+    fn request_key(&self, key: &str) -> BoxFuture<'static, ()>;
 
     /// Returns when to retry a token that needs this missing key. Returns `None` if a fetch that
     /// began after the key was first requested has succeeded, which means that the issuer does not

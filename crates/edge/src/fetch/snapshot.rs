@@ -45,7 +45,7 @@ impl PollSnapshot {
             }
             let request = request.resume();
             let shard = state.directory.shard_of(&request.topic)?;
-            let resumed = broker.look(shard, &request)?;
+            let resumed = broker.try_resume(shard, &request)?;
             let same = request.topic == fetched.topic && resumed == fetched.resumed;
             topics.push(same.then_some((shard, request, resumed))?);
         }
@@ -59,7 +59,7 @@ impl PollSnapshot {
     /// Returns true if no topic has changed. This does not check the client's credentials.
     pub fn is_current(&self) -> bool {
         self.topics.iter().all(|(shard, request, resumed)| {
-            self.broker.look(*shard, request).as_ref() == Some(resumed)
+            self.broker.try_resume(*shard, request).as_ref() == Some(resumed)
         })
     }
 

@@ -99,7 +99,7 @@ pub(crate) fn part(attached: &mut [Attached]) {
 
 impl Wait {
     /// Waits for the first poll's result. Returns `None` if that poll has ended without messages.
-    pub(crate) async fn found(&self) -> Option<Arc<FetchResult>> {
+    pub(crate) async fn first_result(&self) -> Option<Arc<FetchResult>> {
         self.found.wait().await.clone()
     }
 }

@@ -59,12 +59,12 @@ impl Wire for PollWire {
         !self.full
     }
 
-    fn waiting(&self) -> usize {
+    fn queued_bytes(&self) -> usize {
         // Only sessions report their queued bytes.
         0
     }
 
-    fn run(
+    fn queue_run(
         &mut self,
         target: &Target<'_>,
         _span: &Span,
@@ -88,7 +88,7 @@ impl Wire for PollWire {
         taken
     }
 
-    fn gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
+    fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
         let takes = self.takes(0);
         if takes {
             self.items
@@ -160,7 +160,7 @@ mod tests {
             cursor: &mut Cursor::default(),
         };
         let mut wire = PollWire::new(1_000);
-        let taken = wire.run(&target, &span, &run, 0..span.count) as usize;
+        let taken = wire.queue_run(&target, &span, &run, 0..span.count) as usize;
         assert!(taken > 100 && wire.is_full(), "{taken}");
         let encoded = fanfare_rpc::items::encode_run(&topic, run.run());
         assert!(encoded.cut(0, 1_000).len() > MESSAGE);

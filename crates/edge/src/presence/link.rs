@@ -26,8 +26,8 @@ impl Presence {
         let mut links: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
-            links.retain(|linked, _| view.living().any(|node| node.id == *linked));
-            for node in view.living().filter(|_| view.level >= PRESENCE) {
+            links.retain(|linked, _| view.member_nodes().any(|node| node.id == *linked));
+            for node in view.member_nodes().filter(|_| view.level >= PRESENCE) {
                 links.entry(node.id).or_insert_with(|| {
                     let wanted = self.deps.stop.child_token();
                     let link = Arc::clone(&self).keep_link(node.id);

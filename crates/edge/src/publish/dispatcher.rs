@@ -198,7 +198,7 @@ impl Dispatcher {
             } => {
                 let topic = draft.topic.clone();
                 let publishing = &mut self.publishing;
-                let ticket = publishing.follow(now, stream, shard, *draft, deadline, in_order);
+                let ticket = publishing.submit(now, stream, shard, *draft, deadline, in_order);
                 self.deps.metrics.drafts.inc();
                 let waiter = Waiter {
                     since: now,
@@ -223,7 +223,7 @@ impl Dispatcher {
                     {
                         self.directory.learn(shard, *redirect);
                     }
-                    self.publishing.verdict(now, answer);
+                    self.publishing.on_response(now, answer);
                 }
             }
             Input::LinkLost { node, link } => {
@@ -249,7 +249,10 @@ impl Dispatcher {
             for effect in effects {
                 match effect {
                     Effect::Answer(ticket, result) => self.answer(ticket, result),
-                    Effect::FindLeader { shard, ask } => self.seek(shard, ask),
+                    Effect::FindLeader {
+                        shard,
+                        bypass_cache,
+                    } => self.seek(shard, bypass_cache),
                 }
             }
             for node in nodes {
@@ -291,16 +294,16 @@ impl Dispatcher {
         }
     }
 
-    fn seek(&mut self, shard: ShardId, ask: bool) {
+    fn seek(&mut self, shard: ShardId, bypass_cache: bool) {
         let belief = self.directory.belief(shard);
-        if !ask && belief.leader.is_some() {
+        if !bypass_cache && belief.leader.is_some() {
             let now = self.deps.clock.now();
             self.publishing.leader(now, shard, Some(belief));
             return;
         }
         self.deps.metrics.leader_searches.inc();
         let (directory, inbox) = (self.directory.clone(), self.inbox.clone());
-        let tasks = self.deps.tracker.apart();
+        let tasks = self.deps.tracker.without_panic_handler();
         tasks.spawn_with_callback(async move { directory.seek(shard).await }, move |leader| {
             let leader = leader.unwrap_or(None);
             inbox.put(Input::LeaderFound { shard, leader });
@@ -378,7 +381,7 @@ impl Dispatcher {
             }
         };
         let reading = given_up.clone().run_until_cancelled_owned(reading);
-        let tasks = self.deps.tracker.apart();
+        let tasks = self.deps.tracker.without_panic_handler();
         tasks.spawn_with_callback(reading, move |_| end.put(Input::LinkLost { node, link }));
         self.links.insert(
             node,

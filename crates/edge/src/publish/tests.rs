@@ -322,7 +322,7 @@ async fn a_process_pause_counts_towards_the_age_of_a_draft() {
     let (fixture, cluster, stream) = start().await;
     let expired = Refusal::for_publish(Code::IdempotencyExpired, "too old");
     cluster.set_behavior(LeaderBehavior::Refuse(expired));
-    fixture.deps.backlog.look(fixture.now() + SECONDS(1));
+    fixture.deps.backlog.record_tick(fixture.now() + SECONDS(1));
     let judged = submit(&stream, draft("x", Some("k"))).await;
     assert_eq!(code(judged).0, Code::IdempotencyExpired);
     fixture.sleep_secs(150).await;

@@ -206,7 +206,7 @@ impl Relays {
                         self.attacher.failed(shard);
                     }
                 }
-                Effect::Attach => self.want(relay),
+                Effect::Attach => self.queue_attach(relay),
                 Effect::Read { after, pages } => self.read(relay, after, pages),
             }
         }
@@ -235,7 +235,7 @@ impl Relays {
         let (relays, relay) = (self.clone(), relay.clone());
         let (reading, topic) = (relays.reading.clone(), relay.topic().clone());
         let page = async move { reading.page(&topic, after, true).await };
-        let tasks = self.state.deps.tracker.apart();
+        let tasks = self.state.deps.tracker.without_panic_handler();
         tasks.spawn_with_callback(page, move |result| {
             let failed = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
             let result = result.unwrap_or_else(failed);
@@ -314,7 +314,7 @@ impl Actor for RelaySupervisor {
         {
             tracing::error!(worker, error = %why, "a relay actor failed: its topics are attached again");
             let deps = &state.relays.state.deps;
-            if !state.failures.allows_restart(deps.clock.now()) {
+            if !state.failures.record_and_should_restart(deps.clock.now()) {
                 let why = format!("relay actors keep failing: {why}");
                 deps.tracker.give_up(why);
             }

@@ -33,10 +33,11 @@ struct Waiting {
     relays: Vec<Arc<Relay>>,
     running: bool,
     failures: u32,
-    /// The number of batches so far, and that number at the last failure. The relays of a batch
-    /// fail together, and count as one failure.
-    batches: u64,
-    failed_at: Option<u64>,
+    /// The number of batches taken so far.
+    batch_count: u64,
+    /// The value of `batch_count` at the last failure. The relays of a batch fail together, and
+    /// count as one failure.
+    last_failed_batch: Option<u64>,
 }
 
 impl Attacher {
@@ -60,7 +61,7 @@ impl Attacher {
     pub(super) fn failed(&self, shard: ShardId) {
         let mut shards = self.shards.lock();
         let waiting = shards.entry(shard).or_default();
-        if waiting.failed_at.replace(waiting.batches) != Some(waiting.batches) {
+        if waiting.last_failed_batch.replace(waiting.batch_count) != Some(waiting.batch_count) {
             waiting.failures += 1;
         }
     }
@@ -72,12 +73,12 @@ impl Attacher {
             waiting.running = false;
             return None;
         }
-        waiting.batches += 1;
+        waiting.batch_count += 1;
         let batch = waiting.relays.len().min(BATCH);
         Some((waiting.relays.drain(..batch).collect(), waiting.failures))
     }
 
-    fn put_back(&self, shard: ShardId, relays: Vec<Arc<Relay>>) {
+    fn requeue(&self, shard: ShardId, relays: Vec<Arc<Relay>>) {
         let mut shards = self.shards.lock();
         let waiting = shards.entry(shard).or_default();
         waiting.failures += 1;
@@ -87,7 +88,7 @@ impl Attacher {
 
 impl Relays {
     /// Queues a relay to be attached at its topic's leader.
-    pub(super) fn want(self: &Arc<Self>, relay: &Arc<Relay>) {
+    pub(super) fn queue_attach(self: &Arc<Self>, relay: &Arc<Relay>) {
         let Some(shard) = self.state.directory.shard_of(relay.topic()) else {
             self.attacher.unrouted.lock().push(relay.clone());
             return;
@@ -104,7 +105,7 @@ impl Relays {
     pub(crate) fn retry_unrouted(self: &Arc<Self>) {
         let unrouted = std::mem::take(&mut *self.attacher.unrouted.lock());
         for relay in unrouted {
-            self.want(&relay);
+            self.queue_attach(&relay);
         }
     }
 
@@ -124,7 +125,7 @@ impl Relays {
             let link = self.leader_link(shard, failures).await;
             let attached = link.is_some_and(|link| link.attach(shard, &relays, deps.clock.now()));
             if !attached {
-                self.attacher.put_back(shard, relays);
+                self.attacher.requeue(shard, relays);
             }
         }
     }
@@ -178,7 +179,7 @@ mod tests {
         (0..100).for_each(|_| attacher.failed(shard));
         assert_eq!(failures(), 1);
         // The next batch is taken, and fails too.
-        attacher.shards.lock().get_mut(&shard).unwrap().batches += 1;
+        attacher.shards.lock().get_mut(&shard).unwrap().batch_count += 1;
         (0..100).for_each(|_| attacher.failed(shard));
         assert_eq!(failures(), 2);
     }

@@ -79,7 +79,7 @@ impl Link {
             given_up: CancellationToken::new(),
         });
         let (written, read) = (link.clone(), link.clone());
-        let (tasks, relays) = (deps.tracker.apart(), relays.clone());
+        let (tasks, relays) = (deps.tracker.without_panic_handler(), relays.clone());
         tasks.spawn_with_callback(link.clone().write(tx), move |done| match done {
             Ok(()) => {}
             Err(_) => written.give_up(),
@@ -122,7 +122,7 @@ impl Link {
             };
             state.next += 1;
             let following = &mut state.following;
-            following.ask(id, shard, relay.hash(), relay.clone(), now);
+            following.on_attach_request(id, shard, relay.hash(), relay.clone(), now);
             state.attach.push(Attach {
                 id,
                 shard,

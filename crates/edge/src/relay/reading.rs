@@ -71,7 +71,7 @@ impl Reading {
             let (reading, request) = (Arc::clone(&reading), request.clone());
             async move { reading.resume_alone(&request, Duration::ZERO).await }
         };
-        let tasks = self.state.deps.tracker.apart();
+        let tasks = self.state.deps.tracker.without_panic_handler();
         let Some(answer) = self.rounds.join(key, &tasks, ask) else {
             return Err(not_ready(&topic));
         };
@@ -112,7 +112,9 @@ impl Reading {
             async move { answers.await.pop() }
         };
         let within = READY_TIMEOUT.max(wait);
-        let resumed = self.ask(topic, true, within, wait, call).await;
+        let resumed = self
+            .call_with_retries(topic, true, within, wait, call)
+            .await;
         resumed.map_err(|refusal| refusal.topic(topic.clone()))
     }
 
@@ -137,7 +139,7 @@ impl Reading {
             });
             async move { Some(answer.await) }
         };
-        let asked = self.ask(topic, leader, READY_TIMEOUT, Duration::ZERO, call);
+        let asked = self.call_with_retries(topic, leader, READY_TIMEOUT, Duration::ZERO, call);
         let mut page = asked.await?;
         if leader && page.gap.is_none() && page.messages.is_empty() && page.head < after {
             let since = Since::After(after);
@@ -164,13 +166,13 @@ impl Reading {
             let answer = peer.members(shard, query.clone());
             async move { Some(answer.await) }
         };
-        let asked = self.ask(members, true, READY_TIMEOUT, Duration::ZERO, call);
+        let asked = self.call_with_retries(members, true, READY_TIMEOUT, Duration::ZERO, call);
         asked.await.map_err(|why| why.topic(query.topic.clone()))
     }
 
     /// Retries `call` until a node responds or `within` has passed. `call` returns `None` if it did
     /// not reach the node, and may take `extra_wait` longer than usual.
-    async fn ask<T, F>(
+    async fn call_with_retries<T, F>(
         &self,
         topic: &TopicName,
         leader: bool,

@@ -180,9 +180,9 @@ async fn a_topic_requested_twice_is_attached_once() {
     let fixture = Fixture::start().await;
     let relays = fixture.sessions().relays().clone();
     let relay = relays.lease(&"news".parse().unwrap());
-    relays.want(&relay.0);
+    relays.queue_attach(&relay.0);
     fixture.until_attached(1).await;
-    relays.want(&relay.0);
+    relays.queue_attach(&relay.0);
     fixture.sleep_secs(2).await;
     assert_eq!(fixture.cluster.attachments(), 1);
     drop(relay);

@@ -73,7 +73,7 @@ pub(crate) struct State {
 /// Starts a session's actor.
 pub(crate) fn begin(args: Args) -> SessionRef {
     let deps = &args.common.state.deps;
-    let (tasks, stop) = (deps.tracker.apart(), deps.stop.clone());
+    let (tasks, stop) = (deps.tracker.without_panic_handler(), deps.stop.clone());
     Address::begin(tasks, stop, |myself| State::new(myself, args))
 }
 

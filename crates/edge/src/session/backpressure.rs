@@ -59,7 +59,7 @@ pub(super) fn throttled_range<W: Wire>(
     run: &EdgeRun,
     skip: u32,
 ) -> Range<u32> {
-    if wire.waiting() > 0 {
+    if wire.queued_bytes() > 0 {
         return skip..skip;
     }
     let mut bytes = 0_u64;

@@ -127,7 +127,7 @@ impl<W: Wire> State<W> {
         }
         let waiting = match flush {
             Flush::Clear | Flush::Broken => 0,
-            Flush::Pending => self.wire.waiting(),
+            Flush::Pending => self.wire.queued_bytes(),
         };
         self.held.note(waiting);
         self.stuck = match (flush, moved) {
@@ -199,7 +199,7 @@ impl<W: Wire> State<W> {
             topics,
             count,
             lag,
-            waiting: self.wire.waiting(),
+            waiting: self.wire.queued_bytes(),
         })
     }
 

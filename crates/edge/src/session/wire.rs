@@ -55,7 +55,7 @@ pub enum Flush {
 pub trait Wire: Send + 'static {
     /// Queues the messages in `range`, which is not empty, or as many of the first ones as fit.
     /// Returns how many it took. Use [`EdgeRun::encoded`] to share the encoding between sessions.
-    fn run(
+    fn queue_run(
         &mut self,
         target: &Target<'_>,
         span: &Span,
@@ -64,7 +64,7 @@ pub trait Wire: Send + 'static {
     ) -> u32;
 
     /// Queues a gap, or returns false if there is no room.
-    fn gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool;
+    fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool;
 
     /// Queues an event even if there is no room. Requests and timers bound the number of events.
     fn send(&mut self, event: Event);
@@ -76,7 +76,7 @@ pub trait Wire: Send + 'static {
     fn has_room(&self) -> bool;
 
     /// Returns the number of queued bytes.
-    fn waiting(&self) -> usize;
+    fn queued_bytes(&self) -> usize;
 
     /// Returns true if the transport's task should be woken although nothing is queued. A poll uses
     /// this to complete at its first item.

@@ -61,7 +61,13 @@ impl Subscriber {
 struct Recorder(VecDeque<String>);
 
 impl Wire for Recorder {
-    fn run(&mut self, _: &Target<'_>, _: &Span, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
+    fn queue_run(
+        &mut self,
+        _: &Target<'_>,
+        _: &Span,
+        run: &Arc<EdgeRun>,
+        range: Range<u32>,
+    ) -> u32 {
         for message in &run.run().messages[range.start as usize..range.end as usize] {
             let payload = String::from_utf8_lossy(&message.content.payload);
             self.0.push_back(format!("{} {payload}", message.position));
@@ -69,7 +75,7 @@ impl Wire for Recorder {
         range.end - range.start
     }
 
-    fn gap(&mut self, _: &Target<'_>, _: &Gap) -> bool {
+    fn queue_gap(&mut self, _: &Target<'_>, _: &Gap) -> bool {
         self.0.push_back("gap".to_owned());
         true
     }
@@ -88,7 +94,7 @@ impl Wire for Recorder {
         true
     }
 
-    fn waiting(&self) -> usize {
+    fn queued_bytes(&self) -> usize {
         0
     }
 

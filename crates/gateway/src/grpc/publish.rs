@@ -49,7 +49,7 @@ impl Publisher for GrpcApi {
             let allowed = principal.rights.check_publisher();
             allowed.map_err(Refusal::as_publish)?;
             let (answers, receiver) = mpsc::channel(MAX_STREAM_DRAFTS);
-            let tasks = api.edge.deps().tracker.apart();
+            let tasks = api.edge.deps().tracker.without_panic_handler();
             let work = Streaming {
                 stream: api.edge.publish_stream(&principal),
                 edge: api.edge,

@@ -45,7 +45,7 @@ impl Subscriber for GrpcApi {
             let (request, wire) = (translate(request), GrpcWire::default());
             let session = api.edge.subscribe(principal, request, wire).await?;
             let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
-            let tracker = api.edge.deps().tracker.apart();
+            let tracker = api.edge.deps().tracker.without_panic_handler();
             tracker.spawn(serve(api.edge, session, events));
             Ok(receiver)
         })
@@ -154,7 +154,7 @@ impl Wire for GrpcWire {
         self.events.len() < MAX_QUEUED
     }
 
-    fn waiting(&self) -> usize {
+    fn queued_bytes(&self) -> usize {
         use public::Event::{Disconnect, Heartbeat, Items, Subscribed};
         let sizes = self.events.iter().map(|event| match event {
             Items(items) => items.encoded.len(),
@@ -163,7 +163,7 @@ impl Wire for GrpcWire {
         sizes.sum()
     }
 
-    fn run(
+    fn queue_run(
         &mut self,
         target: &Target<'_>,
         span: &Span,
@@ -180,7 +180,7 @@ impl Wire for GrpcWire {
         count
     }
 
-    fn gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
+    fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
         if !self.has_room() {
             return false;
         }

@@ -43,7 +43,7 @@ mod tests {
     use crate::config::GatewayConfig;
     use crate::testing::{Answer, call, gateway};
 
-    async fn asked(method: &str, uri: &str) -> (u16, String, String) {
+    async fn respond_to(method: &str, uri: &str) -> (u16, String, String) {
         let (config, edge_config) = (GatewayConfig::default(), EdgeConfig::default());
         let router = gateway(config, &edge_config, || Err(Reason::Recovering)).router();
         let request = Request::builder().method(method).uri(uri);
@@ -68,7 +68,7 @@ mod tests {
             ("GET", "/v1/tail?topic=news", "reroute"),
             ("GET", "/v1/ws?topic=news", "reroute"),
         ] {
-            let (status, after, body) = asked(method, uri).await;
+            let (status, after, body) = respond_to(method, uri).await;
             assert_eq!((status, after.as_str()), (503, "1"), "{uri}: {body}");
             assert!(
                 body.contains("\"not_ready\"") && body.contains(outcome),
@@ -76,24 +76,24 @@ mod tests {
             );
         }
         // A browser's EventSource tries again only after a stream.
-        let (status, _, body) = asked("GET", "/v1/sse?topic=news").await;
+        let (status, _, body) = respond_to("GET", "/v1/sse?topic=news").await;
         assert!(
             status == 200 && body.contains("not_ready"),
             "{status} {body}"
         );
         // A page that is polling keeps polling.
         let page = "/v1/poll?topic=news&format=html&follow=5";
-        let (status, _, body) = asked("GET", page).await;
+        let (status, _, body) = respond_to("GET", page).await;
         assert!(status == 200 && body.contains("hx-get"), "{status} {body}");
         // Balancers leave it alone, whichever of the two they ask for.
-        let (status, after, _) = asked("GET", "/").await;
+        let (status, after, _) = respond_to("GET", "/").await;
         assert_eq!((status, after.as_str()), (503, "1"));
-        let (status, _, body) = asked("GET", "/v1/ready").await;
+        let (status, _, body) = respond_to("GET", "/v1/ready").await;
         let why = Reason::Recovering;
         assert_eq!((status, body), (503, format!("not ready: {why}\n")));
-        let (status, _, body) = asked("GET", "/v1/errors/not_ready").await;
+        let (status, _, body) = respond_to("GET", "/v1/errors/not_ready").await;
         assert!(status == 200 && body.contains("not_ready"), "{body}");
-        let (status, _, body) = asked("GET", "/v1/client/index.js").await;
+        let (status, _, body) = respond_to("GET", "/v1/client/index.js").await;
         assert!(status == 200 && body.contains("export"), "{body}");
     }
 }

@@ -71,7 +71,10 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         count: 0,
         lines,
     };
-    edge.deps().tracker.apart().spawn(reader.run(body));
+    edge.deps()
+        .tracker
+        .without_panic_handler()
+        .spawn(reader.run(body));
     let metrics = edge.deps().metrics.clone();
     let headers = [
         (header::CONTENT_TYPE, NDJSON),

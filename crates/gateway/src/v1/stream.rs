@@ -152,14 +152,20 @@ impl Wire for StreamWire {
         }
     }
 
-    fn waiting(&self) -> usize {
+    fn queued_bytes(&self) -> usize {
         match &self.output {
             Output::Body { queue, .. } => queue.bytes(),
             Output::Socket { out, .. } => out.queue.bytes(),
         }
     }
 
-    fn run(&mut self, target: &Target<'_>, _: &Span, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
+    fn queue_run(
+        &mut self,
+        target: &Target<'_>,
+        _: &Span,
+        run: &Arc<EdgeRun>,
+        range: Range<u32>,
+    ) -> u32 {
         if !self.has_room() {
             return 0;
         }
@@ -173,7 +179,7 @@ impl Wire for StreamWire {
         range.end - range.start
     }
 
-    fn gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
+    fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
         if !self.has_room() {
             return false;
         }

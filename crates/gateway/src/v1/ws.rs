@@ -66,7 +66,7 @@ async fn upgrade(mut call: Call) -> Result<Response, Rejection> {
         let upgrade = call.extensions.remove::<OnUpgrade>();
         let why = "a WebSocket needs HTTP/1.1";
         let upgrade = upgrade.ok_or_else(|| Refusal::new(Code::ProtocolError, why))?;
-        let tracker = call.edge().deps().tracker.apart();
+        let tracker = call.edge().deps().tracker.without_panic_handler();
         tracker.spawn(run(open_upgraded(accepted, upgrade)));
     }
     let mut response = StatusCode::SWITCHING_PROTOCOLS.into_response();

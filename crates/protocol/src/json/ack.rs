@@ -7,7 +7,9 @@ use fanfare_core::rule::Class;
 
 use super::item::Malformed;
 use super::members::{InvalidMember, Members};
-use super::write::{put_enum_field_if, put_name, put_number, put_text, put_unescaped_field_if};
+use super::write::{
+    put_enum_field_if, put_name, put_number, put_string_field, put_unescaped_field_if,
+};
 use crate::spelling::Named;
 
 /// An ack as a client received it.
@@ -33,10 +35,10 @@ impl Acked {
 
     /// Appends its members to an object. Ack `none` has neither position nor `duplicate`.
     pub(super) fn put_members(&self, out: &mut Vec<u8>) {
-        put_text(out, "topic", self.topic.as_str());
+        put_string_field(out, "topic", self.topic.as_str());
         put_unescaped_field_if(out, "position", self.position);
         put_enum_field_if(out, "class", self.class.as_ref());
-        put_text(out, "reached", self.reached.as_str());
+        put_string_field(out, "reached", self.reached.as_str());
         if self.position.is_some() {
             put_number(out, "duplicate", self.duplicate);
         }

@@ -16,7 +16,7 @@ use super::draft;
 use super::fault::explain_bad_object;
 use super::members::{InvalidMember, Members};
 use super::write::{
-    put_begin, put_number_if, put_string_field_if, put_text, put_unescaped_field_if,
+    put_begin, put_number_if, put_string_field, put_string_field_if, put_unescaped_field_if,
 };
 use crate::field::{read_cursor, reader_topic, refused};
 use crate::limit::{Limits, MAX_ID};
@@ -243,14 +243,14 @@ impl<C: Display> ClientFrame<C> {
             }
             Self::Subscribe(subscribe) => {
                 put_begin(out, "subscribe", Some(subscribe.id));
-                put_text(out, "topic", subscribe.topic.as_str());
+                put_string_field(out, "topic", subscribe.topic.as_str());
                 put_cursor_if(out, subscribe.cursor.as_ref());
                 put_unescaped_field_if(out, "from", subscribe.from);
                 put_unescaped_field_if(out, "min_position", subscribe.min_position);
             }
             Self::Unsubscribe { id, topic } => {
                 put_begin(out, "unsubscribe", Some(*id));
-                put_text(out, "topic", topic.as_str());
+                put_string_field(out, "topic", topic.as_str());
             }
             Self::Publish {
                 id,
@@ -263,7 +263,7 @@ impl<C: Display> ClientFrame<C> {
             }
             Self::Join { id, join } => {
                 put_begin(out, "join", Some(*id));
-                put_text(out, "topic", join.topic.as_str());
+                put_string_field(out, "topic", join.topic.as_str());
                 put_string_field_if(out, "member", join.member.as_ref().map(MemberId::as_str));
                 put_number_if(out, "guest", join.guest.then_some(true));
                 put_number_if(out, "data", join.data.as_ref());
@@ -275,11 +275,11 @@ impl<C: Display> ClientFrame<C> {
             }
             Self::Leave { id, topic } => {
                 put_begin(out, "leave", Some(*id));
-                put_text(out, "topic", topic.as_str());
+                put_string_field(out, "topic", topic.as_str());
             }
             Self::Refresh { id, token } => {
                 put_begin(out, "refresh", Some(*id));
-                put_text(out, "token", token.expose());
+                put_string_field(out, "token", token.expose());
             }
             Self::Ping { id } => put_begin(out, "ping", *id),
         }

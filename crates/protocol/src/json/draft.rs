@@ -13,7 +13,7 @@ use super::fault::{explain_bad_object, fault, strip_bom};
 use super::item::{put_tags, read_tags};
 use super::members::{InvalidMember, Members, read_string};
 use super::write::{
-    is_json, put_base64, put_minified, put_name, put_number, put_string, put_text,
+    is_json, put_base64, put_minified, put_name, put_number, put_string, put_string_field,
     put_unescaped_field, read_base64,
 };
 use crate::field::{publish_topic, read_ack, read_expectation, refused, text_key};
@@ -270,17 +270,17 @@ pub(super) fn put_members(out: &mut Vec<u8>, draft: &Draft) {
         ack,
         expect,
     } = draft;
-    put_text(out, "topic", topic.as_str());
+    put_string_field(out, "topic", topic.as_str());
     put_data(out, &meta.content_type, payload);
-    put_text(out, "content_type", meta.content_type.as_str());
+    put_string_field(out, "content_type", meta.content_type.as_str());
     if let Some(event) = &meta.event {
-        put_text(out, "event", event.as_str());
+        put_string_field(out, "event", event.as_str());
     }
     if !meta.tags.is_empty() {
         put_tags(out, &meta.tags);
     }
     if let Some(key) = key {
-        put_text(out, "key", &String::from_utf8_lossy(key.as_bytes()));
+        put_string_field(out, "key", &String::from_utf8_lossy(key.as_bytes()));
         if *key_age_ms > 0 {
             put_number(out, "key_age_ms", key_age_ms);
         }

@@ -12,8 +12,8 @@ use fanfare_core::position::Position;
 use super::charset::utf8;
 use super::members::{InvalidMember, Members, read_string};
 use super::write::{
-    is_json, put_base64, put_begin, put_minified, put_name, put_number, put_string_field_if,
-    put_text, put_time, put_unescaped_field, read_base64, replace_lone_surrogates,
+    is_json, put_base64, put_begin, put_minified, put_name, put_number, put_string_field,
+    put_string_field_if, put_time, put_unescaped_field, read_base64, replace_lone_surrogates,
 };
 use crate::spelling::Spelled;
 
@@ -35,22 +35,22 @@ pub(crate) fn put_message(
         tags,
     } = &**meta;
     out.extend_from_slice(b"{\"type\":\"message\"");
-    put_text(out, "topic", topic.as_str());
+    put_string_field(out, "topic", topic.as_str());
     put_unescaped_field(out, "position", position);
     put_name(out, "time");
     out.push(b'"');
     put_time(out, *wall_ms);
     out.push(b'"');
     if let Some(by) = meta.by() {
-        put_text(out, "by", by);
+        put_string_field(out, "by", by);
     }
     if let Some(event) = event {
-        put_text(out, "event", event.as_str());
+        put_string_field(out, "event", event.as_str());
     }
     if !tags.is_empty() {
         put_tags(out, tags);
     }
-    put_text(out, "content_type", content_type.as_str());
+    put_string_field(out, "content_type", content_type.as_str());
     put_payload(out, content_type, payload);
     put_string_field_if(out, "cursor", cursor);
     out.push(b'}');
@@ -61,7 +61,7 @@ pub(super) fn put_tags(out: &mut Vec<u8>, tags: &Tags) {
     put_name(out, "tags");
     out.push(b'{');
     for (key, value) in tags.iter() {
-        put_text(out, key, value);
+        put_string_field(out, key, value);
     }
     out.push(b'}');
 }
@@ -77,7 +77,7 @@ fn put_payload(out: &mut Vec<u8>, content_type: &ContentType, payload: &[u8]) {
     if content_type.is_text()
         && let Some(text) = utf8(content_type, payload)
     {
-        return put_text(out, "data", text);
+        return put_string_field(out, "data", text);
     }
     put_name(out, "data_base64");
     put_base64(out, payload);
@@ -167,8 +167,8 @@ impl ReceivedGap {
     /// Appends it, with `cursor` as its last member if there is one.
     pub(crate) fn put(&self, out: &mut Vec<u8>, cursor: Option<&str>) {
         put_begin(out, "gap", None);
-        put_text(out, "topic", self.topic.as_str());
-        put_text(out, "reason", &self.reason.to_string());
+        put_string_field(out, "topic", self.topic.as_str());
+        put_string_field(out, "reason", &self.reason.to_string());
         if let Reason::Trimmed(Some(by)) = self.reason {
             put_unescaped_field(out, "by", by.spelling());
         }

@@ -9,7 +9,7 @@ use fanfare_core::receipt::Refusal;
 use super::item::Malformed;
 use super::members::{InvalidMember, Members};
 use super::write::{
-    put_enum_field_if, put_number, put_number_if, put_string_field_if, put_text,
+    put_enum_field_if, put_number, put_number_if, put_string_field, put_string_field_if,
     put_unescaped_field_if,
 };
 use crate::spelling::Named;
@@ -33,10 +33,10 @@ pub fn put_problem(
 ) {
     let problem = Problem::from(refusal.clone());
     out.push(b'{');
-    put_text(out, "type", &format!("{base}/v1/errors/{}", refusal.code));
-    put_text(out, "title", refusal.code.title());
+    put_string_field(out, "type", &format!("{base}/v1/errors/{}", refusal.code));
+    put_string_field(out, "title", refusal.code.title());
     put_number(out, "status", status);
-    put_text(out, "detail", &refusal.detail);
+    put_string_field(out, "detail", &refusal.detail);
     problem.put_kind(out);
     put_string_field_if(out, "request_id", request_id);
     problem.put_context(out);
@@ -83,7 +83,7 @@ impl Problem {
     }
 
     pub(super) fn put_kind(&self, out: &mut Vec<u8>) {
-        put_text(out, "code", self.code.as_str());
+        put_string_field(out, "code", self.code.as_str());
         put_enum_field_if(out, "outcome", self.outcome.as_ref());
         put_enum_field_if(out, "advice", self.advice.as_ref());
     }

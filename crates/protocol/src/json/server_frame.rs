@@ -15,7 +15,7 @@ use super::members::{InvalidMember, Members};
 use super::problem::Problem;
 use super::write::{
     put_begin, put_enum_field_if, put_list, put_name, put_number, put_number_if, put_string,
-    put_string_field_if, put_text, put_unescaped_field, put_unescaped_field_if,
+    put_string_field, put_string_field_if, put_unescaped_field, put_unescaped_field_if,
 };
 use crate::limit::Limits;
 use crate::spelling::{AnswerKind, Named};
@@ -137,8 +137,8 @@ impl Subscribed {
 
     /// Appends the members that describe where the subscription starts.
     pub(crate) fn put_answer(&self, out: &mut Vec<u8>) {
-        put_text(out, "class", self.class.as_str());
-        put_text(out, "answer", self.answer.as_str());
+        put_string_field(out, "class", self.class.as_str());
+        put_string_field(out, "answer", self.answer.as_str());
         put_unescaped_field_if(out, "from", self.from);
         put_unescaped_field(out, "head", self.head);
     }
@@ -185,7 +185,7 @@ impl Unsubscribed {
 
     fn put(&self, out: &mut Vec<u8>, kind: &str) {
         put_begin(out, kind, self.id);
-        put_text(out, "topic", self.topic.as_str());
+        put_string_field(out, "topic", self.topic.as_str());
         put_enum_field_if(out, "code", self.code.as_ref());
         put_enum_field_if(out, "advice", self.advice.as_ref());
         put_string_field_if(out, "detail", self.detail.as_deref());
@@ -238,8 +238,8 @@ impl ServerFrame {
         match self {
             Self::Welcome(welcome) => {
                 put_begin(out, "welcome", welcome.id);
-                put_text(out, "session", &welcome.session);
-                put_text(out, "node", &welcome.node);
+                put_string_field(out, "session", &welcome.session);
+                put_string_field(out, "node", &welcome.node);
                 put_number(out, "heartbeat_ms", welcome.heartbeat_ms);
                 put_number_if(out, "expires_in_ms", welcome.expires_in_ms);
                 put_name(out, "limits");
@@ -254,7 +254,7 @@ impl ServerFrame {
             }
             Self::Subscribed(subscribed) => {
                 put_begin(out, "subscribed", subscribed.id);
-                put_text(out, "topic", subscribed.topic.as_str());
+                put_string_field(out, "topic", subscribed.topic.as_str());
                 subscribed.put_answer(out);
                 put_string_field_if(out, "cursor", subscribed.cursor.as_deref());
             }
@@ -266,7 +266,7 @@ impl ServerFrame {
             Self::Unsubscribed(end) => end.put(out, "unsubscribed"),
             Self::Joined { id, topic, member } => {
                 put_begin(out, "joined", Some(*id));
-                put_text(out, "topic", topic.as_str());
+                put_string_field(out, "topic", topic.as_str());
                 put_string_field_if(out, "member", member.as_ref().map(MemberId::as_str));
             }
             Self::Left(end) => end.put(out, "left"),
@@ -278,7 +278,7 @@ impl ServerFrame {
                 put_begin(out, "error", *id);
                 problem.put_kind(out);
                 problem.put_context(out);
-                put_text(out, "detail", &problem.detail);
+                put_string_field(out, "detail", &problem.detail);
             }
             Self::Refreshed(refreshed) => {
                 put_begin(out, "refreshed", Some(refreshed.id));
@@ -288,11 +288,11 @@ impl ServerFrame {
             Self::Heartbeat => put_begin(out, "heartbeat", None),
             Self::Disconnect(disconnect) => {
                 put_begin(out, "disconnect", None);
-                put_text(out, "code", disconnect.code.as_str());
+                put_string_field(out, "code", disconnect.code.as_str());
                 put_enum_field_if(out, "advice", disconnect.advice.as_ref());
                 put_number_if(out, "retry_after_ms", disconnect.retry_after_ms);
                 put_string_field_if(out, "cursor", disconnect.cursor.as_deref());
-                put_text(out, "detail", &disconnect.detail);
+                put_string_field(out, "detail", &disconnect.detail);
             }
             Self::Other(kind) => put_begin(out, kind, None),
         }

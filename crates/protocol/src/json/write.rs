@@ -68,7 +68,7 @@ pub(crate) fn put_name(out: &mut Vec<u8>, name: &str) {
 }
 
 /// Appends a member whose value is a string.
-pub(crate) fn put_text(out: &mut Vec<u8>, name: &str, text: &str) {
+pub(crate) fn put_string_field(out: &mut Vec<u8>, name: &str, text: &str) {
     put_name(out, name);
     put_string(out, text);
 }
@@ -76,7 +76,7 @@ pub(crate) fn put_text(out: &mut Vec<u8>, name: &str, text: &str) {
 /// Appends a member whose value is a string, if there is one.
 pub(crate) fn put_string_field_if(out: &mut Vec<u8>, name: &str, text: Option<&str>) {
     if let Some(text) = text {
-        put_text(out, name, text);
+        put_string_field(out, name, text);
     }
 }
 
@@ -118,7 +118,7 @@ pub(crate) fn put_number_if(out: &mut Vec<u8>, name: &str, value: Option<impl Di
 /// Begins the object of a frame. The caller must close it.
 pub(super) fn put_begin(out: &mut Vec<u8>, kind: &str, id: Option<u64>) {
     out.push(b'{');
-    put_text(out, "type", kind);
+    put_string_field(out, "type", kind);
     put_number_if(out, "id", id);
 }
 

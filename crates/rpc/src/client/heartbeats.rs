@@ -74,7 +74,7 @@ impl Remote {
         };
         // Do not capture `self`, which would keep the queue open.
         let (client, inner) = (self.raft(false), Arc::downgrade(inner));
-        self.dialer.tasks.apart().spawn(async move {
+        self.dialer.tasks.without_panic_handler().spawn(async move {
             task.run(client, request, || {
                 if let Some(inner) = inner.upgrade() {
                     inner.unsupported.store(true, Ordering::Release);
@@ -140,7 +140,7 @@ impl Task {
                 incoming = answers.message() => match incoming {
                     Ok(Some(message)) => {
                         got_response = true;
-                        self.answered(message);
+                        self.handle_responses(message);
                     }
                     Ok(None) => return ended(),
                     Err(status) => return Failure::from(status).into(),
@@ -153,7 +153,7 @@ impl Task {
                 }
                 permit = frames.reserve(), if !next.is_empty() => {
                     let Ok(permit) = permit else { return ended() };
-                    let calls = next.drain(..).filter_map(|waiting| self.numbered(waiting));
+                    let calls = next.drain(..).filter_map(|waiting| self.register_call(waiting));
                     let calls = calls.collect();
                     permit.send(pb::RaftCalls { calls });
                 }
@@ -184,7 +184,7 @@ impl Task {
     }
 
     /// Assigns the call a number. Returns `None` if its caller has gone or too many are in flight.
-    fn numbered(
+    fn register_call(
         &mut self,
         QueuedHeartbeat { call, answer }: QueuedHeartbeat,
     ) -> Option<pb::raft_calls::Numbered> {
@@ -203,7 +203,7 @@ impl Task {
         })
     }
 
-    fn answered(&mut self, pb::RaftAnswers { answers }: pb::RaftAnswers) {
+    fn handle_responses(&mut self, pb::RaftAnswers { answers }: pb::RaftAnswers) {
         for pb::raft_answers::Numbered { number, answer } in answers {
             // Each number is answered once. Ignore unknown and repeated ones.
             if let Some(waiting) = self.unanswered.remove(&number) {

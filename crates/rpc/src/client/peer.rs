@@ -54,7 +54,7 @@ impl Remote {
 impl Peer for Remote {
     fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
         let (answers, rx) = mpsc::channel(LINK_QUEUE);
-        let tasks = self.dialer.tasks.apart();
+        let tasks = self.dialer.tasks.without_panic_handler();
         tasks.spawn(link::publish(self.clone(), drafts, answers));
         rx
     }
@@ -66,7 +66,7 @@ impl Peer for Remote {
         messages: mpsc::Receiver<EdgeMessage>,
     ) -> mpsc::Receiver<LeaderMessage> {
         let (heard, rx) = mpsc::channel(LINK_QUEUE);
-        let tasks = self.dialer.tasks.apart();
+        let tasks = self.dialer.tasks.without_panic_handler();
         tasks.spawn(link::deliver(self.clone(), messages, heard));
         rx
     }
@@ -77,7 +77,7 @@ impl Peer for Remote {
         reports: mpsc::Receiver<Report>,
     ) -> mpsc::Receiver<ClaimRequest> {
         let (questions, rx) = mpsc::channel(LINK_QUEUE);
-        let tasks = self.dialer.tasks.apart();
+        let tasks = self.dialer.tasks.without_panic_handler();
         tasks.spawn(link::presence(self.clone(), reports, questions));
         rx
     }

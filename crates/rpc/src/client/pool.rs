@@ -102,7 +102,7 @@ impl PeerClients {
 
     /// Returns the spawner for calls and links. Their users notice if such a task ends.
     pub(super) fn calls(&self) -> Tasks {
-        self.inner.dialer.tasks.apart()
+        self.inner.dialer.tasks.without_panic_handler()
     }
 
     pub(super) fn dialer(&self) -> &Dialer {

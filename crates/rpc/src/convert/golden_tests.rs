@@ -47,7 +47,7 @@ fn all(rows: Vec<(&str, Vec<u8>)>) -> Values {
 }
 
 /// Decodes a message that an earlier release encoded.
-fn heard<T: prost::Message + Default>(old: &Values, name: &str) -> T {
+fn decode_old<T: prost::Message + Default>(old: &Values, name: &str) -> T {
     T::decode(old[name].as_slice()).unwrap()
 }
 
@@ -182,7 +182,7 @@ fn membership_messages_keep_their_encoding() {
     ]);
     let old = values("members.txt", &now);
     assert_eq!(old, now);
-    let asked = membership::propose(heard(&old, "propose"));
+    let asked = membership::propose(decode_old(&old, "propose"));
     assert_eq!(asked, Ok((envelope(), proposed(), WITHIN)));
 }
 
@@ -309,7 +309,7 @@ fn link_messages_keep_their_encoding() {
     let old = values("links.txt", &now);
     assert_eq!(old, now);
     let draft = link::request(
-        heard(&old, "draft"),
+        decode_old(&old, "draft"),
         &mut super::content::MetaCache::default(),
     );
     assert_eq!(draft, Ok(request()));

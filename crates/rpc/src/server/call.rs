@@ -62,7 +62,7 @@ impl CallContext {
     }
 
     /// Decodes a request with `read`, passes it to the handler, and converts any error to a status.
-    pub(super) async fn ask<Raw, Decoded, Output>(
+    pub(super) async fn decode_and_handle<Raw, Decoded, Output>(
         &self,
         request: Request<Raw>,
         read: impl FnOnce(Raw) -> Result<Decoded, Malformed>,
@@ -74,14 +74,14 @@ impl CallContext {
         handler(caller, decoded).await.map_err(refused(&id))
     }
 
-    /// Like [`Self::ask`], but also converts the result to a gRPC response.
+    /// Like [`Self::decode_and_handle`], but also converts the result to a gRPC response.
     pub(super) async fn answer<Raw, Decoded, Output, Answer: From<Output>>(
         &self,
         request: Request<Raw>,
         read: impl FnOnce(Raw) -> Result<Decoded, Malformed>,
         handler: impl FnOnce(Caller, Decoded) -> Reply<Output>,
     ) -> Rpc<Answer> {
-        let output = self.ask(request, read, handler).await?;
+        let output = self.decode_and_handle(request, read, handler).await?;
         Ok(Response::new(output.into()))
     }
 }

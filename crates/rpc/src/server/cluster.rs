@@ -222,7 +222,7 @@ impl Service for ClusterAdminService {
         request: Request<pb::RevokeKeyRequest>,
     ) -> Rpc<pb::RevokeKeyResponse> {
         let revoke = |caller, pb::RevokeKeyRequest { name }| self.service.revoke_key(caller, name);
-        self.calls.ask(request, Ok, revoke).await?;
+        self.calls.decode_and_handle(request, Ok, revoke).await?;
         Ok(Response::new(pb::RevokeKeyResponse {}))
     }
 
@@ -245,7 +245,7 @@ impl Service for ClusterAdminService {
         let dump = |caller, pb::DumpShardRequest { shard }| {
             self.service.dump_shard(caller, ShardId(shard))
         };
-        let dumps = self.calls.ask(request, Ok, dump).await?;
+        let dumps = self.calls.decode_and_handle(request, Ok, dump).await?;
         let parts = ReceiverStream::new(dumps)
             .flat_map(|dump| stream::iter(dump_to_pb(&dump).into_iter().map(Ok)));
         Ok(Response::new(parts.boxed()))

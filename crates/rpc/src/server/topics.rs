@@ -95,7 +95,7 @@ impl Service for TopicAdminService {
         let read =
             |pb::DeleteTopicRequest { name, epoch }| Ok((topic(&name, "name")?, epoch.map(Epoch)));
         let delete = |caller, (name, epoch)| self.service.delete(caller, name, epoch);
-        self.calls.ask(request, read, delete).await?;
+        self.calls.decode_and_handle(request, read, delete).await?;
         Ok(Response::new(pb::DeleteTopicResponse {}))
     }
 
@@ -108,7 +108,7 @@ impl Service for TopicAdminService {
             Ok((pattern(&which, "pattern")?, pattern_rules(rules)?))
         };
         let put = |caller, (pattern, rules)| self.service.put_rule(caller, pattern, rules);
-        self.calls.ask(request, read, put).await?;
+        self.calls.decode_and_handle(request, read, put).await?;
         Ok(Response::new(pb::PutRuleResponse {}))
     }
 
@@ -118,7 +118,7 @@ impl Service for TopicAdminService {
     ) -> Rpc<pb::DeleteRuleResponse> {
         let read = |pb::DeleteRuleRequest { pattern: which }| pattern(&which, "pattern");
         let delete = |caller, pattern| self.service.delete_rule(caller, pattern);
-        self.calls.ask(request, read, delete).await?;
+        self.calls.decode_and_handle(request, read, delete).await?;
         Ok(Response::new(pb::DeleteRuleResponse {}))
     }
 

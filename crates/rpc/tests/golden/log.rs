@@ -38,7 +38,7 @@ pub(crate) fn place(drafts: &[(&str, &'static str)]) -> Command {
 
 /// Compares the log with what `version` stored: the bytes of the entries, the hash chain after
 /// each, and the blocks of the final snapshot. Returns the shard.
-pub(crate) fn hold(version: &str, log: Log) -> Shard {
+pub(crate) fn assert_log_matches_golden(version: &str, log: Log) -> Shard {
     let (mut shard, mut entries, mut chains) = (Shard::new(SHARDS), Values::new(), Values::new());
     for (index, (name, running_ms, command)) in (1_u64..).zip(log) {
         let entry = Entry {
@@ -104,7 +104,7 @@ pub(crate) fn bootstrap(level: u32, nodes: u64, shards: u32) -> Bootstrap {
 
 /// Compares metadata commands, and the view after each, with what `version` stored. Each command
 /// must change the view.
-pub(crate) fn hold_view(version: &str, commands: Vec<(&str, view::Command)>) {
+pub(crate) fn assert_view_matches_golden(version: &str, commands: Vec<(&str, view::Command)>) {
     let (mut view, mut now) = (View::empty(), Values::new());
     for (n, (name, command)) in (0_u64..).zip(commands) {
         assert_eq!(done(&mut view, &command), n + 1, "{name}");

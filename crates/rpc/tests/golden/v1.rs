@@ -15,7 +15,7 @@ use fanfare_core::view::{self, Addresses, Placement, View};
 use fanfare_host::golden::Values;
 use fanfare_rpc::convert::stored;
 
-use crate::log::{Log, begin, bootstrap, hold};
+use crate::log::{Log, assert_log_matches_golden, begin, bootstrap};
 use crate::values;
 
 fn layer() -> RuleLayer {
@@ -124,7 +124,7 @@ fn named(name: &str, bytes: &[u8]) -> (String, Vec<u8>) {
 
 #[test]
 fn a_shards_log_gives_the_same_entries_chains_and_snapshot() {
-    hold("v1", log());
+    assert_log_matches_golden("v1", log());
 }
 
 fn addresses(n: u64) -> Addresses {

@@ -3,7 +3,7 @@
 use fanfare_core::id::{Generation, NodeId, ReplicaId, ShardId};
 use fanfare_core::view::{Command, Placement};
 
-use crate::log::{bootstrap, hold_view};
+use crate::log::{assert_view_matches_golden, bootstrap};
 
 /// Returns the commands of a cluster at level 2, ordered so that each has an effect.
 fn commands() -> Vec<(&'static str, Command)> {
@@ -59,5 +59,5 @@ fn commands() -> Vec<(&'static str, Command)> {
 
 #[test]
 fn level_2_commands_keep_their_encoding_and_effect() {
-    hold_view("v2", commands());
+    assert_view_matches_golden("v2", commands());
 }

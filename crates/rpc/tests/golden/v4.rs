@@ -2,7 +2,7 @@
 
 use fanfare_core::shard::Command;
 
-use crate::log::{begin, hold, place};
+use crate::log::{assert_log_matches_golden, begin, place};
 
 #[test]
 fn a_shard_is_trimmed_to_its_share_by_one_entry() {
@@ -22,6 +22,6 @@ fn a_shard_is_trimmed_to_its_share_by_one_entry() {
         ("place_after", 6_000, place(&[("large", "the next")])),
         ("tick", 3_700_000, Command::Tick),
     ];
-    let shard = hold("v4", log);
+    let shard = assert_log_matches_golden("v4", log);
     assert_eq!((shard.topic_count(), shard.bytes()), (4, 0));
 }

@@ -9,7 +9,7 @@ use fanfare_core::view;
 use fanfare_host::golden::Values;
 use fanfare_rpc::convert::stored;
 
-use crate::log::{begin, hold, place};
+use crate::log::{assert_log_matches_golden, begin, place};
 use crate::values;
 
 const HOUR: u64 = 3_600_000;
@@ -39,7 +39,7 @@ fn topics_are_forgotten_and_recreated() {
         ("tick_forgets", 3 * HOUR, Command::Tick),
         ("place_back", 3 * HOUR + 1_000, place(&[("user.1", "f")])),
     ];
-    let shard = hold("v5", log);
+    let shard = assert_log_matches_golden("v5", log);
     assert_eq!((shard.topic_count(), shard.trace_count()), (2, 2));
 }
 

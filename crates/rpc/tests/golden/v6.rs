@@ -4,7 +4,7 @@ use fanfare_core::rule::RuleLayer;
 use fanfare_core::shard::Command;
 use fanfare_core::testing::retain as count;
 
-use crate::log::{begin, hold, place};
+use crate::log::{assert_log_matches_golden, begin, place};
 
 #[test]
 fn the_rules_of_a_single_topic_change() {
@@ -32,7 +32,7 @@ fn the_rules_of_a_single_topic_change() {
         ("set_another", 5_000, set(slow, false)),
         ("set_whole", 6_000, set(count(1), true)),
     ];
-    let shard = hold("v6", log);
+    let shard = assert_log_matches_golden("v6", log);
     let info = shard.get(&topic()).unwrap();
     assert_eq!((info.own, info.head.offset.0), (count(1), 3));
     assert_eq!(info.start, info.head);

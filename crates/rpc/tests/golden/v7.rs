@@ -9,7 +9,7 @@ use fanfare_core::shard;
 use fanfare_core::testing::retain;
 use fanfare_core::view::Command;
 
-use crate::log::{self, begin, hold, hold_view, place};
+use crate::log::{self, assert_log_matches_golden, assert_view_matches_golden, begin, place};
 
 const MADE: u64 = 1_767_300_000_000;
 
@@ -63,7 +63,7 @@ fn commands() -> Vec<(&'static str, Command)> {
 
 #[test]
 fn keys_are_created_and_keys_and_tokens_are_revoked() {
-    hold_view("v7", commands());
+    assert_view_matches_golden("v7", commands());
 }
 
 /// Returns the same command as `place`, published with a token for `subject`.
@@ -109,7 +109,7 @@ fn messages_record_their_author_and_log_index() {
         ("place_after", 90_001_000, by("ben", &[("orders", "e")])),
         ("repair", 90_002_000, shard::Command::Repair),
     ];
-    let shard = hold("v7", log);
+    let shard = assert_log_matches_golden("v7", log);
     let info = shard.get(&"orders".parse().unwrap()).unwrap();
     assert_eq!(info.head.offset.0, 4);
 }

@@ -13,7 +13,10 @@ pub(super) fn describe_change(
 ) -> (&'static str, String, String) {
     let replicas = |name: &str| match find_node(view, name, "node") {
         Ok(node) => {
-            let held = view.shards.iter().filter(|row| row.on(node.id).is_some());
+            let held = view
+                .shards
+                .iter()
+                .filter(|row| row.replica_on(node.id).is_some());
             format!("replicas of {} shards", held.count())
         }
         Err(_) => "not known".to_owned(),

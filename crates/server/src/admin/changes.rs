@@ -74,7 +74,7 @@ impl Admin {
     /// Returns the nodes that have been silent for long enough to count as dead.
     fn suspected(&self, view: &View) -> BTreeSet<NodeId> {
         let alive = self.alive();
-        let all = view.living().map(|node| node.id);
+        let all = view.member_nodes().map(|node| node.id);
         all.filter(|id| !alive.contains(id)).collect()
     }
 
@@ -94,7 +94,7 @@ impl Admin {
             );
             return Err(Refusal::new(Code::InvalidArgument, why).field("shard"));
         };
-        let Some(replica) = row.on(to.id) else {
+        let Some(replica) = row.replica_on(to.id) else {
             let why = format!(
                 "{} has no replica of shard {shard}: choose one of {}",
                 to.name,
@@ -263,7 +263,7 @@ pub(super) fn find_node<'a>(view: &'a View, name: &str, field: &str) -> Result<&
         false => format!(
             "there is no node named {name}: the nodes are {}. A new node can only join while most of them are \
              running",
-            names(view, view.living().map(|node| node.id))
+            names(view, view.member_nodes().map(|node| node.id))
         ),
     };
     Err(Refusal::new(Code::InvalidArgument, why).field(field))

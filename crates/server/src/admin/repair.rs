@@ -21,7 +21,7 @@ const MAX_ATTEMPTS: u32 = 5;
 const LEADER_LOSS_TIMEOUT: Duration = Duration::from_secs(5);
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-fn found(findings: Findings, done: bool) -> Repair {
+fn repair_report(findings: Findings, done: bool) -> Repair {
     Repair { findings, done }
 }
 
@@ -58,9 +58,9 @@ impl Admin {
                     Refusal::new(Code::Internal, why)
                 })?;
                 tracing::warn!(from = %replica, "an operator accepted the loss of metadata");
-                Ok(found(findings, true))
+                Ok(repair_report(findings, true))
             }
-            _ => Ok(found(findings, false)),
+            _ => Ok(repair_report(findings, false)),
         }
     }
 
@@ -115,7 +115,7 @@ impl Admin {
             let base = self.handle.view().borrow().version;
             let findings = self.findings(Some(shard), lost).await?;
             let Verdict::Ready { node, replica } = findings.verdict else {
-                return Ok(found(findings, false));
+                return Ok(repair_report(findings, false));
             };
             let command = Command::RepairShard {
                 base,
@@ -127,7 +127,7 @@ impl Admin {
                 Outcome::Done { version } | Outcome::Added { version, .. } => {
                     wait_for_version(self.handle.view(), version).await;
                     tracing::warn!(%shard, %node, from = %replica, "an operator accepted the loss of data");
-                    return Ok(found(findings, true));
+                    return Ok(repair_report(findings, true));
                 }
                 Outcome::Refused(view::Refusal::StalePlan { .. }) => {}
                 Outcome::Refused(why) => {

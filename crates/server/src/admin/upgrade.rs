@@ -31,7 +31,7 @@ impl Admin {
             return Err(Refusal::new(Code::NotReady, why));
         }
         let raised = record(&self.handle, Command::SetLevel { level }).await;
-        raised.map_err(|refusal| match view.keeps_leaving() {
+        raised.map_err(|refusal| match view.tracks_leaving_replicas() {
             true => refusal,
             false => {
                 let why = format!(
@@ -53,7 +53,7 @@ impl Admin {
 /// Returns the names of the nodes that do not support `level`, or `None` if all do.
 fn below(view: &View, level: u32) -> Option<String> {
     let names: Vec<String> = view
-        .living()
+        .member_nodes()
         .filter(|node| node.level < level)
         .map(|node| format!("{} (knows level {})", node.name, node.level))
         .collect();

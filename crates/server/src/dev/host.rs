@@ -201,9 +201,9 @@ impl Host {
     }
 
     /// Returns a handle to the node's state, unless the node is down or paused.
-    pub(super) fn look(&self) -> Option<NodeInspector> {
+    pub(super) fn inspector(&self) -> Option<NodeInspector> {
         let running = self.running.as_ref()?;
-        running.paused.is_none().then(|| running.node.look())
+        running.paused.is_none().then(|| running.node.inspector())
     }
 
     /// Returns the reason if the node has stopped by itself, unless it was removed from its

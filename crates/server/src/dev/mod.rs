@@ -141,7 +141,7 @@ struct Slot {
 struct SlotStatus {
     phase: Phase,
     /// `None` while the node is down or paused, or while an action is changing its phase.
-    look: Option<NodeInspector>,
+    inspector: Option<NodeInspector>,
 }
 
 /// The lifecycle phase of a node.
@@ -206,7 +206,7 @@ impl Cluster {
                     host: Mutex::new(host),
                     seen: Mutex::new(SlotStatus {
                         phase: Phase::Down,
-                        look: None,
+                        inspector: None,
                     }),
                 }
             };
@@ -282,13 +282,16 @@ impl Slot {
     /// Publishes a transitional phase, and drops the handle that would keep the old node's state
     /// alive.
     fn set_phase(&self, phase: Phase) {
-        *self.seen.lock() = SlotStatus { phase, look: None };
+        *self.seen.lock() = SlotStatus {
+            phase,
+            inspector: None,
+        };
     }
 
     fn refresh(&self, host: &Host) {
         *self.seen.lock() = SlotStatus {
             phase: host.phase(),
-            look: host.look(),
+            inspector: host.inspector(),
         };
     }
 }

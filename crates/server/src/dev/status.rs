@@ -54,7 +54,7 @@ pub(super) fn collect(cluster: &Cluster, topics: &str) -> DevStatus {
             edge: slot.edge,
             phase: seen.phase,
         });
-        known.extend(seen.look.as_ref().and_then(NodeInspector::view));
+        known.extend(seen.inspector.as_ref().and_then(NodeInspector::view));
     }
     let newest = known.iter().map(|(view, _)| view);
     let Some(view) = newest.max_by_key(|view| view.version).map(Arc::clone) else {

@@ -111,7 +111,7 @@ impl FetchRequests {
 }
 
 impl Issuer for FetchRequests {
-    fn ask(&self, key: &str) -> BoxFuture<'static, ()> {
+    fn request_key(&self, key: &str) -> BoxFuture<'static, ()> {
         let now = self.clock.now();
         let mut state = self.state.lock();
         let next = state.begun + 1;

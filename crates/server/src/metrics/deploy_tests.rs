@@ -15,7 +15,7 @@ const DASHBOARD: &str = include_str!("../../../../deploy/grafana/fanfare.json");
 
 /// Returns the metric names in a scrape without their labels, including those of histograms and of
 /// gauges that have no value yet.
-fn shown() -> BTreeSet<String> {
+fn exported_metrics() -> BTreeSet<String> {
     let text = Exposition::new(Arc::default()).text();
     let name = |line: &str| {
         let typed = || {
@@ -31,7 +31,7 @@ fn shown() -> BTreeSet<String> {
 }
 
 /// Returns the words in `text` that look like metric names.
-fn named(text: &str) -> BTreeSet<String> {
+fn metric_names_in(text: &str) -> BTreeSet<String> {
     let part_of_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     text.split(|c| !part_of_name(c))
         .filter(|word| word.starts_with("fanfare_"))
@@ -56,7 +56,7 @@ fn members<'a>(value: &'a Value, name: &str, out: &mut Vec<&'a str>) {
 }
 
 fn assert_all_exported(named: &BTreeSet<String>, by: &str) {
-    let shown = shown();
+    let shown = exported_metrics();
     let unknown_names: Vec<_> = named.difference(&shown).collect();
     assert!(
         unknown_names.is_empty(),
@@ -68,7 +68,7 @@ fn assert_all_exported(named: &BTreeSet<String>, by: &str) {
 fn the_docs_name_only_existing_metrics() {
     let rows = PAGE.lines().filter(|line| line.starts_with("| `fanfare_"));
     let names: BTreeSet<_> = rows
-        .flat_map(|row| named(row).into_iter().take(1))
+        .flat_map(|row| metric_names_in(row).into_iter().take(1))
         .collect();
     assert!(
         names.len() > 40,
@@ -88,7 +88,7 @@ fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
     let (alerts, mut rules) = (of("alert:"), of("expr:"));
     // Recording rules come first, and only alerts use them.
     for rule in rules.drain(..rules.len() - alerts.len()) {
-        assert_all_exported(&named(rule), "a record");
+        assert_all_exported(&metric_names_in(rule), "a record");
     }
     assert_eq!(of("do:").len(), alerts.len(), "each alert says what to do");
     assert!(
@@ -97,8 +97,9 @@ fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
     );
     assert_eq!(alerts.len(), rules.len());
     for (alert, rule) in alerts.iter().zip(rules) {
-        assert_all_exported(&named(rule), alert);
-        let known = !named(rule).is_empty() || records.iter().any(|name| rule.contains(name));
+        assert_all_exported(&metric_names_in(rule), alert);
+        let known =
+            !metric_names_in(rule).is_empty() || records.iter().any(|name| rule.contains(name));
         assert!(known, "{alert}");
         let fires = format!("alertname: {alert}\n        exp_alerts:\n");
         assert!(ALERT_TESTS.contains(&fires), "no test for {alert}");
@@ -154,7 +155,7 @@ fn every_panel_uses_existing_metrics() {
     );
     let mut names = BTreeSet::new();
     for text in queries {
-        let query_metrics = named(text);
+        let query_metrics = metric_names_in(text);
         assert!(!query_metrics.is_empty() || text == "prometheus", "{text}");
         names.extend(query_metrics);
     }

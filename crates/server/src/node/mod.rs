@@ -206,7 +206,7 @@ impl Node {
 
     /// Returns a handle for inspecting the node from outside its runtime. The handle keeps the
     /// node's state in memory until it is dropped.
-    pub fn look(&self) -> NodeInspector {
+    pub fn inspector(&self) -> NodeInspector {
         NodeInspector(self.running.clone())
     }
 
@@ -221,7 +221,10 @@ impl Node {
         let running = self.running.borrow().clone();
         running.is_some_and(|running| {
             let view = running.handle.view();
-            let successor = view.borrow().shard(shard).and_then(|row| row.on(to));
+            let successor = view
+                .borrow()
+                .shard(shard)
+                .and_then(|row| row.replica_on(to));
             successor.is_some_and(|successor| running.broker.transfer(shard, successor))
         })
     }

@@ -4,52 +4,54 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::pause::{PauseStats, PauseWarning, Paused, Pauses};
+use fanfare_core::pause::{Pause, PauseStats, PauseWarning, Pauses};
 
 use super::shared::Shared;
 
 const CAUSES: &str = "it was stopped, its machine was paused, or it got no CPU time";
-/// Shorter average delays are normal for a busy node, which should not lose its leaderships for
-/// them.
+/// The minimum average delay that is reported to the cluster. Shorter delays are normal under load,
+/// and must not cause a leadership transfer.
 const MIN_REPORTED_DELAY: Duration = Duration::from_millis(25);
 
 /// Watches for pauses until the node stops.
 pub(super) async fn watch(shared: Arc<Shared>) {
-    let (mut pauses, mut standstill) = (Pauses::default(), PauseStats::default());
+    let (mut pauses, mut pause_stats) = (Pauses::default(), PauseStats::default());
     loop {
         let due = shared.clock.now() + Pauses::TICK_INTERVAL;
         shared.clock.sleep_until(due).await;
         let now = shared.clock.now();
-        shared.backlog.look(now);
-        let Paused { took, tell } = pauses.look(due, now);
-        if let Some(lately) = standstill.look(took, now) {
-            let remark = lately.map(|lately| {
-                let (stood, of) = (lately.stood.as_secs_f64(), lately.of.as_secs_f64());
-                format!("its process did not run for {stood:.1} of the last {of:.0} s: {CAUSES}")
+        shared.backlog.record_tick(now);
+        let Pause { duration, warning } = pauses.record_tick(due, now);
+        if let Some(recent) = pause_stats.record_tick(duration, now) {
+            let remark = recent.map(|recent| {
+                let (paused, period) = (recent.paused.as_secs_f64(), recent.period.as_secs_f64());
+                format!(
+                    "its process did not run for {paused:.1} of the last {period:.0} s: {CAUSES}"
+                )
             });
             shared.metrics.remarks.set("its process", remark);
-            let wait = lately
-                .map(|lately| lately.wait)
+            let wait = recent
+                .map(|recent| recent.wait)
                 .filter(|wait| *wait >= MIN_REPORTED_DELAY);
-            shared.standstill.send_if_modified(|known| {
-                let stood = known.is_some() || wait.is_some();
-                *known = stood.then_some(wait.unwrap_or_default());
-                stood
+            shared.pause_delay.send_if_modified(|known| {
+                let should_notify = known.is_some() || wait.is_some();
+                *known = should_notify.then_some(wait.unwrap_or_default());
+                should_notify
             });
         }
-        if took.is_zero() {
+        if duration.is_zero() {
             continue;
         }
-        shared.metrics.pauses.add(took);
-        match tell {
-            Some(PauseWarning::Once(took)) => {
-                let seconds = took.as_secs_f64();
+        shared.metrics.pauses.add(duration);
+        match warning {
+            Some(PauseWarning::Once(duration)) => {
+                let seconds = duration.as_secs_f64();
                 tracing::warn!("the process did not run for {seconds:.1} s: {CAUSES}");
             }
-            Some(PauseWarning::Repeatedly(all, of)) => {
-                let (all, of) = (all.as_secs_f64(), of.as_secs_f64());
+            Some(PauseWarning::Repeatedly(total, period)) => {
+                let (total, period) = (total.as_secs_f64(), period.as_secs_f64());
                 tracing::warn!(
-                    "the process did not run for {all:.0} of {of:.0} s, in several pauses: {CAUSES}"
+                    "the process did not run for {total:.0} of {period:.0} s, in several pauses: {CAUSES}"
                 );
             }
             None => {}

@@ -19,7 +19,7 @@ pub(super) async fn follow(shared: Arc<Shared>, handle: ClusterHandle, grpc: ser
     let mut published = None;
     loop {
         let facts = facts(&shared, &handle);
-        let problem = readiness.look(shared.clock.now(), &facts);
+        let problem = readiness.evaluate(shared.clock.now(), &facts);
         shared.health.set_problem(problem);
         let verdict = shared.health.ready();
         let gauges = &shared.metrics.gauges;

@@ -69,7 +69,7 @@ pub(crate) struct Shared {
     pub(crate) copies: watch::Sender<Vec<Copy>>,
     pub(crate) reach: watch::Sender<Option<Reach>>,
     /// The average delay that process pauses cause, or `None` if the process has never paused.
-    pub(crate) standstill: watch::Sender<Option<Duration>>,
+    pub(crate) pause_delay: watch::Sender<Option<Duration>>,
     /// The nodes whose disks are full.
     pub(crate) full: watch::Sender<BTreeSet<NodeId>>,
     /// What other nodes report about the state of their replicas.
@@ -107,7 +107,7 @@ impl Shared {
         let wire = RaftTransport {
             routes: routes.clone(),
             clients: Arc::clone(&clients),
-            tasks: base.tracker.apart(),
+            tasks: base.tracker.without_panic_handler(),
         };
         let groups = GroupDeps {
             store,
@@ -136,7 +136,7 @@ impl Shared {
         let (replicas, replicas_rx) = watch::channel(Vec::new());
         let (copies, copies_rx) = watch::channel(Vec::new());
         let (reach, reach_rx) = watch::channel(None);
-        let (standstill, standstill_rx) = watch::channel(None);
+        let (pause_delay, pause_delay_rx) = watch::channel(None);
         let seeds = match mode.init.is_some() && config.seeds.is_empty() {
             true => Vec::new(),
             false => config.seeds.clone(),
@@ -153,7 +153,7 @@ impl Shared {
             replicas: replicas_rx,
             copies: copies_rx,
             reach: reach_rx,
-            standstill: standstill_rx,
+            pause_delay: pause_delay_rx,
             access: access(&config, tokens.as_ref()),
             barriers: mode.barriers.clone(),
             stop: base.stop.clone(),
@@ -190,7 +190,7 @@ impl Shared {
             replicas,
             copies,
             reach,
-            standstill,
+            pause_delay,
             full: watch::Sender::new(BTreeSet::new()),
             reports: watch::Sender::new(Arc::default()),
             started: StartedParts::default(),

@@ -378,7 +378,7 @@ fn services(
         broker: Arc::clone(broker),
         topics: Arc::clone(&topics),
         gate: api.admin_gate(),
-        tracker: shared.tracker.apart(),
+        tracker: shared.tracker.without_panic_handler(),
         stop: shared.stop.clone(),
         roster: edge.roster(),
         metrics: Arc::clone(&shared.metrics),

@@ -45,7 +45,7 @@ pub(crate) async fn stop(
     // `fanfare cluster drain` would refuse in this case. A signal cannot be refused, so it gets a
     // warning.
     if let (Some(handle), Some(broker)) = (handle.get(), broker.get())
-        && view.living().count() > 1
+        && view.member_nodes().count() > 1
         && let Some(why) = leaderless_after_stop(handle, broker)
     {
         tracing::warn!(

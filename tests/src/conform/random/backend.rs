@@ -24,13 +24,13 @@ use crate::wire::http::{query, send};
 use crate::wire::session::Node;
 
 /// A request is repeated for this long, which is less than the time for which the nodes remember a key.
-const PERSIST: Duration = Duration::from_secs(100);
-const ATTEMPT: Duration = Duration::from_secs(20);
-const PAUSE: Duration = Duration::from_millis(300);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(100);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// A killed node stays down for this long.
-const DOWN: Duration = Duration::from_secs(2);
+const DOWNTIME: Duration = Duration::from_secs(2);
 /// All nodes run for at least this long between two kills.
-const WHOLE: Duration = Duration::from_secs(20);
+const MIN_TIME_BETWEEN_KILLS: Duration = Duration::from_secs(20);
 
 /// The running cluster.
 pub(super) struct Backend {
@@ -38,7 +38,7 @@ pub(super) struct Backend {
     /// The processes, and the time from which one may be killed.
     processes: Mutex<(Processes, Instant)>,
     /// Notifies all runs of kills and restarts.
-    pub(super) news: broadcast::Sender<String>,
+    pub(super) notes: broadcast::Sender<String>,
     authorization: String,
     turn: AtomicUsize,
 }
@@ -59,7 +59,7 @@ impl Backend {
         let backend = Self {
             nodes: processes.nodes.iter().map(|one| one.node.clone()).collect(),
             processes: Mutex::new((processes, Instant::now())),
-            news: broadcast::Sender::new(16),
+            notes: broadcast::Sender::new(16),
             authorization: format!("Bearer {token}"),
             turn: AtomicUsize::new(0),
         };
@@ -70,7 +70,7 @@ impl Backend {
     }
 
     async fn retain(&self, pattern: &str, count: u64) -> Result<()> {
-        self.persist("a rule", |node| async move {
+        self.request_with_retries("a rule", |node| async move {
             let rules = pb::Rules {
                 retain_count: Some(count),
                 retain_bytes: Some(64 << 20),
@@ -89,7 +89,7 @@ impl Backend {
 
     /// Revokes all tokens of a user.
     pub(super) async fn revoke(&self, user: &str) -> Result<()> {
-        self.persist("a revocation", |node| async move {
+        self.request_with_retries("a revocation", |node| async move {
             let request = pb::RevokeSubjectRequest {
                 subject: user.to_owned(),
             };
@@ -103,7 +103,7 @@ impl Backend {
     /// Publishes the lines of a batch, which have keys, and returns their positions.
     pub(super) async fn publish(&self, lines: &[Value]) -> Result<Vec<Position>> {
         let body: &String = &lines.iter().map(|line| format!("{line}\n")).collect();
-        self.persist("the acks of a batch", |node| async move {
+        self.request_with_retries("the acks of a batch", |node| async move {
             let headers = [
                 ("authorization", self.authorization.as_str()),
                 ("content-type", "application/x-ndjson"),
@@ -146,7 +146,7 @@ impl Backend {
                 ("wait", "5"),
             ]);
             let path = &format!("/v1/poll?{parameters}");
-            let page = self.persist("a page", |node| async move {
+            let page = self.request_with_retries("a page", |node| async move {
                 let headers = [("authorization", self.authorization.as_str())];
                 let response = send(&node.edge, Method::GET, path, &headers, "").await?;
                 let page = response.json()?;
@@ -171,12 +171,12 @@ impl Backend {
         }
         let node = &mut processes.nodes[index];
         node.kill()?;
-        drop(self.news.send(format!("{} is killed", node.name)));
-        sleep(DOWN).await;
+        drop(self.notes.send(format!("{} is killed", node.name)));
+        sleep(DOWNTIME).await;
         node.start()?;
         node.ready().await?;
-        drop(self.news.send(format!("{} is ready", node.name)));
-        *allowed = Instant::now() + WHOLE;
+        drop(self.notes.send(format!("{} is ready", node.name)));
+        *allowed = Instant::now() + MIN_TIME_BETWEEN_KILLS;
         Ok(true)
     }
 
@@ -189,14 +189,14 @@ impl Backend {
     }
 
     /// Sends a request to one node after the other, until it succeeds.
-    async fn persist<T, F>(&self, what: &str, request: impl Fn(Node) -> F) -> Result<T>
+    async fn request_with_retries<T, F>(&self, what: &str, request: impl Fn(Node) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
-        wait::until_every(what, PERSIST, PAUSE, || {
+        wait::until_every(what, RETRY_TIMEOUT, RETRY_INTERVAL, || {
             let turn = self.turn.fetch_add(1, Ordering::Relaxed);
             let attempt = request(self.nodes[turn % self.nodes.len()].clone());
-            async move { wait::within(what, ATTEMPT, attempt).await? }
+            async move { wait::within(what, ATTEMPT_TIMEOUT, attempt).await? }
         })
         .await
     }

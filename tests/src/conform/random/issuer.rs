@@ -12,7 +12,7 @@ use super::names::{CHANGING, HOME, Names};
 /// The nodes of a run trust tokens that are signed with this.
 pub(super) const SECRET: &str = "the-secret-of-the-randomized-conformance-test";
 /// A cache returns its token for this long after it has expired or was revoked.
-const STALE: Duration = Duration::from_secs(3);
+const STALE_PERIOD: Duration = Duration::from_secs(3);
 /// A revocation also covers the tokens that are issued later in the same second.
 const REVOKED_AHEAD: Duration = Duration::from_secs(1);
 
@@ -30,7 +30,7 @@ pub(super) struct Policy {
 
 /// What goes wrong in the token function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mishap {
+pub(super) enum TokenFault {
     /// The next call never returns.
     Hangs,
     /// The result of the next call arrives this much later.
@@ -63,7 +63,7 @@ pub(super) struct Issuer {
     user: Option<String>,
     rooms: BTreeSet<usize>,
     /// What goes wrong, and since when.
-    mishap: Option<(Mishap, Duration)>,
+    token_fault: Option<(TokenFault, Duration)>,
     /// A token, and until when it is returned.
     cache: Option<(String, Duration)>,
     /// When the last revocation was confirmed.
@@ -78,7 +78,7 @@ impl Issuer {
             policy,
             user: Some(user),
             rooms,
-            mishap: None,
+            token_fault: None,
             cache: None,
             revoked_at: None,
         }
@@ -99,14 +99,14 @@ impl Issuer {
         self.cache = None;
     }
 
-    pub(super) fn set_mishap(&mut self, mishap: Option<Mishap>, now: Duration) {
-        self.mishap = mishap.map(|mishap| (mishap, now));
+    pub(super) fn set_fault(&mut self, token_fault: Option<TokenFault>, now: Duration) {
+        self.token_fault = token_fault.map(|token_fault| (token_fault, now));
     }
 
     pub(super) fn revoked(&mut self, now: Duration) {
         self.revoked_at = Some(now);
         if let Some((_, until)) = &mut self.cache {
-            *until = (*until).min(now + STALE);
+            *until = (*until).min(now + STALE_PERIOD);
         }
     }
 
@@ -118,18 +118,18 @@ impl Issuer {
 
     /// Responds to a call that names these topics.
     pub(super) fn call(&mut self, topics: &[&str], now: Duration) -> Result<Response> {
-        let delay = match self.mishap {
-            Some((Mishap::Throws(time), since)) if now < since + time => {
+        let delay = match self.token_fault {
+            Some((TokenFault::Throws(time), since)) if now < since + time => {
                 return Ok(Response::Error);
             }
-            Some((Mishap::Garbles(time), since)) if now < since + time => {
+            Some((TokenFault::Garbles(time), since)) if now < since + time => {
                 return Ok(Response::Page);
             }
-            Some((Mishap::Hangs, _)) => None,
-            Some((Mishap::Lags(time), _)) => Some(time),
+            Some((TokenFault::Hangs, _)) => None,
+            Some((TokenFault::Lags(time), _)) => Some(time),
             _ => Some(Duration::ZERO),
         };
-        self.mishap = None;
+        self.token_fault = None;
         let Some(delay) = delay else {
             return Ok(Response::Never);
         };
@@ -157,7 +157,7 @@ impl Issuer {
         if self.policy.cached {
             let revoked_at = self.revoked_at.filter(|at| now < *at + REVOKED_AHEAD);
             let useless_at = revoked_at.unwrap_or(now + self.policy.lifetime);
-            self.cache = Some((token.clone(), useless_at + STALE));
+            self.cache = Some((token.clone(), useless_at + STALE_PERIOD));
         }
         Ok(token)
     }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde_json::Value;
 
 /// An excerpt has at most this many lines.
-const EXCERPT: usize = 70;
+const MAX_EXCERPT_LINES: usize = 70;
 /// Longer texts and lists in a line are shortened.
-const TEXT: usize = 160;
-const LIST: usize = 8;
+const MAX_TEXT_LENGTH: usize = 160;
+const MAX_LIST_LENGTH: usize = 8;
 
 /// Commands, lines and faults, with their times.
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl Journal {
             .iter()
             .filter(|(text, general)| *general || names(text));
         let relevant: Vec<&str> = relevant.map(|(text, _)| text.as_str()).collect();
-        let (earlier, last) = relevant.split_at(relevant.len().saturating_sub(EXCERPT));
+        let (earlier, last) = relevant.split_at(relevant.len().saturating_sub(MAX_EXCERPT_LINES));
         let first = earlier.iter().find(|text| names(text));
         let omitted = (!earlier.is_empty()).then_some(&"    ...\n");
         first
@@ -68,13 +68,19 @@ impl Journal {
 
 fn shorten(value: &Value) -> Value {
     match value {
-        Value::String(text) if text.len() > TEXT => {
+        Value::String(text) if text.len() > MAX_TEXT_LENGTH => {
             let start: String = text.chars().take(16).collect();
             format!("{start}... ({} bytes)", text.len()).into()
         }
         Value::Array(items) => {
-            let more = (items.len() > LIST).then(|| format!("... ({} in all)", items.len()).into());
-            items.iter().take(LIST).map(shorten).chain(more).collect()
+            let more = (items.len() > MAX_LIST_LENGTH)
+                .then(|| format!("... ({} in all)", items.len()).into());
+            items
+                .iter()
+                .take(MAX_LIST_LENGTH)
+                .map(shorten)
+                .chain(more)
+                .collect()
         }
         Value::Object(members) => members
             .iter()

@@ -7,11 +7,11 @@ use fanfare_checker::application::{Start, Topic};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::issuer::{Mishap, Policy};
+use super::issuer::{Policy, TokenFault};
 use super::names::{CHANGING, FORBIDDEN, HOME, Names};
 use super::payload::{Form, MAX_PAYLOAD, Message};
 use super::scenario::{Handler, Scenario, Step};
-use crate::conform::relay::{Fault, Limits, Weather};
+use crate::conform::relay::{ConnectionPolicy, Fault, Limits};
 
 /// The milliseconds in which episodes begin.
 const SPAN: u64 = 12_000;
@@ -54,7 +54,7 @@ impl Scenario {
         plan.permissions();
         plan.faults(retries);
         let mut steps = plan.take();
-        if !retries && steps.contains(&(0, Step::Token(Mishap::Hangs))) {
+        if !retries && steps.contains(&(0, Step::Token(TokenFault::Hangs))) {
             // A refresh would replace the call that hangs, which the client has to abandon by itself.
             steps.retain(|(_, step)| *step != Step::Refresh);
         }
@@ -106,7 +106,7 @@ impl Planner<'_> {
         std::mem::take(&mut self.steps)
     }
 
-    fn name(&mut self, prefix: char) -> String {
+    fn next_id(&mut self, prefix: char) -> String {
         self.count += 1;
         format!("{prefix}{}", self.count)
     }
@@ -135,7 +135,7 @@ impl Planner<'_> {
     }
 
     fn subscribe(&mut self, at: u64, topic: Topic, from: Start, handler: Handler) -> String {
-        let name = self.name('s');
+        let name = self.next_id('s');
         self.add(
             at,
             Step::Subscribe {
@@ -151,7 +151,7 @@ impl Planner<'_> {
     fn message(&mut self, topic: Topic, size: usize) -> Message {
         let form = self.pick(&[Form::Text, Form::Json, Form::Bytes]);
         Message {
-            id: self.name('m'),
+            id: self.next_id('m'),
             topic,
             form,
             size,
@@ -164,10 +164,13 @@ impl Planner<'_> {
     }
 
     /// Takes the network away for a while.
-    fn outage(&mut self, during: Range<u64>, weather: Weather, retries: bool) {
-        self.add(during.start, Step::Turn(weather));
-        self.add(during.start, Step::Strike(Fault::Cut { after: 0 }));
-        self.add(during.end, Step::Turn(Weather::Fair));
+    fn outage(&mut self, during: Range<u64>, connection_policy: ConnectionPolicy, retries: bool) {
+        self.add(during.start, Step::SetConnectionPolicy(connection_policy));
+        self.add(during.start, Step::InjectFault(Fault::Cut { after: 0 }));
+        self.add(
+            during.end,
+            Step::SetConnectionPolicy(ConnectionPolicy::Forward),
+        );
         if retries {
             self.add(during.end, Step::Retry);
         }
@@ -316,14 +319,14 @@ impl Planner<'_> {
             );
             self.subscribe(at + 1_000, topic, Start::First, Handler::Quick);
             if number == 0 && self.one_in(2) {
-                self.outage(at + 200..at + 5_500, Weather::Down, retries);
+                self.outage(at + 200..at + 5_500, ConnectionPolicy::Down, retries);
             }
         }
     }
 
     fn tokens(&mut self) {
         if self.one_in(8) {
-            self.add(0, Step::Token(Mishap::Hangs));
+            self.add(0, Step::Token(TokenFault::Hangs));
         }
         for _ in 0..self.within(0..3) {
             let (at, time) = (
@@ -331,14 +334,14 @@ impl Planner<'_> {
                 Duration::from_millis(self.within(500..7_000)),
             );
             let mishaps = [
-                Mishap::Throws(time),
-                Mishap::Throws(time),
-                Mishap::Garbles(time),
-                Mishap::Lags(time / 2),
-                Mishap::Hangs,
+                TokenFault::Throws(time),
+                TokenFault::Throws(time),
+                TokenFault::Garbles(time),
+                TokenFault::Lags(time / 2),
+                TokenFault::Hangs,
             ];
-            let mishap = self.pick(&mishaps);
-            self.add(at, Step::Token(mishap));
+            let token_fault = self.pick(&mishaps);
+            self.add(at, Step::Token(token_fault));
         }
         if self.one_in(3) {
             let at = self.within(0..SPAN);
@@ -397,7 +400,7 @@ impl Planner<'_> {
         let first = self.within(2_000..SPAN / 2);
         let second = first + self.within(1_000..SPAN / 2);
         if self.one_in(2) {
-            self.outage(first - 500..first + 3_000, Weather::Down, retries);
+            self.outage(first - 500..first + 3_000, ConnectionPolicy::Down, retries);
         }
         for (at, user) in [first, second].into_iter().zip(users) {
             for topic in [self.names.public(), self.names.chat(HOME)] {
@@ -417,11 +420,11 @@ impl Planner<'_> {
             let time = Duration::from_millis(millis);
             let after = self.pick(&[0, 20, 150, 400]);
             match self.within(0..6) {
-                0 => self.add(at, Step::Strike(Fault::Delay(time))),
-                1 => self.add(at, Step::Strike(Fault::Swallow(time))),
-                2 => self.outage(at..at + millis, Weather::BadGateway, retries),
-                3 => self.outage(at..at + 2 * millis, Weather::Down, retries),
-                _ => self.add(at, Step::Strike(Fault::Cut { after })),
+                0 => self.add(at, Step::InjectFault(Fault::Delay(time))),
+                1 => self.add(at, Step::InjectFault(Fault::Swallow(time))),
+                2 => self.outage(at..at + millis, ConnectionPolicy::BadGateway, retries),
+                3 => self.outage(at..at + 2 * millis, ConnectionPolicy::Down, retries),
+                _ => self.add(at, Step::InjectFault(Fault::Cut { after })),
             }
             // A message is on its way when the fault begins.
             self.publish(at + 1, self.names.public(), 40);
@@ -439,7 +442,7 @@ impl Planner<'_> {
         }
         let user = (!self.one_in(3)).then(|| self.names.user("carla"));
         if !self.one_in(3) {
-            self.outage(0..1_500, Weather::Down, true);
+            self.outage(0..1_500, ConnectionPolicy::Down, true);
         }
         for topic in [self.names.public(), self.names.chat(HOME)] {
             self.publish(300, topic, 40);

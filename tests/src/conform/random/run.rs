@@ -23,19 +23,20 @@ use super::names::{CHANGING, FORBIDDEN, HOME, Names};
 use super::payload::{Form, Message};
 use super::scenario::{Scenario, Step};
 use crate::conform::driver::Driver;
-use crate::conform::relay::{Relay, Weather};
+use crate::conform::relay::{ConnectionPolicy, Relay};
 use crate::wait;
 
-/// A client has this long to recover: a message whose outcome is unknown takes a minute, and a back-off 30 s.
-const RECOVERY: Duration = Duration::from_secs(100);
+/// The time allowed for recovery: 60 s to resolve an unknown outcome, 30 s of backoff, and a
+/// margin.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(100);
 const TICK: Duration = Duration::from_millis(200);
 /// The application's server publishes at this interval.
-const TRAFFIC: Duration = Duration::from_millis(900);
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(900);
 /// An application that calls `retry` does so at this interval while it waits.
-const RETRY: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// What a run needs besides its scenario.
-pub(super) struct Stage<'a> {
+pub(super) struct RunContext<'a> {
     pub(super) driver: &'a str,
     pub(super) over: &'a str,
     pub(super) slack: Duration,
@@ -58,23 +59,24 @@ pub(super) struct Finished {
 enum Completed {
     Published(Vec<(Message, Position)>),
     Revoked,
-    /// The token function of this call returns.
+    /// The token for call number `call` is ready.
     Token {
         call: u64,
         token: Option<String>,
         user: Option<String>,
     },
+    /// An attempt to kill a node has ended. The flag is true if the node was killed.
     Killed(bool),
 }
 
 struct Run<'a> {
-    stage: &'a Stage<'a>,
+    context: &'a RunContext<'a>,
     scenario: &'a Scenario,
     names: &'a Names,
     began: Instant,
     driver: Driver,
     lines: mpsc::UnboundedReceiver<Value>,
-    news: broadcast::Receiver<String>,
+    notes: broadcast::Receiver<String>,
     /// Commands that the driver receives together.
     commands: Vec<Value>,
     tasks: JoinSet<Result<Completed>>,
@@ -85,51 +87,56 @@ struct Run<'a> {
     /// The driver has made its client.
     started: bool,
     /// When the application's server publishes next, if it still does.
-    traffic: Option<Instant>,
+    next_publish_at: Option<Instant>,
     publishing: bool,
-    /// When the client last worked off a part of its backlog, which takes long on a busy machine.
-    progressed: Instant,
+    /// When the client last made progress on its backlog. This extends the timeout on a busy
+    /// machine.
+    last_progress_at: Instant,
     /// Calls of the token function wait here during a revocation, which may have to be repeated.
-    revoking: Option<Vec<Value>>,
+    deferred_token_calls: Option<Vec<Value>>,
     /// The user of the last token that the client received.
-    holder: Option<String>,
+    token_user: Option<String>,
     /// The newest position of each topic that the application's server has published to.
     heads: BTreeMap<String, Position>,
     subscribed: BTreeMap<String, Topic>,
     written: BTreeMap<String, Topic>,
-    count: u64,
+    last_id: u64,
 }
 
 /// Runs a scenario until its end or its first verdict.
-pub(super) async fn run(stage: &Stage<'_>, scenario: &Scenario, names: &Names) -> Result<Finished> {
+pub(super) async fn run(
+    context: &RunContext<'_>,
+    scenario: &Scenario,
+    names: &Names,
+) -> Result<Finished> {
     let (sender, lines) = mpsc::unbounded_channel();
     let mut run = Run {
-        stage,
+        context,
         scenario,
         names,
         began: Instant::now(),
-        driver: Driver::start(stage.driver, sender)?,
+        driver: Driver::start(context.driver, sender)?,
         lines,
-        news: stage.backend.news.subscribe(),
+        notes: context.backend.notes.subscribe(),
         commands: Vec::new(),
         tasks: JoinSet::new(),
         checker: Checker::new(Timeouts {
             patience: scenario.patience,
-            slack: stage.slack,
+            slack: context.slack,
         }),
         issuer: Issuer::new(names.clone(), scenario.policy, scenario.user.clone()),
         journal: Journal::default(),
         totals: Totals::default(),
         started: false,
-        traffic: None,
+        next_publish_at: None,
         publishing: false,
-        progressed: Instant::now(),
-        revoking: None,
-        holder: None,
+        last_progress_at: Instant::now(),
+        deferred_token_calls: None,
+        token_user: None,
         heads: BTreeMap::new(),
         subscribed: BTreeMap::new(),
         written: BTreeMap::new(),
-        count: 0,
+        last_id: 0,
     };
     let played = run.play().await;
     // The other runs need the node that this one may have killed.
@@ -138,7 +145,7 @@ pub(super) async fn run(stage: &Stage<'_>, scenario: &Scenario, names: &Names) -
         Ok(stored) => (run.checker.finish(&stored), None),
         Err(error) => {
             if error.is::<Stuck>() {
-                run.see(Event::Over);
+                run.record_event(Event::Over);
             }
             let report = run.checker.report().clone();
             let error = report.violations.is_empty().then_some(error);
@@ -155,7 +162,7 @@ pub(super) async fn run(stage: &Stage<'_>, scenario: &Scenario, names: &Names) -
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("waited {RECOVERY:?} for {0}")]
+#[error("waited {RECOVERY_TIMEOUT:?} for {0}")]
 struct Stuck(&'static str);
 
 impl Run<'_> {
@@ -163,14 +170,14 @@ impl Run<'_> {
     async fn play(&mut self) -> Result<Vec<Stored>> {
         let scenario = self.scenario;
         self.connect().await?;
-        self.traffic = Some(Instant::now());
+        self.next_publish_at = Some(Instant::now());
         self.perform(&scenario.steps).await?;
-        self.traffic = None;
+        self.next_publish_at = None;
         self.recover().await?;
-        // Only a user can be replaced by another one.
+        // The final steps replace the user, so they are skipped if there is none.
         if !scenario.ending.is_empty() && self.issuer.user().is_some() {
             self.perform(&scenario.ending).await?;
-            let ended = |run: &Self| run.checker.must_end() && run.is_served();
+            let ended = |run: &Self| run.checker.must_end() && run.is_caught_up();
             self.until("the end of the client", ended).await?;
         }
         self.close().await?;
@@ -179,12 +186,12 @@ impl Run<'_> {
         self.complete_tasks().await?;
         let mut stored = Vec::new();
         for Topic { name, .. } in &written {
-            stored.extend(self.stage.backend.read(name, self.heads[name]).await?);
+            stored.extend(self.context.backend.read(name, self.heads[name]).await?);
         }
         Ok(stored)
     }
 
-    /// Gives the topics a history, and has the driver make its client.
+    /// Publishes some history to the topics, and makes the driver create its client.
     async fn connect(&mut self) -> Result<()> {
         let Scenario {
             patience,
@@ -197,25 +204,27 @@ impl Run<'_> {
         self.note(&format!(
             "{policy:?}, {limits:?}, retries: {retries}, user: {user:?}"
         ));
-        self.see(Event::User(user.clone()));
-        self.see(Event::Rights(self.issuer.rights()));
-        self.stage.relay.turn(Weather::Fair);
-        self.stage.relay.limit(*limits);
+        self.record_event(Event::User(user.clone()));
+        self.record_event(Event::Rights(self.issuer.rights()));
+        self.context
+            .relay
+            .set_connection_policy(ConnectionPolicy::Forward);
+        self.context.relay.set_limits(*limits);
         let (edges, grpc) = self
-            .stage
+            .context
             .relay
             .urls()
-            .split_at(self.stage.backend.nodes.len());
+            .split_at(self.context.backend.nodes.len());
         let mut connect = json!({
-            "do": "connect", "urls": edges, "transports": [self.stage.over],
+            "do": "connect", "urls": edges, "transports": [self.context.over],
             "patience": patience.as_millis(), "ask": true,
         });
-        if self.stage.over == "grpc" {
+        if self.context.over == "grpc" {
             connect["grpc"] = json!(grpc);
         }
-        self.tell(connect);
-        let once = self.busy_topics();
-        self.publish(std::iter::repeat_n(once, 3).flatten(), 600);
+        self.queue_command(connect);
+        let topics_once_each = self.busy_topics();
+        self.publish(std::iter::repeat_n(topics_once_each, 3).flatten(), 600);
         self.until("the driver to start", |run| run.started && !run.publishing)
             .await
     }
@@ -233,11 +242,11 @@ impl Run<'_> {
             .collect()
     }
 
-    /// Takes the steps at their times. A step that has to wait delays the later ones.
+    /// Executes each step at its scheduled time. A step that has to wait delays the later ones.
     async fn perform(&mut self, steps: &[(u64, Step)]) -> Result<()> {
         let mut previous = 0;
         for (at, step) in steps {
-            self.pass(Duration::from_millis(at - previous)).await?;
+            self.run_for(Duration::from_millis(at - previous)).await?;
             self.step(step).await?;
             previous = *at;
         }
@@ -247,86 +256,92 @@ impl Run<'_> {
     /// Ends all faults. Then the client must serve every subscription, and be able to publish and to fetch a token.
     async fn recover(&mut self) -> Result<()> {
         self.note("the faults are over");
-        self.issuer.set_mishap(None, self.began.elapsed());
-        self.until("the client to recover", Self::is_served).await?;
+        self.issuer.set_fault(None, self.began.elapsed());
+        self.until("the client to recover", Self::is_caught_up)
+            .await?;
         let subscribed: Vec<Topic> = self.subscribed.values().cloned().collect();
         self.publish(subscribed, 10);
-        self.until("the last messages", Self::is_served).await?;
-        // Handlers that hang have not held up the others. Now they must catch up.
-        self.see(Event::Release);
-        self.tell(json!({"do": "release"}));
+        self.until("the last messages", Self::is_caught_up).await?;
+        // The other handlers have finished despite the blocked ones. Unblock those, and let them
+        // catch up.
+        self.record_event(Event::Release);
+        self.queue_command(json!({"do": "release"}));
         // Another run may have killed a node, so one failure proves nothing.
         let began = Instant::now();
         loop {
             let message = self.message('p', self.names.public(), 10);
             let calls = [self.publish_one(&message), self.refresh()];
-            self.until("the last calls", Self::is_served).await?;
+            self.until("the last calls", Self::is_caught_up).await?;
             if calls.iter().all(|name| self.checker.succeeded(name)) {
                 return Ok(());
             }
             ensure!(
-                began.elapsed() < RECOVERY,
+                began.elapsed() < RECOVERY_TIMEOUT,
                 "{calls:?} still fail without a fault"
             );
-            self.pass(Duration::from_secs(1)).await?;
+            self.run_for(Duration::from_secs(1)).await?;
         }
     }
 
-    fn is_served(&self) -> bool {
+    fn is_caught_up(&self) -> bool {
         !self.publishing && self.checker.waiting().is_empty()
     }
 
     /// Closes the client. What it prints from here on is not part of the scenario.
     async fn close(&mut self) -> Result<()> {
-        self.see(Event::Over);
-        self.tell(json!({"do": "close"}));
+        self.record_event(Event::Over);
+        self.queue_command(json!({"do": "close"}));
         self.flush().await?;
         ensure!(
-            self.driver.end(RECOVERY).await,
+            self.driver.end(RECOVERY_TIMEOUT).await,
             "the driver did not end after `close`"
         );
         Ok(())
     }
 
-    /// Lets everything else proceed for this long.
-    async fn pass(&mut self, time: Duration) -> Result<()> {
+    /// Handles events for this long.
+    async fn run_for(&mut self, time: Duration) -> Result<()> {
         let end = Instant::now() + time;
         while Instant::now() < end {
-            self.turn(end).await?;
+            self.poll_once(end).await?;
         }
         Ok(())
     }
 
-    /// Lets everything else proceed until a condition holds.
+    /// Handles events until a condition holds.
     async fn until(&mut self, what: &'static str, holds: impl Fn(&Self) -> bool) -> Result<()> {
         let began = Instant::now();
         let mut retried = began;
         while !holds(self) {
-            let since = began.max(self.progressed);
-            ensure!(since.elapsed() < RECOVERY, Stuck(what));
-            if self.scenario.retries && retried.elapsed() > RETRY {
+            let since = began.max(self.last_progress_at);
+            ensure!(since.elapsed() < RECOVERY_TIMEOUT, Stuck(what));
+            if self.scenario.retries && retried.elapsed() > RETRY_INTERVAL {
                 retried = Instant::now();
-                self.tell(json!({"do": "retry"}));
+                self.queue_command(json!({"do": "retry"}));
             }
-            self.pass(TICK).await?;
+            self.run_for(TICK).await?;
         }
         Ok(())
     }
 
-    /// Sends the commands that wait, and handles what happens next, at the latest at `deadline`.
-    async fn turn(&mut self, deadline: Instant) -> Result<()> {
+    /// Sends the queued commands, then handles one event. Waits no later than `deadline`.
+    async fn poll_once(&mut self, deadline: Instant) -> Result<()> {
         self.flush().await?;
-        if !self.publishing && self.traffic.is_some_and(|next| next <= Instant::now()) {
-            self.traffic = Some(Instant::now() + TRAFFIC);
+        if !self.publishing
+            && self
+                .next_publish_at
+                .is_some_and(|next| next <= Instant::now())
+        {
+            self.next_publish_at = Some(Instant::now() + PUBLISH_INTERVAL);
             let mut topics = self.busy_topics();
             topics.retain(|topic| self.subscribed.values().any(|other| other == topic));
             self.publish(topics, 40);
         }
         tokio::select! { biased;
-            line = self.lines.recv() => self.hear(&line.context("the driver has ended")?)?,
+            line = self.lines.recv() => self.on_driver_line(&line.context("the driver has ended")?)?,
             Some(completed) = self.tasks.join_next() => self.complete(completed??)?,
-            Ok(news) = self.news.recv() => self.note(&news),
-            () = sleep_until(deadline.min(Instant::now() + TICK)) => self.see(Event::Tick),
+            Ok(note) = self.notes.recv() => self.note(&note),
+            () = sleep_until(deadline.min(Instant::now() + TICK)) => self.record_event(Event::Tick),
         }
         ensure!(
             self.checker.report().violations.is_empty(),
@@ -342,17 +357,18 @@ impl Run<'_> {
         let commands = std::mem::take(&mut self.commands);
         wait::within(
             "writing to the driver",
-            RECOVERY,
-            self.driver.tell_all(&commands),
+            RECOVERY_TIMEOUT,
+            self.driver.send_all(&commands),
         )
         .await?
     }
 
-    fn hear(&mut self, line: &Value) -> Result<()> {
+    fn on_driver_line(&mut self, line: &Value) -> Result<()> {
         self.journal.line(self.began.elapsed(), '<', line);
         self.started |= line["saw"] == "started";
-        if self.traffic.is_none() && (line["saw"] == "message" || line["code"].is_string()) {
-            self.progressed = Instant::now();
+        if self.next_publish_at.is_none() && (line["saw"] == "message" || line["code"].is_string())
+        {
+            self.last_progress_at = Instant::now();
         }
         if line["saw"] == "token" {
             return self.respond(line);
@@ -360,7 +376,7 @@ impl Run<'_> {
         if let Some(event) =
             lines::event(line).with_context(|| format!("the driver printed {line}"))?
         {
-            self.see(event);
+            self.record_event(event);
         }
         Ok(())
     }
@@ -379,10 +395,10 @@ impl Run<'_> {
             let (draft, mut line) = message.make();
             line["key"] = json!(message.id);
             batch.push(line);
-            self.see(Event::Sent(draft));
+            self.record_event(Event::Sent(draft));
         }
         self.publishing = true;
-        let backend = Arc::clone(self.stage.backend);
+        let backend = Arc::clone(self.context.backend);
         self.tasks.spawn(async move {
             let positions = backend.publish(&batch).await?;
             Ok(Completed::Published(
@@ -408,7 +424,7 @@ impl Run<'_> {
                     self.journal.line(self.began.elapsed(), '+', &line);
                     let head = self.heads.entry(topic.name).or_insert(position);
                     *head = position.max(*head);
-                    self.see(Event::Placed {
+                    self.record_event(Event::Placed {
                         id,
                         offset: position.offset,
                     });
@@ -416,13 +432,13 @@ impl Run<'_> {
             }
             Completed::Revoked => {
                 self.note("the user's tokens are revoked");
-                self.see(Event::Revoked);
+                self.record_event(Event::Revoked);
                 self.issuer.revoked(self.began.elapsed());
-                for call in self.revoking.take().unwrap_or_default() {
+                for call in self.deferred_token_calls.take().unwrap_or_default() {
                     self.respond(&call)?;
                 }
             }
-            Completed::Token { call, token, user } => self.hand_over(call, token, user),
+            Completed::Token { call, token, user } => self.return_token(call, token, user),
             Completed::Killed(true) => self.totals.count("nodes killed"),
             Completed::Killed(false) => {}
         }
@@ -431,19 +447,19 @@ impl Run<'_> {
 
     fn message(&mut self, prefix: char, topic: Topic, size: usize) -> Message {
         Message {
-            id: self.name(prefix),
+            id: self.next_id(prefix),
             topic,
             form: Form::Text,
             size,
         }
     }
 
-    fn name(&mut self, prefix: char) -> String {
-        self.count += 1;
-        format!("{prefix}{}", self.count)
+    fn next_id(&mut self, prefix: char) -> String {
+        self.last_id += 1;
+        format!("{prefix}{}", self.last_id)
     }
 
-    fn tell(&mut self, command: Value) {
+    fn queue_command(&mut self, command: Value) {
         self.journal.line(self.began.elapsed(), '>', &command);
         self.commands.push(command);
     }
@@ -452,7 +468,7 @@ impl Run<'_> {
         self.journal.note(self.began.elapsed(), text);
     }
 
-    fn see(&mut self, event: Event) {
+    fn record_event(&mut self, event: Event) {
         self.checker.see(self.began.elapsed(), event);
     }
 }

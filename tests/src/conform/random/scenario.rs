@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use fanfare_checker::application::{Start, Topic};
 
-use super::issuer::{Mishap, Policy};
+use super::issuer::{Policy, TokenFault};
 use super::payload::Message;
-use crate::conform::relay::{Fault, Limits, Weather};
+use crate::conform::relay::{ConnectionPolicy, Fault, Limits};
 
 /// One action of the application, its server, or the network.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,9 +37,9 @@ pub(super) enum Step {
     LogIn(String),
     /// The token function returns tokens of this user, or none, and nobody tells the client.
     Replace(Option<String>),
-    Token(Mishap),
-    Strike(Fault),
-    Turn(Weather),
+    Token(TokenFault),
+    InjectFault(Fault),
+    SetConnectionPolicy(ConnectionPolicy),
     Kill(usize),
 }
 

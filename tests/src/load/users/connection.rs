@@ -90,7 +90,7 @@ impl Connection {
             let mut stream = Self::Stream(answer.into_body());
             if transport == Transport::Sse {
                 // A retryable error has status 200 here, and is the only event of the stream.
-                stream.hear().await?;
+                stream.next_event().await?;
             }
             return Ok(stream);
         }
@@ -170,9 +170,9 @@ impl Connection {
     }
 
     /// Waits for any traffic. An error describes how the connection ended.
-    pub(super) async fn hear(&mut self) -> Result<()> {
+    pub(super) async fn next_event(&mut self) -> Result<()> {
         match self {
-            Self::Ws(ws) => match ws.hear().await? {
+            Self::Ws(ws) => match ws.next_event().await? {
                 WsEvent::Ping => {}
                 WsEvent::Frame(frame) if frame["type"] == "heartbeat" => {}
                 other => bail!("ended: {other:?}"),

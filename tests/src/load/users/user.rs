@@ -225,7 +225,7 @@ impl Session<'_> {
         let mut changes_data = random_deadline(DATA_CHANGE);
         loop {
             tokio::select! {
-                heard = timeout(IDLE_TIMEOUT, connection.hear()) => {
+                heard = timeout(IDLE_TIMEOUT, connection.next_event()) => {
                     heard.context("the node is silent")??;
                     self.heard = user.env.events.now();
                 }

@@ -22,12 +22,12 @@ async fn outage() -> (FakeEdge, Client, Arc<AtomicBool>) {
 
 fn was_sent(edge: &FakeEdge, text: &str) -> bool {
     let has_text = |request: &Recorded| request.texts().iter().any(|sent| sent == text);
-    edge.asked().iter().any(has_text)
+    edge.received_requests().iter().any(has_text)
 }
 
 async fn settled(client: &Client) {
     let publisher = client.0.publisher.get().unwrap();
-    publisher.drafts.open.earlier().await;
+    publisher.drafts.open.wait_for_earlier().await;
 }
 
 #[tokio::test]
@@ -63,7 +63,7 @@ async fn a_message_whose_connection_a_proxy_refuses_stops_the_next_one() {
     };
     let publisher = Publisher::start(real_time(), FakeEdge::endpoints(&[&edge]), options);
     drop(publisher.submit(draft("news", None)).await.unwrap());
-    publisher.drafts.open.earlier().await;
+    publisher.drafts.open.wait_for_earlier().await;
 
     let next = publisher.submit(draft("news", None)).await;
     assert!(next.is_err_and(|error| error.is_earlier_failed()));

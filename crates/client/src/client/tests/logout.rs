@@ -74,7 +74,7 @@ async fn a_public_subscription_continues_after_the_last_message_that_was_read() 
     app.switch_to("ben").await;
     assert_eq!(next(&mut news).await, "7-42 news m42");
     assert_eq!(next(&mut news).await, "7-43 news m43");
-    let resumed = edge.asked().pop().unwrap();
+    let resumed = edge.received_requests().pop().unwrap();
     assert!(user(&resumed) == "ben" && resumed.uri.contains("from=7-41"));
 }
 

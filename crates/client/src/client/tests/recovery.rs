@@ -23,7 +23,10 @@ async fn a_token_function_that_panics_and_then_hangs_is_called_again() {
         _ => std::future::ready(Ok::<_, String>("t1".to_owned())).boxed(),
     });
     client.publish("news", "hi").await.unwrap();
-    assert_eq!(edge.asked()[0].headers["authorization"], "Bearer t1");
+    assert_eq!(
+        edge.received_requests()[0].headers["authorization"],
+        "Bearer t1"
+    );
     assert_eq!(client.token_error(), None);
 }
 
@@ -58,7 +61,10 @@ async fn a_key_is_trimmed_and_an_illegal_one_is_refused_without_being_repeated()
         .publish("news", "hi")
         .await
         .unwrap();
-    assert_eq!(edge.asked()[0].headers["authorization"], "Bearer key");
+    assert_eq!(
+        edge.received_requests()[0].headers["authorization"],
+        "Bearer key"
+    );
     let client = client.token("s3cret\nkey");
     for error in [
         client.publish("news", "hi").await.unwrap_err(),
@@ -68,7 +74,7 @@ async fn a_key_is_trimmed_and_an_illegal_one_is_refused_without_being_repeated()
         assert_eq!(error.code(), "invalid_argument");
         assert!(!format!("{error} {error:?}").contains("s3cret"));
     }
-    assert_eq!(edge.asked().len(), 1);
+    assert_eq!(edge.received_requests().len(), 1);
 }
 
 #[tokio::test]
@@ -77,7 +83,11 @@ async fn nodes_are_reached_under_a_path() {
     let client = Client::new(&format!("{}/push/", edge.server.url)).unwrap();
     let client = client.transports([Transport::Sse]);
     client.publish("news", "hi").await.unwrap();
-    assert!(edge.asked()[0].uri.starts_with("/push/v1/publish?"));
+    assert!(
+        edge.received_requests()[0]
+            .uri
+            .starts_with("/push/v1/publish?")
+    );
 }
 
 #[tokio::test]
@@ -172,5 +182,8 @@ async fn a_page_whose_url_is_too_long_is_not_repeated() {
         .page("news")
         .await
         .unwrap_err();
-    assert_eq!((error.code(), edge.asked().len()), ("http_414", 1));
+    assert_eq!(
+        (error.code(), edge.received_requests().len()),
+        ("http_414", 1)
+    );
 }

@@ -61,12 +61,12 @@ impl PresenceTask {
             ending = Ending::Cut(ending.to_string());
         }
         let machine = &self.requester.machine;
-        let (now, chance) = (machine.clock.now(), machine.chance.next_u64());
+        let (now, random) = (machine.clock.now(), machine.chance.next_u64());
         let Next::Again {
             after,
             elsewhere,
             renew,
-        } = self.reconnect.on_end(&ending, now, chance)
+        } = self.reconnect.on_end(&ending, now, random)
         else {
             return Err(ending.into());
         };
@@ -74,9 +74,9 @@ impl PresenceTask {
         // recover.
         let is_busy = matches!(ending, Ending::Told(_)) && !renew;
         self.node = self.node.wrapping_add(usize::from(elsewhere || is_busy));
-        let asked = ending.retry_after();
+        let retry_after = ending.retry_after();
         let after = match was_here {
-            true => capped_delay(after, chance).max(asked.min(after)),
+            true => capped_delay(after, random).max(retry_after.min(after)),
             false => after,
         };
         let after = match self.contact_deadline {
@@ -93,9 +93,9 @@ impl PresenceTask {
 
 /// Caps a delay at 4 s. A longer one becomes a random 2 to 4 s, so that clients do not all return
 /// at once.
-pub(in crate::presence) fn capped_delay(after: Duration, chance: u64) -> Duration {
+pub(in crate::presence) fn capped_delay(after: Duration, random: u64) -> Duration {
     match after > Duration::from_millis(MAX_DELAY_MS) {
-        true => Duration::from_millis(MAX_DELAY_MS - chance % (MAX_DELAY_MS / 2)),
+        true => Duration::from_millis(MAX_DELAY_MS - random % (MAX_DELAY_MS / 2)),
         false => after,
     }
 }

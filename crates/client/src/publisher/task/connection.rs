@@ -213,10 +213,10 @@ impl PublishTask {
     }
 
     /// Ends all backoffs, because the network may be back.
-    pub(super) fn hurry(&mut self) {
+    pub(super) fn retry_now(&mut self) {
         let now = self.now();
-        self.reconnect.on_hurry(now);
-        self.outbox.hurry(now);
+        self.reconnect.on_retry_now(now);
+        self.outbox.retry_now(now);
         if let Line::Down { at } = &mut self.line {
             *at = now;
         }
@@ -224,7 +224,7 @@ impl PublishTask {
 
     pub(super) fn on_slept(&mut self, slept: Duration) {
         self.setup.tokens.retry();
-        self.hurry();
+        self.retry_now();
         if slept >= MAX_SLEEP && !matches!(self.line, Line::Down { .. }) {
             self.on_over(&Ending::Cut("this machine was asleep".to_owned()));
         }
@@ -270,10 +270,10 @@ impl PublishTask {
 
     /// Returns false if connecting again cannot help.
     fn plan_reconnect(&mut self, ending: &Ending, now: Duration) -> bool {
-        let chance = self.setup.machine.chance.next_u64();
+        let random = self.setup.machine.chance.next_u64();
         let Next::Again {
             after, elsewhere, ..
-        } = self.reconnect.on_end(ending, now, chance)
+        } = self.reconnect.on_end(ending, now, random)
         else {
             return false;
         };

@@ -49,7 +49,7 @@ impl PublishTask {
                     if may_be_stored(&error) {
                         self.outbox.on_maybe_forwarded(id, &error);
                     }
-                    let report = self.outbox.put_back(id, now);
+                    let report = self.outbox.requeue(id, now);
                     self.report(report.map(|report| (id, report)), false);
                 }
                 return;
@@ -83,7 +83,7 @@ impl PublishTask {
                 status.on_ack();
                 self.credential.on_accepted();
                 if let Line::Http { .. } = self.line {
-                    self.outbox.on_turn(now);
+                    self.outbox.on_http_ack(now);
                 }
             }
             Err(ending) => {
@@ -110,8 +110,8 @@ impl PublishTask {
             Err(Ending::Told(error)) if awaits_token => self.outbox.hold(id, error, now),
             Err(Ending::Told(error)) if cause == Cause::Denied => self.outbox.refuse(id, error),
             sent => {
-                let chance = self.setup.machine.chance.next_u64();
-                self.outbox.on_sent(id, sent, now, chance)
+                let random = self.setup.machine.chance.next_u64();
+                self.outbox.on_sent(id, sent, now, random)
             }
         };
         status.count(&self.outbox);

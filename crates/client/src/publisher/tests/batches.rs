@@ -60,7 +60,7 @@ fn texts(count: usize, length: usize) -> Vec<String> {
 
 /// Returns the texts of the requests that `filter` accepts, in the order in which they arrived.
 fn received(edge: &FakeEdge, filter: impl Fn(&Recorded) -> bool) -> Vec<String> {
-    let requests = edge.asked().into_iter().filter(filter);
+    let requests = edge.received_requests().into_iter().filter(filter);
     requests.flat_map(|request| request.texts()).collect()
 }
 
@@ -70,7 +70,11 @@ async fn a_long_queue_needs_few_requests_and_keeps_its_order() {
     let sent = texts(250, 3);
     assert!(publish_all(&edge, &sent).await.iter().all(Result::is_ok));
     assert_eq!(received(&edge, |_| true), sent);
-    assert!(edge.asked().len() <= 2, "{}", edge.asked().len());
+    assert!(
+        edge.received_requests().len() <= 2,
+        "{}",
+        edge.received_requests().len()
+    );
 }
 
 #[tokio::test]
@@ -78,7 +82,7 @@ async fn a_batch_stays_below_a_megabyte() {
     let edge = FakeEdge::requests(|_, request| request.ack_all()).await;
     let outcomes = publish_all(&edge, &texts(40, 60_000)).await;
     assert!(outcomes.iter().all(Result::is_ok));
-    let requests = edge.asked();
+    let requests = edge.received_requests();
     assert!(requests.iter().any(Recorded::is_batch));
     assert!(requests.iter().all(|one| one.body.len() < 1_000_000));
 }
@@ -100,7 +104,11 @@ async fn a_batch_is_split_after_a_413_and_only_the_oversized_message_fails() {
     assert!(outcomes.iter().all(Result::is_ok));
     sent.remove(30);
     assert_eq!(received(&edge, fits), sent);
-    assert!(edge.asked().iter().any(|one| one.is_batch() && fits(one)));
+    assert!(
+        edge.received_requests()
+            .iter()
+            .any(|one| one.is_batch() && fits(one))
+    );
 }
 
 #[tokio::test]
@@ -113,7 +121,7 @@ async fn messages_go_one_by_one_through_a_proxy_that_refuses_batches() {
     let sent = texts(20, 2);
     assert!(publish_all(&edge, &sent).await.iter().all(Result::is_ok));
     assert_eq!(received(&edge, |request| !request.is_batch()), sent);
-    assert!(edge.asked().iter().any(Recorded::is_batch));
+    assert!(edge.received_requests().iter().any(Recorded::is_batch));
 }
 
 #[tokio::test]
@@ -130,7 +138,7 @@ async fn lines_without_a_response_are_sent_again_in_order_and_with_their_keys() 
     let outcomes = publish_all(&edge, &texts(20, 2)).await;
     assert!(outcomes.iter().all(Result::is_ok));
 
-    let requests = edge.asked();
+    let requests = edge.received_requests();
     let cut = requests.iter().position(Recorded::is_batch).unwrap();
     let (batch, later) = (&requests[cut], &requests[cut + 1..]);
     let repeated: Vec<String> = later.iter().flat_map(Recorded::texts).collect();

@@ -73,7 +73,7 @@ async fn cut_everywhere(
             let found = begins_with(cut.disk(&mut ending), id).await;
             let count = found.len() as u64;
             let fits = found == numbers(count) && (least..=all).contains(&count);
-            let last = disk.tell(call, 20);
+            let last = disk.describe_calls(call, 20);
             assert!(
                 fits,
                 "call {call}: {found:?}, acked {least} of {all}, after\n{last}"

@@ -90,7 +90,9 @@ fn placed(count: usize) -> BatchEnd {
 }
 
 /// Returns the number and error code of each response. `None` is an ack.
-fn told(decision: impl IntoIterator<Item = impl Into<Decision<Nth>>>) -> Vec<(u64, Option<Code>)> {
+fn response_codes(
+    decision: impl IntoIterator<Item = impl Into<Decision<Nth>>>,
+) -> Vec<(u64, Option<Code>)> {
     let one = |decision: Decision<Nth>| match decision {
         Decision::Answer(Answer { work, verdict }) => match verdict {
             Verdict::Placed(_) => (work.ticket.nth, None),
@@ -133,8 +135,11 @@ fn responses_keep_the_order_of_the_proposals() {
         "the first is in flight"
     );
     drafts.record_end(first.id, placed(1));
-    assert_eq!(told(drafts.next_answers(&GOOD).unwrap()), [(0, None)]);
-    let second = told(drafts.next_answers(&GOOD).unwrap());
+    assert_eq!(
+        response_codes(drafts.next_answers(&GOOD).unwrap()),
+        [(0, None)]
+    );
+    let second = response_codes(drafts.next_answers(&GOOD).unwrap());
     assert_eq!(second, [(1, None), (2, None)]);
     assert!(drafts.none_in_flight());
 }
@@ -146,7 +151,7 @@ fn only_what_was_applied_in_the_own_term_is_acked() {
         let mut drafts = drafts([(1, 9_000)]);
         let id = close(&mut drafts, MS).unwrap().0.id;
         drafts.record_end(id, end);
-        told(drafts.next_answers(&standing).unwrap())[0].1
+        response_codes(drafts.next_answers(&standing).unwrap())[0].1
     };
     let deposed = Standing {
         leads: false,
@@ -189,9 +194,9 @@ fn a_timeout_is_definite_before_the_proposal_and_unknown_after() {
     let (closed, late) = close(&mut drafts, 50 * MS).unwrap();
     assert_eq!((closed.batch.drafts.len(), late), (2, 1));
     let unsure = Some(Code::OutcomeUnknown);
-    assert_eq!(told(drafts.expire(200 * MS)), [(1, unsure)]);
+    assert_eq!(response_codes(drafts.expire(200 * MS)), [(1, unsure)]);
     drafts.record_end(closed.id, placed(2));
-    let rest = told(drafts.next_answers(&GOOD).unwrap());
+    let rest = response_codes(drafts.next_answers(&GOOD).unwrap());
     assert_eq!(rest, [(2, None)], "one completed meanwhile");
 }
 
@@ -226,7 +231,7 @@ fn a_topic_that_became_ephemeral_waits_for_its_drafts_in_the_log() {
     // No rule changes, but without its own rules the topic is now ephemeral like the others.
     world.delete("s.score").unwrap();
     let early = take(&mut drafts, "s.score", &world.shard);
-    assert_eq!(told(early), [(1, Some(Code::Overloaded))]);
+    assert_eq!(response_codes(early), [(1, Some(Code::Overloaded))]);
     let other = take(&mut drafts, "s.other", &world.shard);
     assert!(matches!(other, Some(Decision::Ephemeral(_))));
     let closed = close(&mut drafts, MS).unwrap().0;
@@ -269,7 +274,7 @@ fn a_leader_that_cannot_serve_reports_the_reason() {
         let mut work = work(0, 1, 9_000);
         work.ticket.held = held;
         let decision = drafts.admit(work, Duration::ZERO, &standing, &world.shard);
-        told(decision)[0].1
+        response_codes(decision)[0].1
     };
     let alone = Standing {
         has_majority: false,

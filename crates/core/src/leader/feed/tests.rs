@@ -31,10 +31,10 @@ fn place_all(world: &mut World, topic: &str, count: usize) -> Vec<Arc<Message>> 
 }
 
 /// Returns the offsets that listeners receive, and whether an attachment ended.
-fn told(look: &FeedUpdate) -> (Vec<u64>, bool) {
+fn delivered(update: &FeedUpdate) -> (Vec<u64>, bool) {
     let mut offsets = Vec::new();
     let mut ended = false;
-    for notice in &look.notices {
+    for notice in &update.notices {
         match notice {
             Notice::Run(_, run) => offsets.extend(run.messages.iter().map(|m| m.position.offset.0)),
             Notice::Ended(..) => ended = true,
@@ -50,11 +50,11 @@ fn a_live_listener_gets_messages_that_are_not_retained() {
     world.publish("score");
     let mut feed = follow(&world, "score");
     let placed = place_all(&mut world, "score", 3);
-    let look = feed.look(&world.shard, placed);
-    assert_eq!(told(&look), (vec![2, 3, 4], false));
+    let update = feed.offer_new_messages(&world.shard, placed);
+    assert_eq!(delivered(&update), (vec![2, 3, 4], false));
     // Without the applied messages, two of them have already been trimmed.
     place_all(&mut world, "score", 3);
-    let (offsets, ended) = told(&feed.look(&world.shard, Vec::new()));
+    let (offsets, ended) = delivered(&feed.offer_new_messages(&world.shard, Vec::new()));
     assert!(ended && offsets.is_empty(), "{offsets:?}");
 }
 
@@ -64,16 +64,19 @@ fn a_listener_waiting_for_a_topic_gets_all_its_first_messages() {
     world.rules("score.*", retain(1));
     let mut feed = follow(&world, "score.9");
     let placed = place_all(&mut world, "score.9", 3);
-    let look = feed.look(&world.shard, placed);
-    assert_eq!(told(&look), (vec![1, 2, 3], false));
+    let update = feed.offer_new_messages(&world.shard, placed);
+    assert_eq!(delivered(&update), (vec![1, 2, 3], false));
     // The same holds for a listener that waits again after the topic was deleted.
     world.delete("score.9").unwrap();
-    assert_eq!(told(&feed.look(&world.shard, Vec::new())), (vec![], true));
+    assert_eq!(
+        delivered(&feed.offer_new_messages(&world.shard, Vec::new())),
+        (vec![], true)
+    );
     let attached = feed.attach(listener(2), None, TERM, &world.shard, 0);
     assert!(!attached.unwrap().exists);
     let placed = place_all(&mut world, "score.9", 3);
-    let look = feed.look(&world.shard, placed);
-    assert_eq!(told(&look), (vec![1, 2, 3], false));
+    let update = feed.offer_new_messages(&world.shard, placed);
+    assert_eq!(delivered(&update), (vec![1, 2, 3], false));
 }
 
 #[test]
@@ -83,8 +86,8 @@ fn a_listener_of_a_short_lived_topic_is_not_moved_to_its_successor() {
     let mut placed = place_all(&mut world, "news", 2);
     world.delete("news").unwrap();
     placed.extend(place_all(&mut world, "news", 2));
-    let look = feed.look(&world.shard, placed);
-    assert_eq!(told(&look), (vec![1, 2], true));
+    let update = feed.offer_new_messages(&world.shard, placed);
+    assert_eq!(delivered(&update), (vec![1, 2], true));
 }
 
 #[test]
@@ -94,8 +97,8 @@ fn deleting_a_topic_detaches_its_listeners() {
     let mut feed = follow(&world, "news");
     world.delete("news").unwrap();
     world.publish("news");
-    let look = feed.look(&world.shard, Vec::new());
-    assert_eq!(told(&look), (vec![], true));
+    let update = feed.offer_new_messages(&world.shard, Vec::new());
+    assert_eq!(delivered(&update), (vec![], true));
     assert!(feed.unused(0).is_some());
 }
 

@@ -13,7 +13,7 @@ fn second(n: u64) -> Duration {
 }
 
 /// Returns a leader's digest for these topics and the offsets up to which each was sent.
-fn said(rows: &[(u64, u64)]) -> (u64, u64) {
+fn leader_digest(rows: &[(u64, u64)]) -> (u64, u64) {
     let mut all = Digest::default();
     rows.iter()
         .for_each(|(topic, offset)| all.add(*topic, at(*offset)));
@@ -24,7 +24,7 @@ fn said(rows: &[(u64, u64)]) -> (u64, u64) {
 fn following(count: u64) -> AttachmentTracker<u64> {
     let mut following = AttachmentTracker::default();
     for topic in 1..=count {
-        following.ask(AttachId(topic), HOME, topic, topic, second(0));
+        following.on_attach_request(AttachId(topic), HOME, topic, topic, second(0));
         assert_eq!(
             following.moved(AttachId(topic), at(10), second(0)),
             Some(topic)
@@ -35,7 +35,7 @@ fn following(count: u64) -> AttachmentTracker<u64> {
 
 /// Delivers a digest. Returns true if the shard must attach again.
 fn hears(following: &mut AttachmentTracker<u64>, rows: &[(u64, u64)], now: u64) -> bool {
-    let (count, sum) = said(rows);
+    let (count, sum) = leader_digest(rows);
     following.digest(HOME, count, sum, second(now))
 }
 
@@ -78,7 +78,7 @@ fn a_detached_topic_advances_until_the_leader_sees_the_detach() {
 fn a_topic_reattached_at_once_is_counted_once_or_twice() {
     let mut edge = following(2);
     edge.detach_locally(AttachId(1));
-    edge.ask(AttachId(9), HOME, 1, 1, second(0));
+    edge.on_attach_request(AttachId(9), HOME, 1, 1, second(0));
     assert!(
         !hears(&mut edge, &[(1, 10), (2, 10)], 1),
         "only the old one is live there"
@@ -137,7 +137,7 @@ fn the_number_of_remembered_detaches_is_bounded() {
 #[test]
 fn missing_digests_and_late_responses_are_distinguished() {
     let mut edge = following(1);
-    edge.ask(AttachId(2), ShardId(1), 2, 2, second(0));
+    edge.on_attach_request(AttachId(2), ShardId(1), 2, 2, second(0));
     assert!(edge.silent(second(3)).is_empty());
     assert_eq!(edge.silent(second(4)), BTreeSet::from([HOME]));
     assert!(edge.late(second(5)).is_empty());
@@ -147,7 +147,7 @@ fn missing_digests_and_late_responses_are_distinguished() {
 #[test]
 fn an_attachment_without_any_message_is_renewed_after_an_hour() {
     let mut edge = following(1);
-    edge.ask(AttachId(2), HOME, 2, 2, second(0));
+    edge.on_attach_request(AttachId(2), HOME, 2, 2, second(0));
     edge.moved(AttachId(2), at(0), second(0));
     assert!(edge.late(second(3_600)).is_empty());
     assert_eq!(edge.late(second(3_601)), [AttachId(2)]);

@@ -23,7 +23,7 @@ impl State {
             .get_or_insert_with(|| Arc::new(publisher.stream().attributed_to(self.stats.who())))
             .clone();
         let myself = myself.clone();
-        let tasks = self.common.state.deps.tracker.apart();
+        let tasks = self.common.state.deps.tracker.without_panic_handler();
         tasks.spawn_with_callback(
             async move { stream.reserve_next(&draft, in_order).await },
             move |room| {
@@ -42,7 +42,7 @@ impl State {
                 let rights = self.control.rights();
                 let published = stream.submit(rights, room, draft, PUBLISH_TIMEOUT, in_order);
                 let myself = myself.clone();
-                let tasks = self.common.state.deps.tracker.apart();
+                let tasks = self.common.state.deps.tracker.without_panic_handler();
                 tasks.spawn_with_callback(published, move |result| {
                     let unknown = |_| Err(Refusal::for_publish(Code::OutcomeUnknown, "it failed"));
                     let result = result.unwrap_or_else(unknown);

@@ -59,7 +59,7 @@ impl State {
         self.attaching.insert(topic.clone(), serial);
         let (common, myself) = (self.common.clone(), myself.clone());
         let attached = async move { attach(&common, request).await.map(Box::new) };
-        let tasks = self.common.state.deps.tracker.apart();
+        let tasks = self.common.state.deps.tracker.without_panic_handler();
         tasks.spawn_with_callback(attached, move |result| {
             let internal = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
             let result = result.unwrap_or_else(internal);

@@ -19,7 +19,7 @@ impl Inner {
             };
             match one {
                 Notice::Run(_, run) => {
-                    let _over = link.outbox.run(who.id, run, Duration::ZERO);
+                    let _over = link.outbox.queue_run(who.id, run, Duration::ZERO);
                 }
                 Notice::Ended(_, why) => link.outbox.end(who.id, why),
             }

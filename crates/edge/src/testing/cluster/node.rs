@@ -188,7 +188,7 @@ impl Peer for FakeNode {
         }
     }
 
-    fn look(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
+    fn try_resume(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
         self.cluster.with(|inner| {
             let state = inner.reads(self.node, shard).ok()?;
             let (since, term) = (request.since, inner.lead.term);

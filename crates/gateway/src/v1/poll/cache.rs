@@ -114,7 +114,7 @@ mod tests {
 
     use super::*;
 
-    fn found(offset: u64) -> FetchResult {
+    fn fetch_result(offset: u64) -> FetchResult {
         let topic = || "news".parse().unwrap();
         let position = Position::new(7, offset);
         let message = Message {
@@ -167,11 +167,11 @@ mod tests {
         };
         let (one, other) = (query("topic=news"), query("topic=news&limit=5"));
         for _ in 0..3 {
-            assert_eq!(ask(&one, found(1)).tag, "1");
+            assert_eq!(ask(&one, fetch_result(1)).tag, "1");
         }
         assert_eq!(encoded.get(), 1);
-        assert_eq!(ask(&one, found(2)).tag, "2");
-        assert_eq!(ask(&other, found(2)).tag, "2");
+        assert_eq!(ask(&one, fetch_result(2)).tag, "2");
+        assert_eq!(ask(&other, fetch_result(2)).tag, "2");
         assert_eq!(encoded.get(), 3);
     }
 }

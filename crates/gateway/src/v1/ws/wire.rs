@@ -36,7 +36,7 @@ impl WsWire {
 
     /// Returns true while nothing more should be read from the client.
     pub(super) fn is_congested(&self) -> bool {
-        self.waiting() > CONGESTED_BYTES
+        self.queued_bytes() > CONGESTED_BYTES
     }
 }
 
@@ -45,11 +45,11 @@ impl Wire for WsWire {
         self.out.has_room()
     }
 
-    fn waiting(&self) -> usize {
+    fn queued_bytes(&self) -> usize {
         self.out.queue.bytes()
     }
 
-    fn run(
+    fn queue_run(
         &mut self,
         target: &Target<'_>,
         _span: &Span,
@@ -70,7 +70,7 @@ impl Wire for WsWire {
         range.end - range.start
     }
 
-    fn gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
+    fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
         if !self.has_room() {
             return false;
         }

@@ -76,15 +76,16 @@ impl ClusterState<'_> {
     /// `leaver`. Also returns `None` if the cluster has too few nodes altogether, which the
     /// metadata group rejects.
     fn absent(&self, row: &ShardRow, leaver: NodeId) -> Option<Vec<NodeId>> {
-        row.on(leaver)?;
+        row.replica_on(leaver)?;
         let stays = |node: &&Node| {
             let counts = node.store == StoreState::ReadWrite;
             counts && node.id != leaver && !self.view.departing.contains_key(&node.id)
         };
-        let stay = self.view.living().filter(stays).map(|node| node.id);
+        let stay = self.view.member_nodes().filter(stays).map(|node| node.id);
         // A draining node keeps its replicas but gets no new ones.
-        let there =
-            |id: &NodeId| self.is_up(*id) || (self.alive.contains(id) && row.on(*id).is_some());
+        let there = |id: &NodeId| {
+            self.is_up(*id) || (self.alive.contains(id) && row.replica_on(*id).is_some())
+        };
         let (there, absent): (Vec<_>, Vec<_>) = stay.partition(there);
         let wanted = row.replicas.len();
         (there.len() < wanted && there.len() + absent.len() >= wanted).then_some(absent)
@@ -145,7 +146,7 @@ impl ClusterState<'_> {
         let lacking: Vec<NodeId> = others.collect();
         let what = if !lacking.is_empty() {
             format!("{} first", self.remedy(&lacking))
-        } else if self.view.living().count() < 3 {
+        } else if self.view.member_nodes().count() < 3 {
             "add a node first: a cluster of two nodes cannot lose one".to_owned()
         } else {
             "its replicas are moving or electing a leader: wait with `fanfare cluster status --wait` first".to_owned()

@@ -96,7 +96,7 @@ fn check_with(
 
 /// Returns the nodes that are not in `alive`.
 fn dead(view: &View, alive: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-    let all = view.living().map(|node| node.id);
+    let all = view.member_nodes().map(|node| node.id);
     all.filter(|id| !alive.contains(id)).collect()
 }
 
@@ -190,10 +190,10 @@ fn no_node_may_leave_while_a_dead_replica_is_being_replaced() {
     let (dead, alive) = (NodeId(1), reachable(&[2, 3, 4]));
     let mut shards = led(&view, &alive);
     let rows = view.shards.clone().into_iter().zip(&mut shards);
-    for (row, status) in rows.filter(|(row, _)| row.on(dead).is_some()) {
-        let free = alive.iter().find(|id| row.on(**id).is_none());
+    for (row, status) in rows.filter(|(row, _)| row.replica_on(dead).is_some()) {
+        let free = alive.iter().find(|id| row.replica_on(**id).is_none());
         place(&mut view, row.id, dead, *free.unwrap());
-        let copy = view.shard(row.id).unwrap().on(*free.unwrap());
+        let copy = view.shard(row.id).unwrap().replica_on(*free.unwrap());
         status.behind.push((copy.unwrap(), 50_000));
     }
     let may = |shards: &[ShardStatus], change: &ClusterChange| {
@@ -238,7 +238,7 @@ fn a_node_is_not_drained_while_the_copies_of_its_shards_do_not_vote() {
     shards[1].voters = None;
     assert!(may(&shards).is_ok(), "an older binary does not report it");
     // At first it votes while the others have only caught up. Then the voters are changing.
-    shards[1].voters = view.shards[1].on(NodeId(1)).map(|own| vec![own]);
+    shards[1].voters = view.shards[1].replica_on(NodeId(1)).map(|own| vec![own]);
     let why = blocked_reason(may(&shards));
     assert!(why.contains("its replicas are moving"), "{why}");
     shards[1].voters = Some(Vec::new());

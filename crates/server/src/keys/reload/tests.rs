@@ -107,13 +107,13 @@ impl FakeIssuer {
         *self.response.lock() = response;
     }
 
-    fn times(&self) -> u64 {
+    fn request_count(&self) -> u64 {
         *self.asked.borrow()
     }
 
     /// Advances the clock until the issuer has sent its current response.
     async fn wait_for_fetch(&self, node: &Node, what: &str) {
-        let wanted = self.times() + 1;
+        let wanted = self.request_count() + 1;
         let responded = self.responded.clone();
         node.advance_until(what, responded, |times| *times >= wanted)
             .await;

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use super::{Completed, Run};
 use crate::conform::random::payload::Message;
 use crate::conform::random::scenario::{Handler, Step};
-use crate::conform::relay::Weather;
+use crate::conform::relay::ConnectionPolicy;
 
 /// A login follows a logout after at least this long.
-const BETWEEN_USERS: Duration = Duration::from_millis(200);
+const MIN_LOGIN_DELAY: Duration = Duration::from_millis(200);
 
 impl Run<'_> {
     pub(super) async fn step(&mut self, step: &Step) -> Result<()> {
@@ -27,15 +27,15 @@ impl Run<'_> {
             } => self.subscribe(name, topic, *from, *handler),
             Step::Unsubscribe(name) => {
                 self.subscribed.remove(name);
-                self.see(Event::Unsubscribe { name: name.clone() });
-                self.tell(json!({"do": "close", "as": name}));
+                self.record_event(Event::Unsubscribe { name: name.clone() });
+                self.queue_command(json!({"do": "close", "as": name}));
             }
             Step::Publish(message) => drop(self.publish_one(message)),
             Step::Bulk(messages) => {
                 self.totals.count("bulk calls");
-                let name = self.name('k');
+                let name = self.next_id('k');
                 let messages = self.call(&name, CallKind::Bulk, messages);
-                self.tell(json!({"do": "bulk", "as": name, "messages": messages}));
+                self.queue_command(json!({"do": "bulk", "as": name, "messages": messages}));
             }
             Step::Stream {
                 words,
@@ -47,21 +47,23 @@ impl Run<'_> {
                 } else {
                     "streams without a writer"
                 });
-                let (name, writing) = (self.name('w'), *every * u32::try_from(words.len())?);
+                let (name, writing) = (self.next_id('w'), *every * u32::try_from(words.len())?);
                 let messages = self.call(&name, CallKind::Stream(writing), words);
-                self.tell(json!({
+                self.queue_command(json!({
                     "do": "stream", "as": name, "topic": words[0].topic.name, "messages": messages,
                     "every": every.as_millis(), "writer": writer,
                 }));
             }
             Step::Page(topic) => {
                 self.totals.count("pages");
-                let name = self.name('q');
+                let name = self.next_id('q');
                 self.call(&name, CallKind::Page(topic.clone()), &[]);
-                self.tell(json!({"do": "page", "as": name, "topic": topic.name, "last": 2}));
+                self.queue_command(
+                    json!({"do": "page", "as": name, "topic": topic.name, "last": 2}),
+                );
             }
             Step::Refresh => drop(self.refresh()),
-            Step::Retry => self.tell(json!({"do": "retry"})),
+            Step::Retry => self.queue_command(json!({"do": "retry"})),
             Step::Grant(room) => self.set_room(*room, true),
             Step::Remove(room) => self.set_room(*room, false),
             Step::Revoke => self.revoke().await?,
@@ -75,21 +77,23 @@ impl Run<'_> {
                 self.note(&format!("the user is replaced by {user:?}"));
                 self.issuer.set_user(user.clone());
             }
-            Step::Token(mishap) => self.issuer.set_mishap(Some(*mishap), self.began.elapsed()),
-            Step::Strike(fault) => {
+            Step::Token(token_fault) => self
+                .issuer
+                .set_fault(Some(*token_fault), self.began.elapsed()),
+            Step::InjectFault(fault) => {
                 self.totals.count("cuts and delays");
                 self.note(&format!("open connections: {fault:?}"));
-                self.stage.relay.strike(*fault);
+                self.context.relay.inject_fault(*fault);
             }
-            Step::Turn(weather) => {
-                if *weather != Weather::Fair {
+            Step::SetConnectionPolicy(connection_policy) => {
+                if *connection_policy != ConnectionPolicy::Forward {
                     self.totals.count("outages");
                 }
-                self.note(&format!("new connections: {weather:?}"));
-                self.stage.relay.turn(*weather);
+                self.note(&format!("new connections: {connection_policy:?}"));
+                self.context.relay.set_connection_policy(*connection_policy);
             }
             Step::Kill(node) => {
-                let (backend, node) = (Arc::clone(self.stage.backend), *node);
+                let (backend, node) = (Arc::clone(self.context.backend), *node);
                 self.tasks
                     .spawn(async move { backend.kill(node).await.map(Completed::Killed) });
             }
@@ -125,13 +129,13 @@ impl Run<'_> {
             self.subscribed.insert(name.to_owned(), topic.clone());
         }
         let (name, topic, hangs) = (name.to_owned(), topic.clone(), handler == Handler::Hangs);
-        self.see(Event::Subscribe(Subscribe {
+        self.record_event(Event::Subscribe(Subscribe {
             name,
             topic,
             from,
             hangs,
         }));
-        self.tell(command);
+        self.queue_command(command);
     }
 
     /// Has the client publish a message, and returns the name of the call.
@@ -143,16 +147,16 @@ impl Run<'_> {
         ) {
             command["do"] = json!("publish");
             command["as"] = json!(message.id);
-            self.tell(command);
+            self.queue_command(command);
         }
         message.id.clone()
     }
 
     /// Has the client fetch a token, and returns the name of the call.
     pub(super) fn refresh(&mut self) -> String {
-        let name = self.name('r');
+        let name = self.next_id('r');
         self.call(&name, CallKind::Refresh, &[]);
-        self.tell(json!({"do": "refresh", "as": name}));
+        self.queue_command(json!({"do": "refresh", "as": name}));
         name
     }
 
@@ -165,7 +169,7 @@ impl Run<'_> {
             self.written.insert(topic.name.clone(), topic.clone());
         }
         let (drafts, lines) = messages.iter().map(Message::make).unzip();
-        self.see(Event::Call(Call {
+        self.record_event(Event::Call(Call {
             name: name.to_owned(),
             kind,
             drafts,
@@ -178,50 +182,51 @@ impl Run<'_> {
         self.totals.count(&format!("rooms {change}"));
         self.note(&format!("room {room} is {change}"));
         self.issuer.set_room(room, granted);
-        self.see(Event::Rights(self.issuer.rights()));
+        self.record_event(Event::Rights(self.issuer.rights()));
     }
 
-    /// Revokes the tokens of the user whom the client knows.
+    /// Revokes the tokens of the client's current user.
     async fn revoke(&mut self) -> Result<()> {
-        let holder = self.holder.clone().filter(|user| !user.is_empty());
-        let Some(user) = holder.or_else(|| self.issuer.user().map(ToOwned::to_owned)) else {
+        let token_user = self.token_user.clone().filter(|user| !user.is_empty());
+        let Some(user) = token_user.or_else(|| self.issuer.user().map(ToOwned::to_owned)) else {
             return Ok(());
         };
         self.totals.count("revocations");
-        self.revoking = Some(Vec::new());
-        let backend = Arc::clone(self.stage.backend);
+        self.deferred_token_calls = Some(Vec::new());
+        let backend = Arc::clone(self.context.backend);
         self.tasks
             .spawn(async move { backend.revoke(&user).await.map(|()| Completed::Revoked) });
-        self.until("a revocation", |run| run.revoking.is_none())
+        self.until("a revocation", |run| run.deferred_token_calls.is_none())
             .await
     }
 
     async fn log_in(&mut self, user: &str) -> Result<()> {
-        // A client that has missed the logout would rightly take the next login for a user switch.
+        // A client that has missed the logout would correctly treat the next login as a user
+        // switch.
         if self
-            .holder
+            .token_user
             .as_ref()
-            .is_none_or(|holder| !holder.is_empty() && !user.is_empty())
+            .is_none_or(|token_user| !token_user.is_empty() && !user.is_empty())
         {
-            self.issuer.set_mishap(None, self.began.elapsed());
+            self.issuer.set_fault(None, self.began.elapsed());
             let (anonymous, name) = (!user.is_empty(), self.refresh());
             let known = |run: &Self| {
-                run.holder
+                run.token_user
                     .as_ref()
-                    .is_some_and(|holder| holder.is_empty() == anonymous)
+                    .is_some_and(|token_user| token_user.is_empty() == anonymous)
             };
             self.until("a call of the token function", |run| {
                 known(run) || run.checker.succeeded(&name)
             })
             .await?;
-            self.pass(BETWEEN_USERS).await?;
+            self.run_for(MIN_LOGIN_DELAY).await?;
         }
         self.totals
             .count(if user.is_empty() { "logouts" } else { "logins" });
         self.note(&format!("the user is now {user:?}"));
         self.issuer.set_user(Some(user.to_owned()));
-        self.see(Event::User(user.to_owned()));
-        self.see(Event::Rights(self.issuer.rights()));
+        self.record_event(Event::User(user.to_owned()));
+        self.record_event(Event::Rights(self.issuer.rights()));
         self.refresh();
         Ok(())
     }

@@ -10,7 +10,7 @@ use crate::conform::random::issuer::Response;
 impl Run<'_> {
     /// Responds to a call of the token function.
     pub(super) fn respond(&mut self, line: &Value) -> Result<()> {
-        if let Some(waiting) = &mut self.revoking {
+        if let Some(waiting) = &mut self.deferred_token_calls {
             waiting.push(line.clone());
             return Ok(());
         }
@@ -20,7 +20,7 @@ impl Run<'_> {
         let topics: Vec<&str> = topics.iter().filter_map(Value::as_str).collect();
         match self.issuer.call(&topics, self.began.elapsed())? {
             Response::Token { token, user, delay } if delay.is_zero() => {
-                self.hand_over(call, token, user)
+                self.return_token(call, token, user)
             }
             Response::Token { token, user, delay } => {
                 self.totals.count("token calls that lagged");
@@ -31,11 +31,13 @@ impl Run<'_> {
             }
             Response::Page => {
                 self.totals.count("token calls that returned a page");
-                self.tell(json!({"do": "token", "call": call, "token": "<p>Please\nlog in</p>"}));
+                self.queue_command(
+                    json!({"do": "token", "call": call, "token": "<p>Please\nlog in</p>"}),
+                );
             }
             Response::Error => {
                 self.totals.count("token calls that threw");
-                self.tell(json!({"do": "token", "call": call, "throw": true}));
+                self.queue_command(json!({"do": "token", "call": call, "throw": true}));
             }
             Response::Never => {
                 self.totals.count("token calls that hung");
@@ -45,11 +47,11 @@ impl Run<'_> {
         Ok(())
     }
 
-    pub(super) fn hand_over(&mut self, call: u64, token: Option<String>, user: Option<String>) {
+    pub(super) fn return_token(&mut self, call: u64, token: Option<String>, user: Option<String>) {
         self.note(&format!("call {call} returns a token of {user:?}"));
         self.commands
             .push(json!({"do": "token", "call": call, "token": Value::from(token)}));
-        self.holder.clone_from(&user);
-        self.see(Event::Token { call, user });
+        self.token_user.clone_from(&user);
+        self.record_event(Event::Token { call, user });
     }
 }

@@ -26,7 +26,7 @@ impl Node {
     /// Lets the rate limit pass, and waits for the fetch that a token of this key causes.
     async fn fetch_for(&self, key: &str) {
         self.manual_clock.advance(MIN_FETCH_INTERVAL);
-        self.issuer().ask(key).await;
+        self.issuer().request_key(key).await;
     }
 }
 
@@ -35,10 +35,10 @@ async fn s20_a_new_key_is_fetched_at_once_for_the_first_token_that_names_it() {
     let (issuer, node) = started().await;
     let new = jwks_with_key("p256", "new");
     issuer.respond_with(Some(response("200 OK", &new)));
-    futures_util::future::join_all((0..1_000).map(|_| node.issuer().ask("new"))).await;
+    futures_util::future::join_all((0..1_000).map(|_| node.issuer().request_key("new"))).await;
     let keys = node.tokens.keys.borrow().clone();
     assert!(keys.is_same(&Keys::set(&new).unwrap().0));
-    assert_eq!(issuer.times(), 2);
+    assert_eq!(issuer.request_count(), 2);
     assert_eq!(
         node.issuer().retry_after("old"),
         None,
@@ -49,20 +49,20 @@ async fn s20_a_new_key_is_fetched_at_once_for_the_first_token_that_names_it() {
 #[tokio::test]
 async fn an_unknown_key_is_only_rejected_after_a_later_fetch_and_fetches_are_limited() {
     let (issuer, mut node) = started().await;
-    node.issuer().ask("made up").await;
+    node.issuer().request_key("made up").await;
     assert_eq!(node.issuer().retry_after("made up"), None);
     let new = jwks_with_key("p256", "new");
     issuer.respond_with(Some(response("200 OK", &new)));
     for key in (0..1_000).map(|n| n.to_string()).chain(["new".to_owned()]) {
-        node.issuer().ask(&key).await;
+        node.issuer().request_key(&key).await;
         assert_eq!(node.issuer().retry_after(&key), Some(MIN_FETCH_INTERVAL));
     }
-    assert_eq!(issuer.times(), 2);
+    assert_eq!(issuer.request_count(), 2);
     // The fetch is made when the rate limit allows it, without another token.
     node.manual_clock.advance(MIN_FETCH_INTERVAL);
     node.wait_for_keys(&new).await;
     assert_eq!(node.issuer().retry_after("999"), None);
-    assert_eq!(issuer.times(), 3);
+    assert_eq!(issuer.request_count(), 3);
 }
 
 #[tokio::test]
