@@ -181,7 +181,7 @@ impl Everywhere {
             false => pings.unreachable,
         };
         tokio::select! { biased;
-            response = call(client.clone()) => response.map_err(admin_error),
+            response = Box::pin(call(client.clone())) => response.map_err(admin_error),
             () = wait_until_unresponsive(clock, client, ping_timeout) => {
                 Err(AdminError::Unreachable("it does not respond: its process may be stuck".to_owned()))
             }

@@ -27,7 +27,7 @@ async fn an_attachment_at_the_head_gets_what_follows() {
     assert_eq!((attached.head, attached.exists), (head, true));
     assert!(matches!(attached.live, Live::Yes(run) if run.messages.is_empty()));
     for n in 0..100 {
-        alice.send(draft("news", &n.to_string())).await;
+        alice.send(draft("news", n.to_string())).await;
     }
     let (_, payloads) = edge.payloads(head, 100).await;
     assert_eq!(
@@ -55,7 +55,7 @@ async fn a_live_edge_gets_every_message_when_retain_count_is_1() {
     edge.attach("score", None).await;
     // One entry appends many messages, and only one of them is retained.
     for n in 0..100 {
-        alice.send(draft("score", &n.to_string())).await;
+        alice.send(draft("score", n.to_string())).await;
     }
     let (_, payloads) = edge.payloads(head, 100).await;
     assert_eq!(payloads.len(), 100);
@@ -72,7 +72,7 @@ async fn a_waiting_edge_gets_the_first_messages_when_retain_count_is_1() {
         let attached = edge.attach(&topic, None).await;
         assert!(!attached.exists);
         for n in 0..12 {
-            alice.send(draft(&topic, &n.to_string())).await;
+            alice.send(draft(&topic, n.to_string())).await;
         }
         let (_, payloads) = edge.payloads(attached.head, 12).await;
         assert_eq!(payloads.len(), 12, "of {topic}");
@@ -92,7 +92,7 @@ async fn a_lagging_attachment_is_caught_up_or_told_to_read_pages() {
         .position
         .unwrap();
     for n in 1..=10 {
-        alice.publish_committed(draft("news", &n.to_string())).await;
+        alice.publish_committed(draft("news", n.to_string())).await;
     }
     let mut edge = Edge::of(&world.node(1).peer);
     let Live::Yes(run) = edge.attach("news", Some(first)).await.live else {
@@ -100,7 +100,7 @@ async fn a_lagging_attachment_is_caught_up_or_told_to_read_pages() {
     };
     assert_eq!((run.after, texts(&run).len()), (first, 10));
     for n in 0..300 {
-        alice.send(draft("news", &n.to_string())).await;
+        alice.send(draft("news", n.to_string())).await;
     }
     edge.payloads(run.end(), 300).await;
     assert_eq!(edge.attach("news", Some(first)).await.live, Live::No);

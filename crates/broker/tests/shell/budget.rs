@@ -38,7 +38,7 @@ async fn publish(world: &World, topic: &str, count: u64) -> Position {
     let mut last = Position::NONE;
     for n in 0..count {
         let receipt = alice
-            .publish_committed(draft(topic, &format!("{n:0>180}")))
+            .publish_committed(draft(topic, format!("{n:0>180}")))
             .await;
         last = receipt.position.unwrap();
     }

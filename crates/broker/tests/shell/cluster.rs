@@ -213,7 +213,7 @@ impl<'a> Stream<'a> {
     }
 
     async fn send(&mut self, n: u64) {
-        let draft = draft("news", &format!("{}:{n}", self.name));
+        let draft = draft("news", format!("{}:{n}", self.name));
         let seq = self.publisher.send(draft).await;
         self.unanswered.push_back((seq, n));
     }

@@ -194,7 +194,7 @@ async fn a_state_that_fails_its_snapshot_check_is_restored_from_disk() {
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let first = placed(alice.publish(draft("news", "a")).await);
     world.corrupt(status(&world, leader).unwrap().replica, corrupt_message);
-    placed(alice.publish(draft("news", &"b".repeat(8 << 10))).await);
+    placed(alice.publish(draft("news", "b".repeat(8 << 10))).await);
     eventually("the damage is found", || {
         world.metrics(leader).damaged.get() == 1
     })

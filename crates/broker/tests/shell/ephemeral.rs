@@ -28,7 +28,7 @@ async fn messages_are_placed_and_delivered_without_the_log() {
     let mut alice = Publisher::of(&world.node(1).peer);
     for n in 0..20 {
         let receipt = alice
-            .publish_committed(draft("live.a", &n.to_string()))
+            .publish_committed(draft("live.a", n.to_string()))
             .await;
         assert_eq!(receipt.reached, Reached::Ephemeral);
         assert_eq!(receipt.position.map(|p| p.epoch), Some(attached.head.epoch));
@@ -170,7 +170,7 @@ async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
     for round in 0..20 {
         let mut sent = Vec::new();
         for n in 0..64 {
-            sent.push(alice.send(draft("live.a", &format!("{round}.{n}"))).await);
+            sent.push(alice.send(draft("live.a", format!("{round}.{n}"))).await);
         }
         let mut places = BTreeMap::new();
         for _ in &sent {
@@ -369,7 +369,7 @@ async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
     edge.attach("live.a", None).await;
     // Let the initial idle timer expire, so that only losing the last edge can start another.
     tokio::time::sleep(50 * moment).await;
-    let large = draft("live.a", &"x".repeat(60_000));
+    let large = draft("live.a", "x".repeat(60_000));
     // This is more than a link may have in flight and queued.
     for _ in 0..200 {
         peer.place(SHARD, &large).expect("the topic is in use");

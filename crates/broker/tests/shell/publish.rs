@@ -16,7 +16,7 @@ async fn receipts_come_in_the_order_of_the_drafts() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     for n in 0..500 {
-        alice.send(draft("news", &n.to_string())).await;
+        alice.send(draft("news", n.to_string())).await;
     }
     let mut last: Option<Position> = None;
     for seq in 1..=500 {
@@ -105,7 +105,7 @@ async fn a_draft_without_room_for_its_bytes_is_refused_and_not_placed() {
     };
     let world = World::with(1, options).await;
     let mut alice = Publisher::of(&world.node(1).peer);
-    let large = refused(alice.publish(draft("news", &"x".repeat(2_000))).await);
+    let large = refused(alice.publish(draft("news", "x".repeat(2_000))).await);
     assert_eq!(
         (large.code, large.outcome),
         (Code::Overloaded, Outcome::NotPlaced)
@@ -145,7 +145,7 @@ async fn acked_messages_and_keys_survive_a_restart() {
     let mut last = None;
     for n in 0..50 {
         last = alice
-            .publish_committed(keyed("news", &n.to_string(), &n.to_string()))
+            .publish_committed(keyed("news", n.to_string(), n.to_string()))
             .await
             .position;
     }
@@ -184,7 +184,7 @@ async fn a_log_that_has_grown_is_replaced_by_a_snapshot_and_nothing_is_lost() {
     let text = "x".repeat(1_000);
     for n in 0..200 {
         alice
-            .publish_committed(keyed("news", &text, &n.to_string()))
+            .publish_committed(keyed("news", &text, n.to_string()))
             .await;
     }
     eventually("a snapshot", || {

@@ -77,7 +77,7 @@ async fn pages_bring_a_reader_to_the_head() {
         .unwrap();
     for n in 1..250 {
         last = alice
-            .publish_committed(draft("news", &n.to_string()))
+            .publish_committed(draft("news", n.to_string()))
             .await
             .position
             .unwrap();
@@ -144,7 +144,7 @@ async fn topic_rules_can_change_once_every_replica_supports_it() {
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
     for n in 0..10 {
-        alice.publish_committed(draft("news", &n.to_string())).await;
+        alice.publish_committed(draft("news", n.to_string())).await;
     }
     let mut edge = Edge::of(peer);
     let attached = edge.attach("news", None).await;
@@ -192,7 +192,7 @@ async fn new_rules_of_the_view_reach_the_shard() {
     let world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     for n in 0..10 {
-        alice.publish_committed(draft("news", &n.to_string())).await;
+        alice.publish_committed(draft("news", n.to_string())).await;
     }
     world.put_rule("news", retain(3));
     crate::world::eventually("the history is trimmed", || {

@@ -43,7 +43,7 @@ async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions()
     while n < 200 || !purged(&world) {
         assert!(n < 100_000, "nothing is purged");
         alice
-            .publish_committed(keyed("news", &text, &n.to_string()))
+            .publish_committed(keyed("news", &text, n.to_string()))
             .await;
         n += 1;
     }

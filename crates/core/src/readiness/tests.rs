@@ -79,7 +79,7 @@ impl Node {
 #[test]
 fn a_node_that_starts_is_ready_as_soon_as_it_serves() {
     let mut readiness = Readiness::new(Duration::from_millis(500));
-    let mut look = |ms, facts| readiness.evaluate(Duration::from_millis(ms), &facts);
+    let mut evaluate = |ms, facts| readiness.evaluate(Duration::from_millis(ms), &facts);
     assert_eq!(evaluate(0, shared(0)), Some(Reason::ConnectingToLeaders));
     assert_eq!(evaluate(200, shared(3)), Some(Reason::ConnectingToLeaders));
     assert_eq!(evaluate(250, shared(7)), Some(Reason::ConnectingToLeaders));
