@@ -31,7 +31,9 @@ fn a_diverged_replica_is_detected_through_heartbeats() -> Result<()> {
         ..Setup::of(3)
     };
     Cluster::run_with(setup, async |cluster| {
-        cluster.publish(0, "news", 1..=50).await?;
+        // The shard may refuse publishes once the divergence is detected, which can be before the
+        // last one.
+        let published = cluster.publish(0, "news", 1..=50).await.map(drop);
         until(
             "a node to report the divergence",
             Duration::from_secs(60),
@@ -44,7 +46,7 @@ fn a_diverged_replica_is_detected_through_heartbeats() -> Result<()> {
                         .get("fanfare_replicas_diverged_total")
                         .unwrap_or(&0.0);
                 }
-                ensure!(found > 0.0, "no node reports it");
+                ensure!(found > 0.0, "no node reports it; published: {published:?}");
                 Ok(())
             },
         )
