@@ -121,6 +121,7 @@ export function connect(url, options = {}) {
   /** Fails the user's pending messages and joins, so that none is sent with a later token. */
   function onLogout() {
     const why = failure({ code: "signed_out" });
+    subscriptions.checkLoading();
     for (const watcher of [...signOutWatchers]) guard(watcher);
     publishing.failAll(why);
     joins?.end(why, true);
@@ -196,12 +197,14 @@ export function connect(url, options = {}) {
     async refreshToken() {
       if (closed) throw endReason();
       if (tokens.fixed) return;
-      const after = tokens.mark(), deadline = clock() + timeout;
+      const after = tokens.mark(), logouts = tokens.logouts(), deadline = clock() + timeout;
       tokens.resetBackoff();
       const applied = () => tokens.newerThan(after) && connection.lines().every((line) => line.token.call.number > after);
       if (!(await scheduler.until(applied, deadline))) {
         throw endReason() ?? tokens.problem() ?? failure({ code: "token_failed", detail: "no new token was in use within the timeout" });
       }
+      // A client whose subscriptions are all still loading may never have fetched the user's token, and then sees no logout.
+      if (tokens.user() === "" && logouts === tokens.logouts()) subscriptions.checkLoading();
       // A logout waits until the private subscriptions have ended, so that the next login does not inherit them. It has already
       // taken effect in the client, so it also succeeds if no node can check them.
       await scheduler.until(() => tokens.user() !== "" || subscriptions.allChecked() || connection.offline(), deadline);

@@ -30,11 +30,21 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
   const topics = new Map();
   /** All listeners, including those whose start position is not known yet. @type {Set<Listener>} */
   const listeners = new Set();
+  /** The temporary listeners of `checkLoading`. @type {Set<Listener>} */
+  const probes = new Set();
 
   /** Returns false from a logout until a node has accepted the topic again. @param {Topic} topic */
   const checked = (topic) => topic.logouts === tokens.logouts();
   /** Returns whether a topic needs a stream. After a logout, even a paused one needs it until a node has checked it. @param {Topic} topic */
   const wanted = (topic) => !topic.paused || !checked(topic);
+
+  /** @param {string} name @param {import("../types/index.js").Start} options */
+  function listen(name, options) {
+    const listener = newListener(name, options, { attach, leave, soon, checked });
+    listener.after = tokens.mark();
+    listeners.add(listener);
+    return listener;
+  }
 
   /** @param {Listener} listener @param {string} from */
   function attach(listener, from) {
@@ -52,6 +62,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
   function leave(listener) {
     const { topic } = listener;
     listeners.delete(listener);
+    probes.delete(listener);
     soon();
     if (!topic?.listeners.delete(listener)) return;
     const others = [...topic.listeners];
@@ -184,14 +195,19 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
     size: () => topics.size,
     topics: () => [...listeners].map(({ name }) => name),
     /** Returns whether nodes have accepted or refused every topic since the last logout. */
-    allChecked: () => [...topics.values()].every(checked),
+    allChecked: () => !probes.size && [...topics.values()].every(checked),
 
-    /** @param {string} name @param {import("../types/index.js").Start} options */
-    listen(name, options) {
-      const listener = newListener(name, options, { attach, leave, soon, checked });
-      listener.after = tokens.mark();
-      listeners.add(listener);
-      return listener;
+    listen,
+
+    /** Has a node check the listeners whose start position is not known yet, through a temporary listener for each. */
+    checkLoading() {
+      for (const listener of [...listeners]) {
+        if (listener.topic) continue;
+        const probe = listen(listener.name, {}), stop = () => probe.end();
+        probes.add(probe);
+        probe.ready.promise.then(stop, listener.end);
+        listener.ready.promise.then(stop, stop);
+      }
     },
 
     reconcile() {

@@ -139,3 +139,35 @@ test("a slow follower of a member list gets no more changes after a logout", asy
   await assert.rejects(list.done, { code: "unauthenticated" });
   assert.deepEqual(counts, [0]);
 });
+
+for (const via of ["ws", "sse", "poll"]) for (const client of ["with a token", "with tabs", "without a token yet"]) {
+  test(`${via} ${client}: a logout checks subscriptions whose \`from\` function is still running`, async (t) => {
+    const { app } = open(t, { via, shared: client === "with tabs" }), seen = { chat: [], news: [] };
+    let finishLoading;
+    const loaded = new Promise((done) => (finishLoading = done));
+    for (const topic of ["chat", "news"]) {
+      app.client.subscribe(topic, ({ data }) => seen[topic].push(data), { from: () => loaded }).done.catch(({ code }) => seen[topic].push(code));
+    }
+    if (client !== "without a token yet") await app.change({ user: "anna" });
+    await app.change({ user: "" });
+    assert.deepEqual(seen, { chat: ["unauthenticated"], news: [] });
+    await app.change({ user: "ben" });
+    finishLoading("7-1");
+    await eventually(() => seen, { chat: ["unauthenticated"], news: [2, 3] });
+  });
+}
+
+test("a public subscription whose `from` function returns during an offline logout starts at that position", async (t) => {
+  const { server, app } = open(t), seen = [];
+  let finishLoading;
+  app.client.subscribe("news", ({ data }) => seen.push(data), { from: () => new Promise((done) => (finishLoading = done)) });
+  await app.change({ user: "anna" });
+  server.stop();
+  await app.change({ user: "" });
+  finishLoading("7-1");
+  server.start();
+  app.client.retry();
+  await eventually(() => seen, [2, 3]);
+  server.publish("news", 4);
+  await eventually(() => seen, [2, 3, 4]);
+});

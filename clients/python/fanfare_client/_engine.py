@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import suppress
 from itertools import chain
+from weakref import WeakSet
 
 from ._alarm import Alarm
 from ._clock import chance, now
@@ -60,10 +61,13 @@ class Engine:
         self._reading: Counter[str] = Counter()
         self._refreshes = 0
         self._tasks: set[asyncio.Task[None]] = set()
+        # The readers whose `from_` function has not returned a position yet.
+        self.loading: WeakSet[Reader] = WeakSet()
 
     # Calls from the application.
 
     def subscribe(self, reader: Reader) -> None:
+        self.loading.discard(reader)
         self.state.readers.add(reader)
         self.topics.join(reader)
 
@@ -126,6 +130,10 @@ class Engine:
 
         identity = credentials.identity
 
+        def has_new_token() -> bool:
+            new = credentials.usable(now())
+            return new is not None and new.is_newer(since)
+
         def is_done() -> bool:
             new = credentials.usable(now())
             if new is None or not new.is_newer(since) or not self._connection.has_applied(new):
@@ -135,6 +143,12 @@ class Engine:
 
         self._refreshes += 1
         try:
+            # A client whose subscriptions are all still loading may never have fetched the user's token,
+            # and then sees no logout.
+            if self.loading and await self._until(has_new_token, deadline):
+                new = credentials.usable(now())
+                if new is not None and new.text is None and credentials.identity == identity:
+                    self._check_loading()
             if await self._until(is_done, deadline):
                 return
         finally:
@@ -244,7 +258,25 @@ class Engine:
             self.state.results.end(SIGNED_OUT)
             self.joins.end(SIGNED_OUT.failure())
         self._connection.apply_token(now())
+        if effect == "logout":
+            self._check_loading()
         self.schedule_step()
+
+    def _check_loading(self) -> None:
+        """Has a node check the readers that have no start position yet, through a temporary one for each."""
+        for reader in [*self.loading]:
+            if reader.state != "ended":
+                probe = Reader(reader.topic, "latest")
+                probe.is_held = True
+                self.subscribe(probe)
+                self.run(self._apply_check(reader, probe))
+
+    async def _apply_check(self, reader: Reader, probe: Reader) -> None:
+        await probe.ready.wait()
+        if probe.failure is not None:
+            reader.end(probe.failure)
+            self.topics.leave(reader)
+        self.topics.leave(probe)
 
     def run(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)

@@ -252,6 +252,7 @@ class Subscription:
         elif self._load is None:
             engine.subscribe(self._reader)
         else:
+            engine.loading.add(self._reader)
             self._begun = asyncio.create_task(_begin(engine, self._reader, self._load))
 
     @property
@@ -319,6 +320,9 @@ async def _begin(engine: Engine, reader: Reader, load: Callable[[], Awaitable[st
     except asyncio.CancelledError:
         reader.end(Failure("closed", "the function of `from_` was cancelled", topic=reader.topic))
         raise
+    if reader.state == "ended":
+        # A logout has ended it while the function was running.
+        return
     if engine.state.ending is None:
         engine.subscribe(reader)
     else:

@@ -221,3 +221,58 @@ def test_a_logout_in_another_thread_fails_a_running_page(
     monkeypatch.setattr(BlockingHttp, "get", get_then_log_out)
     with pytest.raises(Failure, match="signed_out"):
         push.page(topic)
+
+
+@pytest.mark.parametrize("via", VIAS)
+@pytest.mark.parametrize("is_offline", [False, True])
+def test_a_logout_checks_subscriptions_whose_from_function_is_still_running(
+    guarded: ClosedNode, via: Via, is_offline: bool
+) -> None:
+    public, private = fresh("public"), fresh("private")
+    backend = Backend(guarded, private, public)
+
+    async def story() -> None:
+        loaded = asyncio.Event()
+
+        async def load() -> str:
+            await loaded.wait()
+            return str(acks[0].position)
+
+        async with relay(guarded.url) as way, connect(way.url, token=backend, transports=[via]) as push:
+            acks = await push.publish_many((public, n) for n in range(3))
+            inbox, news = push.subscribe(private, from_=load), push.subscribe(public, from_=load)
+            if is_offline:
+                way.go_down()
+            await switch(push, backend, *([""] if is_offline else ["", "ben"]))
+            loaded.set()
+            way.is_down = False
+            push.retry()
+            assert await code_of(inbox.ready()) == "unauthenticated"
+            assert await numbers(news, 2) == [1, 2]
+            await push.publish(public, 3)
+            assert await numbers(news, 3) == [3]
+
+    run(story())
+
+
+@pytest.mark.parametrize("via", VIAS)
+def test_a_logout_before_the_first_token_checks_a_running_from_function(
+    guarded: ClosedNode, via: Via
+) -> None:
+    public, private = fresh("public"), fresh("private")
+    backend = Backend(guarded, private)
+
+    async def story() -> None:
+        async def hang() -> str:
+            return await asyncio.Future[str]()
+
+        async with connect(guarded.url, token=backend, transports=[via], timeout=600) as push:
+            inbox, news = push.subscribe(private, from_=hang), push.subscribe(public, from_=hang)
+            await switch(push, backend, "")
+            # A refresh also returns if the topic that it checks already has a stream.
+            async with push.subscribe(public):
+                await switch(push, backend, "", "ben")
+            assert await asyncio.wait_for(code_of(inbox.ready()), 10) == "unauthenticated"
+            news.close()
+
+    run(story())
