@@ -33,7 +33,7 @@ use crate::session::stats::SessionStats;
 pub(crate) type SessionRef = Address<State>;
 
 pub(crate) struct Args {
-    pub(crate) common: Common,
+    pub(crate) common: Arc<Common>,
     pub(crate) output: Arc<dyn SessionOutput>,
     pub(crate) stats: Arc<SessionStats>,
     /// The session's id, as operators see it.
@@ -42,15 +42,16 @@ pub(crate) struct Args {
     pub(crate) lost: Lost,
 }
 
+/// Every idle session has one, so fields that are large and usually absent are boxed.
 pub(crate) struct State {
-    common: Common,
+    common: Arc<Common>,
     output: Arc<dyn SessionOutput>,
     stats: Arc<SessionStats>,
     control: Session,
-    name: String,
+    name: Box<str>,
     /// The cursor from `hello` or the URL, for topics that are subscribed without their own. A
     /// position is removed once it has been used, or a later subscribe would repeat messages.
-    cursor: Option<Cursor>,
+    cursor: Option<Box<Cursor>>,
     /// True if the client wants a cursor with every delivery.
     cursors: bool,
     permits: BTreeMap<u64, Permit>,
@@ -151,8 +152,8 @@ impl State {
             output,
             stats,
             control,
-            name,
-            cursor: opening.cursor,
+            name: name.into(),
+            cursor: opening.cursor.map(Box::new),
             cursors: false,
             permits: BTreeMap::new(),
             attaching: BTreeMap::new(),
@@ -270,7 +271,7 @@ impl State {
         let level = state.deps.view.borrow().level;
         self.output.send(Event::Welcome(Welcome {
             id,
-            session: self.name.clone(),
+            session: self.name.to_string(),
             node: state.node_name(),
             heartbeat: self.control.heartbeat(),
             expires_in_ms: self.expires_in_ms(),

@@ -7,8 +7,6 @@ use crate::relay::Relays;
 use crate::relay::reading::Reading;
 use crate::state::EdgeState;
 
-/// Cheap to clone.
-#[derive(Clone)]
 pub(crate) struct Common {
     pub(crate) state: Arc<EdgeState>,
     pub(crate) relays: Arc<Relays>,

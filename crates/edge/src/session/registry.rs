@@ -48,7 +48,7 @@ pub(crate) struct Sessions {
 type Slots = [Mutex<BTreeMap<u64, Row>>; SLOTS];
 
 struct Shared {
-    common: Common,
+    common: Arc<Common>,
     slots: Arc<Slots>,
     next: AtomicU64,
     permits: Arc<Semaphore>,
@@ -78,7 +78,7 @@ impl Sessions {
             counts: Arc::new(SessionCounts::new(limits.per_address, limits.per_subject)),
         };
         let shared = Shared {
-            common,
+            common: Arc::new(common),
             slots,
             next: AtomicU64::new(1),
             permits: Arc::new(Semaphore::new(limits.sessions)),
@@ -161,7 +161,7 @@ impl Sessions {
         let output: Arc<dyn SessionOutput> = delivery.clone();
         let id = self.shared.next.fetch_add(1, Ordering::Relaxed);
         let args = Args {
-            common: self.common().clone(),
+            common: self.shared.common.clone(),
             output: output.clone(),
             stats: stats.clone(),
             name: self.name(id),

@@ -56,7 +56,7 @@ impl State {
         self.stats.set_name(hello.name.as_deref());
         self.logged_in(place);
         if hello.cursor.is_some() {
-            self.cursor = hello.cursor;
+            self.cursor = hello.cursor.map(Box::new);
         }
         self.stats.set_heartbeat(self.control.heartbeat());
         if hello.cursors {

@@ -28,7 +28,7 @@ impl State {
         start: &TopicStart,
         cursor: Option<&Cursor>,
     ) {
-        let since = start.since(cursor.or(self.cursor.as_ref()));
+        let since = start.since(cursor.or(self.cursor.as_deref()));
         let request = AttachRequest::stream(start, since);
         match self.request(myself, Some(id), request) {
             Err(refusal) => self.refuse(Some(id), refusal),

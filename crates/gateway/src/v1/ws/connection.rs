@@ -19,7 +19,6 @@ use fanfare_edge::limits::Admission;
 use fanfare_edge::session::{BadCommand, Event, Mode, Pumped, Session, SessionHandle};
 use fanfare_host::{Clock, Stream};
 use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame};
-use fanfare_protocol::limit::Limits;
 use fanfare_protocol::query::ReadQuery;
 use fanfare_protocol::run::Carrier;
 use fanfare_protocol::ws::put_close;
@@ -87,7 +86,6 @@ pub(super) struct Connection {
     first: Option<usize>,
     /// True if a publish was read that the session may not have submitted yet.
     has_published: bool,
-    limits: Limits,
     gateway: Gateway,
 }
 
@@ -151,7 +149,6 @@ impl Connection {
             gate,
             first: Some(first),
             has_published: false,
-            limits,
             gateway,
         }))
     }
@@ -256,14 +253,11 @@ impl Connection {
         let command = match message {
             // The filter swaps the opcodes, so this is a text message.
             Some(Ok(Message::Binary(text))) => {
-                let frame = self.first.take().unwrap_or(self.limits.frame);
-                if text.len() <= frame && std::str::from_utf8(&text).is_err() {
+                let mut limits = self.gateway.limits();
+                limits.frame = self.first.take().unwrap_or(limits.frame);
+                if text.len() <= limits.frame && std::str::from_utf8(&text).is_err() {
                     return self.fail(1007, "text that is not UTF-8");
                 }
-                let limits = Limits {
-                    frame,
-                    ..self.limits
-                };
                 let frame = ClientFrame::read(&text, &limits);
                 let id = match &frame {
                     Ok(ClientFrame::Publish { .. }) => {
