@@ -221,10 +221,7 @@ impl Driver {
                     command["writer"] == true,
                 );
                 self.tasks.spawn(async move {
-                    let result = match writer {
-                        true => write(&client, &topic, words, last, every).await,
-                        false => submit(&client, &topic, words, last, every).await,
-                    };
+                    let result = stream(&client, &topic, words, last, every, writer).await;
                     print_line(&outcome(&name, result));
                 });
             }
@@ -296,35 +293,27 @@ async fn subscribe(
     }
 }
 
-/// Streams with a writer.
-async fn write(
+/// Streams with a writer, or else submits each message and awaits only the ack of the last one.
+async fn stream(
     client: &Client,
     topic: &str,
     words: Vec<Payload>,
     last: Payload,
     every: Duration,
+    with_writer: bool,
 ) -> Result<Acked, Error> {
-    let mut writer = client.stream(topic);
+    let mut writer = with_writer.then(|| client.stream(topic));
     for word in words {
-        writer.write(word).await?;
+        match &mut writer {
+            Some(writer) => writer.write(word).await?,
+            None => drop(client.publish(topic, word).submit().await?),
+        }
         sleep(every).await;
     }
-    writer.end(last).await
-}
-
-/// Streams without a writer, and awaits only the ack of the last message.
-async fn submit(
-    client: &Client,
-    topic: &str,
-    words: Vec<Payload>,
-    last: Payload,
-    every: Duration,
-) -> Result<Acked, Error> {
-    for word in words {
-        drop(client.publish(topic, word).submit().await?);
-        sleep(every).await;
+    match &mut writer {
+        Some(writer) => writer.end(last).await,
+        None => client.publish(topic, last).await,
     }
-    client.publish(topic, last).await
 }
 
 /// Prints the items of a subscription, and returns why it ended.

@@ -83,11 +83,15 @@ impl Admin {
         let clock = &self.machine.clock;
         let end = clock.now().saturating_add(self.startup_timeout);
         loop {
-            let error = match self.try_each_node(&call).await {
+            let authorization = self.machine.authorization().await;
+            let attempt =
+                self.failover
+                    .call_first_responsive(&**clock, authorization.as_deref(), &call);
+            let error = match attempt.await {
                 Err(AdminError::Refused(refusal)) => refusal,
                 done => return done,
             };
-            let is_early = error.problem.code.known() == Some(Code::NotReady);
+            let is_early = error.is(Code::NotReady);
             let again = clock.now().saturating_add(error.retry_after());
             if !is_early || error.problem.retry_after_ms.is_none() || again >= end {
                 return Err(AdminError::Refused(error));
@@ -95,18 +99,6 @@ impl Admin {
             (self.on_wait)(&error);
             clock.sleep_until(again).await;
         }
-    }
-
-    /// Tries each node once, until one responds.
-    async fn try_each_node<T>(
-        &self,
-        call: &impl AsyncFn(PublicClient) -> Result<T, CallError>,
-    ) -> Result<T, AdminError> {
-        let authorization = self.machine.authorization().await;
-        let clock = &*self.machine.clock;
-        self.failover
-            .call_first_responsive(clock, authorization.as_deref(), call)
-            .await
     }
 
     /// Creates a topic.
@@ -220,8 +212,8 @@ impl Admin {
 
     /// Returns the rules of all patterns, from the least to the most specific.
     pub async fn rules(&self) -> Result<Vec<(TopicPattern, RuleLayer)>, AdminError> {
-        let said = self.patterns().await?.into_iter();
-        Ok(said.map(|(of, said)| (of, said.rules)).collect())
+        let patterns = self.patterns().await?.into_iter();
+        Ok(patterns.map(|(of, all)| (of, all.rules)).collect())
     }
 
     /// Like [`rules`](Self::rules), with the settings that only patterns have.

@@ -250,6 +250,3 @@ impl Credential {
         token.is_some_and(|token| interest.on_denied(token))
     }
 }
-
-#[cfg(test)]
-mod tests;

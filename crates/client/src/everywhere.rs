@@ -87,7 +87,7 @@ impl Admin {
 impl Everywhere {
     /// Returns the names of the nodes, in the order of the view.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.nodes.iter().map(|asked| asked.name.as_str())
+        self.nodes.iter().map(|node| node.name.as_str())
     }
 
     /// Returns the counters of every node.
@@ -158,25 +158,25 @@ impl Everywhere {
         call: impl AsyncFn(PublicClient) -> Result<T, CallError>,
     ) -> Vec<NodeResult<T>> {
         let call = &call;
-        let asked = self.nodes.iter().map(async |one| {
+        let calls = self.nodes.iter().map(async |one| {
             let response = self.call_node(one, pings, call).await;
             (one.name.clone(), response)
         });
-        join_all(asked).await
+        join_all(calls).await
     }
 
     async fn call_node<T>(
         &self,
-        asked: &Node,
+        node: &Node,
         pings: PingTimeouts,
         call: &impl AsyncFn(PublicClient) -> Result<T, CallError>,
     ) -> Result<T, AdminError> {
-        let Some(client) = &asked.client else {
+        let Some(client) = &node.client else {
             let why = "its gRPC address is not valid".to_owned();
             return Err(AdminError::Unreachable(why));
         };
         let clock = &*self.machine.clock;
-        let ping_timeout = match asked.alive {
+        let ping_timeout = match node.alive {
             true => pings.reachable,
             false => pings.unreachable,
         };
@@ -224,9 +224,9 @@ mod tests {
         whom.subject = Some(String::new());
         let everywhere = admin.everywhere(&overview, None).await;
         let response = everywhere.end(&Target::All(whom)).await;
-        let Err(AdminError::Refused(told)) = &response[0].1 else {
+        let Err(AdminError::Refused(error)) = &response[0].1 else {
             panic!("{response:?}")
         };
-        assert_eq!(told.problem.code.known(), Some(Code::InvalidArgument));
+        assert_eq!(error.problem.code.known(), Some(Code::InvalidArgument));
     }
 }

@@ -16,7 +16,7 @@ const RETRY_DELAYS: [Duration; 3] = [
 ];
 
 /// The fallback state. Transports are numbered from 0, the preferred one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TransportFallback {
     transports: usize,
     addresses: usize,
@@ -41,14 +41,7 @@ impl TransportFallback {
         Self {
             transports,
             addresses,
-            at: 0,
-            works: false,
-            failures: 0,
-            dropped: 0,
-            refused: BTreeSet::new(),
-            home: None,
-            again_at: None,
-            tried: 0,
+            ..Self::default()
         }
     }
 
@@ -127,12 +120,9 @@ impl TransportFallback {
 mod tests {
     use super::*;
     use crate::server_error::ServerError;
+    use crate::testing::cut;
 
     const S: Duration = Duration::from_secs(1);
-
-    fn cut() -> Ending {
-        Ending::Cut("reset".to_owned())
-    }
 
     fn refused(status: u16) -> Ending {
         ServerError::from_http(status, b"<h1>no</h1>").into()
@@ -150,14 +140,10 @@ mod tests {
     #[test]
     fn at_first_a_transport_has_one_chance_at_two_addresses() {
         let cuts = [cut(), cut(), cut(), cut()];
-        assert_eq!(
-            transports(&mut TransportFallback::new(3, 1), &cuts),
-            [1, 2, 0, 1]
-        );
-        assert_eq!(
-            transports(&mut TransportFallback::new(3, 5), &cuts),
-            [0, 1, 1, 2]
-        );
+        for (addresses, expected) in [(1, [1, 2, 0, 1]), (5, [0, 1, 1, 2])] {
+            let mut fallback = TransportFallback::new(3, addresses);
+            assert_eq!(transports(&mut fallback, &cuts), expected, "{addresses}");
+        }
     }
 
     #[test]

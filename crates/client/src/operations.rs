@@ -47,23 +47,21 @@ impl Operations {
 
     /// Waits until fewer than `limit` operations are in progress. Cancel safe.
     pub(crate) async fn wait_until_below(&self, limit: usize) {
-        loop {
-            let notified = self.finished.notified();
-            if self.len() < limit {
-                return;
-            }
-            notified.await;
-        }
+        self.wait_until(|open| open.numbers.len() < limit).await;
     }
 
     /// Waits until all operations that began earlier have finished. Cancel safe.
     pub(crate) async fn wait_for_earlier(&self) {
         let next = self.open.lock().next;
+        let has_no_earlier = |open: &Open| open.numbers.range(..next).next().is_none();
+        self.wait_until(has_no_earlier).await;
+    }
+
+    async fn wait_until(&self, condition: impl Fn(&Open) -> bool) {
         loop {
             // This future receives notifications from its creation on, even before it is polled.
             let notified = self.finished.notified();
-            let first = self.open.lock().numbers.first().copied();
-            if first.is_none_or(|first| first >= next) {
+            if condition(&self.open.lock()) {
                 return;
             }
             notified.await;

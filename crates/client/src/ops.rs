@@ -138,14 +138,12 @@ mod tests {
     async fn an_ops_response_is_returned_whatever_its_status() {
         let node = FakeEdge::start(|_| answer(503, "not ready: draining\n")).await;
         let limit = Duration::from_secs(60);
-        let told = ask_ops(&machine(), &ops(&node), "/readyz", limit)
+        let response = ask_ops(&machine(), &ops(&node), "/readyz", limit)
             .await
             .unwrap();
-        assert_eq!(
-            (told.status, told.text.as_str()),
-            (503, "not ready: draining")
-        );
-        assert_eq!(node.received_requests()[0].uri, "/readyz");
+        assert_eq!(response.status, 503);
+        assert_eq!(response.text, "not ready: draining");
+        assert_eq!(node.uris()[0], "/readyz");
         let ops = Address::read(&nowhere().await).unwrap();
         let failed = ask_ops(&machine(), &ops, "/readyz", limit).await;
         assert!(matches!(failed, Err(AdminError::Unreachable(_))));
@@ -161,7 +159,7 @@ mod tests {
             FakeEdge::start(|_| answer(200, r#"{"cluster":"c1","shards":64,"nodes":[]}"#)).await;
         let made = init_cluster(&machine(), &ops(&edge), 64).await.unwrap();
         assert_eq!((made.cluster.as_str(), made.shards), ("c1", 64));
-        assert_eq!(edge.received_requests()[0].uri, "/cluster/init?shards=64");
+        assert_eq!(edge.uris()[0], "/cluster/init?shards=64");
     }
 
     #[tokio::test]

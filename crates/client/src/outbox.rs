@@ -114,7 +114,7 @@ impl Entry {
 }
 
 /// The drafts without an outcome, numbered in the order of their submission.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Outbox {
     timeouts: PublishTimeouts,
     timeouts_disabled: bool,
@@ -137,15 +137,8 @@ impl Outbox {
     pub(crate) fn new(timeouts: PublishTimeouts) -> Self {
         Self {
             timeouts,
-            timeouts_disabled: false,
-            timeouts_enabled_at: Duration::ZERO,
-            last_http_ack_at: Duration::ZERO,
             next: 1,
-            waiting: BTreeMap::new(),
-            in_flight: BTreeMap::new(),
-            windows: TopicWindows::default(),
-            sent_again: 0,
-            overtaken: 0,
+            ..Self::default()
         }
     }
 

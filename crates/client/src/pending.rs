@@ -175,11 +175,11 @@ mod tests {
         let drafts = Arc::<Drafts>::default();
         let take = || drafts.take(None, Arc::default());
         let unknown = |why: &str| Err(PublishError::Unknown(why.to_owned()));
-        let (heard, mut hears) = take();
-        heard.finish(unknown("heard"), true);
-        let told = futures_util::FutureExt::now_or_never(hears.outcome());
-        assert_eq!(told, Some(unknown("heard")));
-        drop(hears);
+        let (reporter, mut pending) = take();
+        reporter.finish(unknown("observed"), true);
+        let outcome = futures_util::FutureExt::now_or_never(pending.outcome());
+        assert_eq!(outcome, Some(unknown("observed")));
+        drop(pending);
         assert_eq!(drafts.take_unobserved(), None);
 
         // One failure is sent before its receiver is dropped, and one after.

@@ -229,13 +229,11 @@ impl Probe {
     ) -> Result<(Response<Incoming>, Option<SocketAddr>), Silence> {
         let (address, base) = (&self.target.address, &self.target.base);
         let unsent = |error: http::Error| Silence::NotConnected(error.to_string());
-        let mut request = Request::builder()
+        let request = Request::builder()
             .method(method)
             .uri(format!("{base}{path}"))
             .header(header::HOST, &self.target.host);
-        if let Some(text) = self.machine.authorization().await {
-            request = request.header(header::AUTHORIZATION, text);
-        }
+        let request = self.machine.authorized(request).await;
         let request = request.body(Full::new(body)).map_err(unsent)?;
         let stream = self.machine.connector.connect(address).await;
         let stream = stream.map_err(|e| Silence::NotConnected(format!("{address}: {e}")))?;
@@ -292,24 +290,21 @@ mod tests {
 
     #[test]
     fn a_target_has_a_host_a_port_and_a_base_path() {
-        let parts = |url: &str| {
-            let Target {
-                address,
-                host,
-                base,
-            } = Target::read(url).unwrap();
-            format!("{address} {host} {base}")
-        };
-        assert_eq!(parts("http://n1:8080"), "n1:8080 n1:8080 ");
-        assert_eq!(
-            parts("http://push.example/"),
-            "push.example:80 push.example "
-        );
-        assert_eq!(parts("http://n1/a/push/"), "n1:80 n1 /a/push");
-        assert_eq!(parts("http://[::1]"), "[::1]:80 [::1] ");
-        assert_eq!(parts("http://[::1]:81"), "[::1]:81 [::1]:81 ");
-        assert_eq!(parts("https://n1/"), "https://n1:443 n1 ");
-        assert_eq!(parts("https://n1:8443"), "https://n1:8443 n1:8443 ");
+        for (url, expected) in [
+            ("http://n1:8080", ["n1:8080", "n1:8080", ""]),
+            (
+                "http://push.example/",
+                ["push.example:80", "push.example", ""],
+            ),
+            ("http://n1/a/push/", ["n1:80", "n1", "/a/push"]),
+            ("http://[::1]", ["[::1]:80", "[::1]", ""]),
+            ("http://[::1]:81", ["[::1]:81", "[::1]:81", ""]),
+            ("https://n1/", ["https://n1:443", "n1", ""]),
+            ("https://n1:8443", ["https://n1:8443", "n1:8443", ""]),
+        ] {
+            let target = Target::read(url).unwrap();
+            assert_eq!([target.address, target.host, target.base], expected);
+        }
         for url in [
             "n1:80",
             "ftp://n1",
@@ -318,8 +313,8 @@ mod tests {
             "http://me@n1",
             "http://n1/?a",
         ] {
-            let told = Target::read(url).unwrap_err().to_string();
-            assert!(told.contains(url), "{told}");
+            let error = Target::read(url).unwrap_err().to_string();
+            assert!(error.contains(url), "{error}");
         }
     }
 }

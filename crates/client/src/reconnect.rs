@@ -29,7 +29,8 @@ pub fn back_off(tries: u32, chance: u64) -> Duration {
 }
 
 /// Shortens the delay after `ending` so that a last attempt fits before the deadline. Returns
-/// `None` if no attempt fits.
+/// `None` if no attempt fits. A delay that the server requested is never shortened, even if the
+/// attempt goes to another node (protocol section 11, rule 1).
 pub(crate) fn wait_before(
     deadline: Duration,
     now: Duration,
@@ -193,15 +194,12 @@ impl ReconnectPolicy {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::cut;
 
     const S: Duration = Duration::from_secs(1);
 
     fn server_error(json: &str) -> Ending {
         ServerError::from_http(503, json.as_bytes()).into()
-    }
-
-    fn cut() -> Ending {
-        Ending::Cut("reset".to_owned())
     }
 
     fn waits(next: Next) -> Duration {

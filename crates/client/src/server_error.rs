@@ -416,29 +416,20 @@ mod tests {
                 .as_millis()
         };
         let date = ("retry-after", "Sun, 01 Mar 2026 10:15:40 GMT");
-        assert_eq!(retry_after(&[], ""), 0);
-        assert_eq!(
-            retry_after(&[("retry-after", "2")], "<p>slow down</p>"),
-            2_000
-        );
-        assert_eq!(
-            retry_after(
-                &[("retry-after", "2")],
-                r#"{"code":"rate_limited","retry_after_ms":1200}"#
-            ),
-            1_200
-        );
-        assert_eq!(retry_after(&[date], ""), 10_000);
-        assert_eq!(
-            retry_after(&[date, ("date", "Sun, 01 Mar 2026 10:15:37 GMT")], ""),
-            3_000
-        );
-        assert_eq!(
-            retry_after(&[("retry-after", "Sun, 01 Mar 2020 10:15:40 GMT")], ""),
-            0
-        );
-        assert_eq!(retry_after(&[("retry-after", "soon")], ""), 0);
-        assert_eq!(retry_after(&[("retry-after", "86400")], ""), 300_000);
+        let sent_at = ("date", "Sun, 01 Mar 2026 10:15:37 GMT");
+        let problem = r#"{"code":"rate_limited","retry_after_ms":1200}"#;
+        for (headers, body, expected) in [
+            (&[][..], "", 0),
+            (&[("retry-after", "2")], "<p>slow down</p>", 2_000),
+            (&[("retry-after", "2")], problem, 1_200),
+            (&[date], "", 10_000),
+            (&[date, sent_at], "", 3_000),
+            (&[("retry-after", "Sun, 01 Mar 2020 10:15:40 GMT")], "", 0),
+            (&[("retry-after", "soon")], "", 0),
+            (&[("retry-after", "86400")], "", 300_000),
+        ] {
+            assert_eq!(retry_after(headers, body), expected, "{headers:?} {body}");
+        }
     }
 
     #[test]

@@ -235,11 +235,11 @@ mod tests {
             view(1, 1, Some(5), Some(false)),
             view(2, 2, Some(0), Some(true)),
         );
-        let told = [
+        let views = [
             (Some(NodeId(1)), old),
             (Some(NodeId(2)), new.clone()),
             (Some(NodeId(3)), view(1, 1, Some(9), None)),
         ];
-        assert_eq!(join(before, &told), new);
+        assert_eq!(join(before, &views), new);
     }
 }

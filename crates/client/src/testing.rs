@@ -5,11 +5,10 @@ mod server;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_core::message::{Ack, Content, Draft, Key, Message, Meta};
+use fanfare_core::message::{Draft, Key, Message};
 use fanfare_core::position::Position;
 use fanfare_host::{FastClock, SeededRng};
 use fanfare_protocol::json::ack::Acked;
-use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::json::{Received, ReceivedMessage};
 use fanfare_protocol::secret::Secret;
 use futures_util::future::BoxFuture;
@@ -18,33 +17,55 @@ use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody as BoxBody;
 use http_body_util::{BodyExt as _, BodyStream, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use crate::endpoint::Endpoints;
+use crate::line::Via;
 use crate::machine::{Machine, Tokens};
+use crate::outbox::PublishError;
+use crate::publisher::PublishOptions;
+use crate::server_error::Ending;
 
-pub(crate) use server::{FakeSocket, Replies, Server, nowhere, offline, replies};
+pub(crate) use server::{FakeSocket, Replies, Server, nowhere, offline, replies, text};
 
 pub(crate) fn draft(topic: &str, key: Option<&'static str>) -> Draft {
     Draft {
-        topic: topic.parse().unwrap(),
-        content: Content {
-            payload: Bytes::from_static(b"hi"),
-            meta: Arc::new(Meta {
-                content_type: "text/plain".parse().unwrap(),
-                ..Meta::default()
-            }),
-        },
         key: key.map(|key| Key::new(Bytes::from_static(key.as_bytes())).unwrap()),
-        key_age_ms: 0,
-        ack: Ack::Committed,
-        expect: None,
+        ..Draft::new(topic.parse().unwrap(), "text/plain".parse().unwrap(), "hi")
     }
+}
+
+/// Returns the default options of a publisher that uses this protocol.
+pub(crate) fn options_via(via: Via) -> PublishOptions {
+    PublishOptions {
+        via,
+        ..PublishOptions::default()
+    }
+}
+
+pub(crate) fn cut() -> Ending {
+    Ending::Cut("reset".to_owned())
+}
+
+/// Returns the code of a draft's refusal, or else the kind of its failure.
+#[track_caller]
+pub(crate) fn failure(outcome: Result<Acked, PublishError>) -> String {
+    match outcome.unwrap_err() {
+        PublishError::Refused(error) => error.problem.code.to_string(),
+        PublishError::Unreachable(_) => "unreachable".to_owned(),
+        PublishError::Unknown(_) => "unknown".to_owned(),
+        PublishError::Ended => "ended".to_owned(),
+    }
+}
+
+/// Returns the problem document of a request that had no effect.
+pub(crate) fn problem(code: &str, advice: &str) -> String {
+    json!({"code": code, "outcome": "not_placed", "advice": advice, "detail": "no"}).to_string()
 }
 
 pub(crate) fn acked(topic: &str, offset: u64) -> Acked {
@@ -109,10 +130,7 @@ pub(crate) fn gap(topic: &str, reason: &str, from: &str, to: &str) -> Received {
     let json = format!(
         r#"{{"type":"gap","topic":"{topic}","reason":"{reason}","from":"{from}","to":"{to}","missed":null}}"#
     );
-    let ServerFrame::Items { mut items, .. } = ServerFrame::read(json.as_bytes()).unwrap() else {
-        panic!("not an item")
-    };
-    items.remove(0)
+    Received::read(&json).unwrap()
 }
 
 /// Returns a machine with real sockets, seeded randomness, and a clock that runs 40 times as fast.
@@ -237,7 +255,9 @@ impl FakeEdge {
                     Ok::<_, hyper::Error>(script(number, &request))
                 }
             });
-            http1::Builder::new().serve_connection(TokioIo::new(stream), service)
+            Builder::new(TokioExecutor::new())
+                .serve_connection(TokioIo::new(stream), service)
+                .into_owned()
         })
         .await;
         Self { server, recorded }
@@ -251,12 +271,23 @@ impl FakeEdge {
     pub(crate) fn received_requests(&self) -> Vec<Recorded> {
         self.recorded.lock().clone()
     }
+
+    /// Returns the path and query of each request.
+    pub(crate) fn uris(&self) -> Vec<String> {
+        let recorded = self.recorded.lock();
+        recorded.iter().map(|one| one.uri.clone()).collect()
+    }
+
+    /// Returns a header of the request with this number.
+    pub(crate) fn header(&self, number: usize, name: &str) -> http::HeaderValue {
+        self.recorded.lock()[number].headers[name].clone()
+    }
 }
 
 /// Returns a complete response.
 pub(crate) fn answer(status: u16, body: &str) -> Answer {
     let body = Full::new(Bytes::from(body.to_owned())).map_err(|never| match never {});
-    let body = http_body_util::BodyExt::boxed_unsync(body);
+    let body = body.boxed_unsync();
     Response::builder().status(status).body(body).unwrap()
 }
 
@@ -293,7 +324,5 @@ fn stream(pieces: &[&str], silent: bool) -> Answer {
         .boxed(),
     };
     let frames = futures_util::stream::iter(pieces).chain(rest);
-    Response::new(http_body_util::BodyExt::boxed_unsync(StreamBody::new(
-        frames,
-    )))
+    Response::new(StreamBody::new(frames).boxed_unsync())
 }

@@ -347,4 +347,3 @@ pub(crate) fn malformed(why: impl fmt::Display) -> Ending {
         "the node sent something that is not part of this protocol: {why}"
     ))
 }
-//// x

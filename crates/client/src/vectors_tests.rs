@@ -12,7 +12,7 @@ use crate::outbox::{Outbox, PublishError, PublishTimeouts, Report};
 use crate::progress::{Mark, Progress};
 use crate::reconnect::{Next, ReconnectPolicy, back_off};
 use crate::server_error::{Ending, ServerError, Status};
-use crate::testing::{acked, draft, gap, message};
+use crate::testing::{acked, draft, failure, gap, message};
 
 macro_rules! vectors {
     ($file:literal) => {
@@ -140,13 +140,7 @@ fn report(of: Report) -> Value {
             json!({"outcome": "acked", "position": acked.position.unwrap().to_string()})
         }
         Err(PublishError::Unknown(_)) => json!({"outcome": "unknown"}),
-        Err(PublishError::Refused(told)) => {
-            json!({"outcome": "not_placed", "code": told.problem.code.as_str()})
-        }
-        Err(PublishError::Unreachable(_)) => {
-            json!({"outcome": "not_placed", "code": "unreachable"})
-        }
-        Err(PublishError::Ended) => panic!("the outbox never ends"),
+        Err(error) => json!({"outcome": "not_placed", "code": failure(Err(error))}),
     }
 }
 
@@ -175,19 +169,24 @@ fn outboxes() {
                     json!({"id": due.id, "age": due.draft.key_age_ms, "in_order": due.in_order})
                 });
                 assert_eq!(&due.collect::<Value>(), expected, "{step}");
+                // Otherwise the publisher's task would spin.
+                assert!(outbox.due_at().is_none_or(|due| due > now), "{step}");
             } else if let Some(expected) = step.get("broken") {
                 assert_eq!(&reports(outbox.on_broken("cut", now)), expected, "{step}");
             } else if let Some(expected) = step.get("expire") {
-                assert_eq!(&reports(outbox.expire(now)), expected, "{step}");
+                let is_awake = outbox.wake_at().is_some_and(|wake| wake <= now);
+                let expired = outbox.expire(now);
+                assert_eq!(is_awake, !expired.is_empty(), "{step}");
+                assert_eq!(&reports(expired), expected, "{step}");
             } else {
                 let with = &step["with"];
                 let sent = match with.get("position") {
                     Some(_) => Ok(acked("news", position(with, "position").offset.0)),
                     None => Err(ending(with)),
                 };
-                let told =
+                let outcome =
                     outbox.on_sent(number(step, "answer"), sent, now, number(step, "chance"));
-                assert_eq!(json!(told.map(report)), step["report"], "{step}");
+                assert_eq!(json!(outcome.map(report)), step["report"], "{step}");
             }
         }
     });

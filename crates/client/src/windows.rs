@@ -13,7 +13,7 @@ use fanfare_protocol::json::ack::Acked;
 const MAX_WINDOW: usize = 256;
 
 /// The state of one topic that has drafts without an outcome.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Window {
     drafts: usize,
     in_flight: usize,
@@ -42,12 +42,8 @@ impl TopicWindows {
         }
         let entry = Window {
             drafts: 1,
-            in_flight: 0,
             window: MAX_WINDOW,
-            held: false,
-            acked_at: Duration::ZERO,
-            requested_delay: Duration::ZERO,
-            last: None,
+            ..Window::default()
         };
         self.0.insert(topic.clone(), entry);
     }

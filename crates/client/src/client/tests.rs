@@ -3,6 +3,7 @@
 mod holes;
 mod logout;
 mod recovery;
+mod tokens;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -13,7 +14,7 @@ use super::*;
 use crate::item::Item;
 use crate::testing::{
     Answer, FakeEdge, Renewing, ack_json, answer, cut_after, machine, message_json, nowhere,
-    offline, poll, silent_after,
+    offline, poll, problem, silent_after,
 };
 use crate::{Outcome, Pending, Position};
 
@@ -36,8 +37,22 @@ fn event(offset: u64) -> String {
 }
 
 fn refusal(code: &str, advice: &str) -> Answer {
-    let json = json!({"code": code, "outcome": "not_placed", "advice": advice, "detail": "no"});
-    answer(403, &json.to_string())
+    answer(403, &problem(code, advice))
+}
+
+/// Returns the errors of a publish, a subscription and a page, all of which must fail.
+async fn errors_of_all_calls(client: &Client) -> [Error; 3] {
+    [
+        client.publish("news", "hi").await.unwrap_err(),
+        client.subscribe("news").await.err().unwrap(),
+        client.page("news").await.unwrap_err(),
+    ]
+}
+
+/// Checks the code of an error, and what it means for the message.
+#[track_caller]
+fn assert_error(error: &Error, code: &str, outcome: Outcome) {
+    assert_eq!((error.code(), error.outcome()), (code, outcome), "{error}");
 }
 
 #[tokio::test]
@@ -86,23 +101,17 @@ async fn a_subscription_begins_when_confirmed_and_resumes_after_a_cut() {
     assert_eq!(got, expected.map(|(text, old)| (text.to_owned(), old)));
     assert_eq!(news.position(), Position::new(7, 43));
     assert_eq!(news.head(), news.position());
-    let requests = edge.received_requests();
-    assert!(
-        requests[1].uri.contains("from=last%3A1"),
-        "{}",
-        requests[1].uri
-    );
-    assert!(requests[2].uri.contains("from=7-42"), "{}", requests[2].uri);
+    let uris = edge.uris();
+    assert!(uris[1].contains("from=last%3A1"), "{uris:?}");
+    assert!(uris[2].contains("from=7-42"), "{uris:?}");
 }
 
 #[tokio::test]
 async fn a_refused_subscription_fails_at_once_and_permanently() {
     let edge = FakeEdge::start(|_| refusal("forbidden", "give_up")).await;
     let refused = client(&[&edge]).subscribe("news").await.err().unwrap();
-    assert_eq!(
-        (refused.code(), refused.to_string().as_str()),
-        ("forbidden", "forbidden: no")
-    );
+    assert_eq!(refused.code(), "forbidden");
+    assert_eq!(refused.to_string(), "forbidden: no");
 
     let ended = "event: $disconnect\ndata: {\"type\":\"disconnect\",\"code\":\"disconnected\",\"advice\":\"give_up\",\"detail\":\"\"}\n\n";
     let edge = FakeEdge::start(move |_| silent_after(&[SUBSCRIBED, ended])).await;
@@ -114,8 +123,7 @@ async fn a_refused_subscription_fails_at_once_and_permanently() {
         .collect()
         .await;
     assert_eq!(reported.len(), 1, "the stream ends with the error");
-    assert_eq!(reported[0].code(), "disconnected");
-    assert_eq!(reported[0].outcome(), Outcome::None);
+    assert_error(&reported[0], "disconnected", Outcome::None);
 }
 
 #[tokio::test]
@@ -143,15 +151,14 @@ async fn a_message_waits_for_the_subscription_asked_for_before_it_but_not_for_ev
         0,
         "nobody waits for it any more"
     );
-    assert!(edge.received_requests()[0].uri.starts_with("/v1/sse"));
+    assert!(edge.uris()[0].starts_with("/v1/sse"));
 }
 
 #[tokio::test]
 async fn flush_returns_the_first_unobserved_failure() {
-    let forbidden = r#"{"code":"forbidden","outcome":"not_placed","advice":"give_up"}"#;
     let edge = FakeEdge::requests(|_, request| {
         request.respond(|text| match text {
-            "two" | "three" => Err(forbidden.to_owned()),
+            "two" | "three" => Err(problem("forbidden", "give_up")),
             _ => Ok(ack_json("news", 45)),
         })
     })
@@ -190,10 +197,7 @@ async fn close_settles_pending_messages_and_refuses_new_ones() {
     let reported = [sent.outcome().await, unsent.outcome().await]
         .map(|result| Error::from(result.unwrap_err()));
     assert_eq!(reported[0].outcome(), Outcome::Unknown);
-    assert_eq!(
-        (reported[1].outcome(), reported[1].code()),
-        (Outcome::NotPlaced, "closed")
-    );
+    assert_error(&reported[1], "closed", Outcome::NotPlaced);
     assert_eq!(news.next().await, Err(Error::Ended));
     assert_eq!(client.publish("news", "three").await, Err(Error::Ended));
     assert_eq!(client.subscribe("news").await.err(), Some(Error::Ended));
@@ -223,16 +227,10 @@ async fn a_client_without_credentials_is_signed_out() {
     machine.tokens = Arc::new(Renewing(None));
     let client = over_http(machine, &edge);
     let mut news = client.subscribe("news").await.unwrap();
-    let reported = [
-        news.next().await.err(),
-        client.publish("news", "hi").await.err(),
-    ];
-    let reported = reported.map(Option::unwrap);
-    assert_eq!(
-        reported.clone().map(|error| error.outcome()),
-        [Outcome::None, Outcome::NotPlaced]
-    );
-    assert!(reported.iter().all(|error| error.code() == "signed_out"));
+    let ended = news.next().await.unwrap_err();
+    assert_error(&ended, "signed_out", Outcome::None);
+    let refused = client.publish("news", "hi").await.unwrap_err();
+    assert_error(&refused, "signed_out", Outcome::NotPlaced);
 }
 
 #[tokio::test]
@@ -241,21 +239,13 @@ async fn a_thousand_messages_may_wait_and_no_more() {
     let publish = |_| client.publish("news", "hi").into_future();
     let mut waiting: FuturesUnordered<_> = (0..=MAX_PENDING).map(publish).collect();
     let refused = waiting.next().await.unwrap().unwrap_err();
-    assert_eq!(
-        (refused.code(), refused.outcome()),
-        ("too_many", Outcome::NotPlaced)
-    );
+    assert_error(&refused, "too_many", Outcome::NotPlaced);
 }
 
 #[tokio::test]
 async fn calls_time_out_if_no_node_is_reachable() {
     let client = Client::with(machine(), offline().await).timeout(Duration::from_secs(3));
-    let reported = [
-        client.publish("news", "hi").await.unwrap_err(),
-        client.subscribe("news").await.err().unwrap(),
-        client.page("news").await.unwrap_err(),
-    ];
-    for error in reported {
+    for error in errors_of_all_calls(&client).await {
         assert!(matches!(error, Error::Unreachable(_)), "{error}");
         assert_eq!(error.outcome(), Outcome::NotPlaced);
     }
@@ -324,19 +314,11 @@ async fn older_messages_are_read_a_page_at_a_time() {
         "a gap in the place of what is gone"
     );
     assert!(!oldest.more);
-    let uris: Vec<_> = edge
-        .received_requests()
-        .into_iter()
-        .map(|request| request.uri)
-        .collect();
-    assert_eq!(uris[0], "/v1/poll?topic=news&from=last:2&limit=2");
-    assert_eq!(
-        uris[1],
-        "/v1/poll?topic=news&from=7-39&limit=2&min_position=7-43"
-    );
-    assert_eq!(
-        uris[2],
-        "/v1/poll?topic=news&from=7-40&limit=1&min_position=7-43"
-    );
-    assert_eq!(uris[3], "/v1/poll?topic=news&from=7-0&limit=39");
+    let expected = [
+        "/v1/poll?topic=news&from=last:2&limit=2",
+        "/v1/poll?topic=news&from=7-39&limit=2&min_position=7-43",
+        "/v1/poll?topic=news&from=7-40&limit=1&min_position=7-43",
+        "/v1/poll?topic=news&from=7-0&limit=39",
+    ];
+    assert_eq!(edge.uris(), expected);
 }

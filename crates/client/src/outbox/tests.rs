@@ -5,7 +5,7 @@ use fanfare_core::receipt::Refusal;
 
 use super::*;
 use crate::server_error::Status;
-use crate::testing::{acked, draft};
+use crate::testing::{acked, cut, draft, failure};
 
 const S: Duration = Duration::from_secs(1);
 
@@ -17,10 +17,6 @@ fn refused(code: Code) -> Sent {
     Err(ServerError::new(Refusal::for_publish(code, "").into(), Status::None).into())
 }
 
-fn no_answer() -> Sent {
-    Err(Ending::Cut("reset".to_owned()))
-}
-
 fn ids(outbox: &mut Outbox, now: Duration) -> Vec<u64> {
     std::iter::from_fn(|| outbox.next_due(now).map(|due| due.id)).collect()
 }
@@ -28,7 +24,7 @@ fn ids(outbox: &mut Outbox, now: Duration) -> Vec<u64> {
 #[test]
 fn an_unknown_draft_without_a_key_is_never_sent_again() {
     for sent in [
-        no_answer(),
+        Err(cut()),
         refused(Code::OutcomeUnknown),
         refused(Code::Internal),
     ] {
@@ -36,34 +32,13 @@ fn an_unknown_draft_without_a_key_is_never_sent_again() {
         let id = outbox.push(draft("news", None), S);
         outbox.next_due(S).unwrap();
         let report = outbox.on_sent(id, sent, S, 0);
-        assert!(
-            matches!(report, Some(Err(PublishError::Unknown(_)))),
-            "{report:?}"
-        );
+        assert_eq!(failure(report.unwrap()), "unknown");
     }
     let mut outbox = outbox();
     outbox.push(draft("news", None), S);
     outbox.next_due(S).unwrap();
     let reports = outbox.on_broken("cut", S);
     assert!(matches!(&reports[..], [(1, Err(PublishError::Unknown(_)))]));
-}
-
-#[test]
-fn after_half_the_window_an_unknown_draft_is_reported_unknown() {
-    let mut outbox = outbox();
-    let id = outbox.push(draft("news", Some("k")), S);
-    let mut now = S;
-    let report = loop {
-        outbox.next_due(now).unwrap();
-        assert_eq!(outbox.on_sent(id, no_answer(), now, u64::MAX / 7), None);
-        now = outbox.due_at().unwrap().min(outbox.wake_at().unwrap());
-        if let Some((_, report)) = outbox.expire(now).pop() {
-            break report;
-        }
-        assert!(now <= 61 * S, "sent beyond half the window");
-    };
-    assert!(matches!(report, Err(PublishError::Unknown(_))));
-    assert!(now > 30 * S, "given up too early, at {now:?}");
 }
 
 #[test]
@@ -80,30 +55,8 @@ fn temporary_refusals_are_retried_without_a_key_until_the_timeout() {
         }
         assert!(now < 40 * S);
     };
-    let Err(PublishError::Refused(server_error)) = report else {
-        panic!("{report:?}")
-    };
-    assert_eq!(server_error.problem.code.known(), Some(Code::NoQuorum));
+    assert_eq!(failure(report), "no_quorum");
     assert!(now > 25 * S);
-}
-
-#[test]
-fn a_draft_that_waits_to_be_sent_again_holds_up_its_topic_and_no_other() {
-    let mut outbox = outbox();
-    let first = outbox.push(draft("news", Some("a")), S);
-    ids(&mut outbox, S);
-    assert_eq!(outbox.on_sent(first, no_answer(), S, 400), None);
-    let second = outbox.push(draft("news", Some("b")), S);
-    let other = outbox.push(draft("chat", Some("c")), S);
-    assert_eq!(ids(&mut outbox, S), [other]);
-    let wakes = outbox.due_at().unwrap();
-    assert!(
-        wakes > S,
-        "the second one is due and held: nobody need look before {wakes:?}"
-    );
-    assert_eq!(ids(&mut outbox, 2 * S), [first]);
-    outbox.on_sent(first, Ok(acked("news", 1)), 2 * S, 0);
-    assert_eq!(ids(&mut outbox, 2 * S), [second]);
 }
 
 #[test]
@@ -140,11 +93,11 @@ fn insisting_turns_off_the_timeouts() {
     for _ in 0..100 {
         now += 30 * S;
         while let Some(Due { id, .. }) = outbox.next_due(now) {
-            let said = match id == ids[0] {
+            let result = match id == ids[0] {
                 true => refused(Code::NoQuorum),
                 false => refused(Code::OutcomeUnknown),
             };
-            assert_eq!(outbox.on_sent(id, said, now, 7), None);
+            assert_eq!(outbox.on_sent(id, result, now, 7), None);
         }
         assert!(outbox.expire(now).is_empty());
     }
@@ -195,17 +148,9 @@ fn an_oversized_draft_is_refused_before_it_is_sent() {
     large.content.payload = vec![b'x'; 65_536].into();
     assert_eq!(too_large(&large), None);
     large.content.payload = vec![b'x'; 65_537].into();
-    let Some(PublishError::Refused(server_error)) = too_large(&large) else {
-        panic!("it would be sent");
-    };
-    assert_eq!(
-        server_error.problem.code.known(),
-        Some(Code::PayloadTooLarge)
-    );
-    assert!(
-        server_error.problem.detail.contains("64 KiB"),
-        "{server_error}"
-    );
+    let error = too_large(&large).unwrap();
+    assert!(error.to_string().contains("64 KiB"), "{error}");
+    assert_eq!(failure(Err(error)), "payload_too_large");
 }
 
 #[test]

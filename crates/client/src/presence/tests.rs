@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto::Builder;
 use serde_json::{Value, json};
 
 use super::visitor::ending::capped_delay;
 use crate::testing::{
-    FakeEdge, FakeSocket, Server, answer, cut_after, machine, real_time, replies, silent_after,
+    FakeEdge, FakeSocket, answer, cut_after, machine, real_time, replies, silent_after,
     welcome_json,
 };
 use crate::{Client, Endpoints, Member, Transport, back_off};
@@ -21,10 +18,10 @@ fn over_sse(edges: &[&FakeEdge]) -> Client {
 }
 
 fn subscribed(head: &str) -> String {
-    let said = json!({
+    let frame = json!({
         "type": "subscribed", "topic": "$members.chat", "answer": "recovered", "from": "7-0", "head": head,
     });
-    format!("event: $subscribed\ndata: {said}\n\n")
+    format!("event: $subscribed\ndata: {frame}\n\n")
 }
 
 fn event(position: &str, name: &str, data: &Value) -> String {
@@ -94,7 +91,7 @@ async fn a_visit_joins_again_at_another_node_with_its_newest_data() {
     let rejoin = joins.recv().await.unwrap();
     assert!(rejoin.contains("&data=2&data_age_ms="), "{rejoin}");
     assert_eq!(
-        first.received_requests()[0].uri,
+        first.uris()[0],
         "/v1/sse?join=chat&member=anna&data=1&heartbeat=5"
     );
     client.close().await.unwrap();
@@ -141,7 +138,7 @@ async fn a_visit_outlives_data_that_is_refused() {
     let refused = visit.update(&2).await.unwrap_err();
     assert_eq!(refused.code(), "invalid_argument");
     visit.update(&3).await.unwrap();
-    let last = edge.received_requests().pop().unwrap().uri;
+    let last = edge.uris().pop().unwrap();
     assert!(last.contains("data=3"), "{last}");
 }
 
@@ -193,18 +190,15 @@ async fn an_older_node_is_named_as_such_over_http() {
 
 #[tokio::test]
 async fn an_older_node_is_named_as_such_over_grpc() {
-    let older = Server::start(|_, stream| async {
-        let unimplemented = service_fn(|_| async {
-            let answer = http::Response::builder().header("content-type", "application/grpc");
-            answer.header("grpc-status", "12").body(String::new())
-        });
-        let server = Builder::new(TokioExecutor::new());
-        server
-            .serve_connection(TokioIo::new(stream), unimplemented)
-            .await
+    let older = FakeEdge::start(|_| {
+        let unimplemented = http::Response::builder()
+            .header("content-type", "application/grpc")
+            .header("grpc-status", "12");
+        unimplemented.body(Default::default()).unwrap()
     })
     .await;
-    let client = Client::with(real_time(), Endpoints::read(&[], &[&older.url]).unwrap());
+    let endpoints = Endpoints::read(&[], &[&older.server.url]).unwrap();
+    let client = Client::with(real_time(), endpoints);
     let result = client.who("chat").await;
     assert_eq!(result.unwrap_err().code(), "unsupported");
 }
@@ -247,11 +241,7 @@ async fn a_long_list_of_ids_is_split_until_a_proxy_accepts_it() {
     found.sort_unstable();
     assert_eq!(found, wanted);
     assert_eq!((page.count, page.more), (Some(250), false));
-    assert!(
-        edge.received_requests()
-            .iter()
-            .all(|request| request.uri.len() <= 7_500)
-    );
+    assert!(edge.uris().iter().all(|uri| uri.len() <= 7_500));
 
     let first = client.who("chat").among(&wanted).limit(40).await.unwrap();
     assert_eq!(

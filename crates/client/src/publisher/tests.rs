@@ -4,8 +4,8 @@ mod batches;
 
 use fanfare_core::code::Code;
 use fanfare_core::position::Position;
-use fanfare_core::receipt::{Reached, Receipt, Refusal};
-use fanfare_core::rule::Class;
+use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_core::testing::receipt;
 use fanfare_rpc::public::{self, Caller, StreamAnswer, StreamAnswers, StreamDraft};
 use fanfare_rpc::server::publisher_routes;
 use futures_util::future::{BoxFuture, FutureExt as _};
@@ -16,7 +16,8 @@ use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::testing::{
-    FakeEdge, Renewing, Server, ack_json, answer, cut_after, draft, machine, nowhere, real_time,
+    FakeEdge, Renewing, Server, ack_json, answer, cut_after, draft, failure, machine, nowhere,
+    options_via, problem, real_time,
 };
 
 /// What a fake node does with the n-th draft it gets.
@@ -30,31 +31,18 @@ enum Act {
     Break,
 }
 
+/// The publishing service of a fake node. Clones share what it has received.
+#[derive(Clone)]
 struct Node {
     script: Script,
-    got: Mutex<Vec<Draft>>,
+    got: Arc<Mutex<Vec<Draft>>>,
     /// The credentials of each stream.
-    shown: Mutex<Vec<String>>,
-    tasks: TaskTracker,
-}
-
-fn receipt(draft: &Draft, number: usize, duplicate: bool) -> Receipt {
-    Receipt {
-        topic: draft.topic.clone(),
-        position: Some(Position::new(7, number as u64)),
-        class: Class::Durable,
-        reached: Reached::Durable,
-        duplicate,
-        dedup_remaining_ms: Some(120_000),
-    }
+    shown: Arc<Mutex<Vec<String>>>,
 }
 
 type Answer<T> = BoxFuture<'static, Result<T, Refusal>>;
 
-#[derive(Clone)]
-struct Shared(Arc<Node>);
-
-impl public::Publisher for Shared {
+impl public::Publisher for Node {
     fn payload_limit(&self) -> u64 {
         1 << 16
     }
@@ -69,18 +57,22 @@ impl public::Publisher for Shared {
         mut drafts: mpsc::Receiver<StreamDraft>,
     ) -> Answer<StreamAnswers> {
         let (answers, rx) = mpsc::channel(64);
-        let node = self.0.clone();
+        let node = self.clone();
         node.shown.lock().extend(caller.authorization);
-        self.0.tasks.spawn(async move {
+        TaskTracker::new().spawn(async move {
             while let Some(StreamDraft { seq, draft, .. }) = drafts.recv().await {
                 let number = {
                     let mut got = node.got.lock();
                     got.push(draft.clone());
                     got.len()
                 };
+                let placed = receipt(&draft.topic, Position::new(7, number as u64));
                 let result = match (node.script)(number, &draft) {
-                    Act::Place => Ok(receipt(&draft, number, false)),
-                    Act::Duplicate => Ok(receipt(&draft, number, true)),
+                    Act::Place => Ok(placed),
+                    Act::Duplicate => Ok(Receipt {
+                        duplicate: true,
+                        ..placed
+                    }),
                     Act::Refuse(code) => Err(Refusal::for_publish(code, "as scripted")),
                     Act::Break => return,
                 };
@@ -96,19 +88,18 @@ impl public::Publisher for Shared {
 
 /// A gRPC endpoint whose publish streams follow `script`.
 struct Served {
-    node: Arc<Node>,
+    node: Node,
     server: Server,
 }
 
 async fn node(script: Script) -> Served {
-    let node = Arc::new(Node {
+    let node = Node {
         script,
-        got: Mutex::default(),
-        shown: Mutex::default(),
-        tasks: TaskTracker::new(),
-    });
+        got: Arc::default(),
+        shown: Arc::default(),
+    };
     let routes = publisher_routes(
-        Arc::new(Shared(node.clone())),
+        Arc::new(node.clone()),
         Arc::new(|_, _| Ok(())),
         Arc::new(|| "r".to_owned()),
         TaskTracker::new(),
@@ -116,15 +107,9 @@ async fn node(script: Script) -> Served {
     );
     let service = TowerToHyperService::new(routes.into_axum_router());
     let server = Server::start(move |_, stream| {
-        let (service, builder) = (
-            service.clone(),
-            Builder::new(TokioExecutor::new()).http2_only(),
-        );
-        async move {
-            builder
-                .serve_connection(TokioIo::new(stream), service)
-                .await
-        }
+        Builder::new(TokioExecutor::new())
+            .serve_connection(TokioIo::new(stream), service.clone())
+            .into_owned()
     })
     .await;
     Served { node, server }
@@ -211,13 +196,8 @@ async fn an_unknown_outcome_is_retried_and_a_refusal_is_reported() {
     let publisher = Publisher::start(machine(), grpc(&[&served]), PublishOptions::default());
     let acked = publisher.publish(numbered(1)).await.unwrap();
     assert_eq!(acked.position, Some(Position::new(7, 2)));
-    let Err(PublishError::Refused(server_error)) = publisher.publish(numbered(2)).await else {
-        panic!("not refused")
-    };
-    assert_eq!(
-        server_error.problem.code.known(),
-        Some(Code::IdempotencyMismatch)
-    );
+    let refused = publisher.publish(numbered(2)).await;
+    assert_eq!(failure(refused), "idempotency_mismatch");
     assert_eq!(served.got().len(), 3, "a definite failure is not repeated");
 }
 
@@ -229,11 +209,7 @@ async fn without_a_key_an_unknown_draft_is_sent_once() {
         ..PublishOptions::default()
     };
     let publisher = Publisher::start(machine(), grpc(&[&served]), options);
-    let outcome = publisher.publish(numbered(1)).await;
-    assert!(
-        matches!(outcome, Err(PublishError::Unknown(_))),
-        "{outcome:?}"
-    );
+    assert_eq!(failure(publisher.publish(numbered(1)).await), "unknown");
     assert_eq!(served.got().len(), 1);
 }
 
@@ -251,11 +227,7 @@ async fn a_leaving_nodes_drafts_go_to_the_next_one() {
 async fn a_draft_is_unreachable_if_no_node_listens() {
     let endpoints = Endpoints::read(&[], &[nowhere().await]).unwrap();
     let publisher = Publisher::start(machine(), endpoints, PublishOptions::default());
-    let outcome = publisher.publish(numbered(1)).await;
-    assert!(
-        matches!(outcome, Err(PublishError::Unreachable(_))),
-        "{outcome:?}"
-    );
+    assert_eq!(failure(publisher.publish(numbered(1)).await), "unreachable");
 }
 
 #[tokio::test]
@@ -278,22 +250,12 @@ async fn over_http_an_unknown_draft_is_repeated_with_the_age_of_its_key() {
             r#"{"code":"outcome_unknown","outcome":"unknown","advice":"retry_same_key"}"#,
         ),
         1 => cut_after(&[r#"{"topic":"#]),
-        2 => answer(
-            503,
-            r#"{"code":"no_quorum","outcome":"not_placed","advice":"retry_later"}"#,
-        ),
+        2 => answer(503, &problem("no_quorum", "retry_later")),
         3 => answer(200, &ack_json("news", 45)),
-        _ => answer(
-            413,
-            r#"{"code":"payload_too_large","outcome":"not_placed","advice":"give_up"}"#,
-        ),
+        _ => answer(413, &problem("payload_too_large", "give_up")),
     })
     .await;
-    let options = PublishOptions {
-        via: Via::Http,
-        ..PublishOptions::default()
-    };
-    let publisher = Publisher::start(machine(), FakeEdge::endpoints(&[&edge]), options);
+    let publisher = Publisher::start(machine(), edge.server.endpoints(), options_via(Via::Http));
     let acked = publisher.publish(numbered(1)).await.unwrap();
     assert_eq!(acked.position, Some(Position::new(7, 45)));
     let requests = edge.received_requests();
@@ -307,10 +269,7 @@ async fn over_http_an_unknown_draft_is_repeated_with_the_age_of_its_key() {
     assert!(!requests[0].headers.contains_key("idempotency-age"));
     assert!(requests[3].headers.contains_key("idempotency-age"));
     let refused = publisher.publish(numbered(2)).await;
-    assert!(
-        matches!(refused, Err(PublishError::Refused(_))),
-        "{refused:?}"
-    );
+    assert_eq!(failure(refused), "payload_too_large");
 }
 
 #[tokio::test]

@@ -2,18 +2,15 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::Code;
 use fanfare_protocol::json::server_frame::IN_ORDER;
-use fanfare_protocol::spelling::Named;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::endpoint::Endpoints;
 use crate::line::Via;
-use crate::outbox::PublishError;
-use crate::publisher::{PublishOptions, Publisher};
+use crate::publisher::Publisher;
 use crate::testing::{
-    FakeSocket, Replies, Server, ack_frame, draft, machine, real_time, replies, welcome_json,
+    FakeSocket, Replies, Server, ack_frame, draft, failure, machine, options_via, real_time,
+    replies, welcome_json,
 };
 
 /// Starts a fake node. `script` is given the number of the connection, and a `publish` frame.
@@ -25,12 +22,8 @@ async fn edge(script: fn(usize, &Value) -> Replies) -> FakeSocket {
     .await
 }
 
-fn publisher(machine: Machine, endpoints: Endpoints) -> Publisher {
-    let options = PublishOptions {
-        via: Via::Ws,
-        ..PublishOptions::default()
-    };
-    Publisher::start(machine, endpoints, options)
+fn publisher(machine: Machine, edge: &FakeSocket) -> Publisher {
+    Publisher::start(machine, edge.server.endpoints(), options_via(Via::Ws))
 }
 
 #[tokio::test]
@@ -43,18 +36,14 @@ async fn drafts_are_acked_and_refused_one_by_one() {
         }])
     })
     .await;
-    let publisher = publisher(real_time(), edge.server.endpoints());
+    let publisher = publisher(real_time(), &edge);
     let mut pending = Vec::new();
     for key in ["a", "b", "c"] {
         pending.push(publisher.submit(draft("news", Some(key))).await.unwrap());
     }
     let offset = |acked: crate::Acked| acked.position.unwrap().offset.0;
     assert_eq!(offset(pending[0].outcome().await.unwrap()), 1);
-    let refused = pending[1].outcome().await.unwrap_err();
-    let PublishError::Refused(server_error) = refused else {
-        panic!("{refused}")
-    };
-    assert_eq!(server_error.problem.code, Named::Known(Code::Forbidden));
+    assert_eq!(failure(pending[1].outcome().await), "forbidden");
     assert_eq!(offset(pending[2].outcome().await.unwrap()), 2);
     assert_eq!(edge.received(&["publish"], 1).await[0]["topic"], "news");
     assert_eq!(publisher.sent_again(), 0);
@@ -68,7 +57,7 @@ async fn after_a_cut_a_draft_is_sent_again_with_its_key() {
         (_, false) => replies(&[ack_frame(draft, 2)]),
     })
     .await;
-    let publisher = publisher(machine(), edge.server.endpoints());
+    let publisher = publisher(machine(), &edge);
     publisher.publish(draft("news", Some("a"))).await.unwrap();
     assert_eq!(publisher.sent_again(), 0);
     let acked = publisher.publish(draft("news", Some("b"))).await.unwrap();
@@ -88,18 +77,12 @@ async fn a_draft_times_out_if_the_node_does_not_respond() {
     .await;
     let machine = real_time();
     let clock = machine.clock.clone();
-    let mut options = PublishOptions {
-        via: Via::Ws,
-        ..PublishOptions::default()
-    };
+    let mut options = options_via(Via::Ws);
     options.patience.refused = Duration::from_millis(100);
     let publisher = Publisher::start(machine, silent.endpoints(), options);
     let began = clock.now();
-    let server_error = publisher.publish(draft("news", None)).await.unwrap_err();
-    assert!(
-        matches!(server_error, PublishError::Unreachable(_)),
-        "{server_error}"
-    );
+    let outcome = publisher.publish(draft("news", None)).await;
+    assert_eq!(failure(outcome), "unreachable");
     let waited = clock.now() - began;
     assert!(
         waited < Duration::from_secs(5),

@@ -91,10 +91,6 @@ async fn a_refusal_whose_body_is_cut_is_not_final() {
         _ => subscribed(uri),
     })
     .await;
-    assert_eq!(
-        outcome(&edge, &[Transport::Sse], &["news".to_owned()])
-            .await
-            .0,
-        1
-    );
+    let (attached, _) = outcome(&edge, &[Transport::Sse], &["news".to_owned()]).await;
+    assert_eq!(attached, 1);
 }

@@ -9,8 +9,8 @@ use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 
 use super::*;
 use crate::testing::{
-    FakeEdge, FakeSocket, answer, cut_after, items_json, machine, message_json, offline, poll,
-    real_time, replies, silent_after, subscribed_json, welcome_json,
+    FakeEdge, FakeSocket, Server, answer, cut_after, items_json, machine, message_json, offline,
+    poll, problem, real_time, replies, silent_after, subscribed_json, text, welcome_json,
 };
 
 fn news() -> TopicName {
@@ -25,8 +25,8 @@ fn options(transports: &[Transport]) -> SubscribeOptions {
 }
 
 /// Returns a subscriber to `news` at this node.
-fn subscriber(machine: Machine, edge: &FakeEdge, transport: Transport) -> Subscriber {
-    Subscriber::new(machine, edge.server.endpoints(), options(&[transport]))
+fn subscriber(machine: Machine, node: &Server, transport: Transport) -> Subscriber {
+    Subscriber::new(machine, node.endpoints(), options(&[transport]))
 }
 
 fn sse(id: &str, offset: u64) -> String {
@@ -60,15 +60,15 @@ async fn a_cut_event_stream_is_resumed_after_the_last_item_processed() {
         _ => silent_after(&[SUBSCRIBED, &sse("C42", 42), &sse("C43", 43)]),
     })
     .await;
-    let mut subscriber = subscriber(machine(), &edge, Transport::Sse);
+    let mut subscriber = subscriber(machine(), &edge.server, Transport::Sse);
     assert_eq!(
         items(&mut subscriber, 2).await,
         [at(42), at(43)],
         "7-42 once"
     );
-    let asked = edge.received_requests();
-    assert_eq!(asked[0].uri, "/v1/sse?topic=news&from=latest&heartbeat=15");
-    assert!(asked[1].uri.ends_with("&cursor=C42"), "{}", asked[1].uri);
+    let uris = edge.uris();
+    assert_eq!(uris[0], "/v1/sse?topic=news&from=latest&heartbeat=15");
+    assert!(uris[1].ends_with("&cursor=C42"), "{uris:?}");
     assert_eq!(
         subscriber.cursor(),
         Some("C42"),
@@ -103,7 +103,7 @@ async fn half_a_write_is_resumed_from_the_old_cursor_and_what_was_done_is_droppe
         items(&mut subscriber, 4).await,
         [at(1), at(1), at(2), at(2)]
     );
-    assert!(edge.received_requests()[1].uri.ends_with("&cursor=B0"));
+    assert!(edge.uris()[1].ends_with("&cursor=B0"));
     subscriber.processed();
     assert_eq!(
         subscriber.progress().to_string(),
@@ -137,11 +137,7 @@ async fn each_poll_continues_from_the_last_and_gaps_are_delivered() {
     }
     assert_eq!(positions, [at(41), at(91)]);
     assert_eq!(reasons, [Reason::Other("eclipse".to_owned())]);
-    let uris: Vec<String> = edge
-        .received_requests()
-        .into_iter()
-        .map(|asked| asked.uri)
-        .collect();
+    let uris = edge.uris();
     assert!(
         !uris[0].contains("wait") && uris[0].ends_with("cursor=C40"),
         "the first response does not wait: {uris:?}"
@@ -169,7 +165,7 @@ async fn a_node_that_leaves_is_left_at_once_for_the_next_address() {
         }
     }
     assert_eq!(waits, [Duration::ZERO]);
-    assert!(staying.received_requests()[0].uri.ends_with("&cursor=C41"));
+    assert!(staying.uris()[0].ends_with("&cursor=C41"));
 }
 
 #[tokio::test]
@@ -181,13 +177,13 @@ async fn a_silent_session_is_given_up_after_two_heartbeats_and_five_seconds() {
     .await;
     let machine = machine();
     let clock = machine.clock.clone();
-    let mut subscriber = subscriber(machine, &edge, Transport::Sse);
+    let mut subscriber = subscriber(machine, &edge.server, Transport::Sse);
     assert!(matches!(subscriber.next().await, Ok(Event::Attached(_))));
-    let heard = clock.now();
+    let attached_at = clock.now();
     let Ok(Event::Resuming { why, .. }) = subscriber.next().await else {
         panic!("still there")
     };
-    let waited = clock.now() - heard;
+    let waited = clock.now() - attached_at;
     assert!(waited >= Duration::from_secs(34), "{waited:?}");
     assert_eq!(why.to_string(), "nothing was received for 35 s");
     assert_eq!(items(&mut subscriber, 1).await, [at(42)]);
@@ -195,18 +191,12 @@ async fn a_silent_session_is_given_up_after_two_heartbeats_and_five_seconds() {
 
 #[tokio::test]
 async fn a_permanent_refusal_stops_the_subscriber() {
-    let edge = FakeEdge::start(|_| {
-        answer(
-            403,
-            r#"{"code":"forbidden","advice":"give_up","detail":"no grant"}"#,
-        )
-    })
-    .await;
-    let mut subscriber = subscriber(machine(), &edge, Transport::Tail);
+    let edge = FakeEdge::start(|_| answer(403, &problem("forbidden", "give_up"))).await;
+    let mut subscriber = subscriber(machine(), &edge.server, Transport::Tail);
     let Err(Stopped::Told(server_error)) = subscriber.next().await else {
-        panic!("not told")
+        panic!("another event")
     };
-    assert_eq!(server_error.to_string(), "forbidden: no grant");
+    assert_eq!(server_error.to_string(), "forbidden: no");
     assert_eq!(edge.received_requests().len(), 1);
 }
 
@@ -236,10 +226,6 @@ async fn socket_edge(scripts: Vec<Vec<WsMessage>>) -> FakeSocket {
     .await
 }
 
-fn text(frame: &serde_json::Value) -> WsMessage {
-    WsMessage::text(frame.to_string())
-}
-
 #[tokio::test]
 async fn a_socket_sends_hello_subscribes_and_resumes_from_its_cursor() {
     let begin = [welcome_json(&[]), subscribed_json("news", "C41")].map(|frame| text(&frame));
@@ -250,11 +236,7 @@ async fn a_socket_sends_hello_subscribes_and_resumes_from_its_cursor() {
     let first = [begin.clone(), [text(&items_json(42)), close]];
     let second = [begin, [WsMessage::Ping("x".into()), text(&items_json(43))]];
     let edge = socket_edge(vec![first.concat(), second.concat()]).await;
-    let mut subscriber = Subscriber::new(
-        machine(),
-        edge.server.endpoints(),
-        options(&[Transport::Ws]),
-    );
+    let mut subscriber = subscriber(machine(), &edge.server, Transport::Ws);
     assert_eq!(items(&mut subscriber, 2).await, [at(42), at(43)]);
     let hellos = edge.received(&["hello"], 2).await;
     let client = format!("fanfare-client/{}", env!("CARGO_PKG_VERSION"));
@@ -290,13 +272,9 @@ async fn a_cut_while_topics_are_asked_for_again_forgets_none_of_them() {
 async fn an_ended_topic_is_reported_and_not_requested_again() {
     let ended = json!({"type": "unsubscribed", "topic": "news", "code": "topic_not_found", "advice": "give_up", "detail": "deleted"});
     let edge = socket_edge(vec![vec![text(&ended)]]).await;
-    let mut subscriber = Subscriber::new(
-        machine(),
-        edge.server.endpoints(),
-        options(&[Transport::Ws]),
-    );
+    let mut subscriber = subscriber(machine(), &edge.server, Transport::Ws);
     let Ok(Event::TopicEnded(end)) = subscriber.next().await else {
-        panic!("not told")
+        panic!("another event")
     };
     assert_eq!((end.topic, end.detail.as_str()), (news(), "deleted"));
     assert_eq!(subscriber.next().await, Err(Stopped::NoTopics));
@@ -309,7 +287,7 @@ async fn a_subscriber_connects_even_if_next_keeps_being_cancelled() {
         _ => poll(&[message_json("news", 42)], false, "C42"),
     })
     .await;
-    let mut subscriber = subscriber(real_time(), &edge, Transport::LongPoll);
+    let mut subscriber = subscriber(real_time(), &edge.server, Transport::LongPoll);
     loop {
         // This is too short for anything to finish.
         let event = subscriber.next().now_or_never();
@@ -337,23 +315,18 @@ async fn each_topic_has_its_own_start_in_a_url_unless_the_node_is_too_old_for_th
     };
     let mut subscriber = Subscriber::new(machine(), edge.server.endpoints(), options);
     assert_eq!(items(&mut subscriber, 1).await, [at(42)]);
-    let uris: Vec<String> = edge
-        .received_requests()
-        .into_iter()
-        .map(|asked| asked.uri)
-        .collect();
-    let asked = "/v1/sse?topic=news&topic=chat&from=latest&from=last%3A5&heartbeat=15";
-    assert_eq!(uris[0], asked);
-    assert_eq!(
-        uris[1],
-        "/v1/sse?topic=news&topic=chat&from=last%3A5&heartbeat=15"
-    );
+    let uris = edge.uris();
+    let expected = [
+        "/v1/sse?topic=news&topic=chat&from=latest&from=last%3A5&heartbeat=15",
+        "/v1/sse?topic=news&topic=chat&from=last%3A5&heartbeat=15",
+    ];
+    assert_eq!(uris[..2], expected);
 }
 
 #[tokio::test]
 async fn a_retry_just_before_a_cut_skips_the_backoff() {
     let edge = FakeEdge::start(|_| cut_after(&[SUBSCRIBED])).await;
-    let mut subscriber = subscriber(real_time(), &edge, Transport::Sse);
+    let mut subscriber = subscriber(real_time(), &edge.server, Transport::Sse);
     let mut waits = Vec::new();
     while waits.len() < 6 {
         match subscriber.next().await.unwrap() {
@@ -371,8 +344,7 @@ async fn a_retry_detects_a_dead_connection_within_seconds() {
     let edge = socket_edge(vec![vec![subscribed.clone()], vec![subscribed, item]]).await;
     let machine = real_time();
     let clock = machine.clock.clone();
-    let mut subscriber =
-        Subscriber::new(machine, edge.server.endpoints(), options(&[Transport::Ws]));
+    let mut subscriber = subscriber(machine, &edge.server, Transport::Ws);
     assert!(matches!(subscriber.next().await, Ok(Event::Attached(_))));
     let began = clock.now();
     // The user keeps pressing the retry button.

@@ -57,13 +57,12 @@ pub(crate) async fn offline() -> Endpoints {
 /// The messages with which a `FakeSocket` responds to a frame. `None` cuts the connection.
 pub(crate) type Replies = Option<Vec<Message>>;
 
+pub(crate) fn text(frame: &Value) -> Message {
+    Message::text(frame.to_string())
+}
+
 pub(crate) fn replies(frames: &[Value]) -> Replies {
-    Some(
-        frames
-            .iter()
-            .map(|frame| Message::text(frame.to_string()))
-            .collect(),
-    )
+    Some(frames.iter().map(text).collect())
 }
 
 /// A fake node that responds to WebSocket frames from a script, and records them.

@@ -30,10 +30,10 @@ pub(crate) struct Poll {
     http: Option<Http>,
     /// The request in flight. It is stored here so that cancelling `next` does not lose it.
     in_flight: Option<StoredFuture<PollResult>>,
+    /// The next request. Its cursor is that of the last response.
     wanted: SessionRequest,
     wait: Duration,
     every: Duration,
-    cursor: Option<String>,
     /// When the next poll is due.
     due: Duration,
     begun: bool,
@@ -59,7 +59,6 @@ impl Poll {
             in_flight: None,
             wait,
             every,
-            cursor: wanted.cursor.clone(),
             wanted,
             due: Duration::ZERO,
             begun: false,
@@ -95,9 +94,9 @@ impl Poll {
         if !body.more {
             self.due = self.machine.clock.now().saturating_add(self.every);
         }
-        self.cursor = Some(body.cursor);
+        self.wanted.cursor = Some(body.cursor.clone());
         self.events
-            .push_back(SessionEvent::Items(body.items, self.cursor.clone()));
+            .push_back(SessionEvent::Items(body.items, Some(body.cursor)));
         Ok(self.events.pop_front().unwrap_or(SessionEvent::Alive))
     }
 
@@ -109,10 +108,10 @@ impl Poll {
         let Some(in_flight) = &mut self.in_flight else {
             return Err(Ending::Cut("the poll is over".to_owned()));
         };
-        let (http, answer) = in_flight.get_mut().await;
+        let (http, response) = in_flight.get_mut().await;
         self.in_flight = None;
         self.http = Some(http);
-        answer
+        response
     }
 
     fn request(&self, mut http: Http) -> BoxFuture<'static, PollResult> {
@@ -122,15 +121,15 @@ impl Poll {
             true => self.wait,
             false => Duration::ZERO,
         };
-        let (mut wanted, cursor) = (self.wanted.clone(), self.cursor.clone());
+        let mut wanted = self.wanted.clone();
         wanted.set_data_age(&*self.machine.clock);
         async move {
-            let answer = async {
-                let request = url::get(Route::Poll { wait }, &wanted, cursor.as_deref())?;
+            let response = async {
+                let request = url::get(Route::Poll { wait }, &wanted)?;
                 PollBody::read(&http.fetch(request).await?).map_err(malformed)
             };
-            let answer = answer.await;
-            (http, answer)
+            let response = response.await;
+            (http, response)
         }
         .boxed()
     }

@@ -122,7 +122,7 @@ impl Split {
             let oldest = self.parts.iter().map(|part| part.received_at).min();
             let silent_at = oldest.unwrap_or_default().saturating_add(self.silence());
             let events = self.parts.iter_mut().map(|part| part.session.next().boxed());
-            let (event, index) = tokio::select! { biased;
+            let (mut event, index) = tokio::select! { biased;
                 (event, index, _) = select_all(events) => (event, index),
                 () = self.clock.sleep_until(silent_at) => {
                     return Err(Ending::Cut("one of the requests received nothing in time".to_owned()));
@@ -132,7 +132,6 @@ impl Split {
             let mut part = self.parts.remove(index);
             part.received_at = self.clock.now();
             self.parts.push(part);
-            let mut event = event;
             match &mut event {
                 Ok(SessionEvent::Attached(_, cursor) | SessionEvent::Items(_, cursor)) => {
                     *cursor = self.merge(cursor.take());

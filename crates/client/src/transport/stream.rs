@@ -57,7 +57,7 @@ pub(super) async fn open(
         true => (Route::Tail, Framer::Lines(Lines::new(MAX_EVENT))),
         false => (Route::Sse, Framer::Events(Parser::new(MAX_EVENT))),
     };
-    let request = url::get(route, session, session.cursor.as_deref())?;
+    let request = url::get(route, session)?;
     let body = Http::new(machine.clone(), address).open(request).await?;
     let joins = session.join.is_some();
     // `/v1/tail` rejects a join with an HTTP error status, so a successful response means that the

@@ -25,7 +25,7 @@ pub(super) enum Route {
 }
 
 /// Returns the path and query. The node applies `from` only to topics that the cursor lacks.
-fn path(route: Route, wanted: &SessionRequest, cursor: Option<&str>) -> String {
+fn path(route: Route, wanted: &SessionRequest) -> String {
     let mut out = match route {
         Route::Sse => b"/v1/sse".to_vec(),
         Route::Tail => b"/v1/tail".to_vec(),
@@ -72,7 +72,7 @@ fn path(route: Route, wanted: &SessionRequest, cursor: Option<&str>) -> String {
         Route::Poll { wait } if !wait.is_zero() => put("wait", &wait.as_secs().to_string()),
         Route::Poll { .. } => {}
     }
-    if let Some(cursor) = cursor {
+    if let Some(cursor) = &wanted.cursor {
         put("cursor", cursor);
     }
     // Percent-encoding leaves only ASCII.
@@ -80,17 +80,13 @@ fn path(route: Route, wanted: &SessionRequest, cursor: Option<&str>) -> String {
 }
 
 /// Builds the request for a route.
-pub(super) fn get(
-    route: Route,
-    wanted: &SessionRequest,
-    cursor: Option<&str>,
-) -> Result<Request<Full<Bytes>>, Ending> {
+pub(super) fn get(route: Route, wanted: &SessionRequest) -> Result<Request<Full<Bytes>>, Ending> {
     let accept = match route {
         Route::Sse => sse::CONTENT_TYPE,
         Route::Tail => ndjson::CONTENT_TYPE,
         Route::Poll { .. } => "application/json",
     };
-    let request = Request::get(path(route, wanted, cursor)).header(header::ACCEPT, accept);
+    let request = Request::get(path(route, wanted)).header(header::ACCEPT, accept);
     let request = authorized(request, wanted.authorization.as_deref())?;
     request.body(Full::default()).map_err(malformed)
 }
@@ -119,22 +115,24 @@ mod tests {
         };
         let wanted = |since| each(since, since);
         assert_eq!(
-            path(Route::Tail, &each(Since::Last(5), Since::Earliest), None),
+            path(Route::Tail, &each(Since::Last(5), Since::Earliest)),
             "/v1/tail?topic=a%2Bb&topic=c&from=last%3A5&from=earliest&heartbeat=15"
         );
+        let mut resumed = wanted(Since::Last(5));
+        resumed.cursor = Some("C_-1".to_owned());
         assert_eq!(
-            path(Route::Sse, &wanted(Since::Last(5)), Some("C_-1")),
+            path(Route::Sse, &resumed),
             "/v1/sse?topic=a%2Bb&topic=c&from=last%3A5&heartbeat=15&cursor=C_-1"
         );
         let wait = Duration::from_secs(25);
         let after = Since::After(Position::new(7, 42));
         assert_eq!(
-            path(Route::Poll { wait }, &wanted(after), None),
+            path(Route::Poll { wait }, &wanted(after)),
             "/v1/poll?topic=a%2Bb&topic=c&from=7-42&wait=25"
         );
         let short = Route::Poll {
             wait: Duration::ZERO,
         };
-        assert!(path(short, &wanted(Since::Latest), None).ends_with("&from=latest"));
+        assert!(path(short, &wanted(Since::Latest)).ends_with("&from=latest"));
     }
 }

@@ -64,12 +64,9 @@ pub(super) async fn open(
         .collect();
     let frames = first_frames(wanted);
     for frame in frames {
-        socket
-            .feed(text(&frame))
-            .await
-            .map_err(|error| ending(&error))?;
+        socket.feed(text(&frame)).await.map_err(broken)?;
     }
-    socket.flush().await.map_err(|error| ending(&error))?;
+    socket.flush().await.map_err(broken)?;
     Ok(Ws {
         socket,
         topics,
@@ -89,7 +86,7 @@ pub(crate) async fn publishing(
     let mut socket = handshake(machine, address, authorization).await?;
     let heartbeat = Duration::from_secs(15);
     let hello = text(&hello(None, heartbeat));
-    socket.send(hello).await.map_err(|error| ending(&error))?;
+    socket.send(hello).await.map_err(broken)?;
     let late = || Ending::Cut(format!("{address}: no answer to `hello` in time"));
     let welcome = within(&*machine.clock, CONNECT_TIMEOUT, welcomed(&mut socket)).await;
     Ok((socket, welcome.ok_or_else(late)??))
@@ -227,7 +224,7 @@ impl Ws {
 
     async fn send(&mut self, frame: ClientFrame<String>) -> Result<(), Ending> {
         let sent = self.socket.send(text(&frame)).await;
-        sent.map_err(|error| ending(&error))
+        sent.map_err(broken)
     }
 
     pub(crate) async fn next(&mut self) -> Result<SessionEvent, Ending> {
@@ -242,7 +239,7 @@ impl Ws {
     }
 
     async fn receive(&mut self) -> Result<SessionEvent, Ending> {
-        self.flush_unsent().await.map_err(|error| ending(&error))?;
+        self.flush_unsent().await.map_err(broken)?;
         let Some(mut frame) = read_frame(&mut self.socket).await? else {
             return Ok(SessionEvent::Alive);
         };
@@ -274,7 +271,7 @@ pub(crate) async fn read_frame(
 ) -> Result<Option<ServerFrame>, Ending> {
     let message = match socket.next().await {
         Some(Ok(message)) => message,
-        Some(Err(error)) => return Err(ending(&error)),
+        Some(Err(error)) => return Err(broken(error)),
         None => return Err(Ending::Cut("the connection was cut".to_owned())),
     };
     match message {
@@ -288,6 +285,6 @@ pub(crate) async fn read_frame(
     }
 }
 
-fn ending(error: &Error) -> Ending {
+fn broken(error: impl std::fmt::Display) -> Ending {
     Ending::Cut(format!("the connection broke: {error}"))
 }

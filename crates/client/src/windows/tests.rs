@@ -3,17 +3,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::holds::{Holds, Turn};
 use fanfare_core::message::{Draft, Key};
 use fanfare_core::receipt::Refusal;
+use fanfare_core::testing::keyed;
 use fanfare_host::{Rng as _, SeededRng};
 
 use super::*;
 use crate::outbox::{Due, Outbox, PublishError, PublishTimeouts, Report, Sent};
 use crate::server_error::{ServerError, Status};
-use crate::testing::{acked, draft};
+use crate::testing::acked;
 
 const TOPICS: [&str; 2] = ["chat", "news"];
 const DRAFTS: u64 = 60;
@@ -26,7 +26,7 @@ struct Node {
     /// The percentage of drafts that it refuses.
     refuses: u64,
     holds: Holds<TopicName>,
-    judged: u64,
+    received: u64,
     log: Vec<(TopicName, Key)>,
 }
 
@@ -46,9 +46,9 @@ impl Node {
 
     fn respond(&mut self, due: &Due, rng: &SeededRng) -> Sent {
         let topic = &due.draft.topic;
-        self.judged += 1;
+        self.received += 1;
         let turn = Turn {
-            number: self.judged,
+            number: self.received,
             in_order: self.orders && due.in_order,
             answered: true,
         };
@@ -93,7 +93,7 @@ fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
         orders,
         refuses,
         holds: Holds::default(),
-        judged: 0,
+        received: 0,
         log: Vec::new(),
     };
     let mut outbox = Outbox::new(PublishTimeouts::default());
@@ -106,20 +106,14 @@ fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
         match rng.below(100) {
             0..30 if taken < DRAFTS && outbox.len() < WINDOW => {
                 let topic = TOPICS[usize::try_from(rng.below(2)).unwrap()];
-                let key = Key::new(Bytes::from(taken.to_string())).unwrap();
-                let key = Some(key);
-                taken = outbox.push(
-                    Draft {
-                        key,
-                        ..draft(topic, None)
-                    },
-                    now,
-                );
+                // The key is the id that the draft gets.
+                let key = (taken + 1).to_string();
+                taken = outbox.push(keyed(topic, "hi", key), now);
             }
             30..60 => up.extend(std::iter::from_fn(|| outbox.next_due(now))),
             60..80 => {
-                let judged = up.pop_front().map(|due| (due.id, node.respond(&due, &rng)));
-                down.extend(judged);
+                let response = up.pop_front().map(|due| (due.id, node.respond(&due, &rng)));
+                down.extend(response);
             }
             80..98 => {
                 if let Some((id, sent)) = down.pop_front() {
@@ -152,13 +146,7 @@ fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
 /// Returns the stored drafts of a topic, by their ids, which start at 1.
 fn placed(node: &Node, topic: &str) -> Vec<u64> {
     let of_topic = node.log.iter().filter(|row| row.0.as_str() == topic);
-    let number = |key: &Key| {
-        str::from_utf8(key.as_bytes())
-            .unwrap()
-            .parse::<u64>()
-            .unwrap()
-            + 1
-    };
+    let number = |key: &Key| str::from_utf8(key.as_bytes()).unwrap().parse().unwrap();
     of_topic.map(|row| number(&row.1)).collect()
 }
 

@@ -3,9 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
-use crate::testing::{Recorded, draft, real_time};
-
-const NO_QUORUM: &str = r#"{"code":"no_quorum","outcome":"not_placed","advice":"retry_later"}"#;
+use crate::testing::{Recorded, draft, options_via, real_time};
 
 /// An edge without a quorum until the flag is set, and a client that publishes to it over HTTP.
 async fn outage() -> (FakeEdge, Client, Arc<AtomicBool>) {
@@ -13,7 +11,7 @@ async fn outage() -> (FakeEdge, Client, Arc<AtomicBool>) {
     let flag = is_over.clone();
     let edge = FakeEdge::requests(move |_, request| match flag.load(Ordering::SeqCst) {
         true => request.ack_all(),
-        false => answer(503, NO_QUORUM),
+        false => answer(503, &problem("no_quorum", "retry_later")),
     })
     .await;
     let client = over_http(real_time(), &edge).timeout(Duration::from_millis(1_500));
@@ -45,10 +43,7 @@ async fn an_unobserved_failure_stops_the_next_message_of_its_topic_once() {
     is_over.store(true, Ordering::SeqCst);
 
     let done = client.publish("news", "done").submit().await.err().unwrap();
-    assert_eq!(
-        (done.code(), done.outcome()),
-        ("earlier_failed", Outcome::NotPlaced)
-    );
+    assert_error(&done, "earlier_failed", Outcome::NotPlaced);
     assert!(!was_sent(&edge, "done"));
     assert!(client.flush().await.is_err());
     client.publish("news", "again").await.unwrap();
@@ -57,11 +52,8 @@ async fn an_unobserved_failure_stops_the_next_message_of_its_topic_once() {
 #[tokio::test]
 async fn a_message_whose_connection_a_proxy_refuses_stops_the_next_one() {
     let edge = FakeEdge::start(|_| answer(404, "<h1>No backend</h1>")).await;
-    let options = crate::PublishOptions {
-        via: crate::Via::Ws,
-        ..crate::PublishOptions::default()
-    };
-    let publisher = Publisher::start(real_time(), FakeEdge::endpoints(&[&edge]), options);
+    let options = options_via(crate::Via::Ws);
+    let publisher = Publisher::start(real_time(), edge.server.endpoints(), options);
     drop(publisher.submit(draft("news", None)).await.unwrap());
     publisher.drafts.open.wait_for_earlier().await;
 
@@ -132,7 +124,7 @@ async fn a_message_that_is_too_large_for_a_proxy_fails_alone() {
         client.publish("news", "queued").await.unwrap();
         client.publish("news", "later").await.unwrap();
         let error = client.flush().await.unwrap_err();
-        assert_eq!((error.code(), error.outcome()), (code, Outcome::NotPlaced));
+        assert_error(&error, code, Outcome::NotPlaced);
 
         let messages = ["before", "large", "after"].map(|text| ("news", text));
         let failed = client.publish_many(messages).await.unwrap_err();
@@ -142,10 +134,9 @@ async fn a_message_that_is_too_large_for_a_proxy_fails_alone() {
 
 #[tokio::test]
 async fn a_writer_sends_nothing_behind_a_message_whose_key_is_refused() {
-    let mismatch = r#"{"code":"idempotency_mismatch","outcome":"not_placed","advice":"give_up"}"#;
     let edge = FakeEdge::requests(|_, request| {
         request.respond(|text| match text {
-            "keyed" => Err(mismatch.to_owned()),
+            "keyed" => Err(problem("idempotency_mismatch", "give_up")),
             _ => Ok(ack_json("news", 45)),
         })
     })

@@ -13,9 +13,14 @@ struct App {
 
 impl App {
     fn of_anna(edge: &FakeEdge) -> Self {
+        Self::new(over_http(real_time(), edge))
+    }
+
+    /// Gives the client a token function, which returns Anna's token at first.
+    fn new(client: Client) -> Self {
         let (token, current) = watch::channel("anna");
         let fetch = move || std::future::ready(Ok::<_, String>((*current.borrow()).to_owned()));
-        let client = over_http(real_time(), edge).token_from(fetch);
+        let client = client.token_from(fetch);
         Self { client, token }
     }
 
@@ -131,4 +136,17 @@ async fn a_stream_that_is_no_longer_polled_does_not_block_a_refresh() {
     let mut news = app.client.subscribe("news").await.unwrap().into_stream();
     assert!(news.next().now_or_never().is_none());
     app.switch_to("anna-renewed").await;
+}
+
+#[tokio::test]
+async fn waiting_messages_and_open_streams_fail_at_logout() {
+    let app = App::new(Client::with(real_time(), offline().await));
+    app.switch_to("anna").await;
+    let mut writer = app.client.stream("chat");
+    let mut waiting = app.client.publish("news", "hi").submit().await.unwrap();
+    app.switch_to("").await;
+    app.switch_to("ben").await;
+    let error = Error::from(waiting.outcome().await.unwrap_err());
+    assert_error(&error, "signed_out", Outcome::NotPlaced);
+    assert_eq!(writer.end("done").await.unwrap_err().code(), "signed_out");
 }

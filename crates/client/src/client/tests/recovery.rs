@@ -23,32 +23,8 @@ async fn a_token_function_that_panics_and_then_hangs_is_called_again() {
         _ => std::future::ready(Ok::<_, String>("t1".to_owned())).boxed(),
     });
     client.publish("news", "hi").await.unwrap();
-    assert_eq!(
-        edge.received_requests()[0].headers["authorization"],
-        "Bearer t1"
-    );
+    assert_eq!(edge.header(0, "authorization"), "Bearer t1");
     assert_eq!(client.token_error(), None);
-}
-
-#[tokio::test]
-async fn waiting_messages_and_open_streams_fail_at_logout() {
-    let token = Arc::new(Mutex::new("anna"));
-    let shared = token.clone();
-    let client = Client::with(real_time(), offline().await)
-        .token_from(move || std::future::ready(Ok::<_, String>((*shared.lock()).to_owned())));
-    client.refresh_token().await.unwrap();
-    let mut writer = client.stream("chat");
-    let mut waiting = client.publish("news", "hi").submit().await.unwrap();
-    for next in ["", "ben"] {
-        *token.lock() = next;
-        client.refresh_token().await.unwrap();
-    }
-    let error = Error::from(waiting.outcome().await.unwrap_err());
-    assert_eq!(
-        (error.code(), error.outcome()),
-        ("signed_out", Outcome::NotPlaced)
-    );
-    assert_eq!(writer.end("done").await.unwrap_err().code(), "signed_out");
 }
 
 #[tokio::test]
@@ -61,16 +37,9 @@ async fn a_key_is_trimmed_and_an_illegal_one_is_refused_without_being_repeated()
         .publish("news", "hi")
         .await
         .unwrap();
-    assert_eq!(
-        edge.received_requests()[0].headers["authorization"],
-        "Bearer key"
-    );
+    assert_eq!(edge.header(0, "authorization"), "Bearer key");
     let client = client.token("s3cret\nkey");
-    for error in [
-        client.publish("news", "hi").await.unwrap_err(),
-        client.subscribe("news").await.err().unwrap(),
-        client.page("news").await.unwrap_err(),
-    ] {
+    for error in errors_of_all_calls(&client).await {
         assert_eq!(error.code(), "invalid_argument");
         assert!(!format!("{error} {error:?}").contains("s3cret"));
     }
@@ -83,11 +52,7 @@ async fn nodes_are_reached_under_a_path() {
     let client = Client::new(&format!("{}/push/", edge.server.url)).unwrap();
     let client = client.transports([Transport::Sse]);
     client.publish("news", "hi").await.unwrap();
-    assert!(
-        edge.received_requests()[0]
-            .uri
-            .starts_with("/push/v1/publish?")
-    );
+    assert!(edge.uris()[0].starts_with("/push/v1/publish?"));
 }
 
 #[tokio::test]
@@ -182,8 +147,5 @@ async fn a_page_whose_url_is_too_long_is_not_repeated() {
         .page("news")
         .await
         .unwrap_err();
-    assert_eq!(
-        (error.code(), edge.received_requests().len()),
-        ("http_414", 1)
-    );
+    assert_eq!((error.code(), edge.uris().len()), ("http_414", 1));
 }

@@ -30,11 +30,8 @@ async fn publish_with(
     ack: Ack,
     keys: bool,
 ) -> Vec<Result<Acked, PublishError>> {
-    let options = PublishOptions {
-        via: Via::Http,
-        keys,
-        ..PublishOptions::default()
-    };
+    let mut options = options_via(Via::Http);
+    options.keys = keys;
     let (mut machine, release) = (real_time(), CancellationToken::new());
     machine.tokens = Arc::new(Withheld(release.clone()));
     let publisher = Publisher::start(machine, FakeEdge::endpoints(&[edge]), options);
@@ -70,11 +67,7 @@ async fn a_long_queue_needs_few_requests_and_keeps_its_order() {
     let sent = texts(250, 3);
     assert!(publish_all(&edge, &sent).await.iter().all(Result::is_ok));
     assert_eq!(received(&edge, |_| true), sent);
-    assert!(
-        edge.received_requests().len() <= 2,
-        "{}",
-        edge.received_requests().len()
-    );
+    assert!(edge.uris().len() <= 2, "{:?}", edge.uris());
 }
 
 #[tokio::test]
@@ -99,8 +92,7 @@ async fn a_batch_is_split_after_a_413_and_only_the_oversized_message_fails() {
     sent[30] = "x".repeat(3_000);
     let mut outcomes = publish_all(&edge, &sent).await;
 
-    let oversized = crate::Error::from(outcomes.remove(30).unwrap_err());
-    assert_eq!(oversized.code(), "payload_too_large");
+    assert_eq!(failure(outcomes.remove(30)), "payload_too_large");
     assert!(outcomes.iter().all(Result::is_ok));
     sent.remove(30);
     assert_eq!(received(&edge, fits), sent);
@@ -169,14 +161,13 @@ async fn a_refused_line_is_reported_as_it_would_be_alone() {
 
 #[tokio::test]
 async fn a_refused_message_with_ack_none_is_not_overtaken() {
-    let limited = r#"{"code":"rate_limited","outcome":"not_placed","advice":"retry_later"}"#;
     let stored = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let (kept, was_refused) = (stored.clone(), AtomicBool::new(false));
     // Like a node, this one does not hold back the lines behind a refused one with `ack=none`.
     let edge = FakeEdge::requests(move |_, request| {
         request.respond(|text| {
             if text == "07" && !was_refused.swap(true, Ordering::SeqCst) {
-                return Err(limited.to_owned());
+                return Err(problem("rate_limited", "retry_later"));
             }
             kept.lock().push(text.to_owned());
             Ok(ack_json("news", 45))
@@ -191,14 +182,13 @@ async fn a_refused_message_with_ack_none_is_not_overtaken() {
 
 #[tokio::test]
 async fn lines_that_a_proxy_may_have_forwarded_are_never_reported_as_not_placed() {
-    let refusal = r#"{"code":"invalid_argument","outcome":"not_placed","advice":"give_up"}"#;
     for (status, may_be_stored) in [(413, true), (400, true), (404, false), (431, false)] {
         let was_rejected = AtomicBool::new(false);
         let edge = FakeEdge::requests(move |_, request| {
             if request.is_batch() && !was_rejected.swap(true, Ordering::SeqCst) {
                 return answer(status, "<h1>Rejected</h1>");
             }
-            request.respond(|_| Err(refusal.to_owned()))
+            request.respond(|_| Err(problem("invalid_argument", "give_up")))
         })
         .await;
         let outcomes = publish_all(&edge, &texts(20, 2)).await;

@@ -1,15 +1,11 @@
 //! Tests of a token function against a fake node that reports when tokens expire.
 
 use std::future::ready;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
-use serde_json::json;
-
-use crate::client::Client;
+use super::*;
 use crate::testing::{
-    FakeSocket, ack_frame, items_json, machine, real_time, replies, subscribed_json, welcome_json,
+    FakeSocket, ack_frame, items_json, real_time, replies, subscribed_json, welcome_json,
 };
 
 /// Starts a fake node on which the first token is valid for four seconds. Once the next one has
@@ -71,15 +67,11 @@ async fn calls_time_out_if_there_is_never_a_token() {
     let client = Client::with(machine(), edge.server.endpoints())
         .timeout(Duration::from_secs(3))
         .token_from(none);
-    for error in [
-        client.subscribe("news").await.err().unwrap(),
-        client.publish("news", "hi").await.unwrap_err(),
-        client.page("news").await.unwrap_err(),
-    ] {
-        let told =
+    for error in errors_of_all_calls(&client).await {
+        let expected =
             "no node could be reached: the function that fetches the token has not returned one";
         assert_eq!(error.code(), "unreachable");
-        assert!(error.to_string().starts_with(told), "{error}");
+        assert!(error.to_string().starts_with(expected), "{error}");
     }
     let failed = client.refresh_token().await.unwrap_err();
     assert_eq!(
