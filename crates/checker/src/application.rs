@@ -21,7 +21,7 @@ pub use report::{Report, Totals, Verdict, Violation};
 use subscriptions::Subscriptions;
 
 /// The timeouts that apply to a client's calls.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Timeouts {
     /// The client's `patience` option: the timeout of a call.
     pub patience: Duration,
@@ -30,7 +30,7 @@ pub struct Timeouts {
 }
 
 /// Checks the events of one client.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Checker {
     timeouts: Timeouts,
     now: Duration,
@@ -46,12 +46,7 @@ impl Checker {
     pub fn new(timeouts: Timeouts) -> Self {
         Self {
             timeouts,
-            now: Duration::ZERO,
-            access: Access::default(),
-            ledger: Ledger::default(),
-            subscriptions: Subscriptions::default(),
-            calls: Calls::default(),
-            report: Report::default(),
+            ..Self::default()
         }
     }
 

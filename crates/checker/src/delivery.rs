@@ -179,7 +179,9 @@ impl Delivery {
         let ahead = reason == "position_ahead";
         if ahead && !explained {
             report.record_violation(Verdict::Ahead, topic, || {
-                format!("subscriber {sub}, session {session}: told that {from} is ahead of {to}")
+                format!(
+                    "subscriber {sub}, session {session}: a gap says that {from} is ahead of {to}"
+                )
             });
         }
         if let Some(last_received) = subscription

@@ -23,7 +23,7 @@ pub(crate) fn number(text: &str) -> u128 {
 }
 
 /// Identifies a topic by its index in the checker's list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TopicId(pub(crate) u32);
 
 /// A message that a client wants to publish, across all its attempts.
@@ -96,12 +96,8 @@ impl Drafts {
         draft.sendings += 1;
         draft.first = draft.first.min(attempt.t);
         draft.last = draft.last.max(attempt.t);
-        if !self.open.contains_key(by) {
-            self.open.insert(by.to_owned(), BTreeMap::new());
-        }
-        if let Some(open) = self.open.get_mut(by) {
-            open.insert(op, attempt);
-        }
+        let open = self.open.entry(by.to_owned()).or_default();
+        open.insert(op, attempt);
     }
 
     /// Removes and returns an attempt that has ended.

@@ -2,6 +2,7 @@
 //! hashes must be equal at equal offsets (C1).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use xxhash_rust::xxh3::Xxh3;
 
@@ -109,20 +110,16 @@ impl FinalDumps {
             let Some(base) = same.first() else {
                 continue;
             };
-            let at = |offset| Position {
-                epoch: base.epoch,
-                offset,
+            let at = |offset| Position::new(base.epoch, offset);
+            let extend = |chain, mut offsets: Range<u64>| {
+                offsets.try_fold(chain, |chain, offset| {
+                    Some(chain_step(chain, offset, slots.get(at(offset))?.hash))
+                })
             };
             // Recompute the hash from the start of the stream, if every slot is known.
-            let mut chain = Some(0);
-            let mut acked = false;
-            for offset in 1..base.start {
-                let slot = slots.get(at(offset));
-                acked |= slot.is_some_and(|slot| slot.durable);
-                chain = chain
-                    .zip(slot)
-                    .map(|(chain, slot)| chain_step(chain, offset, slot.hash));
-            }
+            let chain = extend(0, 1..base.start);
+            let is_acked = |offset| slots.get(at(offset)).is_some_and(|slot| slot.durable);
+            let acked = (1..base.start).any(is_acked);
             if let Some(known) = chain.filter(|known| acked && *known != base.chain) {
                 report.record_violation(Verdict::Lost, topic, || {
                     format!(
@@ -131,20 +128,13 @@ impl FinalDumps {
                     )
                 });
             }
-            let (mut chain, mut next) = (Some(base.chain), base.start);
             for other in &same[1..] {
-                while next < other.start {
-                    let slot = slots.get(at(next));
-                    chain = chain
-                        .zip(slot)
-                        .map(|(chain, slot)| chain_step(chain, next, slot.hash));
-                    next += 1;
-                }
+                let chain = extend(base.chain, base.start..other.start);
                 if let Some(known) = chain.filter(|known| *known != other.chain) {
                     report.record_violation(Verdict::ReplicaDiverged, topic, || {
                         format!(
                             "up to {} {} has running hash {:032x} and {} {known:032x}",
-                            at(next.saturating_sub(1)),
+                            at(other.start - 1),
                             other.node,
                             other.chain,
                             base.node

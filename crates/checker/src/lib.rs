@@ -5,11 +5,11 @@
 //! and a *draft* is a message that a client tries to publish.
 
 pub mod application;
+mod contract;
 mod delivery;
 mod drafts;
 mod finals;
 mod gaps;
-mod judge;
 mod keys;
 mod merge;
 mod observation;
@@ -22,7 +22,7 @@ mod slots;
 mod verdict;
 mod watch;
 
-pub use judge::{ContractChecker, verify_dir};
+pub use contract::{ContractChecker, verify_dir};
 pub use merge::ReadError;
 pub use observation::{
     AckLevel, Event, Line, Position, Reached, Recorder, Row, SinceText, digest, hash,

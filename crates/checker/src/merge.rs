@@ -2,7 +2,7 @@
 //! are held in memory.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -49,13 +49,10 @@ pub(crate) struct Merge {
 impl Merge {
     /// Opens all `*.jsonl` files in a directory.
     pub(crate) fn dir(dir: &Path) -> Result<Self, ReadError> {
-        let failed = |source| ReadError::File {
-            path: dir.to_owned(),
-            source,
-        };
+        let failed = unreadable(dir);
         let mut paths = Vec::new();
-        for entry in std::fs::read_dir(dir).map_err(failed)? {
-            let path = entry.map_err(failed)?.path();
+        for entry in std::fs::read_dir(dir).map_err(&failed)? {
+            let path = entry.map_err(&failed)?.path();
             if path
                 .extension()
                 .is_some_and(|extension| extension == "jsonl")
@@ -93,6 +90,13 @@ impl Merge {
     }
 }
 
+fn unreadable(path: &Path) -> impl Fn(std::io::Error) -> ReadError {
+    |source| ReadError::File {
+        path: path.to_owned(),
+        source,
+    }
+}
+
 /// Opens a file of a run.
 #[expect(clippy::disallowed_methods, reason = "not node storage")]
 pub(crate) fn open(path: &Path) -> std::io::Result<File> {
@@ -104,29 +108,27 @@ struct Source {
     path: PathBuf,
     lines: Option<BufReader<File>>,
     number: u64,
-    waiting: BinaryHeap<BufferedLine>,
+    /// The buffered lines, by time and then by line number.
+    waiting: BTreeMap<(u64, u64), Line>,
 }
 
 impl Source {
     fn open(path: PathBuf) -> Result<Self, ReadError> {
-        let file = open(&path).map_err(|source| ReadError::File {
-            path: path.clone(),
-            source,
-        })?;
+        let file = open(&path).map_err(unreadable(&path))?;
         Ok(Self {
             path,
             lines: Some(BufReader::new(file)),
             number: 0,
-            waiting: BinaryHeap::new(),
+            waiting: BTreeMap::new(),
         })
     }
 
     fn earliest(&self) -> Option<u64> {
-        Some(self.waiting.peek()?.line.t)
+        Some(self.waiting.first_key_value()?.1.t)
     }
 
     fn take(&mut self) -> Option<Line> {
-        Some(self.waiting.pop()?.line)
+        Some(self.waiting.pop_first()?.1)
     }
 
     /// Fills the buffer. A final line without a newline is skipped, because its writer was killed
@@ -139,55 +141,19 @@ impl Source {
             };
             text.clear();
             let read = lines.read_until(b'\n', &mut text);
-            read.map_err(|source| ReadError::File {
-                path: self.path.clone(),
-                source,
-            })?;
+            read.map_err(unreadable(&self.path))?;
             if text.last() != Some(&b'\n') {
                 self.lines = None;
                 return Ok(());
             }
             self.number += 1;
-            let line = serde_json::from_slice(&text).map_err(|source| ReadError::Line {
+            let line: Line = serde_json::from_slice(&text).map_err(|source| ReadError::Line {
                 path: self.path.clone(),
                 line: self.number,
                 source,
             })?;
-            let number = self.number;
-            self.waiting.push(BufferedLine { line, number });
+            self.waiting.insert((line.t, self.number), line);
         }
         Ok(())
-    }
-}
-
-/// A buffered line. Lines are ordered by time, and then by line number.
-struct BufferedLine {
-    line: Line,
-    number: u64,
-}
-
-impl BufferedLine {
-    fn key(&self) -> Reverse<(u64, u64)> {
-        Reverse((self.line.t, self.number))
-    }
-}
-
-impl PartialEq for BufferedLine {
-    fn eq(&self, other: &Self) -> bool {
-        self.key() == other.key()
-    }
-}
-
-impl Eq for BufferedLine {}
-
-impl PartialOrd for BufferedLine {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for BufferedLine {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        self.key().cmp(&other.key())
     }
 }

@@ -227,10 +227,11 @@ pub struct Position {
 
 impl Position {
     /// The lowest position.
-    pub(crate) const ZERO: Self = Self {
-        epoch: 0,
-        offset: 0,
-    };
+    pub(crate) const ZERO: Self = Self::new(0, 0);
+
+    pub const fn new(epoch: u64, offset: u64) -> Self {
+        Self { epoch, offset }
+    }
 }
 
 impl fmt::Display for Position {
@@ -253,10 +254,7 @@ impl FromStr for Position {
         let (epoch, offset) = text
             .split_once('-')
             .ok_or(format!("not a position: {text}"))?;
-        Ok(Self {
-            epoch: parse(epoch)?,
-            offset: parse(offset)?,
-        })
+        Ok(Self::new(parse(epoch)?, parse(offset)?))
     }
 }
 
@@ -337,14 +335,8 @@ mod tests {
                 topic: "news".to_owned(),
                 reason: "trimmed".to_owned(),
                 trimmed_by: Some("age".to_owned()),
-                from: Position {
-                    epoch: 7,
-                    offset: 1,
-                },
-                to: Position {
-                    epoch: 7,
-                    offset: 9,
-                },
+                from: Position::new(7, 1),
+                to: Position::new(7, 9),
                 missed: None,
             },
         };

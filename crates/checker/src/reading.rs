@@ -155,10 +155,7 @@ impl SubscriberState {
     /// Records that the session ended. Another may start.
     pub fn closed(&mut self) {
         self.open = false;
-        self.session = Session {
-            at: None,
-            begun: false,
-        };
+        self.session = Session::default();
     }
 
     /// Returns the position up to which everything was delivered, reported as a gap, or published

@@ -156,7 +156,7 @@ impl fmt::Display for PresenceCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} visits: {} lists, {} changes and {} answers judged, {} of them to the exact count; {} departures, {} returns within the grace",
+            "{} visits: {} lists, {} changes and {} query responses checked, {} of them to the exact count; {} departures, {} returns within the grace",
             self.visits,
             self.lists,
             self.changes,

@@ -293,31 +293,23 @@ fn the_client_closes_only_for_another_user() {
 
 #[test]
 fn results_agree_with_what_is_stored() {
-    let two = |first: Outcome, second: Outcome, ids: &[&str]| {
+    let two = |first: u64, second: Outcome, ids: &[&str]| {
         verdicts(|run| {
             run.publish("a").publish("b").wait(TIMEOUT);
-            run.returned("a", first)
+            run.returned("a", Ok(Some(first)))
                 .returned("b", second)
                 .store(ids, "anna")
         })
     };
-    assert_eq!(two(Ok(Some(1)), Ok(Some(2)), &["a", "b"]), []);
-    assert_eq!(two(Ok(Some(1)), Ok(Some(2)), &["a"]), [Verdict::Lost]);
+    let acked = |offset| Ok(Some(offset));
+    assert_eq!(two(1, acked(2), &["a", "b"]), []);
+    assert_eq!(two(1, acked(2), &["a"]), [Verdict::Lost]);
+    assert_eq!(two(2, acked(1), &["b", "a"]), [Verdict::PublisherOrder]);
+    assert_eq!(two(1, acked(2), &["a", "b", "b"]), [Verdict::Duplicated]);
+    assert_eq!(two(1, acked(2), &["a", "b", "c"]), [Verdict::Phantom]);
+    assert_eq!(two(1, failed("outcome_unknown"), &["a", "b"]), []);
     assert_eq!(
-        two(Ok(Some(2)), Ok(Some(1)), &["b", "a"]),
-        [Verdict::PublisherOrder]
-    );
-    assert_eq!(
-        two(Ok(Some(1)), Ok(Some(2)), &["a", "b", "b"]),
-        [Verdict::Duplicated]
-    );
-    assert_eq!(
-        two(Ok(Some(1)), Ok(Some(2)), &["a", "b", "c"]),
-        [Verdict::Phantom]
-    );
-    assert_eq!(two(Ok(Some(1)), failed("outcome_unknown"), &["a", "b"]), []);
-    assert_eq!(
-        two(Ok(Some(1)), failed("unreachable"), &["a", "b"]),
+        two(1, failed("unreachable"), &["a", "b"]),
         [Verdict::AbortedRead]
     );
 }
@@ -361,18 +353,13 @@ fn a_valid_message_fails_only_after_its_timeout_or_behind_one_that_did() {
         })
     };
     assert_eq!(behind("a", "unreachable", "earlier_failed"), []);
-    assert_eq!(
-        behind("a", "unreachable", "unreachable"),
-        [Verdict::Rejected]
-    );
-    assert_eq!(
-        behind("huge", "payload_too_large", "earlier_failed"),
-        [Verdict::Rejected]
-    );
-    assert_eq!(
-        behind("huge", "payload_too_large", "payload_too_large"),
-        [Verdict::Rejected]
-    );
+    for (id, code, own) in [
+        ("a", "unreachable", "unreachable"),
+        ("huge", "payload_too_large", "earlier_failed"),
+        ("huge", "payload_too_large", "payload_too_large"),
+    ] {
+        assert_eq!(behind(id, code, own), [Verdict::Rejected], "{code} {own}");
+    }
 }
 
 #[test]

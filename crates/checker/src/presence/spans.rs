@@ -6,6 +6,11 @@ pub(super) const SECOND: u64 = 1_000 * MS;
 /// The end time of anything that outlives the run. It is small enough that sums do not overflow.
 pub(super) const NEVER: u64 = u64::MAX / 4;
 
+/// Converts milliseconds to ns, capped so that sums do not overflow.
+pub(super) fn ns(ms: u64) -> u64 {
+    ms.min(u32::MAX.into()) * MS
+}
+
 /// A closed interval of time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Span {

@@ -139,10 +139,14 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
     ("an id that nobody has", Verdict::UnknownMember, |a| {
         a.answer(12, list(&["anna", "ben", "eve"]));
     }),
-    ("data that another has said", Verdict::UnknownMember, |a| {
-        a.say(10, "ben", "busy");
-        a.answer(12, list(&["anna=busy", "ben"]));
-    }),
+    (
+        "data that another member set",
+        Verdict::UnknownMember,
+        |a| {
+            a.say(10, "ben", "busy");
+            a.answer(12, list(&["anna=busy", "ben"]));
+        },
+    ),
     ("a count that is not the list's", Verdict::Miscounted, |a| {
         a.change(12, change(4, &[], &[]));
     }),
@@ -200,11 +204,15 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
         a.new_leader(10, settling(&["anna"]));
         a.unfollow(40);
     }),
-    ("followers are told two things", Verdict::Diverged, |a| {
-        a.offset -= 1;
-        a.follow(12, "other");
-        a.list(12, list(&["anna", "ben"]));
-    }),
+    (
+        "followers receive different lists",
+        Verdict::Diverged,
+        |a| {
+            a.offset -= 1;
+            a.follow(12, "other");
+            a.list(12, list(&["anna", "ben"]));
+        },
+    ),
     ("a follower misses a change", Verdict::Skip, |a| {
         a.offset += 1;
         a.change(12, change(3, &[], &[]));

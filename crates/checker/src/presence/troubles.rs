@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::spans::{MS, NEVER, Span, Spans};
+use super::spans::{NEVER, Span, Spans, ns};
 use crate::roll::Trouble;
 use crate::run::Run;
 
@@ -65,7 +65,6 @@ impl FaultIntervals {
     pub(super) fn times(&self, run: &Run) -> Times {
         use Trouble::{Clock, Cut, Disk, Down, Stalled};
         const UNREACHABLE: &[Trouble] = &[Down, Cut, Stalled];
-        let ns = |ms: u64| ms.min(u32::MAX.into()) * MS;
         let relink = ns(run.relink_ms);
         let relinked = |span: Span| Span::new(span.from, span.to + relink);
         let node_times = |node| NodeTimes {

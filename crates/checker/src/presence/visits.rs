@@ -1,7 +1,7 @@
 //! Derives from the visits of one topic when a leader must list each member (C29, C30), and when it
 //! may (C31). Between those bounds, both are correct.
 
-use super::spans::{MS, NEVER, SECOND, Span, Spans, Tally};
+use super::spans::{NEVER, SECOND, Span, Spans, Tally, ns};
 use super::statement::Name;
 use super::troubles::Times;
 use crate::roll::Parting;
@@ -46,10 +46,6 @@ pub(super) struct Obligation {
 pub(super) struct Bounds {
     pub(super) must: Tally,
     pub(super) may: Tally,
-}
-
-fn ns(ms: u64) -> u64 {
-    ms.min(u32::MAX.into()) * MS
 }
 
 /// An interval in which one visit keeps its member listed.

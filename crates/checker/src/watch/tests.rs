@@ -1,12 +1,9 @@
 //! Tests with synthetic runs: a correct one has no verdict, and each anomaly is detected.
 
 use super::*;
+use crate::contract::tests::history::at;
 
 const NEWS: usize = 0;
-
-fn at(offset: u64) -> Position {
-    Position { epoch: 7, offset }
-}
 
 /// One topic and its subscriber alice, who was attached from the start.
 struct Run {
@@ -40,10 +37,17 @@ impl Run {
         offsets.for_each(|n| self.watch.acked(NEWS, at(n), 100 + n));
     }
 
-    fn get(&mut self, n: u64) {
+    /// Delivers each draft `n` at slot `n`.
+    fn get(&mut self, offsets: impl IntoIterator<Item = u64>) {
+        for n in offsets {
+            self.get_payload(n, 100 + n);
+        }
+    }
+
+    fn get_payload(&mut self, n: u64, digest: u64) {
         let reading = &mut self.alice;
         self.watch
-            .message(NEWS, "alice", reading, at(n), Some(100 + n));
+            .message(NEWS, "alice", reading, at(n), Some(digest));
     }
 
     fn resume(&mut self, from: u64, head: u64) {
@@ -66,26 +70,30 @@ impl Run {
 fn receiving_everything_across_two_sessions_is_correct() {
     let mut run = Run::begin();
     run.ack(1..=6);
-    (1..=4).for_each(|n| run.get(n));
+    run.get(1..=4);
     // The cursor is older than the processed position, so the repeated messages are allowed.
     run.resume(2, 6);
-    (3..=6).for_each(|n| run.get(n));
+    run.get(3..=6);
     assert_eq!(run.end(), []);
 }
 
 #[test]
-fn an_acked_message_that_never_arrives_is_lost() {
-    let mut run = Run::begin();
-    run.ack(1..=6);
-    (1..=5).for_each(|n| run.get(n));
-    assert_eq!(run.end(), [(Verdict::Lost, 1)]);
+fn a_missing_skipped_or_repeated_slot_gets_its_verdict() {
+    for (acked, received, verdict) in [
+        (6, &[1, 2, 3, 4, 5][..], (Verdict::Lost, 1)),
+        (1, &[], (Verdict::Lost, 1)),
+        (3, &[1, 3], (Verdict::Skip, 1)),
+        (2, &[1, 2, 2, 1], (Verdict::Repeated, 2)),
+    ] {
+        let mut run = Run::begin();
+        run.ack(1..=acked);
+        run.get(received.iter().copied());
+        assert_eq!(run.end(), [verdict], "{received:?} of {acked}");
+    }
 }
 
 #[test]
-fn receiving_nothing_is_a_loss_only_after_attaching() {
-    let run = Run::begin();
-    run.ack(1..=1);
-    assert_eq!(run.end(), [(Verdict::Lost, 1)]);
+fn a_subscriber_that_never_attached_has_lost_nothing() {
     let mut run = Run::begin();
     run.alice = SubscriberState::default();
     run.ack(1..=1);
@@ -96,36 +104,20 @@ fn receiving_nothing_is_a_loss_only_after_attaching() {
 fn a_reported_gap_is_not_a_loss() {
     let mut run = Run::begin();
     run.ack(1..=6);
-    run.get(1);
+    run.get([1]);
     run.watch.gap(&mut run.alice, "trimmed", at(5));
-    run.get(6);
+    run.get([6]);
     assert_eq!(run.watch.report().gaps, 1);
     assert_eq!(run.end(), []);
-}
-
-#[test]
-fn a_slot_left_out_is_a_skip() {
-    let mut run = Run::begin();
-    run.ack(1..=3);
-    [1, 3].into_iter().for_each(|n| run.get(n));
-    assert_eq!(run.end(), [(Verdict::Skip, 1)]);
-}
-
-#[test]
-fn a_repeated_or_earlier_slot_is_reported_as_repeated() {
-    let mut run = Run::begin();
-    run.ack(1..=2);
-    [1, 2, 2, 1].into_iter().for_each(|n| run.get(n));
-    assert_eq!(run.end(), [(Verdict::Repeated, 2)]);
 }
 
 #[test]
 fn a_resume_beyond_what_was_processed_is_an_unsignalled_gap() {
     let mut run = Run::begin();
     run.ack(1..=6);
-    run.get(1);
+    run.get([1]);
     run.resume(4, 6);
-    (5..=6).for_each(|n| run.get(n));
+    run.get(5..=6);
     assert_eq!(run.end(), [(Verdict::GapUnsignalled, 2)]);
 }
 
@@ -133,8 +125,7 @@ fn a_resume_beyond_what_was_processed_is_an_unsignalled_gap() {
 fn one_slot_with_two_payloads_has_diverged() {
     let mut run = Run::begin();
     run.ack(1..=1);
-    run.watch
-        .message(NEWS, "alice", &mut run.alice, at(1), Some(999));
+    run.get_payload(1, 999);
     assert_eq!(run.end(), [(Verdict::Diverged, 1)]);
 }
 
@@ -142,9 +133,8 @@ fn one_slot_with_two_payloads_has_diverged() {
 fn one_draft_in_two_slots_is_duplicated() {
     let mut run = Run::begin();
     run.ack(1..=1);
-    run.get(1);
-    run.watch
-        .message(NEWS, "alice", &mut run.alice, at(2), Some(101));
+    run.get([1]);
+    run.get_payload(2, 101);
     assert_eq!(run.end(), [(Verdict::Duplicated, 1)]);
 }
 
@@ -158,10 +148,8 @@ fn only_a_window_of_the_newest_slots_is_remembered() {
     };
     assert_eq!((slots, drafts), (16, 16));
     // An old slot is no longer compared, but a new one is.
-    let strange = Some(5);
-    (1..=999).for_each(|n| run.get(n));
-    run.watch
-        .message(NEWS, "alice", &mut run.alice, at(1_000), strange);
+    run.get(1..=999);
+    run.get_payload(1_000, 5);
     assert_eq!(run.end(), [(Verdict::Diverged, 1)]);
 }
 

@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
-use crate::judge::ContractChecker;
-use crate::observation::{Event, Line, Position, SinceText};
+use crate::contract::ContractChecker;
+use crate::contract::tests::history::{attached, closed, gap, subscribe};
+use crate::observation::{Event, Line, Position};
 use crate::roll::{Named, Parting, Roll, Trouble};
 use crate::run::Run;
 use crate::verdict::Report;
@@ -137,41 +138,19 @@ impl History {
     }
 
     fn position(&self) -> Position {
-        Position {
-            epoch: self.epoch,
-            offset: self.offset,
-        }
+        Position::new(self.epoch, self.offset)
     }
 
     /// Adds a follower, which receives all later messages.
     pub(super) fn follow(&mut self, second: u64, session: &str) {
         session.clone_into(&mut self.follower);
-        let subscribe = Event::Subscribe {
-            sub: session.to_owned(),
-            session: session.to_owned(),
-            transport: "ws".to_owned(),
-            node: "n1".to_owned(),
-            topic: MEMBERS.to_owned(),
-            since: SinceText("latest".to_owned()),
-        };
-        self.note(second, subscribe);
-        let attached = Event::Attached {
-            session: session.to_owned(),
-            topic: MEMBERS.to_owned(),
-            answer: "recovered".to_owned(),
-            from: Some(self.position()),
-            head: Some(self.position()),
-        };
-        self.note(second, attached);
+        let at = self.position();
+        self.note(second, subscribe(session, session, MEMBERS, "latest"));
+        self.note(second, attached(session, MEMBERS, "recovered", at, at));
     }
 
     pub(super) fn unfollow(&mut self, second: u64) {
-        let closed = Event::Closed {
-            session: self.follower.clone(),
-            code: String::new(),
-            why: "done".to_owned(),
-        };
-        self.note(second, closed);
+        self.note(second, closed(&self.follower));
     }
 
     pub(super) fn gap(&mut self, second: u64, epoch: u64, offset: u64) {
@@ -181,15 +160,7 @@ impl History {
             true => "trimmed",
             false => "epoch_changed",
         };
-        let gap = Event::Gap {
-            session: self.follower.clone(),
-            topic: MEMBERS.to_owned(),
-            reason: reason.to_owned(),
-            trimmed_by: None,
-            from,
-            to: self.position(),
-            missed: None,
-        };
+        let gap = gap(&self.follower, MEMBERS, from, self.position(), reason);
         self.note(second, gap);
     }
 
@@ -258,18 +229,18 @@ impl History {
     /// Checks the history as if it were read from a file. The follower closes with its last
     /// message.
     pub(super) fn check(mut self) -> Report {
-        let is_told = |line: &&Line| {
+        let is_received = |line: &&Line| {
             use Event::{Change, Closed, Members};
             matches!(line.event, Members { .. } | Change { .. } | Closed { .. })
         };
-        let last = self.lines.iter().rfind(is_told).unwrap();
+        let last = self.lines.iter().rfind(is_received).unwrap();
         self.unfollow(last.t / 1_000_000_000);
         self.lines.sort_by_key(|line| line.t);
-        let mut judge = ContractChecker::of(Run::default());
+        let mut checker = ContractChecker::of(Run::default());
         for line in &self.lines {
             let text = serde_json::to_string(line).unwrap();
-            judge.see(&serde_json::from_str(&text).unwrap());
+            checker.see(&serde_json::from_str(&text).unwrap());
         }
-        judge.finish()
+        checker.finish()
     }
 }

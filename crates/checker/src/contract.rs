@@ -12,15 +12,15 @@ use crate::finals::{self, Dump, FinalDumps};
 use crate::gaps::Gaps;
 use crate::keys::Keys;
 use crate::merge::{Merge, ReadError};
-use crate::observation::{Event, Line, Position, Row};
+use crate::observation::{Event, Line, Position};
 use crate::order::Order;
 use crate::presence::Presence;
 use crate::run::Run;
-use crate::slots::Slots;
+use crate::slots::{Slot, Slots};
 use crate::verdict::{Report, Verdict};
 
 /// Everything that is known about one topic.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Topic {
     id: TopicId,
     name: String,
@@ -43,7 +43,7 @@ struct Topic {
 }
 
 /// Checks the observations of one run against the contract.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ContractChecker {
     run: Run,
     names: BTreeMap<String, TopicId>,
@@ -66,28 +66,11 @@ pub struct ContractChecker {
 }
 
 impl ContractChecker {
-    /// Creates a checker for a run with `replicas` replicas per durable topic, and default settings
-    /// otherwise.
-    pub fn new(replicas: usize) -> Self {
-        Self::of(Run::with_replicas(replicas))
-    }
-
     /// Creates a checker for a run with these settings.
     pub fn of(run: Run) -> Self {
         Self {
             run,
-            names: BTreeMap::new(),
-            topics: Vec::new(),
-            drafts: Drafts::default(),
-            presence: Presence::default(),
-            sessions: BTreeMap::new(),
-            samplers: BTreeMap::new(),
-            dumped: BTreeSet::new(),
-            accepted: false,
-            fault: None,
-            begun: None,
-            end: 0,
-            report: Report::default(),
+            ..Self::default()
         }
     }
 
@@ -127,16 +110,11 @@ impl ContractChecker {
                 draft,
                 hash,
             } => {
-                let at = Position {
-                    epoch: *epoch,
-                    offset: *offset,
-                };
-                let id = self.placed(topic, at, number(hash), draft);
+                let at = Position::new(*epoch, *offset);
+                let id = self.id(topic);
+                self.placed(id, at, number(hash), draft, |slot| slot.delivered = true);
                 let (topic, report) = self.split(id);
                 report.messages += 1;
-                if let Ok(slot) = topic.slots.seen(at, number(hash), DraftId::of(draft)) {
-                    slot.delivered = true;
-                }
                 topic.slots.saw_epoch(at.epoch, line.t);
                 topic.delivery.message(&topic.name, session, at, report);
             }
@@ -151,15 +129,9 @@ impl ContractChecker {
             } => {
                 let next = u32::try_from(self.samplers.len()).unwrap_or(u32::MAX);
                 let node = *self.samplers.entry(node.clone()).or_insert(next);
-                let start = Position {
-                    epoch: *epoch,
-                    offset: *start,
-                };
-                let id = self.id(topic);
-                self.split(id)
-                    .0
-                    .gaps
-                    .sample(asked.unwrap_or(line.t), node, start);
+                let start = Position::new(*epoch, *start);
+                let gaps = &mut self.topic(topic).0.gaps;
+                gaps.sample(asked.unwrap_or(line.t), node, start);
             }
             Event::Fault { fault, target, .. } => {
                 self.report.faults += 1;
@@ -167,8 +139,7 @@ impl ContractChecker {
                 match (fault.as_str(), target.as_str()) {
                     ("accept_data_loss", "" | "*") => self.accepted = true,
                     ("accept_data_loss" | "delete_topic", topic) => {
-                        let id = self.id(topic);
-                        self.split(id).0.loss_allowed = true;
+                        self.topic(topic).0.loss_allowed = true;
                     }
                     _ => {}
                 }
@@ -186,8 +157,7 @@ impl ContractChecker {
                 position,
                 ..
             } => {
-                let id = self.id(topic);
-                let (topic, report) = self.split(id);
+                let (topic, report) = self.topic(topic);
                 topic
                     .delivery
                     .message(&topic.name, session, *position, report);
@@ -297,8 +267,7 @@ impl ContractChecker {
         else {
             return;
         };
-        let id = self.id(topic);
-        let (topic, report) = self.split(id);
+        let (topic, report) = self.topic(topic);
         let observed = SubscribeResponse {
             answer,
             from: *from,
@@ -322,9 +291,8 @@ impl ContractChecker {
             return;
         };
         self.report.gaps += 1;
-        let id = self.id(topic);
         let accepted = self.accepted;
-        let (topic, report) = self.split(id);
+        let (topic, report) = self.topic(topic);
         match reason.as_str() {
             "trimmed" => topic
                 .gaps
@@ -372,41 +340,32 @@ impl ContractChecker {
             chain: number(chain),
             rows: offsets.clone().min().zip(offsets.max()),
         });
-        for Row {
-            offset,
-            hash,
-            draft,
-        } in rows
-        {
-            let at = Position {
-                epoch: *epoch,
-                offset: *offset,
-            };
-            let id = self.placed(topic, at, number(hash), draft);
-            let slots = &mut self.split(id).0.slots;
-            if let Ok(slot) = slots.seen(at, number(hash), DraftId::of(draft)) {
-                slot.holders |= bit;
-            }
+        for row in rows {
+            let (at, hash) = (Position::new(*epoch, row.offset), number(&row.hash));
+            self.placed(id, at, hash, &row.draft, |slot| slot.holders |= bit);
         }
     }
 
-    /// Records that a draft was observed in a slot.
-    fn placed(&mut self, topic: &str, at: Position, hash: u128, draft: &str) -> TopicId {
-        let id = self.id(topic);
-        let seen = self.split(id).0.slots.seen(at, hash, DraftId::of(draft));
-        if let Err(other) = seen.map(|_| ()) {
-            self.diverged(id, at, other, draft);
+    /// Records that a draft was observed in a slot, and updates the slot unless it has another value.
+    fn placed(
+        &mut self,
+        id: TopicId,
+        at: Position,
+        hash: u128,
+        draft: &str,
+        update: impl FnOnce(&mut Slot),
+    ) {
+        let topic = &mut self.topics[id.0 as usize];
+        match topic.slots.seen(at, hash, DraftId::of(draft)) {
+            Ok(slot) => update(slot),
+            Err(other) => self
+                .report
+                .record_violation(Verdict::Diverged, &topic.name, || {
+                    let other = self.drafts.name(other);
+                    format!("slot {at} is draft {other} and draft {draft}, or has two payloads")
+                }),
         }
         self.drafts.placed(DraftId::of(draft), id, at);
-        id
-    }
-
-    fn diverged(&mut self, id: TopicId, at: Position, other: DraftId, draft: &str) {
-        let other = self.drafts.name(other);
-        let (topic, report) = self.split(id);
-        report.record_violation(Verdict::Diverged, &topic.name, || {
-            format!("slot {at} is draft {other} and draft {draft}, or has two payloads")
-        });
     }
 
     fn id(&mut self, name: &str) -> TopicId {
@@ -418,19 +377,14 @@ impl ContractChecker {
         self.topics.push(Topic {
             id,
             name: name.to_owned(),
-            durable: None,
-            slots: Slots::default(),
-            delivery: Delivery::default(),
-            order: Order::default(),
-            keys: Keys::default(),
-            gaps: Gaps::default(),
-            finals: FinalDumps::default(),
-            acked: None,
-            loss_allowed: false,
-            served: None,
-            failed: None,
+            ..Topic::default()
         });
         id
+    }
+
+    fn topic(&mut self, name: &str) -> (&mut Topic, &mut Report) {
+        let id = self.id(name);
+        self.split(id)
     }
 
     fn split(&mut self, id: TopicId) -> (&mut Topic, &mut Report) {
@@ -459,4 +413,4 @@ pub fn verify_dir(dir: &Path) -> Result<Report, ReadError> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

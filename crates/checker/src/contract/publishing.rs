@@ -63,10 +63,7 @@ impl ContractChecker {
         let Some(attempt) = self.drafts.ended(&line.by, *op) else {
             return;
         };
-        let at = Position {
-            epoch: *epoch,
-            offset: *offset,
-        };
+        let at = Position::new(*epoch, *offset);
         let durable = class.eq_ignore_ascii_case("durable");
         let asked = match (attempt.ack, durable) {
             (AckLevel::None, _) => Reached::None,
@@ -109,15 +106,11 @@ impl ContractChecker {
             topic.acked = topic.acked.max(Some(at));
         }
         topic.slots.saw_epoch(at.epoch, line.t);
-        match topic.slots.seen(at, attempt.hash, attempt.draft) {
-            Ok(slot) => {
-                slot.acked.get_or_insert(line.t);
-                slot.durable |= *reached == Reached::Durable;
-            }
-            Err(other) => self.diverged(id, at, other, &draft),
-        }
+        self.placed(id, at, attempt.hash, &draft, |slot| {
+            slot.acked.get_or_insert(line.t);
+            slot.durable |= *reached == Reached::Durable;
+        });
         self.drafts.acked(attempt.draft, at);
-        self.drafts.placed(attempt.draft, id, at);
     }
 
     pub(super) fn refused(&mut self, line: &Line, op: u64, code: &str, outcome: &str) {

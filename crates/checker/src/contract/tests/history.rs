@@ -16,7 +16,7 @@ const fn ms(ms: u64) -> u64 {
     ms * 1_000_000
 }
 
-pub(super) fn at(offset: u64) -> Position {
+pub(crate) fn at(offset: u64) -> Position {
     Position { epoch: 7, offset }
 }
 
@@ -45,7 +45,7 @@ pub(super) fn acked(op: u64, topic: &str, at: Position, reached: Reached) -> Eve
     }
 }
 
-pub(super) fn subscribe(sub: &str, session: &str, topic: &str, since: &str) -> Event {
+pub(crate) fn subscribe(sub: &str, session: &str, topic: &str, since: &str) -> Event {
     Event::Subscribe {
         sub: sub.to_owned(),
         session: session.to_owned(),
@@ -56,7 +56,7 @@ pub(super) fn subscribe(sub: &str, session: &str, topic: &str, since: &str) -> E
     }
 }
 
-pub(super) fn attached(
+pub(crate) fn attached(
     session: &str,
     topic: &str,
     answer: &str,
@@ -94,7 +94,7 @@ pub(super) fn delivered(session: &str, topic: &str, at: Position, draft: &str) -
     }
 }
 
-pub(super) fn gap(session: &str, topic: &str, from: Position, to: Position, reason: &str) -> Event {
+pub(crate) fn gap(session: &str, topic: &str, from: Position, to: Position, reason: &str) -> Event {
     Event::Gap {
         session: session.to_owned(),
         topic: topic.to_owned(),
@@ -106,11 +106,20 @@ pub(super) fn gap(session: &str, topic: &str, from: Position, to: Position, reas
     }
 }
 
-pub(super) fn closed(session: &str) -> Event {
+pub(crate) fn closed(session: &str) -> Event {
     Event::Closed {
         session: session.to_owned(),
         code: String::new(),
         why: String::new(),
+    }
+}
+
+pub(crate) fn line(t: u64, event: Event) -> Line {
+    Line {
+        t,
+        wall: 0,
+        by: "c1".to_owned(),
+        event,
     }
 }
 
@@ -212,13 +221,7 @@ impl History {
         }
         self.add(ms(16_900), closed("g1"));
         // Eve is subscribed when the leader of `chat` changes.
-        let (old, new) = (
-            |offset| Position { epoch: 3, offset },
-            Position {
-                epoch: 4,
-                offset: 0,
-            },
-        );
+        let (old, new) = (|offset| Position::new(3, offset), Position::new(4, 0));
         self.add(ms(300), subscribe("eve", "e1", "chat", "latest"));
         self.add(ms(400), attached("e1", "chat", "latest", old(0), old(0)));
         self.add(ms(11_200), chat("e1", 3, 1));
@@ -284,6 +287,15 @@ impl History {
         self.lines.iter_mut().for_each(|(_, event)| edit(event));
     }
 
+    /// Keeps only the rows of the final dumps that `keep` accepts, given the node and the offset.
+    pub(super) fn keep_rows(&mut self, keep: fn(&str, u64) -> bool) {
+        self.edit(|event| {
+            if let Event::Final { node, rows, .. } = event {
+                rows.retain(|row| keep(node, row.offset));
+            }
+        });
+    }
+
     /// Removes a publish attempt and its ack.
     pub(super) fn forget(&mut self, gone: u64) {
         self.lines.retain(|(_, event)| {
@@ -344,12 +356,7 @@ impl History {
         self.lines.sort_by_key(|(t, _)| *t);
         let mut checker = ContractChecker::of(self.run);
         for (t, event) in self.lines {
-            checker.see(&Line {
-                t,
-                wall: 0,
-                by: "c1".to_owned(),
-                event,
-            });
+            checker.see(&line(t, event));
         }
         checker.finish()
     }

@@ -2,11 +2,11 @@
 //! own.
 
 use super::*;
-use crate::observation::Reached;
+use crate::observation::{Reached, Row};
 use crate::run::Rule;
 
 mod files;
-mod history;
+pub(crate) mod history;
 
 use history::{
     History, acked, at, attached, chat, closed, delivered, gap, message, publish, subscribe,
@@ -74,13 +74,7 @@ const ANOMALIES: &[Anomaly] = &[
         h.forget(8);
     }),
     ("an acked slot is on one node only", Verdict::Lost, |h| {
-        h.edit(|event| {
-            if let Event::Final { node, rows, .. } = event
-                && node != "n1"
-            {
-                rows.retain(|row| row.offset != 8);
-            }
-        });
+        h.keep_rows(|node, offset| node == "n1" || offset != 8);
     }),
     (
         "what was acked and trimmed was another",
@@ -197,12 +191,7 @@ const ANOMALIES: &[Anomaly] = &[
     (
         "a position is ahead and nothing was lost",
         Verdict::Ahead,
-        |h| {
-            h.add_ms(17_000, subscribe("helen", "h1", "news", "7-12"));
-            h.add_ms(17_001, attached("h1", "news", "gap", at(12), at(10)));
-            h.add_ms(17_002, gap("h1", "news", at(12), at(10), "position_ahead"));
-            h.add_ms(17_003, closed("h1"));
-        },
+        resume_ahead_of_head,
     ),
     (
         "an open session lacks what was acked",
@@ -241,6 +230,13 @@ const ANOMALIES: &[Anomaly] = &[
         },
     ),
 ];
+
+fn resume_ahead_of_head(h: &mut History) {
+    h.add_ms(17_000, subscribe("helen", "h1", "news", "7-12"));
+    h.add_ms(17_001, attached("h1", "news", "gap", at(12), at(10)));
+    h.add_ms(17_002, gap("h1", "news", at(12), at(10), "position_ahead"));
+    h.add_ms(17_003, closed("h1"));
+}
 
 fn answer(history: &mut History, wanted: &str, after: Position) {
     history.edit(|event| {
@@ -310,7 +306,7 @@ type Explained = (&'static str, fn(&mut History));
 #[test]
 fn explained_anomalies_have_no_verdict() {
     let explained: &[Explained] = &[
-        ("a told gap is no skip", |h| {
+        ("a reported gap is no skip", |h| {
             h.remove(&message("a2", 7));
             h.after(
                 &message("a2", 6),
@@ -324,13 +320,7 @@ fn explained_anomalies_have_no_verdict() {
             h.add_ms(5_950, message("a2", 5));
         }),
         ("a slot that a majority has", |h| {
-            h.edit(|event| {
-                if let Event::Final { node, rows, .. } = event
-                    && node == "n3"
-                {
-                    rows.retain(|row| row.offset != 8);
-                }
-            });
+            h.keep_rows(|node, offset| node != "n3" || offset != 8);
         }),
         ("a second epoch of a deleted topic", |h| {
             h.another_epoch(17_000);
@@ -338,10 +328,7 @@ fn explained_anomalies_have_no_verdict() {
         }),
         ("a position ahead after an accepted loss", |h| {
             h.add_ms(16_950, fault("accept_data_loss", "*"));
-            h.add_ms(17_000, subscribe("helen", "h1", "news", "7-12"));
-            h.add_ms(17_001, attached("h1", "news", "gap", at(12), at(10)));
-            h.add_ms(17_002, gap("h1", "news", at(12), at(10), "position_ahead"));
-            h.add_ms(17_003, closed("h1"));
+            resume_ahead_of_head(h);
         }),
         ("a stream's drafts that were sent again", |h| {
             h.swap(8, 9);
@@ -363,10 +350,7 @@ fn explained_anomalies_have_no_verdict() {
             h.add_ms(30_000, publish(307, "late", "chat", "late"));
             h.add_ms(30_100, refused(307, "no_quorum"));
             h.add_ms(30_200, publish(308, "later", "chat", "late"));
-            let place = Position {
-                epoch: 4,
-                offset: 3,
-            };
+            let place = Position::new(4, 3);
             h.add_ms(30_300, acked(308, "chat", place, Reached::Ephemeral));
             h.add_ms(30_400, delivered("e1", "chat", place, "later"));
         }),
@@ -389,34 +373,11 @@ fn explained_anomalies_have_no_verdict() {
         (
             "a cursor that followed the counter of an absent topic",
             |h| {
-                let counter = |epoch| Position { epoch, offset: 0 };
+                let counter = |epoch| Position::new(epoch, 0);
+                let old = Position::new(6, 2);
                 h.add_ms(1, subscribe("zoe", "z1", "absent", "6-2"));
-                h.add_ms(
-                    2,
-                    attached(
-                        "z1",
-                        "absent",
-                        "gap",
-                        Position {
-                            epoch: 6,
-                            offset: 2,
-                        },
-                        counter(7),
-                    ),
-                );
-                h.add_ms(
-                    3,
-                    gap(
-                        "z1",
-                        "absent",
-                        Position {
-                            epoch: 6,
-                            offset: 2,
-                        },
-                        counter(7),
-                        "epoch_changed",
-                    ),
-                );
+                h.add_ms(2, attached("z1", "absent", "gap", old, counter(7)));
+                h.add_ms(3, gap("z1", "absent", old, counter(7), "epoch_changed"));
                 h.add_ms(4, closed("z1"));
                 h.add_ms(5, subscribe("zoe", "z2", "absent", "9-0"));
                 h.add_ms(
@@ -437,14 +398,10 @@ fn explained_anomalies_have_no_verdict() {
 #[test]
 fn a_witness_reports_slots_that_replicas_lack() {
     let mut history = History::good();
-    history.edit(|event| {
-        if let Event::Final { node, rows, .. } = event {
-            rows.retain(|row| match node.as_str() {
-                "n2" => row.offset != 8,
-                "n3" => row.offset < 8,
-                _ => true,
-            });
-        }
+    history.keep_rows(|node, offset| match node {
+        "n2" => offset != 8,
+        "n3" => offset < 8,
+        _ => true,
     });
     let report = history.check();
     let witness = &report.first[&Verdict::Lost];

@@ -1,6 +1,7 @@
 //! Tests for reading observations from a directory.
 
 use super::*;
+use crate::observation::Recorder;
 
 #[test]
 fn the_files_of_a_directory_are_merged_by_time() {
@@ -16,18 +17,9 @@ fn the_files_of_a_directory_are_merged_by_time() {
         } else {
             &mut others
         };
-        let by = "c1".to_owned();
-        serde_json::to_writer(
-            &mut *file,
-            &Line {
-                t,
-                wall: 0,
-                by,
-                event,
-            },
-        )
-        .unwrap();
-        file.push(b'\n');
+        Recorder::new(file)
+            .record(&history::line(t, event))
+            .unwrap();
     }
     others.extend(b"{\"t\":4");
     let write = |name: &str, bytes: &[u8]| {
