@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::attach::{LinkId, Listener, Notice};
+use fanfare_core::attach::{LinkId, Listener, Notice, Pushed};
 use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::leader::{self, Access, Blocked, Feed, Request, Use};
@@ -255,8 +255,7 @@ impl World {
             return;
         };
         let Some((appended, notices)) = active.feed.publish(&draft, running_ms, 0) else {
-            let redirect = self.redirect(shard, node);
-            return self.send_verdict(shard, node, &work, Verdict::Reroute(redirect));
+            return self.reroute(shard, node, &work);
         };
         let start = active.feed.history().map(|history| history.start());
         self.oracle.trimmed(&topic, start.unwrap_or_default());
@@ -296,14 +295,13 @@ impl World {
 
     /// Queues notices in the outboxes of the listeners' links.
     pub(crate) fn queue_notices(&mut self, node: NodeId, feed: &mut Feed, notices: Vec<Notice>) {
-        for notices in notices {
-            match notices {
+        for notice in notices {
+            match notice {
                 Notice::Run(who, run) => {
-                    let pushed = self.link_at(node, who.link).map(|link| {
-                        link.outbox
-                            .queue_run(who.id, run, std::time::Duration::ZERO)
-                    });
-                    if pushed != Some(fanfare_core::attach::Pushed::Queued) {
+                    let link = self.link_at(node, who.link);
+                    let pushed =
+                        link.map(|link| link.outbox.queue_run(who.id, run, Duration::ZERO));
+                    if pushed != Some(Pushed::Queued) {
                         feed.detach(who);
                     }
                 }

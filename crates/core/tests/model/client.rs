@@ -1,7 +1,7 @@
 //! Simulated subscribers: their state across sessions, and the contract checks on everything that
 //! they receive.
 
-use fanfare_checker::{Event, hash};
+use fanfare_checker::{Event, SinceText, hash};
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Answer, Gap, GapReason, Resumed, Since, TrimmedBy};
 use fanfare_core::id::NodeId;
@@ -9,11 +9,12 @@ use fanfare_core::message::Message;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 
-use crate::oracle::{seen_at, since_text};
+use crate::oracle::seen_at;
 use crate::session::SessionEvent;
 use crate::world::World;
 
 /// A reader of one topic.
+#[derive(Clone)]
 pub(crate) struct Subscriber {
     pub(crate) name: String,
     pub(crate) topic: TopicName,
@@ -34,7 +35,7 @@ pub(crate) struct Open {
     /// The highest position that a publisher knew to be durable when the session opened.
     floor: Position,
     /// The position up to which this session has delivered, or `None` before the resume response.
-    told: Option<Position>,
+    delivered: Option<Position>,
 }
 
 impl Subscriber {
@@ -53,13 +54,7 @@ impl Subscriber {
 impl World {
     /// Opens a session at the subscriber's position or, as a new reader, at a random start.
     pub(crate) fn subscribe(&mut self, number: usize, as_new_reader: bool) {
-        let nodes: Vec<NodeId> = self
-            .nodes
-            .keys()
-            .copied()
-            .filter(|n| self.is_up(*n))
-            .collect();
-        let Some(node) = self.rng.pick(&nodes) else {
+        let Some(node) = self.pick_running_node() else {
             return;
         };
         let fresh = match self.rng.below(4) {
@@ -67,8 +62,7 @@ impl World {
             2 => Since::Earliest,
             _ => Since::Last(2),
         };
-        let topics = self.topics.clone();
-        let topic = self.rng.pick(&topics);
+        let topic = self.rng.pick(&self.topics);
         let subscriber = &mut self.subscribers[number];
         if subscriber.session.is_some() {
             return;
@@ -89,7 +83,7 @@ impl World {
             id,
             since,
             floor,
-            told: None,
+            delivered: None,
         });
         let event = Event::Subscribe {
             sub: name.clone(),
@@ -97,28 +91,23 @@ impl World {
             transport: "model".to_owned(),
             node: node.to_string(),
             topic: topic.to_string(),
-            since: since_text(since),
+            since: SinceText(since.to_string()),
         };
         self.oracle.see(&name, event);
     }
 
-    /// Breaks a subscriber's session, which loses its unread items.
-    pub(crate) fn drop_session(&mut self, number: usize) {
+    /// Ends a subscriber's session, if it has one, which loses its unread items.
+    pub(crate) fn end_session(&mut self, number: usize, code: &str) {
         let Some(open) = self.subscribers[number].session.take() else {
             return;
         };
         self.close(open.node, open.id);
-        self.closed(number, open.id, "disconnected");
-    }
-
-    fn closed(&mut self, number: usize, id: u64, code: &str) {
-        let name = self.subscribers[number].name.clone();
         let event = Event::Closed {
-            session: id.to_string(),
+            session: open.id.to_string(),
             code: code.to_owned(),
             why: String::new(),
         };
-        self.oracle.see(&name, event);
+        self.oracle.see(&self.subscribers[number].name, event);
     }
 
     /// Lets a subscriber read the next item from its connection.
@@ -129,11 +118,11 @@ impl World {
         let Some(session) = self.edge(open.node).sessions.get_mut(&open.id) else {
             return;
         };
-        let Some(said) = session.wire.queue.pop_front() else {
+        let Some(event) = session.wire.queue.pop_front() else {
             return;
         };
         session.news = true;
-        match said {
+        match event {
             SessionEvent::Answer(resumed, at) => self.on_answer(number, open, &resumed, at),
             SessionEvent::Message(message) => self.on_message(number, open, &message),
             SessionEvent::Gap(gap) => self.on_gap(number, open, &gap),
@@ -141,23 +130,22 @@ impl World {
         }
     }
 
-    fn told(&mut self, number: usize, at: Position) {
+    fn delivered(&mut self, number: usize, at: Position) {
         let subscriber = &mut self.subscribers[number];
         let truth = self.oracle.truth(&subscriber.topic);
-        truth.told = truth.told.max(at.epoch);
+        truth.delivered_epoch = truth.delivered_epoch.max(at.epoch);
         subscriber.at = Some(at);
         if let Some(open) = &mut subscriber.session {
-            open.told = Some(at);
+            open.delivered = Some(at);
         }
     }
 
     /// Checks a resume response (C13, C16, C17, C22).
     fn on_answer(&mut self, number: usize, open: Open, resumed: &Resumed, at: Position) {
-        let topic = self.subscribers[number].topic.clone();
-        let name = self.subscribers[number].name.clone();
+        let Subscriber { name, topic, .. } = self.subscribers[number].clone();
         self.trace(|| format!("{name} is answered {:?}, cursor {at}", resumed.answer));
         let id = open.id;
-        if open.told.is_some() {
+        if open.delivered.is_some() {
             self.oracle
                 .fail("TWO_ANSWERS", format!("session {id} is answered twice"));
         }
@@ -209,13 +197,12 @@ impl World {
         {
             self.oracle.fail(verdict, proof);
         }
-        self.told(number, at);
+        self.delivered(number, at);
     }
 
     /// Checks a message (C1, C2, C8, C14, C18, C24).
     fn on_message(&mut self, number: usize, open: Open, message: &Message) {
-        let topic = self.subscribers[number].topic.clone();
-        let name = self.subscribers[number].name.clone();
+        let Subscriber { name, topic, .. } = self.subscribers[number].clone();
         let at = message.position;
         self.trace(|| format!("{name} gets {at}"));
         let draft = self.oracle.shown(&topic, message).unwrap_or(u64::MAX);
@@ -229,7 +216,7 @@ impl World {
         };
         self.oracle.see(&name, event);
         let id = open.id;
-        match open.told {
+        match open.delivered {
             None => {
                 self.oracle.fail(
                     "UNANSWERED",
@@ -249,13 +236,12 @@ impl World {
                 }
             }
         }
-        self.told(number, at);
+        self.delivered(number, at);
     }
 
     /// Checks a gap (C15, C16, C17).
     fn on_gap(&mut self, number: usize, open: Open, gap: &Gap) {
-        let topic = self.subscribers[number].topic.clone();
-        let name = self.subscribers[number].name.clone();
+        let Subscriber { name, topic, .. } = self.subscribers[number].clone();
         self.trace(|| format!("{name} gets {gap:?}"));
         self.oracle.reach(match gap.reason {
             GapReason::Trimmed(TrimmedBy::Age) => "gap: trimmed by age",
@@ -289,39 +275,34 @@ impl World {
         let unborn =
             |last: Position| last.offset.0 == 0 && gap.from.offset.0 == 0 && gap.from >= last;
         let fits = open
-            .told
+            .delivered
             .is_some_and(|last| gap.from == last || unborn(last));
         if !fits {
-            let proof = format!("session {id} gets {gap:?} after {:?}", open.told);
-            let skips = open.told.is_some_and(|last| gap.from > last);
+            let proof = format!("session {id} gets {gap:?} after {:?}", open.delivered);
+            let skips = open.delivered.is_some_and(|last| gap.from > last);
             let verdict = if skips { "SKIP" } else { "FALSE_GAP" };
             self.oracle.fail(verdict, proof);
         }
         if let Some((verdict, proof)) = self.oracle.check_gap(&topic, gap) {
             self.oracle.fail(verdict, proof);
         }
-        self.told(number, gap.to);
+        self.delivered(number, gap.to);
     }
 
     fn on_end(&mut self, number: usize, open: Open, code: Code) {
-        let (topic, name) = {
-            let subscriber = &self.subscribers[number];
-            (subscriber.topic.to_string(), subscriber.name.clone())
-        };
+        let Subscriber { name, topic, .. } = self.subscribers[number].clone();
         self.trace(|| format!("{name}: session {} ends with {code:?}", open.id));
-        if open.told.is_none() {
+        if open.delivered.is_none() {
             self.oracle.reach("answer: refused");
             let event = Event::Attached {
                 session: open.id.to_string(),
-                topic,
+                topic: topic.to_string(),
                 answer: "refused".to_owned(),
                 from: None,
                 head: None,
             };
             self.oracle.see(&name, event);
         }
-        self.subscribers[number].session = None;
-        self.close(open.node, open.id);
-        self.closed(number, open.id, code.as_str());
+        self.end_session(number, code.as_str());
     }
 }

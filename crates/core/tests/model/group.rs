@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fanfare_core::id::{NodeId, ShardId, Term};
 use fanfare_core::link::Redirect;
-use fanfare_core::shard::{At, Block, Effects, Entry, Outcome, Restore, Shard};
+use fanfare_core::shard::{At, Block, Command, Effects, Entry, Outcome, Restore, Shard};
 
 use crate::leadership::Leadership;
 use crate::sabotage::Sabotage;
@@ -20,6 +20,7 @@ pub(crate) struct Logged {
     pub(crate) entry: Option<Entry>,
 }
 
+#[derive(Default)]
 pub(crate) struct Group {
     pub(crate) voters: Vec<NodeId>,
     /// The committed entries.
@@ -34,6 +35,7 @@ pub(crate) struct Group {
     chains: Vec<u128>,
 }
 
+#[derive(Default)]
 pub(crate) struct Replica {
     pub(crate) rows: Shard,
     pub(crate) applied: usize,
@@ -52,13 +54,8 @@ impl Replica {
     fn new(shards: u32) -> Self {
         Self {
             rows: Shard::new(shards),
-            applied: 0,
             horizon: usize::MAX,
-            disk: None,
-            elected: None,
-            cut_off: None,
-            lead: None,
-            follows: Redirect::default(),
+            ..Self::default()
         }
     }
 
@@ -74,12 +71,7 @@ impl Group {
         Self {
             replicas: replicas.collect(),
             voters,
-            log: Vec::new(),
-            pending: VecDeque::new(),
-            term: Term(0),
-            leader: None,
-            leaders: BTreeMap::new(),
-            chains: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -125,21 +117,28 @@ impl World {
     }
 
     /// Proposes an entry. Returns its index if it can be committed, or `None` if it never will be.
-    pub(crate) fn propose(&mut self, shard: ShardId, node: NodeId, entry: Entry) -> Option<usize> {
+    pub(crate) fn propose(
+        &mut self,
+        shard: ShardId,
+        node: NodeId,
+        running_ms: u64,
+        command: Command,
+    ) -> Option<usize> {
         let group = self.group(shard);
         if group.leader != Some(node) {
             return None;
         }
         let term = group.term;
-        group.pending.push_back(Logged {
-            term,
-            entry: Some(entry),
+        let entry = Some(Entry {
+            running_ms,
+            command,
         });
+        group.pending.push_back(Logged { term, entry });
         Some(group.log.len() + group.pending.len())
     }
 
     /// Elects a new leader. The first `keep` pending entries are committed, and the rest are lost.
-    pub(crate) fn elect(&mut self, shard: ShardId, node: NodeId, keep: usize, told: bool) {
+    pub(crate) fn elect(&mut self, shard: ShardId, node: NodeId, keep: usize, notifies_old: bool) {
         if !self.is_up(node) || !self.majority_up(shard) {
             return;
         }
@@ -172,7 +171,7 @@ impl World {
         if dropped > 0 {
             self.oracle.reach("election: pending entries go");
         }
-        if let Some(old) = old.filter(|old| told || *old == node) {
+        if let Some(old) = old.filter(|old| notifies_old || *old == node) {
             self.notice(shard, old);
         }
         self.notice(shard, node);
@@ -211,16 +210,14 @@ impl World {
         }
     }
 
-    /// Applies the next committed entry on one replica. Returns false if there is none.
-    pub(crate) fn apply(&mut self, shard: ShardId, node: NodeId) -> bool {
+    /// Applies the next committed entry on one replica, if there is one.
+    pub(crate) fn apply(&mut self, shard: ShardId, node: NodeId) {
+        if !self.may_apply(shard, node) {
+            return;
+        }
         let own_clock = self.sabotage == Some(Sabotage::OwnClock);
         let group = self.group(shard);
-        let Some(replica) = group.replicas.get_mut(&node) else {
-            return false;
-        };
-        if replica.applied >= group.log.len().min(replica.horizon) {
-            return false;
-        }
+        let replica = group.replicas.get_mut(&node).expect("a voter");
         let logged = group.log[replica.applied].clone();
         let place = replica.applied + 1;
         let at = At {
@@ -271,7 +268,6 @@ impl World {
             self.begin_leadership(shard, node, term);
         }
         self.on_applied(shard, node, place, logged.term, outcome, &effects);
-        true
     }
 
     /// Returns true if a replica has entries to apply.

@@ -1,9 +1,8 @@
 //! Leadership transfers. `core::leader::Handover` decides when, and this module elects the
 //! successor.
 
+use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
-use fanfare_core::leader::refusals;
-use fanfare_core::link::Verdict;
 
 use crate::active_topics::Pending;
 use crate::world::World;
@@ -59,12 +58,7 @@ impl World {
         let over = self.with_leadership(shard, node, |world, lead| {
             for held in lead.handover.expire(world.now) {
                 if let Pending::Publish(work) = held {
-                    world.send_verdict(
-                        shard,
-                        node,
-                        &work,
-                        Verdict::Refused(refusals::deadline_passed()),
-                    );
+                    world.refuse(shard, node, &work, Code::DeadlineExceeded);
                 }
             }
             let late = lead.handover.is_late(world.now);

@@ -22,7 +22,7 @@ impl World {
         self.faulty = false;
         self.rng = Rng::new(1);
         self.held.clear();
-        for node in self.nodes.keys().copied().collect::<Vec<_>>() {
+        for node in self.node_ids() {
             self.restart(node);
         }
         for (shard, node) in self.replicas() {
@@ -80,20 +80,17 @@ impl World {
     /// Describes a client that has not converged, if there is one.
     fn late(&self) -> Option<String> {
         for (number, reader) in self.subscribers.iter().enumerate() {
-            let at_head = reader
+            let Some(open) = reader
                 .session
-                .is_some_and(|open| self.is_live(open.node, open.id));
-            if !at_head {
+                .filter(|open| self.is_live(open.node, open.id))
+            else {
                 return Some(format!("{} (reader {number}) is not live", reader.name));
-            }
+            };
             let at = reader.at.unwrap_or_default();
             let truth = &self.oracle.truths[&reader.topic];
             let newest = truth.slots.keys().next_back().copied().unwrap_or_default();
             let class = self.class_of(&reader.topic);
             if at < newest && (class == Class::Durable || at.epoch == newest.epoch) {
-                let Some(open) = reader.session else {
-                    continue;
-                };
                 let stands = self.describe(open.node, open.id);
                 return Some(format!(
                     "{} is at {at} of {}, head {newest}: {stands}",

@@ -15,9 +15,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::Class;
-use fanfare_core::shard::{
-    Batch, Command, DraftOutcome, Effects, Entry, EpochBlock, Outcome, Secret,
-};
+use fanfare_core::shard::{Batch, Command, DraftOutcome, Effects, EpochBlock, Outcome, Secret};
 
 use crate::active_topics::{ActiveTopic, Pending};
 use crate::sabotage::Sabotage;
@@ -166,17 +164,11 @@ impl World {
 
     /// Handles a new or retried draft.
     pub(crate) fn on_draft(&mut self, shard: ShardId, node: NodeId, mut work: Work) {
-        let Origin {
-            edge,
-            link: id,
-            stream,
-            run,
-            ..
-        } = work.ticket;
-        let link = self.publish_links.get(&(edge, node));
-        let link = link.filter(|link| link.id == id);
-        let closed = link.and_then(|link| link.closed.get(&(shard, stream)));
-        work.ticket.closed = closed.is_some_and(|closed| run <= *closed);
+        let from = &mut work.ticket;
+        let link = self.publish_links.get(&(from.edge, node));
+        let link = link.filter(|link| link.id == from.link);
+        let closed = link.and_then(|link| link.closed.get(&(shard, from.stream)));
+        from.closed = closed.is_some_and(|closed| from.run <= *closed);
         let standing = self.standing(shard, node);
         let mut slot = Some(work);
         self.with_leadership(shard, node, |world, lead| {
@@ -192,8 +184,7 @@ impl World {
             }
         });
         if let Some(work) = slot {
-            let redirect = self.redirect(shard, node);
-            self.send_verdict(shard, node, &work, Verdict::Reroute(redirect));
+            self.reroute(shard, node, &work);
         }
     }
 
@@ -211,10 +202,7 @@ impl World {
                 self.publish_ephemeral(shard, node, lead, work);
             }
             Decision::Answer(answer) => self.answer(shard, node, answer),
-            Decision::Reroute(work) => {
-                let redirect = self.redirect(shard, node);
-                self.send_verdict(shard, node, &work, Verdict::Reroute(redirect));
-            }
+            Decision::Reroute(work) => self.reroute(shard, node, &work),
             Decision::Ephemeral(work) => self.publish_ephemeral(shard, node, lead, work),
         }
     }
@@ -242,12 +230,7 @@ impl World {
                 world.answer_settled(shard, node, lead);
             }
             let running_ms = world.running_ms(lead, shard, node);
-            let command = Command::Place(batch);
-            let entry = Entry {
-                running_ms,
-                command,
-            };
-            if let Some(place) = world.propose(shard, node, entry) {
+            if let Some(place) = world.propose(shard, node, running_ms, Command::Place(batch)) {
                 lead.places.insert(place, id);
             }
         });
@@ -257,12 +240,10 @@ impl World {
     fn guess(&self, shard: ShardId, node: NodeId, batch: &Batch) -> Vec<DraftOutcome> {
         let mut ahead: BTreeMap<&TopicName, Position> = BTreeMap::new();
         let rows = &self.groups[&shard].replicas[&node].rows;
-        let guess = |draft: &fanfare_core::message::Draft| -> Position {
-            rows.head(&draft.topic).unwrap_or_default()
-        };
         let mut outcomes = Vec::new();
         for draft in &batch.drafts {
-            let at = ahead.entry(&draft.topic).or_insert_with(|| guess(draft));
+            let head = rows.head(&draft.topic).unwrap_or_default();
+            let at = ahead.entry(&draft.topic).or_insert(head);
             *at = at.next();
             outcomes.push(DraftOutcome::Placed {
                 position: *at,
@@ -389,11 +370,14 @@ impl World {
                 Pending::Attach(link, attach) => {
                     self.end_attachment(node, link, attach.id, Ended::NotLeader(redirect));
                 }
-                Pending::Publish(work) => {
-                    self.send_verdict(shard, node, &work, Verdict::Reroute(redirect));
-                }
+                Pending::Publish(work) => self.reroute(shard, node, &work),
             }
         }
+    }
+
+    pub(crate) fn reroute(&mut self, shard: ShardId, node: NodeId, work: &Work) {
+        let redirect = self.redirect(shard, node);
+        self.send_verdict(shard, node, work, Verdict::Reroute(redirect));
     }
 
     pub(crate) fn refuse(&mut self, shard: ShardId, node: NodeId, work: &Work, code: Code) {

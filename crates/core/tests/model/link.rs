@@ -12,10 +12,12 @@ use fanfare_core::position::Position;
 use fanfare_core::relay::AttachmentTracker;
 
 use crate::active_topics::Pending;
+use crate::leadership::Leadership;
 use crate::relay::Work;
 use crate::world::World;
 
 /// A link from an edge to a leader.
+#[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) id: LinkId,
     pub(crate) up: VecDeque<EdgeMessage>,
@@ -88,20 +90,9 @@ impl World {
             return format!("no relay; {session:?}");
         };
         let links = self.links.iter().filter(|((of, _), _)| *of == edge);
-        let links: Vec<String> = links
-            .map(|((_, to), link)| {
-                let Link {
-                    id,
-                    up,
-                    down,
-                    outbox,
-                    ..
-                } = link;
-                format!("{id:?} to {to}: up {up:?}, down {down:?}, box {outbox:?}")
-            })
-            .collect();
+        let links: Vec<_> = links.collect();
         let (topic, wanted) = (&relay.topic, relay.wanted);
-        format!("{session:?}; relay {topic:?} wanted {wanted:?}; links {links:#?}")
+        format!("{session:?}; relay {topic:?} wanted {wanted:?}; links {links:?}")
     }
 
     /// Delivers an edge's next message to the leader.
@@ -118,7 +109,7 @@ impl World {
             }
             Some(EdgeMessage::Detach(ids)) => {
                 for gone in ids {
-                    link_forget(self, leader, id, gone);
+                    self.on_detach(leader, Listener { link: id, id: gone });
                 }
             }
             Some(EdgeMessage::Credit(bytes)) => link.outbox.credit(bytes),
@@ -132,9 +123,9 @@ impl World {
             return false;
         };
         let message = link.outbox.next_message();
-        let said = message.is_some();
+        let is_sent = message.is_some();
         link.down.extend(message);
-        said
+        is_sent
     }
 
     /// Delivers a leader's next message to the edge.
@@ -144,11 +135,11 @@ impl World {
             return;
         };
         let id = link.id;
-        let Some(said) = link.down.pop_front() else {
+        let Some(message) = link.down.pop_front() else {
             return;
         };
         let following = &mut link.following;
-        match said {
+        match message {
             LeaderMessage::Attached(attached) => {
                 let topic = match &attached.live {
                     Live::Yes(run) => following.moved(attached.id, run.end(), now),
@@ -181,10 +172,7 @@ impl World {
 
     /// Restarts all attachments of a shard on a link.
     fn reattach_shard(&mut self, edge: NodeId, leader: NodeId, shard: ShardId) {
-        let Some(link) = self.links.get_mut(&(edge, leader)) else {
-            return;
-        };
-        let gone = link.following.of(shard);
+        let gone = self.links[&(edge, leader)].following.of(shard);
         self.oracle.reach("link: distrusted");
         self.trace(|| format!("edge {edge} does not trust {leader} with {shard} any more"));
         self.reattach(edge, leader, gone);
@@ -230,21 +218,40 @@ impl World {
         let Some(link) = self.links.remove(&(edge, leader)) else {
             return;
         };
-        let shards: Vec<ShardId> = self.groups.keys().copied().collect();
-        for shard in shards {
-            self.with_leadership(shard, leader, |_, lead| {
-                for (_, active) in lead.topics.iter_mut() {
-                    let all = active.feed.listeners().iter();
-                    let gone: Vec<Listener> = all.filter(|who| who.link == link.id).collect();
-                    for who in gone {
-                        active.feed.detach(who);
-                    }
-                }
-            });
-        }
+        self.detach_listeners(leader, |who| who.link == link.id);
         for (attach, topic) in link.following.into_all() {
             self.relay_work(edge, &topic, (leader, link.id, attach), Work::Lost);
         }
+    }
+
+    /// Removes the listeners that match `which` from all feeds of a leader.
+    fn detach_listeners(&mut self, leader: NodeId, which: impl Fn(&Listener) -> bool) {
+        for lead in self.leaderships(leader) {
+            for (_, active) in lead.topics.iter_mut() {
+                let gone: Vec<Listener> = active.feed.listeners().iter().filter(&which).collect();
+                for who in gone {
+                    active.feed.detach(who);
+                }
+            }
+        }
+    }
+
+    /// Handles an edge's request to end an attachment, which may still be waiting.
+    fn on_detach(&mut self, leader: NodeId, who: Listener) {
+        self.detach_listeners(leader, |listener| *listener == who);
+        let is_gone = |one: &Pending| matches!(one, Pending::Attach(link, attach) if *link == who.link && attach.id == who.id);
+        for lead in self.leaderships(leader) {
+            lead.topics.withdraw(is_gone);
+            lead.handover.withdraw(is_gone);
+        }
+        if let Some(link) = self.link_at(leader, who.link) {
+            link.outbox.detach(who.id);
+        }
+    }
+
+    fn leaderships(&mut self, node: NodeId) -> impl Iterator<Item = &mut Leadership> {
+        let groups = self.groups.values_mut();
+        groups.filter_map(move |group| group.replicas.get_mut(&node)?.lead.as_deref_mut())
     }
 
     /// Simulates a full outbox for one of a leader's listeners.
@@ -267,23 +274,5 @@ impl World {
             }
             world.end_attachment(leader, who.link, who.id, Ended::Lagging);
         });
-    }
-}
-
-/// Removes a listener at the leader.
-fn link_forget(world: &mut World, leader: NodeId, link: LinkId, id: AttachId) {
-    let shards: Vec<ShardId> = world.groups.keys().copied().collect();
-    for shard in shards {
-        world.with_leadership(shard, leader, |_, lead| {
-            for (_, active) in lead.topics.iter_mut() {
-                active.feed.detach(Listener { link, id });
-            }
-            let gone = |one: &Pending| matches!(one, Pending::Attach(of, request) if *of == link && request.id == id);
-            lead.topics.withdraw(gone);
-            lead.handover.withdraw(gone);
-        });
-    }
-    if let Some(link) = world.link_at(leader, link) {
-        link.outbox.detach(id);
     }
 }

@@ -98,12 +98,12 @@ fn seeds_keep_every_guarantee() {
     let failures = |seeds: Vec<u64>| {
         let mut reached: BTreeMap<&str, u64> = BTreeMap::new();
         for seed in seeds {
-            let (places, broken) = story::survey(&Plan::new(seed));
-            for (place, times) in places {
+            let oracle = story::play(&Plan::new(seed), None, false).oracle;
+            for (place, times) in oracle.reached {
                 *reached.entry(place).or_default() += times;
             }
-            if broken.is_some() {
-                return (reached, broken.map(|broken| (seed, broken)));
+            if let Some(broken) = oracle.broken {
+                return (reached, Some((seed, broken)));
             }
         }
         (reached, None)
@@ -136,11 +136,8 @@ fn seeds_keep_every_guarantee() {
 #[test]
 fn a_seed_is_deterministic() {
     for seed in [3, 14, 159] {
-        let plan = Plan::new(seed);
-        assert!(
-            story::run_with_log(&plan, None) == story::run_with_log(&plan, None),
-            "seed {seed}"
-        );
+        let log = || story::play(&Plan::new(seed), None, true).story;
+        assert!(log() == log(), "seed {seed}");
     }
 }
 

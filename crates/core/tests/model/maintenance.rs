@@ -3,7 +3,7 @@
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::leader::{Due, Maintenance, Streams, Wanted};
 use fanfare_core::level::KNOWN;
-use fanfare_core::shard::{Command, Entry, Secret};
+use fanfare_core::shard::{Command, Secret};
 
 use crate::leadership::{EPOCHS, Leadership, millis};
 use crate::world::World;
@@ -77,11 +77,7 @@ impl World {
                 return;
             };
             lead.maintenance = maintenance;
-            let entry = Entry {
-                running_ms,
-                command,
-            };
-            lead.maintenance_at = world.propose(shard, node, entry);
+            lead.maintenance_at = world.propose(shard, node, running_ms, command);
         });
     }
 

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_checker::{AckLevel, ContractChecker, Event, Line, Reached, Run, SinceText, hash};
+use fanfare_checker::{AckLevel, ContractChecker, Event, Line, Reached, Run, hash};
 use fanfare_core::code::{Code, Outcome};
-use fanfare_core::gap::Since;
 use fanfare_core::message::Message;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Position};
@@ -20,6 +19,7 @@ pub(crate) struct Violation {
     pub(crate) proof: String,
 }
 
+#[derive(Default)]
 pub(crate) struct Oracle {
     seen: u64,
     checker: Option<ContractChecker>,
@@ -53,8 +53,8 @@ pub(crate) struct DraftRow {
 
 /// One publish attempt.
 #[derive(Clone, Debug)]
-pub(crate) struct Op {
-    pub(crate) draft: u64,
+struct Op {
+    draft: u64,
     publisher: String,
     end: Option<End>,
 }
@@ -69,7 +69,6 @@ enum End {
 impl Oracle {
     pub(crate) fn new(replicas: usize, outside_only: bool) -> Self {
         Self {
-            seen: 0,
             // Observations are numbered and not timed, so the oracle checks durations itself.
             checker: Some(ContractChecker::of(Run {
                 replicas,
@@ -77,12 +76,8 @@ impl Oracle {
                 dedup_ms: None,
                 ..Run::default()
             })),
-            broken: None,
             outside_only,
-            drafts: Vec::new(),
-            ops: Vec::new(),
-            truths: BTreeMap::new(),
-            reached: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
@@ -195,20 +190,17 @@ impl Oracle {
         op
     }
 
-    pub(crate) fn op(&self, op: usize) -> Option<&Op> {
-        self.ops.get(op)
+    pub(crate) fn draft_of_op(&self, op: usize) -> u64 {
+        self.ops[op].draft
     }
 
     /// Checks the result of an attempt (C4, C5, C6, C7, C20).
     pub(crate) fn ended(&mut self, op: usize, result: &Result<Receipt, Refusal>) {
-        let Some(Op {
+        let Op {
             draft,
             publisher,
             end,
-        }) = self.ops.get(op).cloned()
-        else {
-            return;
-        };
+        } = self.ops[op].clone();
         if end.is_some() {
             return self.fail(
                 "TWO_ENDS",
@@ -344,9 +336,8 @@ impl Oracle {
         };
         let truth = self.truth(topic);
         let slot = truth.slots.get(&at).copied();
-        if let Some(slot) = slot.filter(|slot| slot.durable) {
+        if slot.is_some_and(|slot| slot.durable) {
             truth.seen_epoch = truth.seen_epoch.max(at.epoch);
-            let _ = slot;
         }
         match slot {
             Some(slot) if slot.draft == draft => {}
@@ -410,20 +401,7 @@ impl Oracle {
     }
 }
 
-/// Converts a start position to its form in observations.
-pub(crate) fn since_text(since: Since) -> SinceText {
-    SinceText(match since {
-        Since::Latest => "latest".to_owned(),
-        Since::Earliest => "earliest".to_owned(),
-        Since::Last(count) => format!("last:{count}"),
-        Since::After(at) => at.to_string(),
-    })
-}
-
 /// Converts a position to the checker's type.
 pub(crate) fn seen_at(at: Position) -> fanfare_checker::Position {
-    fanfare_checker::Position {
-        epoch: at.epoch.0,
-        offset: at.offset.0,
-    }
+    fanfare_checker::Position::new(at.epoch.0, at.offset.0)
 }

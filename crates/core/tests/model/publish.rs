@@ -1,14 +1,13 @@
 //! Simulated publishers, the edge's publishing state, and the publish links to leaders.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{PublishAnswer, PublishRequest, Redirect, Verdict};
-use fanfare_core::message::{Ack, Content, Draft, Key, Meta};
+use fanfare_core::message::{ContentType, Draft, Key};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::publishing::Effect;
@@ -19,6 +18,7 @@ use crate::sabotage::Sabotage;
 use crate::world::World;
 
 /// A publisher. It has one connection at a time, which is one publish stream.
+#[derive(Default)]
 pub(crate) struct Publisher {
     pub(crate) name: String,
     node: NodeId,
@@ -30,6 +30,7 @@ pub(crate) struct Publisher {
 }
 
 /// A publish link from an edge to a node.
+#[derive(Default)]
 pub(crate) struct PublishLink {
     pub(crate) id: u64,
     pub(crate) up: VecDeque<PublishRequest>,
@@ -46,8 +47,7 @@ impl Publisher {
             name,
             node,
             stream,
-            retries: VecDeque::new(),
-            keyed: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -111,15 +111,9 @@ impl World {
 
     /// Makes one attempt. If `young` is set, the publisher omits the key's age.
     pub(crate) fn send(&mut self, publisher: usize, draft: u64, young: bool) {
-        let nodes: Vec<NodeId> = self
-            .nodes
-            .keys()
-            .copied()
-            .filter(|n| self.is_up(*n))
-            .collect();
         let Publisher { node, .. } = self.publishers[publisher];
         if !self.is_up(node) {
-            let Some(node) = self.rng.pick(&nodes) else {
+            let Some(node) = self.pick_running_node() else {
                 return;
             };
             self.publishers[publisher].node = node;
@@ -135,15 +129,14 @@ impl World {
         let age = if young { 0 } else { millis(now) - row.sent_ms };
         let key = row.key.clone().map(Bytes::from).map(Key::new);
         let wire = Draft {
-            topic: row.topic.clone(),
-            content: Content {
-                payload: Bytes::from(row.payload.clone()),
-                meta: Arc::new(Meta::default()),
-            },
             key: key.map(|key| key.expect("a short key")),
             key_age_ms: if row.key.is_some() { age } else { 0 },
-            ack: Ack::Committed,
             expect: row.expect,
+            ..Draft::new(
+                row.topic.clone(),
+                ContentType::default(),
+                row.payload.clone(),
+            )
         };
         let shard = self.shard_of(&wire.topic);
         let deadline = now + Duration::from_millis(self.rng.within(500, 5_000));
@@ -164,9 +157,9 @@ impl World {
         let gone = edge.tickets.extract_if(.., |_, (of, ..)| *of == publisher);
         let gone: Vec<usize> = gone.map(|(_, (_, _, op))| op).collect();
         for op in gone {
-            self.op_ended(publisher, op, Err(unknown("the connection broke")));
+            self.op_ended(publisher, op, Err(connection_broke()));
         }
-        let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
+        let nodes = self.node_ids();
         let node = self.rng.pick(&nodes).unwrap_or(node);
         self.publishers[publisher].node = node;
         self.publishers[publisher].stream = self.fresh();
@@ -176,16 +169,14 @@ impl World {
     pub(crate) fn drop_publishers(&mut self, node: NodeId) {
         let gone = std::mem::take(&mut self.edge(node).tickets);
         for (publisher, _, op) in gone.into_values() {
-            self.op_ended(publisher, op, Err(unknown("the connection broke")));
+            self.op_ended(publisher, op, Err(connection_broke()));
         }
     }
 
     fn op_ended(&mut self, publisher: usize, op: usize, result: Result<Receipt, Refusal>) {
         self.trace(|| format!("sending {op}: {result:?}"));
         self.oracle.ended(op, &result);
-        let Some(draft) = self.oracle.op(op).map(|op| op.draft) else {
-            return;
-        };
+        let draft = self.oracle.draft_of_op(op);
         let again = result.is_err_and(|refusal| refusal.outcome == Outcome::Unknown);
         if again && self.publishers[publisher].keyed.contains(&draft) {
             self.publishers[publisher].retries.push_back(draft);
@@ -257,10 +248,8 @@ impl World {
             .entry((edge, node))
             .or_insert_with(|| PublishLink {
                 id,
-                up: VecDeque::new(),
-                down: VecDeque::new(),
-                closed: BTreeMap::new(),
                 moved: now,
+                ..PublishLink::default()
             });
         link.up.push_back(request);
         self.publishing_effects(edge);
@@ -276,8 +265,21 @@ impl World {
             return;
         };
         link.moved = now;
-        let id = link.id;
-        let (shard, work) = work_of(request, edge, id, now);
+        let shard = request.shard;
+        let ticket = Origin {
+            edge,
+            link: link.id,
+            seq: request.seq,
+            stream: request.stream,
+            run: request.run,
+            closed: false,
+        };
+        let work = Work {
+            draft: request.draft,
+            ticket,
+            arrived: now,
+            deadline: now + Duration::from_millis(request.timeout_ms.into()),
+        };
         if self.groups[&shard].replicas.contains_key(&node) {
             self.on_draft(shard, node, work);
         } else {
@@ -346,33 +348,6 @@ impl World {
     }
 }
 
-fn work_of(request: PublishRequest, edge: NodeId, link: u64, now: Duration) -> (ShardId, Work) {
-    let PublishRequest {
-        seq,
-        stream,
-        run,
-        shard,
-        draft,
-        timeout_ms,
-        in_order: _,
-    } = request;
-    let ticket = Origin {
-        edge,
-        link,
-        seq,
-        stream,
-        run,
-        closed: false,
-    };
-    let work = Work {
-        draft,
-        ticket,
-        arrived: now,
-        deadline: now + Duration::from_millis(u64::from(timeout_ms)),
-    };
-    (shard, work)
-}
-
-fn unknown(why: &str) -> Refusal {
-    Refusal::for_publish(Code::OutcomeUnknown, why)
+fn connection_broke() -> Refusal {
+    Refusal::for_publish(Code::OutcomeUnknown, "the connection broke")
 }

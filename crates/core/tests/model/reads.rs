@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use fanfare_core::code::Code;
+use fanfare_core::ephemeral::Ephemeral;
 use fanfare_core::gap::{Answer, Gap, GapReason, Page, Resumed, Since};
 use fanfare_core::id::{NodeId, ShardId, Term};
 use fanfare_core::leader::{Blocked, Use};
@@ -13,7 +14,6 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::Unreadable;
 
-use crate::leadership::Leadership;
 use crate::sabotage::Sabotage;
 use crate::session::PAGE;
 use crate::world::World;
@@ -25,7 +25,7 @@ pub(crate) struct Call {
     topic: TopicName,
     shard: ShardId,
     what: ReadKind,
-    asker: Requester,
+    requester: Requester,
     deadline: Duration,
     pub(crate) not_before: Duration,
     /// The node that it was sent to, and when.
@@ -58,7 +58,7 @@ pub(crate) enum Reply {
 }
 
 /// A node's response to a read, or `None` while it has to wait.
-type Served = Option<Result<Reply, ReadError>>;
+type Served<T = Reply> = Option<Result<T, ReadError>>;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -70,7 +70,7 @@ impl World {
         edge: NodeId,
         topic: &TopicName,
         what: ReadKind,
-        asker: Requester,
+        requester: Requester,
     ) {
         let id = self.fresh();
         let call = Call {
@@ -78,7 +78,7 @@ impl World {
             topic: topic.clone(),
             shard: self.shard_of(topic),
             what,
-            asker,
+            requester,
             deadline: self.now + READY_TIMEOUT,
             not_before: self.now,
             target: None,
@@ -108,10 +108,10 @@ impl World {
             ReadKind::Page { leader, .. } => leader,
         };
         let target = if !leader {
-            let voters = self.groups[&call.shard].voters.clone();
+            let voters = &self.groups[&call.shard].voters;
             match voters.contains(&call.edge) && call.attempt == 0 {
                 true => Some(call.edge),
-                false => self.rng.pick(&voters),
+                false => self.rng.pick(voters),
             }
         } else if call.attempt <= 1 {
             Some(self.assumed_leader(call.edge, call.shard).0)
@@ -148,28 +148,18 @@ impl World {
             return;
         };
         let Some((node, _)) = call.target else { return };
-        let shard = call.shard;
-        if !self.groups[&shard].replicas.contains_key(&node) {
-            return self.send_back(id, Err(ReadError::Reroute(self.redirect(shard, node))));
-        }
+        let replica = self.groups[&call.shard].replicas.get(&node);
+        let applied = replica.map(|replica| replica.applied);
         let served = match call.what {
+            _ if applied.is_none() => self.reroute_read(&call, node),
             ReadKind::Resume(since) => self.serve_resume(id, &call, node, since),
             ReadKind::Page { after, leader } => self.serve_page(id, &call, node, after, leader),
         };
-        let applied = self.groups[&shard].replicas[&node].applied;
-        match served {
-            Some(answer) => self.send_back(id, answer),
-            None => {
-                if let Some(call) = self.calls.get_mut(&id) {
-                    call.stuck_at = Some(applied);
-                }
-            }
-        }
-    }
-
-    fn send_back(&mut self, id: u64, answer: Result<Reply, ReadError>) {
         if let Some(call) = self.calls.get_mut(&id) {
-            call.back = Some(answer);
+            match served {
+                Some(_) => call.back = served,
+                None => call.stuck_at = applied,
+            }
         }
     }
 
@@ -202,45 +192,27 @@ impl World {
     }
 
     fn serve_resume(&mut self, id: u64, call: &Call, node: NodeId, since: Since) -> Served {
-        let (shard, topic) = (call.shard, &call.topic);
-        let reroute = ReadError::Reroute(self.redirect(shard, node));
         if !self.confirm(id, call, node)? {
-            return Some(Err(reroute));
+            return self.reroute_read(call, node);
         }
-        let group = &self.groups[&shard];
-        let read = group.replicas[&node]
-            .rows
-            .resume_from(topic, since, false, group.term);
-        let mut resumed = match read {
-            Ok(resumed) => resumed,
-            Err(Unreadable::TopicNotFound) => return Some(Err(not_found())),
+        let group = &self.groups[&call.shard];
+        let (rows, term) = (&group.replicas[&node].rows, group.term);
+        let mut read = match rows.resume_from(&call.topic, since, false, term) {
+            Ok(resumed) => Ok(resumed),
+            Err(Unreadable::TopicNotFound) => Err(not_found()),
             Err(Unreadable::NotBegun) => return None,
             Err(Unreadable::Ephemeral) => {
-                let term = group.term;
-                let read = self.with_leadership(shard, node, |world, lead| {
-                    world.with_stream(shard, node, lead, topic, |stream| {
-                        stream.resume_from(since, term)
-                    })
-                });
-                match read {
-                    None => return Some(Err(reroute)),
-                    Some(read) => match read? {
-                        Ok(resumed) => resumed,
-                        Err(no) => return Some(Err(no)),
-                    },
-                }
+                self.read_stream(call, node, |stream| stream.resume_from(since, term))?
             }
         };
         if self.sabotage == Some(Sabotage::RecoverBelowStart)
-            && let Answer::Gap(Gap {
-                reason: GapReason::Trimmed(_),
-                to,
-                ..
-            }) = resumed.answer
+            && let Ok(resumed) = &mut read
+            && let Answer::Gap(gap) = resumed.answer
+            && matches!(gap.reason, GapReason::Trimmed(_))
         {
-            resumed.answer = Answer::Recovered(to);
+            resumed.answer = Answer::Recovered(gap.to);
         }
-        Some(Ok(Reply::Resumed(resumed)))
+        Some(read.map(Reply::Resumed))
     }
 
     fn serve_page(
@@ -251,70 +223,59 @@ impl World {
         after: Position,
         leader: bool,
     ) -> Served {
-        let (shard, topic) = (call.shard, &call.topic);
-        let reroute = Some(Err(ReadError::Reroute(self.redirect(shard, node))));
-        let replica = &self.groups[&shard].replicas[&node];
-        let serves = replica.lead.is_some() && self.has_lease(shard, node);
+        let replica = &self.groups[&call.shard].replicas[&node];
+        let serves = replica.lead.is_some() && self.has_lease(call.shard, node);
         if leader && !serves {
-            return reroute;
+            return self.reroute_read(call, node);
         }
         let limit = 1 + u32::try_from(self.rng.below(PAGE as usize)).unwrap_or(0);
-        let read = replica.rows.page(topic, after, limit, Run::MAX_BYTES);
-        let ahead = |page: &Page| after > page.head;
-        let mut page = match read {
-            Ok(page) => page,
-            Err(Unreadable::TopicNotFound) => return Some(Err(not_found())),
-            Err(Unreadable::NotBegun) => return reroute,
-            Err(Unreadable::Ephemeral) => {
-                let read = self.with_leadership(shard, node, |world, lead| {
-                    world.with_stream(shard, node, lead, topic, |stream| {
-                        stream.page(after, limit, Run::MAX_BYTES)
-                    })
-                });
-                match read {
-                    None => return reroute,
-                    Some(read) => match read? {
-                        Ok(page) => page,
-                        Err(no) => return Some(Err(no)),
-                    },
-                }
-            }
+        let mut read = match replica.rows.page(&call.topic, after, limit, Run::MAX_BYTES) {
+            Ok(page) => Ok(page),
+            Err(Unreadable::TopicNotFound) => Err(not_found()),
+            Err(Unreadable::NotBegun) => return self.reroute_read(call, node),
+            Err(Unreadable::Ephemeral) => self.read_stream(call, node, |stream| {
+                stream.page(after, limit, Run::MAX_BYTES)
+            })?,
         };
-        if ahead(&page) {
+        if let Ok(page) = &mut read
+            && after > page.head
+        {
             if !serves || !self.confirm(id, call, node)? {
-                return reroute;
+                return self.reroute_read(call, node);
             }
-            page.gap.get_or_insert(Gap {
-                reason: GapReason::PositionAhead,
-                from: after,
-                to: page.head,
-                missed: None,
-            });
+            let gap = Gap::new(GapReason::PositionAhead, after, page.head);
+            page.gap.get_or_insert(gap);
         }
-        Some(Ok(Reply::Page(page)))
+        Some(read.map(Reply::Page))
+    }
+
+    fn reroute_read<T>(&self, call: &Call, node: NodeId) -> Served<T> {
+        Some(Err(ReadError::Reroute(self.redirect(call.shard, node))))
     }
 
     /// Reads an ephemeral stream, creating it if needed. Returns `None` until it has an epoch.
-    fn with_stream<T>(
+    fn read_stream<T>(
         &mut self,
-        shard: ShardId,
+        call: &Call,
         node: NodeId,
-        lead: &mut Leadership,
-        topic: &TopicName,
-        read: impl FnOnce(&fanfare_core::ephemeral::Ephemeral) -> T,
-    ) -> Option<Result<T, ReadError>> {
-        match self.open_topic(shard, node, lead, topic, Use::Read) {
-            Ok(()) => {}
-            Err(Blocked::Waits) => return None,
-            Err(Blocked::Refused(why)) => {
-                let refusal = why.to_reader(topic.clone());
-                return Some(Err(ReadError::Refused(refusal)));
+        read: impl FnOnce(&Ephemeral) -> T,
+    ) -> Served<T> {
+        let (shard, topic) = (call.shard, &call.topic);
+        let served = self.with_leadership(shard, node, |world, lead| {
+            match world.open_topic(shard, node, lead, topic, Use::Read) {
+                Ok(()) => {}
+                Err(Blocked::Waits) => return None,
+                Err(Blocked::Refused(why)) => {
+                    let refusal = why.to_reader(topic.clone());
+                    return Some(Err(ReadError::Refused(refusal)));
+                }
             }
-        }
-        let running_ms = self.running_ms(lead, shard, node);
-        let stream = lead.topics.get_mut(topic)?.feed.stream(running_ms)?;
-        self.oracle.trimmed(topic, stream.history().start());
-        Some(Ok(read(stream)))
+            let running_ms = world.running_ms(lead, shard, node);
+            let stream = lead.topics.get_mut(topic)?.feed.stream(running_ms)?;
+            world.oracle.trimmed(topic, stream.history().start());
+            Some(Ok(read(stream)))
+        });
+        served.unwrap_or_else(|| self.reroute_read(call, node))
     }
 
     /// Delivers the response to the edge.
@@ -340,7 +301,7 @@ impl World {
 
     fn deliver_read(&mut self, call: &Call, result: Result<Reply, Refusal>) {
         let (edge, topic) = (call.edge, call.topic.clone());
-        match (call.asker, call.what) {
+        match (call.requester, call.what) {
             (Requester::Session(id), ReadKind::Resume(_)) => {
                 let resumed = result.map(|reply| match reply {
                     Reply::Resumed(resumed) => resumed,

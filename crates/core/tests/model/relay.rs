@@ -167,12 +167,9 @@ impl World {
     fn perform(&mut self, edge: NodeId, topic: &TopicName, effects: Vec<Effect>) {
         let now = self.now;
         for effect in effects {
+            let relay = self.relay(edge, topic).expect("only a relay has effects");
             match effect {
-                Effect::Served(..) => {
-                    if let Some(relay) = self.relay(edge, topic) {
-                        relay.failures = 0;
-                    }
-                }
+                Effect::Served(..) => relay.failures = 0,
                 // The model's sessions read the rules when they need them.
                 Effect::SendRules => {}
                 Effect::Offer(block) => {
@@ -183,8 +180,7 @@ impl World {
                 }
                 Effect::WakeSessions => self.offer(edge, topic, &[], true),
                 Effect::SendNotFound => {
-                    let members = self.relay(edge, topic).map(|relay| relay.members.clone());
-                    for session in members.unwrap_or_default() {
+                    for session in relay.members.clone() {
                         self.lose_topic(edge, session);
                     }
                 }
@@ -192,20 +188,14 @@ impl World {
                     self.oracle.reach("relay: hole");
                     self.end_attachment_of(edge, on);
                 }
-                Effect::Pause => {
-                    if let Some(relay) = self.relay(edge, topic) {
-                        relay.failures += 1;
-                    }
-                }
+                Effect::Pause => relay.failures += 1,
                 Effect::Attach => {
-                    if let Some(relay) = self.relay(edge, topic) {
-                        // Exponential backoff.
-                        let pause = match relay.failures {
-                            0 => Duration::ZERO,
-                            failures => Duration::from_millis(25 << failures.min(5)),
-                        };
-                        relay.wanted = Some(now + pause);
-                    }
+                    // Exponential backoff.
+                    let pause = match relay.failures {
+                        0 => Duration::ZERO,
+                        failures => Duration::from_millis(25 << failures.min(5)),
+                    };
+                    relay.wanted = Some(now + pause);
                 }
                 Effect::Read { after, pages } => {
                     let what = ReadKind::Page {

@@ -1,7 +1,7 @@
 //! The model's only source of randomness. Its sequence is part of what a seed means.
 
 /// A splitmix64 generator.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Rng(u64);
 
 impl Rng {

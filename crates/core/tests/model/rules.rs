@@ -94,7 +94,7 @@ impl World {
     /// Tells the oracle if the rules now let slow sessions skip messages.
     pub(crate) fn note_rules(&mut self) {
         let skips = |layer: &RuleLayer| layer.slow == Some(Slow::Conflate);
-        if self.rules.rows().iter().any(|(_, said)| skips(&said.rules)) {
+        if self.rules.rows().iter().any(|(_, row)| skips(&row.rules)) {
             for topic in self.topics.clone() {
                 self.oracle.truth(&topic).conflated = true;
             }

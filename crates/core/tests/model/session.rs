@@ -13,7 +13,7 @@ use fanfare_core::message::Message;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::relay::{Block, Follow, Next, Span};
+use fanfare_core::relay::{Block, Span, Tail};
 use fanfare_core::rule::Class;
 use fanfare_core::subscription::{Drained, PageOutcome, Phase, Sink, Subscription};
 
@@ -35,7 +35,7 @@ pub(crate) struct Session {
     ask_leader: bool,
     /// After an empty page, the next one is not requested before this time.
     retry_at: Duration,
-    asked: bool,
+    awaits_page: bool,
     pub(crate) news: bool,
 }
 
@@ -62,15 +62,22 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The number of messages in a page. It is small, so that several pages are needed.
 pub(crate) const PAGE: u32 = 3;
 
+impl Session {
+    fn end(&mut self, code: Code) {
+        self.core.detach();
+        self.wire.queue.push_back(SessionEvent::End(code));
+    }
+}
+
 impl Sink<Items> for Wire {
     fn run(&mut self, span: &Span, run: &Items, skip: u32) -> u32 {
         let free = self.room.saturating_sub(self.queue.len());
         let rest = &run[skip as usize..];
         let taken = rest.len().min(free);
-        let said = rest[..taken]
+        let events = rest[..taken]
             .iter()
             .map(|message| SessionEvent::Message(message.clone()));
-        self.queue.extend(said);
+        self.queue.extend(events);
         match self.skips {
             true => span.count - skip,
             false => u32::try_from(taken).unwrap_or(0),
@@ -110,7 +117,7 @@ impl World {
             ahead_since: None,
             ask_leader: false,
             retry_at: Duration::ZERO,
-            asked: false,
+            awaits_page: false,
             news: false,
         };
         self.lease(edge, topic);
@@ -152,24 +159,14 @@ impl World {
                     }
                 }
             }
-            Err(refusal) => {
-                session.core.detach();
-                session
-                    .wire
-                    .queue
-                    .push_back(SessionEvent::End(refusal.code));
-            }
+            Err(refusal) => session.end(refusal.code),
         }
     }
 
     /// Ends a session whose topic is no longer available.
     pub(crate) fn lose_topic(&mut self, edge: NodeId, id: u64) {
         if let Some(session) = self.edge(edge).sessions.get_mut(&id) {
-            session.core.detach();
-            session
-                .wire
-                .queue
-                .push_back(SessionEvent::End(Code::TopicNotFound));
+            session.end(Code::TopicNotFound);
         }
     }
 
@@ -182,7 +179,7 @@ impl World {
         blocks: &[Block<Items>],
         moved: bool,
     ) {
-        let unsaid = self.sabotage == Some(Sabotage::SilentJump);
+        let is_silent = self.sabotage == Some(Sabotage::SilentJump);
         let state = self.edge(edge);
         let Some(relay) = state.relays.get(topic) else {
             return;
@@ -194,7 +191,7 @@ impl World {
             for block in blocks {
                 session.news |= session.core.offer(block, &mut session.wire);
             }
-            if moved && !(unsaid && session.core.phase() == Phase::Live) {
+            if moved && !(is_silent && session.core.phase() == Phase::Live) {
                 session.core.leave_live_phase();
                 session.news = true;
             }
@@ -203,7 +200,7 @@ impl World {
 
     /// Returns true if a session's pump has work to do.
     pub(crate) fn may_drain(&self, session: &Session) -> bool {
-        session.news && !session.asked && session.core.phase() == Phase::Behind
+        session.news && !session.awaits_page && session.core.phase() == Phase::Behind
     }
 
     /// Runs a session's pump as far as it can go.
@@ -213,45 +210,39 @@ impl World {
         let Some(session) = state.sessions.get_mut(&id) else {
             return;
         };
-        if !session.news || session.asked {
+        if !session.news || session.awaits_page {
             return;
         }
-        let nothing = NoTail;
         session.news = false;
         let drained = match state.relays.get(&session.topic) {
             Some(relay) => session.core.drain(&relay.topic, &mut session.wire),
-            None => session.core.drain(&nothing, &mut session.wire),
+            None => session.core.drain(&Tail::default(), &mut session.wire),
         };
-        let (mut blocked, mut behind) = (false, false);
         let page = match drained {
             Drained::Head | Drained::Idle | Drained::Wait { ahead: false } => {
                 session.ahead_since = None;
                 false
             }
-            Drained::Blocked => {
-                blocked = true;
-                false
-            }
+            Drained::Blocked => false,
             Drained::Page(_) => true,
             Drained::Wait { ahead: true } => {
-                behind = true;
                 let since = *session.ahead_since.get_or_insert(now);
                 session.ask_leader = true;
                 now.saturating_sub(since) >= AHEAD
             }
         };
         let page = page && now >= session.retry_at;
-        session.asked = page;
+        session.awaits_page = page;
         let topic = session.topic.clone();
         let ephemeral = session.core.policy().class == Class::Ephemeral;
         let what = ReadKind::Page {
             after: session.core.at(),
             leader: session.ask_leader || ephemeral,
         };
-        if blocked {
+        if drained == Drained::Blocked {
             self.oracle.reach("session: slow");
         }
-        if behind {
+        if drained == (Drained::Wait { ahead: true }) {
             self.oracle.reach("session: ahead of its relay");
         }
         if page {
@@ -272,7 +263,7 @@ impl World {
         let Some(session) = self.edge(edge).sessions.get_mut(&id) else {
             return;
         };
-        (session.asked, session.news) = (false, true);
+        (session.awaits_page, session.news) = (false, true);
         if session.core.at() != after {
             return;
         }
@@ -332,18 +323,5 @@ impl World {
     pub(crate) fn is_live(&self, edge: NodeId, id: u64) -> bool {
         let session = self.nodes[&edge].edge.sessions.get(&id);
         session.is_some_and(|session| session.core.phase() == Phase::Live)
-    }
-}
-
-/// The tail of a relay that was dropped.
-struct NoTail;
-
-impl Follow<Items> for NoTail {
-    fn next(&self, _at: Position) -> Next<Items> {
-        Next::Unknown
-    }
-
-    fn last(&self) -> Option<Position> {
-        None
     }
 }

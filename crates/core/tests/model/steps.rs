@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::link::LeaderMessage;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::Class;
-use fanfare_core::shard::{Command, Entry};
+use fanfare_core::shard::Command;
 
 use crate::plan::{Kind, Step};
 use crate::rng::Rng;
@@ -21,8 +20,8 @@ enum Act {
     Maintenance(ShardId, NodeId),
     HandOver(ShardId, NodeId),
     News(ShardId, NodeId),
-    HearEdge(NodeId, NodeId),
-    HearLeader(NodeId, NodeId),
+    DeliverToLeader(NodeId, NodeId),
+    DeliverToEdge(NodeId, NodeId),
     Take(NodeId, NodeId),
     Serve(NodeId, NodeId),
     Verdict(NodeId, NodeId),
@@ -31,7 +30,7 @@ enum Act {
     Drain(NodeId, u64),
     Route(u64),
     ServeRead(u64),
-    HearRead(u64),
+    DeliverRead(u64),
     Read(usize),
 }
 
@@ -72,11 +71,11 @@ impl World {
                 continue;
             }
             if !link.up.is_empty() {
-                due.push(Act::HearEdge(*edge, *node));
+                due.push(Act::DeliverToLeader(*edge, *node));
             }
             if !link.down.is_empty() || link.outbox.answers_waiting() > 0 || link.outbox.live() > 0
             {
-                due.push(Act::HearLeader(*edge, *node));
+                due.push(Act::DeliverToEdge(*edge, *node));
             }
         }
         for ((edge, node), link) in &self.publish_links {
@@ -122,7 +121,7 @@ impl World {
                     .target
                     .is_some_and(|(node, _)| self.is_held(call.edge, node));
                 if !held {
-                    due.push(Act::HearRead(*id));
+                    due.push(Act::DeliverRead(*id));
                 }
             } else if self.may_serve(call) {
                 due.push(Act::ServeRead(*id));
@@ -147,8 +146,8 @@ impl World {
             Act::Maintenance(shard, node) => self.maintenance(shard, node),
             Act::HandOver(shard, node) => self.hand_over(shard, node),
             Act::News(shard, node) => self.on_topic_changes(shard, node),
-            Act::HearEdge(edge, node) => self.deliver_to_leader(edge, node),
-            Act::HearLeader(edge, node) => {
+            Act::DeliverToLeader(edge, node) => self.deliver_to_leader(edge, node),
+            Act::DeliverToEdge(edge, node) => {
                 let pumped = self.pump(edge, node);
                 let waits = self
                     .links
@@ -167,7 +166,7 @@ impl World {
             Act::Drain(edge, id) => self.drain(edge, id),
             Act::Route(id) => self.route(id),
             Act::ServeRead(id) => self.serve_read(id),
-            Act::HearRead(id) => self.deliver_read_reply(id),
+            Act::DeliverRead(id) => self.deliver_read_reply(id),
             Act::Read(number) => self.read(number),
         }
         true
@@ -200,7 +199,7 @@ impl World {
     }
 
     fn pair(&mut self) -> (NodeId, NodeId) {
-        let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
+        let nodes = self.node_ids();
         let one = self.rng.pick(&nodes).expect("some nodes");
         let other = self.rng.pick(&nodes).expect("some nodes");
         (one, other)
@@ -215,8 +214,7 @@ impl World {
         self.rng = Rng::new(step.rng);
         let (one, other) = self.pair();
         let (shard, node) = self.replica();
-        let topics = self.topics.clone();
-        let topic = self.rng.pick(&topics).expect("some topics");
+        let topic = self.rng.pick(&self.topics).expect("some topics");
         let publisher = self.rng.below(self.publishers.len());
         let subscriber = self.rng.below(self.subscribers.len());
         match step.kind {
@@ -239,7 +237,7 @@ impl World {
                 self.subscribe(subscriber, as_new_reader);
             }
             Kind::Drop => {
-                self.drop_session(subscriber);
+                self.end_session(subscriber, "disconnected");
                 if self.rng.one_in(2) {
                     self.subscribe(subscriber, false);
                 }
@@ -250,8 +248,8 @@ impl World {
             }
             Kind::Elect => {
                 let keep = self.rng.below(4);
-                let told = self.rng.one_in(2);
-                self.elect(shard, node, keep, told);
+                let notifies_old = self.rng.one_in(2);
+                self.elect(shard, node, keep, notifies_old);
             }
             Kind::Transfer => self.transfer(shard, node),
             Kind::NotifyDeposed => self.notice(shard, node),
@@ -259,8 +257,7 @@ impl World {
             Kind::Restart => self.restart(one),
             Kind::Snapshot if self.is_up(node) => self.snapshot(shard, node),
             Kind::InstallSnapshot => {
-                let voters = self.groups[&shard].voters.clone();
-                let to = self.rng.pick(&voters).expect("some voters");
+                let to = self.pick_voter(shard);
                 if self.is_up(node) && self.is_up(to) {
                     self.install(shard, node, to);
                 }
@@ -295,23 +292,16 @@ impl World {
     }
 
     /// Drops or duplicates a message from a leader.
-    fn garble(&mut self, edge: NodeId, leader: NodeId, eat: bool) {
+    fn garble(&mut self, edge: NodeId, leader: NodeId, is_lost: bool) {
         while self.pump(edge, leader) {}
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
             return;
         };
         let at = self.rng.below(link.down.len());
-        match link.down.remove(at) {
-            None => {}
-            // Only the digests reveal, after a while, that the end of an attachment was lost.
-            Some(said) if !eat => {
-                link.down.insert(at, said.clone());
-                link.down.insert(at, said);
-            }
-            Some(
-                LeaderMessage::Attached(_) | LeaderMessage::Run(..) | LeaderMessage::Ended(..),
-            ) => {}
-            Some(LeaderMessage::Digest { .. }) => {}
+        // Only the digests reveal, after a while, that the end of an attachment was lost.
+        if let Some(message) = link.down.remove(at).filter(|_| !is_lost) {
+            link.down.insert(at, message.clone());
+            link.down.insert(at, message);
         }
     }
 
@@ -323,6 +313,8 @@ impl World {
         };
         let rows = &self.groups[&shard].replicas[&leader].rows;
         let (begun, info) = (rows.begun(), rows.get(topic));
+        // The replica's running time is never above the leader's.
+        let running_ms = rows.running_ms();
         let topic = topic.clone();
         let command = match (kind, info) {
             (Kind::Delete, _) => {
@@ -352,20 +344,7 @@ impl World {
         };
         self.trace(|| format!("{command:?}"));
         if begun {
-            let running_ms = rows_ms(self, shard, leader);
-            self.propose(
-                shard,
-                leader,
-                Entry {
-                    running_ms,
-                    command,
-                },
-            );
+            self.propose(shard, leader, running_ms, command);
         }
     }
-}
-
-/// Returns a running time that is certainly not above the leader's.
-fn rows_ms(world: &World, shard: ShardId, leader: NodeId) -> u64 {
-    world.groups[&shard].replicas[&leader].rows.running_ms()
 }

@@ -1,50 +1,31 @@
 //! Runs a plan, logs what happens, and shrinks a failing plan to the shortest one that still fails.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
-
 use crate::oracle::Violation;
-use crate::plan::{Plan, Step};
+use crate::plan::Plan;
 use crate::sabotage::Sabotage;
 use crate::world::World;
 
-/// Runs a plan. Returns the situations that it reached, and its violation, if any.
-pub(crate) fn survey(plan: &Plan) -> (BTreeMap<&'static str, u64>, Option<Violation>) {
-    let mut world = World::new(plan, None, false);
-    play(&mut world, &plan.steps);
-    (world.oracle.reached, world.oracle.broken)
+/// Runs a plan up to its first violation, and returns the world. With `logs`, the world has the log
+/// of everything that happened.
+pub(crate) fn play(plan: &Plan, sabotage: Option<Sabotage>, logs: bool) -> World {
+    let mut world = World::new(plan, sabotage);
+    world.story = logs.then(Vec::new);
+    for step in &plan.steps {
+        if let Some(story) = &mut world.story {
+            story.push(format!("{:?}", step.kind));
+        }
+        world.step(*step);
+        if world.oracle.broken.is_some() {
+            return world;
+        }
+    }
+    world.heal();
+    world
 }
 
 /// Runs a plan and returns its violation, if any.
 pub(crate) fn run(plan: &Plan, sabotage: Option<Sabotage>) -> Option<Violation> {
-    let mut world = World::new(plan, sabotage, sabotage.is_some());
-    play(&mut world, &plan.steps);
-    world.oracle.broken
-}
-
-fn play(world: &mut World, steps: &[Step]) {
-    for step in steps {
-        if world.story.is_some() {
-            let description = format!("{:?}", step.kind);
-            world
-                .story
-                .iter_mut()
-                .for_each(|story| story.push(description.clone()));
-        }
-        world.step(*step);
-        if world.oracle.broken.is_some() {
-            return;
-        }
-    }
-    world.heal();
-}
-
-/// Runs a plan and returns the log of everything that happened.
-pub(crate) fn run_with_log(plan: &Plan, sabotage: Option<Sabotage>) -> Vec<String> {
-    let mut world = World::new(plan, sabotage, sabotage.is_some());
-    world.story = Some(Vec::new());
-    play(&mut world, &plan.steps);
-    world.story.unwrap_or_default()
+    play(plan, sabotage, false).oracle.broken
 }
 
 /// Removes steps for as long as the same violation occurs.
@@ -73,23 +54,15 @@ pub(crate) fn shorten(plan: &Plan, sabotage: Option<Sabotage>, broken: &Violatio
 /// Returns the report for a failing seed.
 pub(crate) fn report(plan: &Plan, sabotage: Option<Sabotage>, broken: &Violation) -> String {
     let short = shorten(plan, sabotage, broken);
-    let proof = run(&short, sabotage).map_or_else(|| broken.proof.clone(), |b| b.proof);
-    let mut text = format!(
-        "seed {} breaks {}: {proof}\n{:?}\n{} of {} steps are enough:\n",
-        plan.seed,
+    let world = play(&short, sabotage, true);
+    let proof = &world.oracle.broken.as_ref().unwrap_or(broken).proof;
+    let log = world.story.unwrap_or_default().join("\n");
+    let Plan { seed, size, .. } = plan;
+    format!(
+        "seed {seed} breaks {}: {proof}\n{size:?}\n{} of {} steps are enough:\n{log}\n\
+         repeat: FANFARE_MODEL_FIRST={seed} FANFARE_MODEL_SEEDS=1 cargo test -p fanfare-core --test model",
         broken.verdict,
-        plan.size,
         short.steps.len(),
         plan.steps.len()
-    );
-    for line in run_with_log(&short, sabotage) {
-        writeln!(text, "{line}").expect("writing to a string cannot fail");
-    }
-    writeln!(
-        text,
-        "repeat: FANFARE_MODEL_FIRST={} FANFARE_MODEL_SEEDS=1 cargo test -p fanfare-core --test model",
-        plan.seed
     )
-    .expect("writing to a string cannot fail");
-    text
 }

@@ -25,7 +25,7 @@ pub(crate) struct Truth {
     pub(crate) epoch: Epoch,
     ephemeral: BTreeSet<Epoch>,
     /// The highest epoch that any subscriber has received.
-    pub(crate) told: Epoch,
+    pub(crate) delivered_epoch: Epoch,
     /// The counter of the last deletion.
     ended: Epoch,
     /// True if streams existed that no row remembers, or the shard has dropped tombstones.
@@ -51,7 +51,7 @@ impl Oracle {
     /// Records that a topic was created.
     pub(crate) fn made(&mut self, topic: &TopicName, epoch: Epoch) {
         let truth = self.truth(topic);
-        let before = truth.epoch.max(truth.told);
+        let before = truth.epoch.max(truth.delivered_epoch);
         truth.epoch = truth.epoch.max(epoch);
         self.grows(topic, epoch, before);
     }
@@ -68,7 +68,7 @@ impl Oracle {
             .next_back()
             .copied()
             .unwrap_or_default();
-        let before = before.max(truth.told);
+        let before = before.max(truth.delivered_epoch);
         let own = truth.ephemeral.insert(epoch);
         truth.epoch = truth.epoch.max(epoch);
         truth.forgot = true;
@@ -175,33 +175,40 @@ impl Oracle {
             to,
             missed,
         } = *gap;
-        let told = format!("{topic}: {reason:?} from {from} to {to}, missed {missed:?}");
+        let description = format!("{topic}: {reason:?} from {from} to {to}, missed {missed:?}");
         let same = from.epoch == to.epoch;
         let counted = to.offset.0.checked_sub(from.offset.0);
         let backwards = to < from || (same && counted == Some(0));
         if backwards && reason != GapReason::PositionAhead {
-            return Some(("FALSE_GAP", format!("{told}: it leads nowhere")));
+            return Some(("FALSE_GAP", format!("{description}: it leads nowhere")));
         }
         if same && missed.is_some_and(|missed| Some(missed) != counted) {
-            return Some(("FALSE_GAP", format!("{told}: it is {counted:?}")));
+            return Some(("FALSE_GAP", format!("{description}: it is {counted:?}")));
         }
         match reason {
             GapReason::PositionAhead => {
-                Some(("AHEAD", format!("{told}, and nothing was ever lost")))
+                Some(("AHEAD", format!("{description}, and nothing was ever lost")))
             }
-            GapReason::DataLoss => Some(("FALSE_GAP", format!("{told}, and nothing was lost"))),
+            GapReason::DataLoss => {
+                Some(("FALSE_GAP", format!("{description}, and nothing was lost")))
+            }
             GapReason::Trimmed(_) => {
                 let start = truth.starts.get(&to.epoch).copied().unwrap_or_default();
                 let kept = to.offset.next() > start;
-                kept.then(|| ("FALSE_GAP", format!("{told}: retained from {} on", start.0)))
+                kept.then(|| {
+                    (
+                        "FALSE_GAP",
+                        format!("{description}: retained from {} on", start.0),
+                    )
+                })
             }
             GapReason::EpochChanged => {
                 let waited = from.offset == Offset(0) && !truth.forgot && truth.ended <= from.epoch;
-                (same || waited).then(|| ("FALSE_GAP", format!("{told}: nothing ended since")))
+                (same || waited)
+                    .then(|| ("FALSE_GAP", format!("{description}: nothing ended since")))
             }
-            GapReason::Conflated => {
-                (!truth.conflated).then(|| ("FALSE_GAP", format!("{told}, and no rule allows it")))
-            }
+            GapReason::Conflated => (!truth.conflated)
+                .then(|| ("FALSE_GAP", format!("{description}, and no rule allows it"))),
         }
     }
 }

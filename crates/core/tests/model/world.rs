@@ -22,6 +22,7 @@ use crate::rng::Rng;
 use crate::sabotage::Sabotage;
 use crate::session::Session;
 
+#[derive(Default)]
 pub(crate) struct World {
     pub(crate) now: Duration,
     pub(crate) rng: Rng,
@@ -75,7 +76,7 @@ const MAX_STEPPED_WAIT: Duration = Duration::from_secs(6);
 const DEAD_LINK_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl World {
-    pub(crate) fn new(plan: &Plan, sabotage: Option<Sabotage>, outside_only: bool) -> Self {
+    pub(crate) fn new(plan: &Plan, sabotage: Option<Sabotage>) -> Self {
         let Size {
             nodes,
             shards,
@@ -113,22 +114,14 @@ impl World {
             rules: crate::rules::first(&mut rng),
             nodes: ids.iter().map(node).collect(),
             groups: (0..shards).map(group).collect(),
-            links: BTreeMap::new(),
-            publish_links: BTreeMap::new(),
-            calls: BTreeMap::new(),
-            held: BTreeSet::new(),
-            subscribers: Vec::new(),
-            publishers: Vec::new(),
-            oracle: Oracle::new(voters, outside_only),
-            next_id: 0,
-            story: None,
+            oracle: Oracle::new(voters, sabotage.is_some()),
             rng,
             topics,
+            ..Self::default()
         };
         world.note_rules();
         for number in 0..subscribers {
-            let topics = world.topics.clone();
-            let topic = world.rng.pick(&topics).expect("some topics");
+            let topic = world.rng.pick(&world.topics).expect("some topics");
             world.subscribers.push(Subscriber::new(number, topic));
         }
         for number in 0..publishers {
@@ -139,8 +132,7 @@ impl World {
                 .push(Publisher::new(format!("p{number}"), node, stream));
         }
         for shard in world.groups.keys().copied().collect::<Vec<_>>() {
-            let voters = world.groups[&shard].voters.clone();
-            let first = world.rng.pick(&voters).expect("some voters");
+            let first = world.pick_voter(shard);
             world.elect(shard, first, 0, true);
         }
         world
@@ -160,6 +152,22 @@ impl World {
 
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
         self.nodes[&node].up
+    }
+
+    pub(crate) fn node_ids(&self) -> Vec<NodeId> {
+        self.nodes.keys().copied().collect()
+    }
+
+    /// Returns a random node that is up, if there is one.
+    pub(crate) fn pick_running_node(&mut self) -> Option<NodeId> {
+        let mut nodes = self.node_ids();
+        nodes.retain(|node| self.is_up(*node));
+        self.rng.pick(&nodes)
+    }
+
+    pub(crate) fn pick_voter(&mut self, shard: ShardId) -> NodeId {
+        let voters = &self.groups[&shard].voters;
+        self.rng.pick(voters).expect("some voters")
     }
 
     pub(crate) fn is_held(&self, one: NodeId, other: NodeId) -> bool {
@@ -206,7 +214,7 @@ impl World {
                 self.restart_replica(shard, node);
             }
         }
-        for other in self.nodes.keys().copied().collect::<Vec<_>>() {
+        for other in self.node_ids() {
             self.publish_links.remove(&(node, other));
             self.break_publish(other, node, 0);
             self.break_link(other, node);
@@ -225,7 +233,7 @@ impl World {
                 .session
                 .is_some_and(|open| open.node == node)
             {
-                self.drop_session(number);
+                self.end_session(number, "disconnected");
             }
         }
         if let Some(state) = self.nodes.get_mut(&node) {
@@ -284,7 +292,7 @@ impl World {
                 self.break_publish(edge, node, 0);
             }
         }
-        for node in self.nodes.keys().copied().collect::<Vec<_>>() {
+        for node in self.node_ids() {
             self.sweep(node);
             self.tick_sessions(node);
             self.tick_publishing(node);

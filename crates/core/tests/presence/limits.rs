@@ -15,6 +15,19 @@ fn go(world: &mut World, numbers: std::ops::Range<usize>) {
     numbers.for_each(|n| world.part(n % 3, &format!("m{n}"), End::Left));
 }
 
+/// Opens the stream of another topic.
+fn read(world: &mut World, topic: &str) -> Result<(), NoStream> {
+    let (topic, at) = (topic.parse().unwrap(), (world.now, world.now));
+    world
+        .rooms
+        .with_stream(&topic, at, || Some(Epoch(99)), |_| ())
+}
+
+/// Returns a JSON string of this length.
+fn long(bytes: usize) -> String {
+    format!("\"{}\"", "x".repeat(bytes))
+}
+
 /// Returns the subscriber's number of named members, the count, and whether the list is partial.
 fn seen(world: &mut World) -> (usize, u64, bool) {
     world.pass(10_000);
@@ -42,11 +55,7 @@ fn a_large_topic_has_a_sample_and_an_exact_count_until_it_is_much_smaller() {
 #[test]
 fn a_few_members_with_much_data_are_a_large_topic() {
     let mut world = World::new();
-    crowd(
-        &mut world,
-        0..300,
-        Some(&format!("\"{}\"", "x".repeat(1_000))),
-    );
+    crowd(&mut world, 0..300, Some(&long(1_000)));
     assert_eq!(seen(&mut world), (100, 300, true));
 }
 
@@ -120,12 +129,6 @@ fn a_full_leader_reports_omitted_members_and_adds_them_once_it_has_capacity() {
 #[test]
 fn an_unread_stream_releases_its_budget_to_another() {
     let mut world = World::new();
-    let read = |world: &mut World, name: &str| {
-        let at = (world.now, world.now);
-        world
-            .rooms
-            .with_stream(&name.parse().unwrap(), at, || Some(Epoch(99)), |_| ())
-    };
     let followed = world.rooms.memory();
     world.allow(1 << 20, followed.streams + 1);
     assert_eq!(read(&mut world, "one"), Ok(()));
@@ -141,11 +144,7 @@ fn an_empty_topic_drops_its_history_once_the_budget_is_used_up() {
     let mut world = World::new();
     let empty = world.rooms.memory().streams;
     let behind = world.stream(|stream| stream.resume_from(Since::Latest).head);
-    crowd(
-        &mut world,
-        0..150,
-        Some(&format!("\"{}\"", "x".repeat(900))),
-    );
+    crowd(&mut world, 0..150, Some(&long(900)));
     seen(&mut world);
     go(&mut world, 0..150);
     assert_eq!(seen(&mut world), (0, 0, false));
@@ -196,11 +195,7 @@ fn readers_of_empty_topics_use_none_of_the_member_budget() {
     let mut world = World::new();
     world.allow(2_000, 1 << 20);
     for n in 0..100 {
-        let (topic, at) = (format!("user.{n}").parse().unwrap(), (world.now, world.now));
-        world
-            .rooms
-            .with_stream(&topic, at, || Some(Epoch(99)), |_| ())
-            .unwrap();
+        read(&mut world, &format!("user.{n}")).unwrap();
     }
     world.join(0, "anna", None);
     assert_eq!(seen(&mut world), (1, 1, false));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use fanfare_core::attach::{LinkId, Listener, Notice};
 use fanfare_core::id::{NodeId, ShardId, Term};
-use fanfare_core::link::{AttachId, Live};
+use fanfare_core::link::{AttachId, Live, Run};
 use fanfare_core::message::Message;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Epoch;
@@ -190,9 +190,7 @@ impl World {
                 let Notice::Run(_, run) = notice else {
                     panic!("{notice:?}");
                 };
-                run.messages
-                    .iter()
-                    .for_each(|one| self.subscriber.receive(one));
+                self.subscriber.receive_run(&run);
             }
         }
         if std::mem::replace(&mut self.round, self.rooms.round()) != self.round {
@@ -210,9 +208,7 @@ impl World {
             let Live::Yes(run) = self.stream(|stream| stream.attach(who, None)).live else {
                 panic!("a new stream has one message");
             };
-            run.messages
-                .iter()
-                .for_each(|one| self.subscriber.receive(one));
+            self.subscriber.receive_run(&run);
             self.follows = true;
         }
     }
@@ -249,7 +245,11 @@ impl Subscriber {
         self.last = None;
     }
 
-    pub(crate) fn receive(&mut self, message: &Message) {
+    fn receive_run(&mut self, run: &Run) {
+        run.messages.iter().for_each(|one| self.receive(one));
+    }
+
+    fn receive(&mut self, message: &Message) {
         let update: Value = serde_json::from_slice(&message.content.payload).unwrap();
         let is_list = message.content.meta.event.as_ref().unwrap().as_str() == "$members";
         let settling = update["settling"] == true;
