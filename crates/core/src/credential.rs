@@ -156,11 +156,24 @@ pub fn check_subject(subject: &str) -> Result<(), &'static str> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     const NOW: u64 = 1_767_300_000_500;
     const DAY: u64 = 86_400_000;
+
+    pub(crate) fn key(name: &str, made_ms: u64, expires_ms: Option<u64>) -> ApiKey {
+        let grants = Grants {
+            publish: vec!["orders.>".parse().unwrap()],
+            ..Grants::default()
+        };
+        ApiKey {
+            name: name.to_owned(),
+            grants: Arc::new(grants),
+            made_ms,
+            expires_ms,
+        }
+    }
 
     fn token(subject: &str, issued_ms: Option<u64>) -> Rights {
         Rights {
@@ -194,15 +207,7 @@ mod tests {
     #[test]
     fn a_key_is_valid_until_it_expires_or_is_deleted() {
         let digest = KeyDigest([7; 32]);
-        let key = ApiKey {
-            name: "billing".to_owned(),
-            grants: Arc::new(Grants {
-                publish: vec!["orders.>".parse().unwrap()],
-                ..Grants::default()
-            }),
-            made_ms: NOW,
-            expires_ms: Some(NOW + DAY),
-        };
+        let key = key("billing", NOW, Some(NOW + DAY));
         let mut known = Credentials {
             keys: [(digest, key)].into(),
             ..Credentials::default()

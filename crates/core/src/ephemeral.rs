@@ -212,15 +212,7 @@ impl Ephemeral {
     /// Returns up to `limit` messages after `after`. They total at most `bytes`, except that the
     /// first message is always included.
     pub fn page(&self, after: Position, limit: u32, bytes: u64) -> Page {
-        let gap = self.gap(after);
-        let from = gap.map_or(after, |gap| gap.to);
-        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        Page {
-            gap,
-            messages: self.history.read(from.offset, limit, bytes),
-            head: self.history.head(),
-            start: self.history.start(),
-        }
+        self.history.page(after, self.gap(after), limit, bytes)
     }
 
     /// Returns the gap that a reader at `after` receives, if any.

@@ -279,10 +279,7 @@ impl Rights {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn topic(name: &str) -> TopicName {
-        name.parse().unwrap()
-    }
+    use crate::testing::topic;
 
     fn rights(subject: Option<&str>, grants: Grants) -> Rights {
         Rights {

@@ -94,7 +94,7 @@ impl From<&Rules> for Limits {
         Self {
             count: rules.retain_count.max(1),
             bytes: rules.retain_bytes,
-            age_ms: u64::try_from(rules.retain_age.as_millis()).unwrap_or(u64::MAX),
+            age_ms: crate::millis(rules.retain_age),
         }
     }
 }

@@ -209,15 +209,15 @@ mod tests {
 
     #[test]
     fn a_draft_without_an_ack_neither_blocks_nor_is_blocked() {
-        let unheard = |number| Turn {
+        let without_ack = |number| Turn {
             answered: false,
             ..next(number)
         };
         let mut holds = Holds::new(10);
-        holds.note(&"news", unheard(1), &refusal(Code::StorageFull));
+        holds.note(&"news", without_ack(1), &refusal(Code::StorageFull));
         assert_eq!(holds.admit(&"news", next(2)), Ok(()));
         holds.note(&"news", next(3), &refusal(Code::StorageFull));
-        assert_eq!(holds.admit(&"news", unheard(4)), Ok(()));
+        assert_eq!(holds.admit(&"news", without_ack(4)), Ok(()));
         assert!(holds.admit(&"news", next(5)).is_err());
     }
 

@@ -21,6 +21,7 @@ pub mod id;
 pub mod injected;
 pub mod leader;
 pub mod level;
+pub mod limit;
 pub mod link;
 pub mod membership;
 pub mod message;
@@ -48,3 +49,8 @@ pub mod testing;
 pub mod topic;
 pub mod trace;
 pub mod view;
+
+/// Returns a duration in whole milliseconds, saturating at the largest value.
+pub(crate) fn millis(time: std::time::Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}

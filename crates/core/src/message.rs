@@ -415,6 +415,7 @@ pub enum BadField {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::content;
 
     #[test]
     fn json_and_text_are_recognized_by_their_media_type() {
@@ -451,28 +452,18 @@ mod tests {
 
     #[test]
     fn a_content_hash_separates_its_fields() {
-        let content = |payload: &'static [u8], event: Option<&str>| Content {
-            payload: Bytes::from_static(payload),
-            meta: Arc::new(Meta {
-                event: event.map(|e| e.parse().unwrap()),
-                ..Meta::default()
-            }),
-        };
-        assert_eq!(content(b"a", None).hash64(), content(b"a", None).hash64());
-        assert_ne!(content(b"a", None).hash64(), content(b"b", None).hash64());
-        assert_ne!(
-            content(b"a", None).hash64(),
-            content(b"a", Some("e")).hash64()
-        );
+        let mut with_event = content("a");
+        Arc::make_mut(&mut with_event.meta).event = Some("e".parse().unwrap());
+        let plain = content("a").hash64();
+        assert_eq!(plain, content("a").hash64());
+        assert_ne!(plain, content("b").hash64());
+        assert_ne!(plain, with_event.hash64());
     }
 
     #[test]
     fn a_key_is_bound_to_its_author_unless_it_has_none() {
         let by = |by: Option<&str>| {
-            let mut content = Content {
-                payload: Bytes::from_static(b"a"),
-                meta: Arc::default(),
-            };
+            let mut content = content("a");
             content.sign(by.map(Arc::from));
             content
         };

@@ -238,10 +238,7 @@ impl FromStr for TopicPattern {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn name(raw: &str) -> TopicName {
-        raw.parse().unwrap()
-    }
+    use crate::testing::topic as name;
 
     fn pattern(raw: &str) -> TopicPattern {
         raw.parse().unwrap()

@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::millis;
+
 /// Shorter delays are normal on a busy machine and do not count as pauses.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 /// The first pause of at least this length in a window is reported at once.
@@ -164,10 +166,6 @@ impl Backlog {
             last_tick => now.saturating_sub(Duration::from_millis(last_tick)),
         }
     }
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

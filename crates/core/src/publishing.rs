@@ -344,12 +344,8 @@ impl Publishing {
         }
         match row.leader_state {
             LeaderState::Idle => {
-                row.leader_state = LeaderState::LookingUp;
                 let bypass_cache = row.failures > 0;
-                self.effects.push(Effect::FindLeader {
-                    shard,
-                    bypass_cache,
-                });
+                self.look_up(shard, bypass_cache);
             }
             LeaderState::Known(node) => {
                 if lane.leader_generation != row.leader_generation && lane.sent == 0 {

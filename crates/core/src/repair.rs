@@ -138,14 +138,10 @@ pub fn assess(
 mod tests {
     use super::*;
     use crate::id::Term;
-    use crate::testing::running_cluster;
+    use crate::testing::{place_on, running_cluster};
     use crate::view::Command;
 
     const SHARD: Option<ShardId> = Some(ShardId(0));
-
-    fn cluster(nodes: u64) -> View {
-        running_cluster(nodes, 1)
-    }
 
     fn copy(view: &View, node: u64, term: u64, index: u64) -> (NodeId, Vec<Copy>) {
         let row = &view.shards[0];
@@ -174,7 +170,7 @@ mod tests {
 
     #[test]
     fn two_lost_disks_of_three_allow_a_repair_from_the_third() {
-        let mut view = cluster(3);
+        let mut view = running_cluster(3, 1);
         let left = copy(&view, 1, 4, 90);
         let only = std::slice::from_ref(&left);
         assert_eq!(verdict(&view, only, &[]), Verdict::MayComeBack);
@@ -191,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_node_that_reports_no_copy_is_not_expected_to_return_with_one() {
-        let view = cluster(3);
+        let view = running_cluster(3, 1);
         let answers = [
             copy(&view, 1, 4, 90),
             (NodeId(2), vec![]),
@@ -203,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_group_that_can_recover_by_itself_is_not_repaired() {
-        let view = cluster(3);
+        let view = running_cluster(3, 1);
         let mut answers = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
         let reachable = 2;
         assert_eq!(
@@ -217,7 +213,7 @@ mod tests {
 
     #[test]
     fn a_leader_is_not_trusted_if_its_majority_was_not_reached() {
-        let view = cluster(3);
+        let view = running_cluster(3, 1);
         let mut answers = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
         answers[0].1[0].serves = true;
         let verdict_of = |answers: &[(NodeId, Vec<Copy>)]| {
@@ -235,16 +231,8 @@ mod tests {
 
     #[test]
     fn the_best_copy_is_that_of_the_highest_term_then_of_the_longest_log() {
-        let mut view = cluster(5);
-        let shard = ShardId(0);
-        let nodes: Vec<NodeId> = (1..=5).map(NodeId).collect();
-        let row = crate::view::Placement {
-            shard,
-            nodes,
-            preferred: None,
-        };
-        let (base, rows) = (view.version, vec![row]);
-        view.apply(&Command::Place { base, rows });
+        let mut view = running_cluster(5, 1);
+        view.apply(&place_on(&view, 0, &[1, 2, 3, 4, 5]));
         let answers = [copy(&view, 1, 4, 90), copy(&view, 2, 5, 70)];
         let lost = [3, 4, 5];
         assert_eq!(verdict(&view, &answers, &lost), ready(&view, 2));
@@ -254,7 +242,7 @@ mod tests {
 
     #[test]
     fn an_abandoned_replica_counts_as_a_copy_but_not_as_a_voter() {
-        let mut view = cluster(3);
+        let mut view = running_cluster(3, 1);
         let (mut given_up, mut left) = (copy(&view, 2, 4, 90), copy(&view, 3, 4, 90));
         let lost = Command::ReplicasLost {
             node: NodeId(2),
@@ -280,7 +268,7 @@ mod tests {
 
     #[test]
     fn copies_from_before_a_repair_are_ignored() {
-        let mut view = cluster(3);
+        let mut view = running_cluster(3, 1);
         let old = copy(&view, 2, 9, 900);
         let from = view.shards[0].replica_on(NodeId(1)).unwrap();
         let repair = Command::RepairShard {

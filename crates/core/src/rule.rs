@@ -314,26 +314,20 @@ impl RuleTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn count(n: u64) -> RuleLayer {
-        RuleLayer {
-            retain_count: Some(n),
-            ..RuleLayer::default()
-        }
-    }
+    use crate::testing::{retain, retain_age};
 
     #[test]
     fn the_most_specific_pattern_wins_and_create_wins_over_it() {
         let mut table = RuleTable::default();
-        assert!(table.put(">".parse().unwrap(), count(1)));
-        assert!(table.put("chat.*".parse().unwrap(), count(2)));
-        assert!(table.put("chat.7".parse().unwrap(), count(3)));
+        assert!(table.put(">".parse().unwrap(), retain(1)));
+        assert!(table.put("chat.*".parse().unwrap(), retain(2)));
+        assert!(table.put("chat.7".parse().unwrap(), retain(3)));
         let resolved =
             |topic: &str, own: &RuleLayer| table.resolve(&topic.parse().unwrap(), own).retain_count;
         assert_eq!(resolved("news", &RuleLayer::default()), 1);
         assert_eq!(resolved("chat.8", &RuleLayer::default()), 2);
         assert_eq!(resolved("chat.7", &RuleLayer::default()), 3);
-        assert_eq!(resolved("chat.7", &count(4)), 4);
+        assert_eq!(resolved("chat.7", &retain(4)), 4);
         assert_eq!(resolved("$sys", &RuleLayer::default()), 1_000);
     }
 
@@ -343,7 +337,7 @@ mod tests {
         let mut table = RuleTable::default();
         let after = |table: &RuleTable, topic: &str| table.forget_after(&topic.parse().unwrap());
         let put = |table: &mut RuleTable, pattern: &str, time: Option<Duration>| {
-            let rules = PatternRules::new(count(5), time);
+            let rules = PatternRules::new(retain(5), time);
             assert!(table.put(pattern.parse().unwrap(), rules));
         };
         assert_eq!(after(&table, "user.7"), days(7));
@@ -354,9 +348,9 @@ mod tests {
         let configured = table.patterns().find(|(of, _)| of.as_str() == "user.*");
         assert_eq!(
             configured.unwrap().1,
-            PatternRules::new(count(5), Some(days(30)))
+            PatternRules::new(retain(5), Some(days(30)))
         );
-        assert!(table.put("user.*".parse().unwrap(), count(6)));
+        assert!(table.put("user.*".parse().unwrap(), retain(6)));
         assert_eq!(after(&table, "user.7"), days(7));
         put(&mut table, "user.*", Some(days(30)));
         assert!(table.remove(&"user.*".parse().unwrap()));
@@ -367,14 +361,11 @@ mod tests {
 
     #[test]
     fn setting_one_rule_leaves_the_others() {
-        let age = |hours: u64| RuleLayer {
-            retain_age: Some(Duration::from_secs(hours * 3_600)),
-            ..RuleLayer::default()
-        };
-        let both = |n, hours| count(n).with(&age(hours));
+        let age = |hours: u64| retain_age(hours * 3_600);
+        let both = |n, hours| retain(n).with(&age(hours));
         let configured = [
-            (">".parse().unwrap(), count(9).into()),
-            ("audit.>".parse().unwrap(), count(50_000).into()),
+            (">".parse().unwrap(), retain(9).into()),
+            ("audit.>".parse().unwrap(), retain(50_000).into()),
         ];
         let set = |pattern: &str| {
             let rules = PatternRules::from(age(24));
@@ -385,18 +376,7 @@ mod tests {
         assert_eq!(set("audit.a"), (both(50_000, 24), Some("audit.>")));
         assert_eq!(set("news"), (both(9, 24), Some(">")));
         assert_eq!(set("$sys.a"), (age(24), None));
-        assert!(both(1, 1).meets(&age(2)) && !count(1).meets(&age(2)));
-    }
-
-    #[test]
-    fn a_rule_out_of_range_is_named() {
-        assert_eq!(count(0).check(65_536).unwrap_err().rule, "retain_count");
-        let small = RuleLayer {
-            retain_bytes: Some(100),
-            ..RuleLayer::default()
-        };
-        assert_eq!(small.check(65_536).unwrap_err().rule, "retain_bytes");
-        assert_eq!(count(1_000_000).check(65_536), Ok(()));
+        assert!(both(1, 1).meets(&age(2)) && !retain(1).meets(&age(2)));
     }
 
     #[test]

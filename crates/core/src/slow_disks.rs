@@ -174,24 +174,24 @@ mod tests {
     fn a_stalled_node_is_detected_sooner_and_recovers_without_writes() {
         let mut disks = disks();
         let ms = Duration::from_millis;
-        let told = |sync, wait: Option<u64>, slow| latency(sync, wait.map(ms), slow);
+        let expected_latency = |sync, wait: Option<u64>, slow| latency(sync, wait.map(ms), slow);
         assert_eq!(
-            told(None, None, true),
+            expected_latency(None, None, true),
             None,
             "an idle slow disk is still slow"
         );
         assert_eq!(
-            told(None, Some(0), false),
+            expected_latency(None, Some(0), false),
             None,
             "it says nothing of the disk"
         );
-        let still = told(Some(ms(1)), Some(200), false).unwrap();
+        let still = expected_latency(Some(ms(1)), Some(200), false).unwrap();
         assert_eq!(still, ms(201));
         assert_eq!(
             rounds(&mut disks, 0..20, &[Some(1), Some(1), Some(201)]),
             [(0, vec![]), (6, vec![3])]
         );
-        let over = told(None, Some(0), true).map(|_| 0);
+        let over = expected_latency(None, Some(0), true).map(|_| 0);
         assert_eq!(
             rounds(&mut disks, 20..200, &[Some(1), Some(1), over]),
             [(20, vec![3]), (140, vec![])]

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -19,8 +20,8 @@ use crate::position::Position;
 use crate::receipt::{Reached, Receipt};
 use crate::rule::{Class, RuleLayer};
 use crate::view::{
-    Addresses, Bootstrap, Command, NewNode, Node, NodeState, Outcome, Refusal, Replica, ShardRow,
-    StoreState, View,
+    Addresses, Bootstrap, Command, NewNode, Node, NodeState, Outcome, Placement, Refusal, Replica,
+    ShardRow, StoreState, View,
 };
 
 /// The ID of the cluster that [`bootstrap`] creates.
@@ -48,6 +49,22 @@ pub fn keyed(name: &str, payload: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Dr
     Draft {
         key: Some(key.expect("a valid key")),
         ..draft(name, payload)
+    }
+}
+
+/// Returns the draft as it is resent `key_age_ms` after its first attempt.
+pub fn aged(key_age_ms: u64, draft: Draft) -> Draft {
+    Draft {
+        key_age_ms,
+        ..draft
+    }
+}
+
+/// Returns the draft with the condition that `head` is the topic's head.
+pub fn expecting(head: Position, draft: Draft) -> Draft {
+    Draft {
+        expect: Some(head),
+        ..draft
     }
 }
 
@@ -119,6 +136,38 @@ pub fn trimmed(by: TrimmedBy, from: Position, to: Position) -> Gap {
 pub fn retain(count: u64) -> RuleLayer {
     RuleLayer {
         retain_count: Some(count),
+        ..RuleLayer::default()
+    }
+}
+
+/// Returns rules that retain `bytes` bytes.
+pub fn retain_bytes(bytes: u64) -> RuleLayer {
+    RuleLayer {
+        retain_bytes: Some(bytes),
+        ..RuleLayer::default()
+    }
+}
+
+/// Returns rules that retain messages for `secs` seconds.
+pub fn retain_age(secs: u64) -> RuleLayer {
+    RuleLayer {
+        retain_age: Some(Duration::from_secs(secs)),
+        ..RuleLayer::default()
+    }
+}
+
+/// Returns rules that remember keys for `secs` seconds.
+pub fn dedup_age(secs: u64) -> RuleLayer {
+    RuleLayer {
+        dedup_age: Some(Duration::from_secs(secs)),
+        ..RuleLayer::default()
+    }
+}
+
+/// Returns rules that make a topic durable.
+pub fn durable() -> RuleLayer {
+    RuleLayer {
+        class: Some(Class::Durable),
         ..RuleLayer::default()
     }
 }
@@ -270,6 +319,36 @@ pub fn add_node(name: &str) -> Command {
         level: KNOWN,
         addresses: addresses(name),
     }
+}
+
+/// Returns the command that starts a node's departure.
+pub fn depart(node: u64, successor: Option<u64>) -> Command {
+    Command::Depart {
+        node: NodeId(node),
+        successor: successor.map(NodeId),
+    }
+}
+
+/// Returns the command that places a shard on these nodes, based on the current view.
+pub fn place_on(view: &View, shard: u32, nodes: &[u64]) -> Command {
+    let row = Placement {
+        shard: ShardId(shard),
+        nodes: nodes.iter().copied().map(NodeId).collect(),
+        preferred: None,
+    };
+    Command::Place {
+        base: view.version,
+        rows: vec![row],
+    }
+}
+
+/// Returns the nodes of shard 0, and the same list with the last one replaced by another node.
+pub fn home_and_away(view: &View) -> (Vec<u64>, Vec<u64>) {
+    let home: Vec<u64> = view.shards[0].replicas.iter().map(|r| r.node.0).collect();
+    let mut away = home.clone();
+    away.pop();
+    away.extend((1..).find(|id| !home.contains(id)));
+    (home, away)
 }
 
 /// Adds a node, and returns its ID and that of its metadata replica.

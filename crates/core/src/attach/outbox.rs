@@ -162,11 +162,6 @@ impl Outbox {
         std::mem::take(&mut self.ended)
     }
 
-    /// Returns true if the attachment is live.
-    pub fn is_live(&self, id: AttachId) -> bool {
-        self.live.contains_key(&id)
-    }
-
     fn mark_announced(&mut self, id: AttachId) {
         if let Some(row) = self.live.get_mut(&id) {
             row.announced = true;

@@ -38,14 +38,14 @@ fn page(after: u64, to: u64, head: u64) -> Option<Page> {
     })
 }
 
-fn alice() -> Listener {
+pub(crate) fn listener(id: u64) -> Listener {
     Listener {
         link: LinkId(1),
-        id: AttachId(1),
+        id: AttachId(id),
     }
 }
 
-fn offsets(notices: &[Notice]) -> Vec<u64> {
+pub(crate) fn offsets(notices: &[Notice]) -> Vec<u64> {
     let runs = notices.iter().filter_map(|notices| match notices {
         Notice::Run(_, run) => Some(run.messages.iter().map(|m| m.position.offset.0)),
         Notice::Ended(..) => None,
@@ -56,7 +56,7 @@ fn offsets(notices: &[Notice]) -> Vec<u64> {
 #[test]
 fn an_attachment_at_its_head_is_live_at_once() {
     let mut listeners = Listeners::default();
-    let answer = listeners.attach(alice(), None, &state(5), None);
+    let answer = listeners.attach(listener(1), None, &state(5), None);
     let empty = Run {
         after: Position::new(EPOCH, 5),
         messages: Vec::new(),
@@ -69,7 +69,7 @@ fn an_attachment_at_its_head_is_live_at_once() {
 fn offers_at_or_below_the_position_are_dropped() {
     let mut listeners = Listeners::default();
     let after = Some(Position::new(EPOCH, 3));
-    let answer = listeners.attach(alice(), after, &state(5), page(3, 5, 5));
+    let answer = listeners.attach(listener(1), after, &state(5), page(3, 5, 5));
     assert!(matches!(answer.live, Live::Yes(run) if run.end() == Position::new(EPOCH, 5)));
     assert_eq!(offsets(&listeners.offer(&messages(4..=6))), [6]);
     assert!(offsets(&listeners.offer(&messages(5..=6))).is_empty());
@@ -78,9 +78,9 @@ fn offers_at_or_below_the_position_are_dropped() {
 #[test]
 fn an_offer_with_a_hole_ends_the_listener_as_lagging() {
     let mut listeners = Listeners::default();
-    listeners.attach(alice(), None, &state(5), None);
+    listeners.attach(listener(1), None, &state(5), None);
     let notices = listeners.offer(&messages(7..=8));
-    assert_eq!(notices, [Notice::Ended(alice(), Ended::Lagging)]);
+    assert_eq!(notices, [Notice::Ended(listener(1), Ended::Lagging)]);
     assert!(listeners.is_empty());
 }
 
@@ -89,7 +89,7 @@ fn too_far_behind_ahead_or_of_another_stream_is_not_live() {
     let mut listeners = Listeners::default();
     let mut live = |after: Position, page: Option<Page>| {
         listeners
-            .attach(alice(), Some(after), &state(500), page)
+            .attach(listener(1), Some(after), &state(500), page)
             .live
     };
     assert_eq!(live(Position::new(EPOCH, 3), page(3, 259, 500)), Live::No);
@@ -109,12 +109,12 @@ fn a_listener_of_a_missing_topic_gets_its_first_message() {
         head: Position::new(4, 0),
         ..state(0)
     };
-    listeners.attach(alice(), None, &nothing, None);
+    listeners.attach(listener(1), None, &nothing, None);
     assert_eq!(offsets(&listeners.offer(&messages(1..=2))), [1, 2]);
     let notices = listeners.offer(&[message(EPOCH + 1, 1, 1)]);
     assert_eq!(
         notices,
-        [Notice::Ended(alice(), Ended::Lagging)],
+        [Notice::Ended(listener(1), Ended::Lagging)],
         "a stream opens only once"
     );
 }
@@ -122,7 +122,7 @@ fn a_listener_of_a_missing_topic_gets_its_first_message() {
 #[test]
 fn a_batch_is_cut_into_runs_within_their_bounds() {
     let mut listeners = Listeners::default();
-    listeners.attach(alice(), None, &state(0), None);
+    listeners.attach(listener(1), None, &state(0), None);
     let notices = listeners.offer(&messages(1..=600));
     assert_eq!(offsets(&notices), (1..=600).collect::<Vec<_>>());
     assert_eq!(notices.len(), 3);
@@ -137,7 +137,7 @@ fn unlinking_removes_only_that_links_listeners() {
         link: LinkId(2),
         id: AttachId(1),
     };
-    listeners.attach(alice(), None, &state(0), None);
+    listeners.attach(listener(1), None, &state(0), None);
     listeners.attach(bob, None, &state(0), None);
     listeners.unlink(LinkId(1));
     assert_eq!(listeners.iter().collect::<Vec<_>>(), [bob]);
@@ -146,9 +146,14 @@ fn unlinking_removes_only_that_links_listeners() {
 /// Returns an outbox that has queued the response to one attachment.
 fn outbox() -> Outbox {
     let mut outbox = Outbox::default();
-    let attached = Listeners::default().attach(alice(), None, &state(0), None);
+    let attached = Listeners::default().attach(listener(1), None, &state(0), None);
     outbox.attached(ShardId(0), TOPIC, attached);
     outbox
+}
+
+/// Returns all messages that can be sent now.
+fn drain(outbox: &mut Outbox) -> Vec<LeaderMessage> {
+    std::iter::from_fn(|| outbox.next_message()).collect()
 }
 
 /// Returns a run of one message.
@@ -162,37 +167,28 @@ fn run(offset: u64, bytes: usize) -> Run {
 #[test]
 fn responses_overtake_runs_that_have_no_credit() {
     let mut outbox = outbox();
-    let big = |offset| run(offset, 3 << 20);
-    for offset in 1..=2 {
-        assert_eq!(
-            outbox.queue_run(AttachId(1), big(offset), NOW),
-            Pushed::Queued
-        );
-    }
+    let queue = |outbox: &mut Outbox, offset| {
+        let pushed = outbox.queue_run(AttachId(1), run(offset, 3 << 20), NOW);
+        assert_eq!(pushed, Pushed::Queued);
+    };
+    queue(&mut outbox, 1);
+    queue(&mut outbox, 2);
+    // The last run exceeds the credit.
     assert!(matches!(
-        outbox.next_message(),
-        Some(LeaderMessage::Attached(_))
+        drain(&mut outbox)[..],
+        [
+            LeaderMessage::Attached(_),
+            LeaderMessage::Run(..),
+            LeaderMessage::Run(..)
+        ]
     ));
-    assert!(matches!(
-        outbox.next_message(),
-        Some(LeaderMessage::Run(..))
-    ));
-    assert!(
-        matches!(outbox.next_message(), Some(LeaderMessage::Run(..))),
-        "the last one exceeds the credit"
-    );
-    assert_eq!(outbox.queue_run(AttachId(1), big(3), NOW), Pushed::Queued);
-    assert_eq!(outbox.next_message(), None);
+    queue(&mut outbox, 3);
+    assert_eq!(drain(&mut outbox), []);
     outbox.end(AttachId(9), Ended::Overloaded);
-    assert_eq!(
-        outbox.next_message(),
-        Some(LeaderMessage::Ended(AttachId(9), Ended::Overloaded))
-    );
+    let ended = LeaderMessage::Ended(AttachId(9), Ended::Overloaded);
+    assert_eq!(drain(&mut outbox), [ended]);
     outbox.credit(4 << 20);
-    assert!(matches!(
-        outbox.next_message(),
-        Some(LeaderMessage::Run(..))
-    ));
+    assert!(matches!(drain(&mut outbox)[..], [LeaderMessage::Run(..)]));
 }
 
 #[test]
@@ -202,9 +198,8 @@ fn too_much_waiting_ends_the_attachment_as_lagging() {
         .map(|offset| outbox.queue_run(AttachId(1), run(offset, 1 << 20), NOW))
         .collect();
     assert_eq!(pushed.iter().filter(|p| **p == Pushed::Queued).count(), 4);
-    let sent: Vec<_> = std::iter::from_fn(|| outbox.next_message()).collect();
     assert!(matches!(
-        sent[..],
+        drain(&mut outbox)[..],
         [
             LeaderMessage::Attached(_),
             LeaderMessage::Ended(_, Ended::Lagging)
@@ -280,7 +275,6 @@ proptest! {
         let (mut listeners, mut outbox) = (Listeners::default(), Outbox::default());
         let (mut edge, mut head) = (Edge::default(), 0_u64);
         let mut used = std::collections::BTreeSet::new();
-        let who = |id| Listener { link: LinkId(1), id: AttachId(id) };
         for event in events {
             match event {
                 Event::Publish(count) => {
@@ -304,12 +298,12 @@ proptest! {
                         let from = after.offset.0;
                         page(from, head.min(from + u64::from(limit)), head)
                     });
-                    let attached = listeners.attach(who(id), after, &state(head), page);
+                    let attached = listeners.attach(listener(id), after, &state(head), page);
                     outbox.attached(ShardId(0), TOPIC, attached);
                 }
                 Event::Detach(id) => {
                     // The edge still receives what was sent before the leader saw the detach.
-                    listeners.detach(who(id));
+                    listeners.detach(listener(id));
                     outbox.detach(AttachId(id));
                     while let Some(message) = outbox.next_message() {
                         if !matches!(&message, LeaderMessage::Run(of, ..) if of.0 == id) {
@@ -338,7 +332,7 @@ proptest! {
         }
         for (id, at) in &edge.live {
             prop_assert_eq!(at.offset.0, head);
-            prop_assert_eq!(listeners.rows[&who(id.0)].at, *at);
+            prop_assert_eq!(listeners.rows[&listener(id.0)].at, *at);
         }
         prop_assert_eq!(edge.live.len(), listeners.len());
         let sum = edge.live.values().fold(0_u64, |sum, at| {

@@ -145,47 +145,6 @@ mod tests {
 
     const BUDGET: u64 = 256 * 100;
 
-    fn order(all: &[(&'static str, u64, u64)]) -> Order<&'static str> {
-        let mut order = Order::default();
-        for (key, bytes, turn) in all {
-            let rank = Rank {
-                bytes: *bytes,
-                turn: *turn,
-            };
-            order.change(key, None, Some(rank));
-        }
-        order
-    }
-
-    #[test]
-    fn large_entries_are_evicted_first_and_small_ones_by_turn() {
-        let mut order = order(&[
-            ("old and small", 100, 1),
-            ("new and small", 20, 9),
-            ("smaller", 3, 4),
-            ("empty", 0, 0),
-            ("large", 5_000, 8),
-            ("as large and older", 6_000, 7),
-            ("largest", 9_000, 9),
-        ]);
-        let gives = |order: &Order<_>| {
-            order
-                .eviction_candidates(BUDGET)
-                .copied()
-                .collect::<Vec<_>>()
-        };
-        let left = |order: &mut Order<_>, key, bytes, turn| {
-            order.change(&key, Some(Rank { bytes, turn }), None);
-        };
-        assert_eq!(gives(&order), ["largest"]);
-        left(&mut order, "largest", 9_000, 9);
-        assert_eq!(gives(&order), ["as large and older", "large"]);
-        left(&mut order, "as large and older", 6_000, 7);
-        left(&mut order, "large", 5_000, 8);
-        assert_eq!(gives(&order), ["old and small", "smaller", "new and small"]);
-        assert_eq!(order.by_turn().next(), Some((0, &"empty")));
-    }
-
     #[test]
     fn a_large_entry_shrinks_only_to_the_next_size_class() {
         assert_eq!(stage(5_000, BUDGET), Some(4_095));

@@ -3,19 +3,15 @@
 
 use super::*;
 use crate::id::Generation;
-use crate::testing::{cluster, done, started};
+use crate::testing::{cluster, retain_bytes, started};
 use crate::view::{Command, Outcome, Refusal};
 
 fn report_budget(view: &mut View, node: u64, history: u64) -> Outcome {
-    view.apply(&set_budget(node, history))
-}
-
-fn set_budget(node: u64, history: u64) -> Command {
-    Command::SetBudget {
+    view.apply(&Command::SetBudget {
         node: NodeId(node),
         generation: Generation(0),
         history,
-    }
+    })
 }
 
 #[test]
@@ -27,7 +23,7 @@ fn a_shards_share_is_the_smallest_over_its_nodes() {
         "no node has reported a budget"
     );
     for (node, budget) in [(1, 4_000), (2, 2_000), (3, 8_000)] {
-        done(&mut view, &set_budget(node, budget));
+        report_budget(&mut view, node, budget);
     }
     // Each node holds all four shards.
     assert_eq!(share(&view, ShardId(0), 40), 500);
@@ -67,14 +63,10 @@ fn an_unreported_budget_limits_nothing() {
 #[test]
 fn a_budget_is_recorded_once_and_not_from_an_older_generation() {
     let mut view = cluster(1, 1);
-    assert_eq!(
-        report_budget(&mut view, 1, 1_000),
-        Outcome::Done { version: 2 }
-    );
-    assert_eq!(
-        report_budget(&mut view, 1, 1_000),
-        Outcome::Done { version: 2 }
-    );
+    for _ in 0..2 {
+        let outcome = report_budget(&mut view, 1, 1_000);
+        assert_eq!(outcome, Outcome::Done { version: 2 });
+    }
     view.apply(&started(1, 2));
     let refused = report_budget(&mut view, 1, 5);
     let recorded = Generation(2);
@@ -88,12 +80,8 @@ fn a_budget_is_recorded_once_and_not_from_an_older_generation() {
 
 #[test]
 fn a_rule_above_the_share_is_refused_with_the_limit() {
-    let layer = |bytes| RuleLayer {
-        retain_bytes: Some(bytes),
-        ..RuleLayer::default()
-    };
-    assert_eq!(fits(&layer(500), 500), Ok(()));
-    let bad = fits(&layer(501), 500).unwrap_err();
+    assert_eq!(fits(&retain_bytes(500), 500), Ok(()));
+    let bad = fits(&retain_bytes(501), 500).unwrap_err();
     assert_eq!((bad.rule, bad.high), ("retain_bytes", 500));
     assert_eq!(fits(&RuleLayer::default(), 1), Ok(()));
 }
@@ -102,7 +90,7 @@ fn a_rule_above_the_share_is_refused_with_the_limit() {
 fn the_fullest_shard_is_the_one_that_will_drop_messages_first() {
     let mut view = cluster(4, 8);
     for (node, budget) in [(1, 600), (2, 6_000), (3, 6_000), (4, 6_000)] {
-        done(&mut view, &set_budget(node, budget));
+        report_budget(&mut view, node, budget);
     }
     let small = |shard: &ShardId| view.shard(*shard).unwrap().replica_on(NodeId(1)).is_some();
     let shards: Vec<ShardId> = view.shards.iter().map(|row| row.id).collect();

@@ -9,7 +9,7 @@ use super::*;
 use crate::gap::{Answer, TrimmedBy};
 use crate::rule::Class;
 use crate::shard::Refused;
-use crate::testing;
+use crate::testing::{self, aged, expecting};
 
 const EPOCH: u64 = 7;
 
@@ -35,6 +35,19 @@ fn keyed(payload: &str, key: &str) -> Draft {
 
 fn at(offset: u64) -> Position {
     Position::new(EPOCH, offset)
+}
+
+/// Returns a stream after `count` messages.
+fn filled(retain_count: u64, count: u64) -> Ephemeral {
+    let mut stream = stream(retain_count);
+    for _ in 0..count {
+        stream.append(&draft("x"), 0, 0);
+    }
+    stream
+}
+
+fn answer(stream: &Ephemeral, after: Position) -> Answer {
+    stream.resume_from(Since::After(after), Term(1)).answer
 }
 
 fn code(outcome: &DraftOutcome) -> Option<Code> {
@@ -74,10 +87,7 @@ fn a_key_has_one_slot_for_its_window() {
     assert_eq!((repeat.outcome, repeat.message), (first, None));
     let other = stream.append(&keyed("z", "k"), 4_000, 0);
     assert_eq!(code(&other.outcome), Some(Code::IdempotencyMismatch));
-    let late = Draft {
-        key_age_ms: 10_000,
-        ..keyed("x", "old")
-    };
+    let late = aged(10_000, keyed("x", "old"));
     assert_eq!(
         code(&stream.append(&late, 4_000, 0).outcome),
         Some(Code::IdempotencyExpired)
@@ -108,63 +118,37 @@ fn a_thousand_keys_per_second_are_accepted_for_longer_than_the_window() {
 #[test]
 fn an_expectation_matches_the_head_or_an_empty_topic() {
     let mut stream = stream(10);
-    let expecting = |expect| Draft {
-        expect: Some(expect),
-        ..draft("x")
-    };
-    assert_eq!(
-        code(&stream.append(&expecting(at(1)), 0, 0).outcome),
-        Some(Code::ExpectationFailed)
-    );
-    assert!(
-        stream
-            .append(&expecting(Position::NONE), 0, 0)
-            .message
-            .is_some()
-    );
-    assert!(stream.append(&expecting(at(1)), 0, 0).message.is_some());
-    let refused = stream.append(&expecting(Position::NONE), 0, 0).outcome;
+    let mut append = |head| stream.append(&expecting(head, draft("x")), 0, 0);
+    assert_eq!(code(&append(at(1)).outcome), Some(Code::ExpectationFailed));
+    assert!(append(Position::NONE).message.is_some());
+    assert!(append(at(1)).message.is_some());
     let head = Refused {
         code: Code::ExpectationFailed,
         head: Some(at(2)),
     };
-    assert_eq!(refused, DraftOutcome::Refused(head));
+    assert_eq!(append(Position::NONE).outcome, DraftOutcome::Refused(head));
 }
 
 #[test]
 fn a_reader_of_another_stream_gets_a_gap() {
-    let mut stream = stream(2);
-    for _ in 0..5 {
-        stream.append(&draft("x"), 0, 0);
+    let stream = filled(2, 5);
+    let (old, new) = (Position::new(EPOCH - 1, 40), Position::new(EPOCH + 1, 0));
+    for gap in [
+        Gap::new(GapReason::EpochChanged, old, at(3)),
+        Gap::new(GapReason::PositionAhead, at(6), at(5)),
+        Gap::new(GapReason::PositionAhead, new, at(5)),
+        testing::trimmed(TrimmedBy::Count, at(1), at(3)),
+    ] {
+        assert_eq!(answer(&stream, gap.from), Answer::Gap(gap));
     }
-    let answer = |after| stream.resume_from(Since::After(after), Term(1)).answer;
-    let gap = |reason, from, to, missed| {
-        Answer::Gap(Gap {
-            reason,
-            from,
-            to,
-            missed,
-        })
-    };
-    let old = Position::new(EPOCH - 1, 40);
-    assert_eq!(answer(old), gap(GapReason::EpochChanged, old, at(3), None));
-    assert_eq!(
-        answer(at(6)),
-        gap(GapReason::PositionAhead, at(6), at(5), None)
-    );
-    let new = Position::new(EPOCH + 1, 0);
-    assert_eq!(answer(new), gap(GapReason::PositionAhead, new, at(5), None));
-    let trimmed = GapReason::Trimmed(TrimmedBy::Count);
-    assert_eq!(answer(at(1)), gap(trimmed, at(1), at(3), Some(2)));
-    assert_eq!(answer(at(3)), Answer::Recovered(at(3)));
-    assert_eq!(
-        stream.resume_from(Since::Last(1), Term(1)).answer,
-        Answer::Recovered(at(4))
-    );
-    assert_eq!(
-        stream.resume_from(Since::Last(9), Term(1)).answer,
-        Answer::Recovered(at(3))
-    );
+    for (since, from) in [
+        (Since::After(at(3)), 3),
+        (Since::Last(1), 4),
+        (Since::Last(9), 3),
+    ] {
+        let resumed = stream.resume_from(since, Term(1));
+        assert_eq!(resumed.answer, Answer::Recovered(at(from)), "{since}");
+    }
     assert_eq!(stream.resume_from(Since::Earliest, Term(1)).begin(), at(3));
     assert_eq!(stream.resume_from(Since::Latest, Term(1)).begin(), at(5));
 }
@@ -192,29 +176,19 @@ fn an_idle_stream_resumes_where_it_ended() {
     let trace = stream.trace(60_000);
     let (name, rules) = (stream.name.clone(), stream.rules.clone());
     let mut stream = Ephemeral::resume(name, &trace, rules, Secret([1; 32]), 90_000);
-    let answer = |stream: &Ephemeral, offset| {
-        let resumed = stream.resume_from(Since::After(at(offset)), Term(1));
-        resumed.answer
-    };
-    assert_eq!(answer(&stream, 2), Answer::Recovered(at(2)));
+    assert_eq!(answer(&stream, at(2)), Answer::Recovered(at(2)));
     let missed = testing::trimmed(TrimmedBy::Age, at(1), at(2));
-    assert_eq!(answer(&stream, 1), Answer::Gap(missed));
+    assert_eq!(answer(&stream, at(1)), Answer::Gap(missed));
     let placed = stream.append(&keyed("c", "c"), 90_000, 0);
     assert_eq!(placed.message.unwrap().position, at(3));
-    let late = Draft {
-        key_age_ms: 90_000,
-        ..keyed("b", "b")
-    };
+    let late = aged(90_000, keyed("b", "b"));
     let late = stream.append(&late, 90_000, 0).outcome;
     assert_eq!(code(&late), Some(Code::IdempotencyExpired));
 }
 
 #[test]
 fn new_rules_apply_to_retained_messages() {
-    let mut stream = stream(10);
-    for _ in 0..5 {
-        stream.append(&draft("x"), 0, 0);
-    }
+    let mut stream = filled(10, 5);
     let rules = Rules {
         retain_count: 2,
         ..stream.rules.clone()
@@ -257,33 +231,24 @@ proptest! {
 #[test]
 fn a_reader_from_before_an_accepted_loss_gets_a_data_loss_gap() {
     let stream = stream(10).after_loss(Epoch(EPOCH - 1));
-    let at = |epoch| Position {
-        epoch: Epoch(epoch),
-        offset: Offset(4),
-    };
-    let reason = |after| match stream.resume_from(Since::After(after), Term(1)).answer {
-        Answer::Gap(gap) => gap.reason,
-        other @ (Answer::Recovered(_) | Answer::Latest) => panic!("{other:?}"),
-    };
-    assert_eq!(reason(at(EPOCH - 2)), GapReason::DataLoss);
-    assert_eq!(reason(at(EPOCH - 1)), GapReason::EpochChanged);
+    for (epoch, reason) in [
+        (EPOCH - 2, GapReason::DataLoss),
+        (EPOCH - 1, GapReason::EpochChanged),
+    ] {
+        let gap = Gap::new(reason, Position::new(epoch, 4), at(0));
+        assert_eq!(answer(&stream, gap.from), Answer::Gap(gap));
+    }
 }
 
 #[test]
 fn a_budget_trim_is_reported_and_frees_no_more_than_needed() {
-    let mut stream = stream(100);
-    for _ in 0..10 {
-        stream.append(&draft("hi"), 0, 0);
-    }
-    let one = draft("hi").content.cost();
+    let mut stream = filled(100, 10);
+    let one = draft("x").content.cost();
     assert_eq!(stream.evict_history(0), 0);
     assert_eq!(stream.evict_history(2 * one + 1), 3);
     assert_eq!(stream.history().bytes(), 7 * one);
-    let Answer::Gap(gap) = stream.resume_from(Since::After(at(1)), Term(1)).answer else {
-        panic!("no gap");
-    };
-    assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Budget));
-    assert_eq!((gap.to, gap.missed), (at(3), Some(2)));
+    let gap = testing::trimmed(TrimmedBy::Budget, at(1), at(3));
+    assert_eq!(answer(&stream, at(1)), Answer::Gap(gap));
     assert_eq!(stream.evict_history(u64::MAX), 7);
     assert_eq!(stream.history().head(), at(10));
 }

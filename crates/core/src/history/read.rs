@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::History;
-use crate::gap::{Answer, Gap, GapReason, Policy, Resumed, Since, TrimmedBy};
+use crate::gap::{Answer, Gap, GapReason, Page, Policy, Resumed, Since, TrimmedBy};
 use crate::id::Term;
 use crate::message::Message;
 use crate::position::{Offset, Position};
@@ -60,6 +60,17 @@ impl History {
             from,
             to,
             missed: Some(to.offset.0.saturating_sub(passed)),
+        }
+    }
+
+    /// Returns the page for a reader at `after`, which continues after `gap` if there is one.
+    pub(crate) fn page(&self, after: Position, gap: Option<Gap>, limit: u32, bytes: u64) -> Page {
+        let from = gap.map_or(after, |gap| gap.to);
+        Page {
+            gap,
+            messages: self.read(from.offset, limit as usize, bytes),
+            head: self.head(),
+            start: self.start(),
         }
     }
 

@@ -201,12 +201,12 @@ fn equal_metadata_is_stored_once() {
     assert!(Arc::ptr_eq(&first.content.meta, &second.content.meta));
     // Metadata is also shared when authors alternate, and each message keeps its author.
     let mut by = |who: &str| {
-        let mut said = content(3, 3);
-        said.sign(Some(who.into()));
-        history.append(&said, 0, 0)
+        let mut signed = content(3, 3);
+        signed.sign(Some(who.into()));
+        history.append(&signed, 0, 0)
     };
     let [anna, ben, again] = ["anna", "ben", "anna"].map(&mut by);
     assert!(Arc::ptr_eq(&anna.content.meta, &again.content.meta));
     assert_eq!(ben.content.meta.by(), Some("ben"));
-    assert_eq!(anna.content, ben.content, "what they said is the same");
+    assert_eq!(anna.content, ben.content, "the content is the same");
 }

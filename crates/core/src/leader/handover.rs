@@ -190,39 +190,25 @@ impl<R: Request> Handover<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::name::TopicName;
+    use crate::leader::waiting::tests::{Draft, until};
 
     const MS: Duration = Duration::from_millis(1);
     const SUCCESSOR: ReplicaId = ReplicaId(7);
 
-    /// A request and its deadline.
-    #[derive(Debug, PartialEq)]
-    struct Until(Duration);
-
-    impl Request for Until {
-        fn draft_topic(&self) -> Option<&TopicName> {
-            None
-        }
-
-        fn is_expired(&self, now: Duration) -> bool {
-            self.0 <= now
-        }
-    }
-
-    fn in_progress() -> Handover<Until> {
+    fn in_progress() -> Handover<Draft> {
         let mut handover = Handover::default();
-        assert_eq!(handover.hold(Until(MS)), Err(Until(MS)));
+        assert_eq!(handover.hold(until("a", MS)), Err(until("a", MS)));
         handover.request_handover(Duration::ZERO, SUCCESSOR);
         let wanted = handover.wanted(MS).unwrap();
         assert_eq!(wanted, SUCCESSOR);
-        handover.begin(MS, wanted, [Until(50 * MS)].into_iter());
+        handover.begin(MS, wanted, [until("a", 50 * MS)].into_iter());
         handover
     }
 
     #[test]
     fn a_successor_is_asked_once_after_draining_and_gets_the_held_requests() {
         let mut handover = in_progress();
-        assert_eq!(handover.hold(Until(900 * MS)), Ok(()));
+        assert_eq!(handover.hold(until("a", 900 * MS)), Ok(()));
         assert_eq!(handover.take_successor_to_ask(2 * MS, false), None);
         let (successor, within) = handover.take_successor_to_ask(11 * MS, true).unwrap();
         assert_eq!((successor, within), (SUCCESSOR, DRAIN_TIMEOUT - 10 * MS));
@@ -232,9 +218,12 @@ mod tests {
             handover.on_successor_asked(20 * MS),
             Some((SUCCESSOR, 19 * MS))
         );
-        assert_eq!(handover.expire(60 * MS), [Until(50 * MS)]);
+        assert_eq!(handover.expire(60 * MS), [until("a", 50 * MS)]);
         let over = handover.end(70 * MS).unwrap();
-        assert_eq!((over.took, over.held), (69 * MS, vec![Until(900 * MS)]));
+        assert_eq!(
+            (over.took, over.held),
+            (69 * MS, vec![until("a", 900 * MS)])
+        );
         assert!(!handover.is_under_way());
     }
 
@@ -243,7 +232,7 @@ mod tests {
         let mut handover = in_progress();
         let late = MS + DRAIN_TIMEOUT;
         assert!(!handover.is_late(late - MS) && handover.is_late(late));
-        assert_eq!(handover.give_up(late).unwrap().held, [Until(50 * MS)]);
+        assert_eq!(handover.give_up(late).unwrap().held, [until("a", 50 * MS)]);
         handover.request_handover(late, SUCCESSOR);
         assert_eq!(handover.wanted(late + MS), None);
         assert!(handover.wanted(late + RETRY_DELAY).is_some());

@@ -50,9 +50,8 @@ impl<T> Work<T> {
     }
 
     pub(super) fn key_age_ms(&self, now: Duration) -> u64 {
-        let waited = now.saturating_sub(self.arrived).as_millis();
         let waited = match self.draft.key {
-            Some(_) => u64::try_from(waited).unwrap_or(u64::MAX),
+            Some(_) => crate::millis(now.saturating_sub(self.arrived)),
             None => 0,
         };
         self.draft.key_age_ms.saturating_add(waited)

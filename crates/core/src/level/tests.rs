@@ -3,8 +3,10 @@
 
 use super::*;
 use crate::id::{Generation, NodeId, ShardId};
-use crate::testing::{cluster_at, done, node, refused, started_with};
-use crate::view::{Command, Node, Outcome, Placement, Refusal, View};
+use crate::testing::{
+    cluster_at, depart, done, home_and_away, node, place_on, refused, started_with,
+};
+use crate::view::{Command, Node, Outcome, Refusal, View};
 
 fn cluster(nodes: u64, level: u32) -> View {
     cluster_at(level, nodes, 4)
@@ -34,10 +36,7 @@ fn the_level_rises_once_all_binaries_know_it_and_older_ones_do_not_start() {
 fn commands_that_older_binaries_cannot_read_wait_for_the_level() {
     let mut view = cluster(4, 1);
     let later = [
-        Command::Depart {
-            node: NodeId(4),
-            successor: None,
-        },
+        depart(4, None),
         Command::SetBudget {
             node: NodeId(1),
             generation: Generation(0),
@@ -56,52 +55,20 @@ fn commands_that_older_binaries_cannot_read_wait_for_the_level() {
 }
 
 #[test]
-fn a_leaving_replica_is_taken_back_only_from_its_feature_level() {
-    let placed_back = |level| {
+fn a_moved_replica_is_listed_as_leaving_and_taken_back_only_from_their_feature_levels() {
+    let shard = ShardId(0);
+    let moved = |level| {
         let mut view = cluster(4, level);
-        let shard = ShardId(0);
         done(&mut view, &Command::ShardBegun { shard });
-        let before = view.shards[0].clone();
-        let home: Vec<NodeId> = before.replicas.iter().map(|r| r.node).collect();
-        let mut away = home.clone();
-        away[0] = *view.nodes.keys().find(|id| !home.contains(id)).unwrap();
-        let mut place = |nodes: Vec<NodeId>| {
-            let rows = vec![Placement {
-                shard,
-                nodes,
-                preferred: None,
-            }];
-            let base = view.version;
-            let placed = view.apply(&Command::Place { base, rows });
-            (placed, view.shards[0].replicas == before.replicas)
-        };
-        place(away);
-        place(home)
+        let before = view.shards[0].replicas.clone();
+        let (home, away) = home_and_away(&view);
+        view.apply(&place_on(&view, 0, &away));
+        let leaving = view.shards[0].leaving.len();
+        let back = view.apply(&place_on(&view, 0, &home));
+        (leaving, back, view.shards[0].replicas == before)
     };
-    let refused = Outcome::Refused(Refusal::BadPlacement { shard: ShardId(0) });
-    assert_eq!(placed_back(2), (refused, false));
-    assert!(matches!(placed_back(3), (Outcome::Done { .. }, true)));
-}
-
-#[test]
-fn a_placement_keeps_the_meaning_of_the_level_that_accepted_it() {
-    let leaving = |level| {
-        let mut view = cluster(4, level);
-        let shard = ShardId(0);
-        done(&mut view, &Command::ShardBegun { shard });
-        let held = |node: &NodeId| view.shards[0].replica_on(*node).is_some();
-        let (mut nodes, spare): (Vec<NodeId>, Vec<NodeId>) =
-            view.nodes.keys().copied().partition(held);
-        nodes[0] = spare[0];
-        let rows = vec![Placement {
-            shard,
-            nodes,
-            preferred: None,
-        }];
-        let base = view.version;
-        done(&mut view, &Command::Place { base, rows });
-        view.shards[0].leaving.len()
-    };
-    assert_eq!(leaving(1), 0);
-    assert_eq!(leaving(2), 1);
+    assert!(matches!(moved(1), (0, Outcome::Done { .. }, false)));
+    let refused = Outcome::Refused(Refusal::BadPlacement { shard });
+    assert_eq!(moved(2), (1, refused, false));
+    assert!(matches!(moved(3), (1, Outcome::Done { .. }, true)));
 }

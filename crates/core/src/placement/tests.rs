@@ -4,8 +4,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{self, done, finish_moves, running_cluster as cluster};
-use crate::view::Command;
+use crate::testing::{self, depart, done, finish_moves, running_cluster as cluster};
+use crate::view::{Command, ShardRow};
 
 fn ids(nodes: u64) -> BTreeSet<NodeId> {
     (1..=nodes).map(NodeId).collect()
@@ -43,24 +43,27 @@ fn spread(counts: &BTreeMap<NodeId, usize>) -> usize {
     counts.values().max().unwrap() - counts.values().min().unwrap()
 }
 
+/// Returns, for each node, the number of shards that match `counts`.
+fn count_rows(
+    view: &View,
+    nodes: &BTreeSet<NodeId>,
+    counts: fn(&ShardRow, NodeId) -> bool,
+) -> BTreeMap<NodeId, usize> {
+    let count = |id| view.shards.iter().filter(|row| counts(row, id)).count();
+    nodes.iter().map(|id| (*id, count(*id))).collect()
+}
+
 fn seats(view: &View, nodes: &BTreeSet<NodeId>) -> BTreeMap<NodeId, usize> {
-    let count = |id: &NodeId| {
-        view.shards
-            .iter()
-            .filter(|row| row.replica_on(*id).is_some())
-            .count()
-    };
-    nodes.iter().map(|id| (*id, count(id))).collect()
+    count_rows(view, nodes, |row, id| row.replica_on(id).is_some())
 }
 
 fn led(view: &View, nodes: &BTreeSet<NodeId>) -> BTreeMap<NodeId, usize> {
-    let count = |id: &NodeId| {
-        view.shards
-            .iter()
-            .filter(|r| r.preferred == Some(*id))
-            .count()
-    };
-    nodes.iter().map(|id| (*id, count(id))).collect()
+    count_rows(view, nodes, |row, id| row.preferred == Some(id))
+}
+
+#[track_caller]
+fn assert_stable(view: &View, why: &str) {
+    assert_eq!(plan(view, &BTreeSet::new()), [], "{why}");
 }
 
 fn assert_sound(view: &View, replicas: usize) {
@@ -182,11 +185,7 @@ fn a_shard_that_lost_all_its_replicas_waits_for_an_operator() {
     for name in ["a", "b", "c"] {
         join(&mut view, name);
     }
-    assert_eq!(
-        plan(&view, &BTreeSet::new()),
-        vec![],
-        "empty replicas elsewhere save nothing"
-    );
+    assert_stable(&view, "empty replicas elsewhere save nothing");
 }
 
 #[test]
@@ -196,34 +195,22 @@ fn a_draining_node_keeps_its_replicas_and_its_preferences() {
         node: NodeId(1),
         generation: crate::id::Generation(0),
     });
-    assert_eq!(
-        plan(&view, &BTreeSet::new()),
-        vec![],
-        "a restart must not shuffle the table"
-    );
+    assert_stable(&view, "a restart must not shuffle the table");
 }
 
 #[test]
 fn a_departing_nodes_replicas_go_to_its_successor_where_possible() {
     let mut view = cluster(4, 12);
     let successor = join(&mut view, "heir");
-    let depart = |successor| Command::Depart {
-        node: NodeId(1),
-        successor,
-    };
     let held = seats(&view, &ids(1))[&NodeId(1)];
-    done(&mut view, &depart(Some(successor)));
+    done(&mut view, &depart(1, Some(successor.0)));
     follow(&mut view, &BTreeSet::new());
     assert!(!view.holds_replicas(NodeId(1)), "{:?}", view.shards);
     assert!(seats(&view, &BTreeSet::from([successor]))[&successor] >= held);
     assert_sound(&view, 3);
-    assert_eq!(plan(&view, &BTreeSet::new()), vec![], "settled");
+    assert_stable(&view, "settled");
     view.apply(&Command::RemoveNode { node: NodeId(1) });
-    assert_eq!(
-        plan(&view, &BTreeSet::new()),
-        vec![],
-        "its end moves nothing"
-    );
+    assert_stable(&view, "its end moves nothing");
 }
 
 #[test]
@@ -239,10 +226,7 @@ fn a_silent_node_gets_nothing_and_keeps_what_it_has() {
 #[test]
 fn a_departing_node_is_a_metadata_voter_only_as_a_last_resort() {
     let mut view = cluster(4, 1);
-    view.apply(&Command::Depart {
-        node: NodeId(1),
-        successor: None,
-    });
+    view.apply(&depart(1, None));
     assert_eq!(voters(&view), [2, 3, 4]);
     view.apply(&Command::RecordDataLoss { node: NodeId(4) });
     assert_eq!(voters(&view), [2, 3, 1]);

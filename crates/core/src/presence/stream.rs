@@ -322,14 +322,7 @@ impl Stream {
     /// Returns up to `limit` messages after `after`. They total at most `bytes`, except that the
     /// first message is always included.
     pub fn page(&self, after: Position, limit: u32, bytes: u64) -> Page {
-        let gap = self.gap(after);
-        let from = gap.map_or(after, |gap| gap.to);
-        Page {
-            gap,
-            messages: self.history.read(from.offset, limit as usize, bytes),
-            head: self.history.head(),
-            start: self.history.start(),
-        }
+        self.history.page(after, self.gap(after), limit, bytes)
     }
 
     /// Returns the gap for a reader at `from`, if any. It ends just before the last list.

@@ -35,6 +35,13 @@ impl Shard {
     /// backoff has taken longer than a deposed leader can keep serving.
     const STALE_LEADER_FAILURES: u32 = 10;
 
+    /// Returns true if any lane has a draft without a result.
+    pub(super) fn has_drafts(&self) -> bool {
+        self.lanes
+            .values()
+            .any(|lane| !lane.pending_drafts.is_empty())
+    }
+
     /// Returns the leader to use according to a redirect or lookup.
     ///
     /// A leader with an older term than the highest seen was deposed. Ephemeral messages that it
@@ -142,8 +149,7 @@ impl PendingDraft {
     pub(super) fn draft_with_age(&self, now: Duration) -> Draft {
         let mut draft = self.draft.clone();
         if draft.key.is_some() && (self.maybe_stored || draft.key_age_ms > 0) {
-            let held = now.saturating_sub(self.submitted);
-            let held = u64::try_from(held.as_millis()).unwrap_or(u64::MAX);
+            let held = crate::millis(now.saturating_sub(self.submitted));
             draft.key_age_ms = draft.key_age_ms.saturating_add(held);
         }
         draft

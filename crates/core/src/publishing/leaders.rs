@@ -54,20 +54,8 @@ impl Publishing {
             Some((node, term)) if first && old != LeaderState::Known(node) => {
                 self.adopt_leader(now, shard, node, term);
             }
-            _ if row
-                .lanes
-                .values()
-                .all(|lane| lane.pending_drafts.is_empty()) =>
-            {
-                row.leader_state = LeaderState::Idle
-            }
-            _ if first => {
-                row.leader_state = LeaderState::LookingUp;
-                self.effects.push(Effect::FindLeader {
-                    shard,
-                    bypass_cache: true,
-                });
-            }
+            _ if !row.has_drafts() => row.leader_state = LeaderState::Idle,
+            _ if first => self.look_up(shard, true),
             _ => self.back_off(now, shard),
         }
     }
@@ -108,6 +96,14 @@ impl Publishing {
         }
     }
 
+    pub(super) fn look_up(&mut self, shard: ShardId, bypass_cache: bool) {
+        self.shards.entry(shard).or_default().leader_state = LeaderState::LookingUp;
+        self.effects.push(Effect::FindLeader {
+            shard,
+            bypass_cache,
+        });
+    }
+
     fn back_off(&mut self, now: Duration, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
         row.leader_state = LeaderState::BackingOff;
@@ -119,18 +115,8 @@ impl Publishing {
     pub(super) fn on_shard_timer(&mut self, now: Duration, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
         row.check_at = None;
-        let needed = row
-            .lanes
-            .values()
-            .any(|lane| !lane.pending_drafts.is_empty());
         match row.leader_state {
-            LeaderState::BackingOff if needed => {
-                row.leader_state = LeaderState::LookingUp;
-                self.effects.push(Effect::FindLeader {
-                    shard,
-                    bypass_cache: true,
-                });
-            }
+            LeaderState::BackingOff if row.has_drafts() => self.look_up(shard, true),
             LeaderState::BackingOff => row.leader_state = LeaderState::Idle,
             LeaderState::Known(_) => {
                 let (owed, replaced) = (

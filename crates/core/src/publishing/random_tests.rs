@@ -28,7 +28,7 @@ enum Step {
         refuse: bool,
     },
     /// Some verdicts of a node reach the edge.
-    Hear {
+    Respond {
         node: u64,
         count: usize,
     },
@@ -53,7 +53,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => node.clone().prop_map(Step::Pump),
         4 => (node.clone(), 1..6_usize, prop::bool::weighted(0.2))
             .prop_map(|(node, count, refuse)| Step::Serve { node, count, refuse }),
-        4 => (node.clone(), 1..6_usize).prop_map(|(node, count)| Step::Hear { node, count }),
+        4 => (node.clone(), 1..6_usize).prop_map(|(node, count)| Step::Respond { node, count }),
         1 => (node.clone(), 0..4_usize).prop_map(|(node, read)| Step::Break { node, read }),
         1 => node.prop_map(Step::Elect),
         3 => any::<bool>().prop_map(|stale| Step::Find { stale }),
@@ -88,7 +88,7 @@ struct World {
 }
 
 impl World {
-    fn serve(&mut self, id: u64, count: usize, heard: bool, refuse: bool) {
+    fn serve(&mut self, id: u64, count: usize, responds: bool, refuse: bool) {
         let leads = self.leader == id;
         let redirect = redirect(Some(NodeId(self.leader)), self.term);
         for _ in 0..count {
@@ -132,7 +132,7 @@ impl World {
                 });
                 Verdict::Placed(receipt(&request.draft.topic, at as u64))
             };
-            if heard {
+            if responds {
                 node.outbox.push_back(PublishAnswer {
                     seq: request.seq,
                     verdict,
@@ -167,7 +167,7 @@ impl World {
                 count,
                 refuse,
             } => self.serve(node, count, true, refuse),
-            Step::Hear { node, count } => {
+            Step::Respond { node, count } => {
                 for _ in 0..count {
                     let next = self.nodes.entry(node).or_default().outbox.pop_front();
                     let Some(answer) = next else { break };
@@ -253,7 +253,7 @@ proptest! {
             for node in [1, 2, 3, 2] {
                 world.step(&Step::Pump(node));
                 world.step(&Step::Serve { node, count: usize::MAX, refuse: false });
-                world.step(&Step::Hear { node, count: usize::MAX });
+                world.step(&Step::Respond { node, count: usize::MAX });
             }
             world.step(&Step::Wait(600));
         }

@@ -44,12 +44,16 @@ struct Node {
 }
 
 impl Node {
-    /// Returns a node that has been ready for a while.
-    fn ready() -> Self {
-        let mut node = Self {
+    fn starting() -> Self {
+        Self {
             readiness: Readiness::new(Duration::from_millis(500)),
             now: Duration::from_secs(1_000),
-        };
+        }
+    }
+
+    /// Returns a node that has been ready for a while.
+    fn ready() -> Self {
+        let mut node = Self::starting();
         assert_eq!(node.evaluate(&facts(ALL)), None);
         node
     }
@@ -89,10 +93,7 @@ fn a_node_that_starts_is_ready_as_soon_as_it_serves() {
 #[test]
 fn a_starting_node_reports_a_problem_once_it_has_persisted() {
     let starts = |facts: &ReadinessInput, secs| {
-        let mut node = Node {
-            readiness: Readiness::new(Duration::from_millis(500)),
-            now: Duration::from_secs(1_000),
-        };
+        let mut node = Node::starting();
         let early = node.run_for(2, facts).0;
         (early, node.run_for(secs, facts).0)
     };

@@ -27,7 +27,7 @@ struct Row<T> {
     topic: u64,
     /// The last position received, once the attachment is live.
     at: Option<Position>,
-    asked: Duration,
+    requested: Duration,
     /// `None` once the attachment is detached.
     follower: Option<T>,
 }
@@ -35,7 +35,7 @@ struct Row<T> {
 #[derive(Debug)]
 struct Shard {
     /// When the last digest arrived, or the first attachment began.
-    heard: Duration,
+    last_digest: Duration,
     /// The number of consecutive digests that did not match.
     mismatches: u8,
     live: Digest,
@@ -47,7 +47,7 @@ struct Shard {
 impl Shard {
     fn new(now: Duration) -> Self {
         Self {
-            heard: now,
+            last_digest: now,
             mismatches: 0,
             live: Digest::default(),
             leaving: VecDeque::new(),
@@ -88,7 +88,7 @@ impl<T: Clone> AttachmentTracker<T> {
             shard,
             topic,
             at: None,
-            asked: now,
+            requested: now,
             follower: Some(follower),
         };
         self.rows.insert(id, row);
@@ -103,7 +103,7 @@ impl<T: Clone> AttachmentTracker<T> {
         let shard = self.shards.entry(row.shard);
         let shard = shard.or_insert_with(|| Shard::new(now));
         if shard.live.count == 0 {
-            (shard.heard, shard.mismatches) = (now, 0);
+            (shard.last_digest, shard.mismatches) = (now, 0);
         }
         if let Some(before) = before {
             shard.live.remove(row.topic, before);
@@ -128,7 +128,7 @@ impl<T: Clone> AttachmentTracker<T> {
         let row = self.rows.get_mut(&id)?;
         let follower = row.follower.take()?;
         let shard = self.shards.entry(row.shard);
-        let shard = shard.or_insert_with(|| Shard::new(row.asked));
+        let shard = shard.or_insert_with(|| Shard::new(row.requested));
         if let Some(at) = row.at {
             shard.live.remove(row.topic, at);
         }
@@ -154,21 +154,21 @@ impl<T: Clone> AttachmentTracker<T> {
         };
         let reported = Digest { count, sum };
         let mut known = shard.live;
-        let mut heard = shard.leaving.len();
-        while known != reported && known.count < count && heard > 0 {
-            heard -= 1;
-            let row = self.rows.get(&shard.leaving[heard]);
+        let mut removed = shard.leaving.len();
+        while known != reported && known.count < count && removed > 0 {
+            removed -= 1;
+            let row = self.rows.get(&shard.leaving[removed]);
             if let Some((topic, at)) = row.and_then(|row| Some((row.topic, row.at?))) {
                 known.add(topic, at);
             }
         }
         let matches = known == reported;
         if matches {
-            for gone in shard.leaving.drain(..heard) {
+            for gone in shard.leaving.drain(..removed) {
                 self.rows.remove(&gone);
             }
         }
-        shard.heard = now;
+        shard.last_digest = now;
         shard.mismatches = match matches {
             true => 0,
             false => shard.mismatches.saturating_add(1),
@@ -180,7 +180,7 @@ impl<T: Clone> AttachmentTracker<T> {
     pub fn silent(&mut self, now: Duration) -> BTreeSet<ShardId> {
         let mut silent = BTreeSet::new();
         self.shards.retain(|id, shard| {
-            if now.saturating_sub(shard.heard) <= Self::DIGEST_TIMEOUT {
+            if now.saturating_sub(shard.last_digest) <= Self::DIGEST_TIMEOUT {
                 return true;
             }
             if shard.live.count > 0 {
@@ -209,7 +209,7 @@ impl<T: Clone> AttachmentTracker<T> {
                 Some(at) if at.offset == Offset(0) => Self::EMPTY_TOPIC_RENEWAL,
                 Some(_) => return false,
             };
-            now.saturating_sub(row.asked) > timeout
+            now.saturating_sub(row.requested) > timeout
         })
     }
 

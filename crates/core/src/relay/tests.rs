@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::gap::TrimmedBy;
+use crate::shard::tests::pos as at;
 use crate::testing::trimmed;
 
 fn span(after: (u64, u64), first: (u64, u64), count: u32) -> Span {
@@ -10,10 +11,6 @@ fn span(after: (u64, u64), first: (u64, u64), count: u32) -> Span {
         first: Position::new(first.0, first.1),
         count,
     }
-}
-
-fn at(epoch: u64, offset: u64) -> Position {
-    Position::new(epoch, offset)
 }
 
 /// Returns a live tail that started at 7-40 and received 41, 42–43 and 44.

@@ -101,6 +101,7 @@ fn age(time: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{dedup_age, retain, retain_age, retain_bytes};
 
     #[test]
     fn limits_have_units() {
@@ -108,43 +109,25 @@ mod tests {
             let rules = PatternRules::new(rules, forget_after);
             rules.check(65_536).unwrap_err().to_string()
         };
-        let days = |days: u64| Some(Duration::from_secs(days * 86_400));
-        let none = RuleLayer::default;
         let cases = [
             (
-                RuleLayer {
-                    retain_age: days(60),
-                    ..none()
-                },
+                retain_age(60 * 86_400),
                 "`retain_age` must be from 1 s to 30 d",
             ),
+            (dedup_age(2 * 86_400), "`dedup_age` must be from 1 s to 1 d"),
             (
-                RuleLayer {
-                    dedup_age: days(2),
-                    ..none()
-                },
-                "`dedup_age` must be from 1 s to 1 d",
-            ),
-            (
-                RuleLayer {
-                    retain_bytes: Some(1_024),
-                    ..none()
-                },
+                retain_bytes(1_024),
                 "`retain_bytes` must be from 64 KiB to 1 GiB",
             ),
-            (
-                RuleLayer {
-                    retain_count: Some(0),
-                    ..none()
-                },
-                "`retain_count` must be from 1 to 1000000",
-            ),
+            (retain(0), "`retain_count` must be from 1 to 1000000"),
         ];
         for (rules, text) in cases {
             assert_eq!(formatted(rules, None), text);
         }
         let text = "`forget_after` must be from 1 s to 3650 d";
-        assert_eq!(formatted(none(), days(9_999)), text);
+        let too_long = Duration::from_secs(9_999 * 86_400);
+        assert_eq!(formatted(RuleLayer::default(), Some(too_long)), text);
+        assert_eq!(retain(1_000_000).check(65_536), Ok(()));
         assert_eq!(size(100_001), "100001 bytes");
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::grant::Grants;
+use crate::testing::topic;
 
 const S: Duration = Duration::from_secs(1);
 
@@ -36,38 +37,29 @@ fn rights(subject: Option<&str>, topics: &[&str]) -> Rights {
     }
 }
 
-fn topic(name: &str) -> TopicName {
-    name.parse().unwrap()
+#[track_caller]
+fn code<T: std::fmt::Debug>(result: Result<T, Refusal>) -> Code {
+    result.unwrap_err().code
 }
 
 #[test]
 fn nothing_is_served_before_hello_and_hello_comes_once() {
     let mut session = session(false);
-    assert_eq!(
-        session.on_request(Some(1)).unwrap_err().code,
-        Code::ProtocolError
-    );
+    assert_eq!(code(session.on_request(Some(1))), Code::ProtocolError);
     session.on_hello(Some(5 * S), None).unwrap();
     assert_eq!(session.heartbeat(), 5 * S);
     session.on_request(Some(1)).unwrap();
-    assert_eq!(
-        session.on_hello(None, None).unwrap_err().code,
-        Code::InvalidArgument
-    );
+    assert_eq!(code(session.on_hello(None, None)), Code::InvalidArgument);
 }
 
 #[test]
 fn a_request_id_is_free_again_after_its_response() {
     let mut session = session(true);
     session.on_request(Some(1)).unwrap();
-    assert_eq!(
-        session.on_request(Some(1)).unwrap_err().field.as_deref(),
-        Some("id")
-    );
-    assert_eq!(
-        session.on_request(Some(0)).unwrap_err().field.as_deref(),
-        Some("id")
-    );
+    for id in [1, 0] {
+        let refusal = session.on_request(Some(id)).unwrap_err();
+        assert_eq!(refusal.field.as_deref(), Some("id"), "{id}");
+    }
     session.on_request(Some(2)).unwrap();
     assert!(session.is_full());
     session.on_answered(Some(1));
@@ -80,18 +72,15 @@ fn a_session_has_a_bounded_number_of_topics_each_once() {
     let mut session = session(true);
     session.on_subscribe(&topic("a")).unwrap();
     assert_eq!(
-        session.on_subscribe(&topic("a")).unwrap_err().code,
+        code(session.on_subscribe(&topic("a"))),
         Code::InvalidArgument
     );
     session.on_subscribe(&topic("b")).unwrap();
-    assert_eq!(
-        session.on_subscribe(&topic("c")).unwrap_err().code,
-        Code::LimitExceeded
-    );
+    assert_eq!(code(session.on_subscribe(&topic("c"))), Code::LimitExceeded);
     session.on_unsubscribe(&topic("a")).unwrap();
     session.on_subscribe(&topic("c")).unwrap();
     assert_eq!(
-        session.on_subscribe(&topic("$sys")).unwrap_err().code,
+        code(session.on_subscribe(&topic("$sys"))),
         Code::InvalidTopic
     );
 }

@@ -6,7 +6,6 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::Shard;
 use super::apply::Step;
@@ -14,6 +13,7 @@ use super::block::Header;
 use crate::dedup::Window;
 use crate::history::Limits;
 use crate::level::FORGETS;
+use crate::millis;
 use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::rule::{Class, CreatePolicy, RuleLayer};
@@ -154,8 +154,4 @@ impl Shard {
         let over = self.ended(name).max(self.row.forgotten);
         epoch > over.max(row.unwrap_or_default()) && epoch >= self.row.repaired
     }
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -46,7 +46,7 @@ use crate::trace::Traces;
 use tombstones::Tombstones;
 
 /// The replicated state of one shard.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Shard {
     /// The number of shards in the cluster, which determines this shard's share of the topic limit.
     shards: u32,
@@ -67,13 +67,7 @@ impl Shard {
     pub fn new(shards: u32) -> Self {
         Self {
             shards,
-            row: Header::default(),
-            topics: BTreeMap::new(),
-            order: Order::default(),
-            dedup: Dedup::default(),
-            tombstones: Tombstones::default(),
-            traces: Traces::default(),
-            bytes: 0,
+            ..Self::default()
         }
     }
 

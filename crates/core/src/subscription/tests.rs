@@ -10,15 +10,12 @@ use crate::gap::{Answer, GapReason, TrimmedBy};
 use crate::id::Term;
 use crate::position::Epoch;
 use crate::relay::{AppendError, Tail};
+use crate::shard::tests::pos as at;
 use crate::testing;
 
 mod world;
 
 type Numbers = Arc<Vec<Position>>;
-
-fn at(epoch: u64, offset: u64) -> Position {
-    Position::new(epoch, offset)
-}
 
 /// A subscriber that checks each item as it arrives.
 #[derive(Default)]
@@ -125,38 +122,25 @@ fn live(room: u32, slow: Slow) -> (Tail<Numbers>, Reader, Subscription<Numbers>)
 
 #[test]
 fn a_live_subscription_gets_the_run_directly_from_the_relay() {
-    let (mut tail, mut reader) = (tail_of(2), Reader::with_room(9));
-    reader.at = at(7, 2);
-    let mut subscription = Subscription::default();
-    subscription.begin(&resumed(Answer::Latest, at(7, 2), Slow::CatchUp));
-    assert_eq!(subscription.drain(&tail, &mut reader), Drained::Head);
-    let block = push(&mut tail, 3, 4).unwrap();
+    let (mut tail, mut reader, mut subscription) = live(9, Slow::CatchUp);
+    let block = push(&mut tail, 1, 2).unwrap();
     assert!(!subscription.offer(&block, &mut reader));
     assert_eq!(
         (subscription.phase(), subscription.at()),
-        (Phase::Live, at(7, 4))
+        (Phase::Live, at(7, 2))
     );
     // A repeated block is ignored, and a later one shows that something was missed.
     assert!(!subscription.offer(&block, &mut reader));
-    let later = Block::Run(
-        Span {
-            after: at(7, 5),
-            first: at(7, 6),
-            count: 1,
-        },
-        Numbers::default(),
-    );
+    let (span, run) = numbers(&[at(7, 4)]).unwrap();
+    let later = Block::Run(span, run);
     assert!(subscription.offer(&later, &mut reader));
     assert_eq!(subscription.phase(), Phase::Behind);
-    assert_eq!(reader.messages, [at(7, 3), at(7, 4)]);
+    assert_eq!(reader.messages, [at(7, 1), at(7, 2)]);
 }
 
 #[test]
 fn a_run_that_the_pump_already_delivered_is_ignored() {
-    let (mut tail, mut reader) = (tail_of(0), Reader::with_room(9));
-    reader.at = at(7, 0);
-    let mut subscription = Subscription::default();
-    subscription.begin(&resumed(Answer::Latest, at(7, 0), Slow::CatchUp));
+    let (mut tail, mut reader, mut subscription) = live(9, Slow::CatchUp);
     let blocks = [(1, 2), (3, 4), (5, 6)].map(|(first, last)| push(&mut tail, first, last));
     assert_eq!(subscription.drain(&tail, &mut reader), Drained::Head);
     for block in blocks.into_iter().flatten() {
@@ -179,12 +163,7 @@ fn a_blocked_subscription_falls_behind_and_resumes_inside_the_run() {
 
 #[test]
 fn a_gap_in_the_response_is_the_first_item() {
-    let gap = Gap {
-        reason: GapReason::Trimmed(TrimmedBy::Age),
-        from: at(6, 9),
-        to: at(7, 1),
-        missed: None,
-    };
+    let gap = Gap::new(GapReason::Trimmed(TrimmedBy::Age), at(6, 9), at(7, 1));
     let (tail, mut reader) = (tail_of(3), Reader::with_room(9));
     reader.at = at(6, 9);
     let mut subscription = Subscription::default();
@@ -200,33 +179,27 @@ fn a_gap_in_the_response_is_the_first_item() {
 }
 
 #[test]
-fn a_slow_session_of_a_conflating_topic_skips_to_the_newest() {
-    let (mut tail, mut reader, mut subscription) = live(0, Slow::Conflate);
-    let block = push(&mut tail, 1, 8).unwrap();
-    assert!(subscription.offer(&block, &mut reader));
-    reader.room = 9;
-    assert_eq!(subscription.drain(&tail, &mut reader), Drained::Head);
-    let gap = Gap {
-        reason: GapReason::Conflated,
-        from: at(7, 0),
-        to: at(7, 7),
-        missed: Some(7),
-    };
-    assert_eq!((reader.gaps, reader.messages), (vec![gap], vec![at(7, 8)]));
-}
-
-#[test]
-fn a_slow_session_follows_its_topics_changed_rules() {
-    let (mut tail, mut reader, mut subscription) = live(0, Slow::CatchUp);
-    let block = push(&mut tail, 1, 8).unwrap();
-    assert!(subscription.offer(&block, &mut reader));
-    subscription.set_policy(Policy {
-        slow: Slow::Conflate,
-        ..subscription.policy()
-    });
-    reader.room = 9;
-    assert_eq!(subscription.drain(&tail, &mut reader), Drained::Head);
-    assert_eq!((reader.gaps.len(), reader.messages), (1, vec![at(7, 8)]));
+fn a_slow_session_skips_to_the_newest_if_its_topic_conflates_or_starts_to() {
+    for slow in [Slow::Conflate, Slow::CatchUp] {
+        let (mut tail, mut reader, mut subscription) = live(0, slow);
+        let block = push(&mut tail, 1, 8).unwrap();
+        assert!(subscription.offer(&block, &mut reader));
+        if slow == Slow::CatchUp {
+            subscription.set_policy(Policy {
+                slow: Slow::Conflate,
+                ..subscription.policy()
+            });
+        }
+        reader.room = 9;
+        assert_eq!(subscription.drain(&tail, &mut reader), Drained::Head);
+        let gap = Gap {
+            reason: GapReason::Conflated,
+            from: at(7, 0),
+            to: at(7, 7),
+            missed: Some(7),
+        };
+        assert_eq!((reader.gaps, reader.messages), (vec![gap], vec![at(7, 8)]));
+    }
 }
 
 #[test]

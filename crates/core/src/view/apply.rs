@@ -434,22 +434,3 @@ fn is_valid(new: &Bootstrap) -> bool {
     });
     nodes && replicas && numbered && (1..=View::MAX_SHARDS).contains(&new.shards.len())
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{addresses, cluster, done, refused, started};
-
-    #[test]
-    fn the_same_start_of_another_machine_is_refused() {
-        let mut view = cluster(3, 4);
-        let version = done(&mut view, &started(2, 1));
-        let mut copied = started(2, 1);
-        if let Command::NodeStarted { addresses: at, .. } = &mut copied {
-            *at = addresses("elsewhere");
-        }
-        let taken = Refusal::NameTaken { node: NodeId(2) };
-        assert_eq!(refused(&mut view, &copied), taken);
-        assert_eq!(done(&mut view, &started(2, 1)), version, "its own is known");
-    }
-}

@@ -71,24 +71,11 @@ impl View {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::grant::Grants;
+    use crate::credential::tests::key;
     use crate::testing::{cluster, done, refused};
     use crate::view::Command;
 
     const DAY: u64 = 86_400_000;
-
-    fn key(name: &str, made_ms: u64, expires_ms: Option<u64>) -> ApiKey {
-        let grants = Grants {
-            publish: vec!["orders.>".parse().unwrap()],
-            ..Grants::default()
-        };
-        ApiKey {
-            name: name.to_owned(),
-            grants: Arc::new(grants),
-            made_ms,
-            expires_ms,
-        }
-    }
 
     fn put(n: u64, key: ApiKey) -> Command {
         let mut digest = [0; 32];
@@ -110,7 +97,7 @@ mod tests {
         let mut view = cluster(1, 4);
         let billing = put(1, key("billing", 0, None));
         let version = done(&mut view, &billing);
-        assert_eq!(done(&mut view, &billing), version, "said again");
+        assert_eq!(done(&mut view, &billing), version, "repeated");
         let same = put(2, key("billing", 0, None));
         assert_eq!(refused(&mut view, &same), Refusal::KeyExists);
         let bad = refused(&mut view, &put(3, key("two words", 0, None)));

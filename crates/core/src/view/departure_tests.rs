@@ -1,64 +1,28 @@
 //! Tests of nodes that leave permanently, and of replicas that leave their groups.
 
 use super::*;
-use crate::testing::{cluster, done, finish_moves, join, refused, running_cluster, started};
+use crate::testing::{
+    cluster, depart, done, finish_moves, home_and_away, join, place_on, refused, running_cluster,
+    started,
+};
 
-fn depart(node: u64, successor: Option<u64>) -> Command {
-    Command::Depart {
-        node: NodeId(node),
-        successor: successor.map(NodeId),
-    }
-}
-
-/// Moves all replicas of node `from` to node `to`.
+/// Moves the replicas of node `from` to node `to`, for the shards that have none there yet.
 fn move_all(view: &mut View, from: u64, to: u64) {
-    let rows = view.shards.iter().map(|row| {
-        let swap = |r: &Replica| {
-            if r.node == NodeId(from) {
-                NodeId(to)
-            } else {
-                r.node
-            }
-        };
-        Placement {
-            shard: row.id,
-            nodes: row.replicas.iter().map(swap).collect(),
-            preferred: None,
+    for row in view.shards.clone() {
+        let swap = |r: &Replica| if r.node.0 == from { to } else { r.node.0 };
+        let nodes: Vec<u64> = row.replicas.iter().map(swap).collect();
+        if row.replica_on(NodeId(to)).is_none() {
+            done(view, &place_on(view, row.id.0, &nodes));
         }
-    });
-    let rows: Vec<Placement> = rows
-        .filter(|row| {
-            let distinct: std::collections::BTreeSet<_> = row.nodes.iter().collect();
-            distinct.len() == row.nodes.len()
-        })
-        .collect();
-    let base = view.version;
-    done(view, &Command::Place { base, rows });
+    }
 }
 
 #[test]
 fn a_moved_replica_is_reachable_until_its_group_has_removed_it() {
     let mut view = running_cluster(4, 4);
-    let row = view
-        .shards
-        .iter()
-        .find(|row| row.replica_on(NodeId(4)).is_none())
-        .unwrap()
-        .clone();
-    let from = row.replicas[0];
-    let nodes = row.replicas[1..]
-        .iter()
-        .map(|r| r.node)
-        .chain([NodeId(4)])
-        .collect();
-    let place = Command::Place {
-        base: view.version,
-        rows: vec![Placement {
-            shard: row.id,
-            nodes,
-            preferred: None,
-        }],
-    };
+    let row = view.shards[0].clone();
+    let from = row.replicas[2];
+    let place = place_on(&view, 0, &home_and_away(&view).1);
     done(&mut view, &place);
     assert_eq!(view.shard(row.id).unwrap().leaving, [from]);
     assert_eq!(view.node_of(from.id), Some(from.node), "it may lead");
@@ -76,7 +40,7 @@ fn a_moved_replica_is_reachable_until_its_group_has_removed_it() {
         replicas: vec![from.id],
     };
     let version = done(&mut view, &left);
-    assert_eq!(done(&mut view, &left), version, "said again");
+    assert_eq!(done(&mut view, &left), version, "repeated");
     assert!(view.has_left(row.id, from.id));
     assert_eq!(view.node_of(from.id), None);
     let never = ReplicaId(view.next_replica);
@@ -87,7 +51,7 @@ fn a_moved_replica_is_reachable_until_its_group_has_removed_it() {
 fn a_node_departs_and_is_removed_when_it_holds_nothing() {
     let mut view = running_cluster(4, 4);
     let version = done(&mut view, &depart(1, Some(4)));
-    assert_eq!(done(&mut view, &depart(1, Some(4))), version, "said again");
+    assert_eq!(done(&mut view, &depart(1, Some(4))), version, "repeated");
     assert_eq!(view.departing.get(&NodeId(1)), Some(&Some(NodeId(4))));
     done(&mut view, &started(1, 1));
     assert!(

@@ -119,8 +119,15 @@ impl View {
 mod tests {
     use super::*;
     use crate::id::ShardId;
-    use crate::testing::{begin_all, cluster, done, refused, started};
+    use crate::testing::{cluster, done, refused, running_cluster, started};
     use crate::view::Command;
+
+    fn lost(node: u64, replica: Option<ReplicaId>) -> Command {
+        Command::ReplicasLost {
+            node: NodeId(node),
+            replicas: Vec::from_iter(replica),
+        }
+    }
 
     #[test]
     fn a_missing_disk_is_accepted_again_but_an_abandoned_one_is_not() {
@@ -128,7 +135,7 @@ mod tests {
         done(&mut view, &started(2, 1));
         let missed = Command::MissDisk { node: NodeId(2) };
         let version = done(&mut view, &missed);
-        assert_eq!(done(&mut view, &missed), version, "said again");
+        assert_eq!(done(&mut view, &missed), version, "repeated");
         assert_eq!(view.nodes[&NodeId(2)].store, StoreState::DataLoss);
         // A node that kept running reports the generation that is already recorded.
         done(&mut view, &started(2, 1));
@@ -146,21 +153,15 @@ mod tests {
 
     #[test]
     fn disks_are_marked_missing_only_while_every_group_has_a_majority_without_them() {
-        let mut view = cluster(5, 4);
-        begin_all(&mut view);
+        let mut view = running_cluster(5, 4);
         done(&mut view, &Command::MissDisk { node: NodeId(4) });
-        let held = |view: &View, node| {
-            view.shards
-                .iter()
-                .any(|row| row.replica_on(NodeId(node)).is_some())
-        };
         let both = |view: &View, a, b| {
             let mut rows = view.shards.iter();
             rows.any(|row| {
                 row.replica_on(NodeId(a)).is_some() && row.replica_on(NodeId(b)).is_some()
             })
         };
-        assert!(held(&view, 4));
+        assert!(view.holds_replicas(NodeId(4)));
         for node in [1, 2, 3, 5] {
             let mut next = view.clone();
             let second = Command::MissDisk { node: NodeId(node) };
@@ -176,16 +177,9 @@ mod tests {
 
     #[test]
     fn a_lost_replica_keeps_its_files_until_its_successor_has_its_place() {
-        let mut view = cluster(3, 4);
-        begin_all(&mut view);
+        let mut view = running_cluster(3, 4);
         let shard = ShardId(1);
-        let lost = |view: &View, node| Command::ReplicasLost {
-            node: NodeId(node),
-            replicas: view.shards[1]
-                .replica_on(NodeId(node))
-                .into_iter()
-                .collect(),
-        };
+        let lost = |view: &View, node| lost(node, view.shards[1].replica_on(NodeId(node)));
         let old = view.shards[1].replica_on(NodeId(2)).unwrap();
         let first = lost(&view, 2);
         done(&mut view, &first);
@@ -211,14 +205,11 @@ mod tests {
     #[test]
     fn a_lost_metadata_replica_gets_a_successor() {
         let mut view = cluster(3, 4);
-        let lost = |view: &View, node| Command::ReplicasLost {
-            node: NodeId(node),
-            replicas: view.meta_on(NodeId(node)).into_iter().collect(),
-        };
+        let lost = |view: &View, node| lost(node, view.meta_on(NodeId(node)));
         let (old, next) = (lost(&view, 2), ReplicaId(view.next_replica));
         let version = done(&mut view, &old);
         assert_eq!(view.meta_on(NodeId(2)), Some(next));
-        assert_eq!(done(&mut view, &old), version, "said again");
+        assert_eq!(done(&mut view, &old), version, "repeated");
         let mut alone = cluster(1, 4);
         let only = lost(&alone, 1);
         let no = refused(&mut alone, &only);

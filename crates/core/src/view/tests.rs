@@ -4,8 +4,8 @@
 use super::*;
 use crate::rule::CreatePolicy;
 use crate::testing::{
-    CLUSTER, add_node, begin_all, bootstrap, cluster, done, join, refused, retain, running_cluster,
-    started,
+    CLUSTER, add_node, addresses, begin_all, bootstrap, cluster, done, home_and_away, join, node,
+    place_on, refused, retain, running_cluster, started, started_with,
 };
 
 #[test]
@@ -83,20 +83,17 @@ fn a_start_is_recorded_once_and_an_older_one_is_refused() {
 }
 
 #[test]
-fn a_start_on_another_disk_is_refused() {
+fn a_start_on_another_disk_or_the_same_start_of_another_machine_is_refused() {
     let mut view = cluster(3, 4);
-    let mut swapped = started(2, 1);
-    if let Command::NodeStarted { disk, .. } = &mut swapped {
-        *disk = DiskId(3);
-    }
-    let refusal = refused(&mut view, &swapped);
-    assert_eq!(
-        refusal,
-        Refusal::WrongDisk {
-            node: NodeId(2),
-            recorded: DiskId(2)
-        }
-    );
+    let (mut swapped, mut copied) = (node(2), node(2));
+    (swapped.disk, copied.addresses) = (DiskId(3), addresses("elsewhere"));
+    let (node, recorded) = (NodeId(2), DiskId(2));
+    let refusal = refused(&mut view, &started_with(1, swapped));
+    assert_eq!(refusal, Refusal::WrongDisk { node, recorded });
+    let version = done(&mut view, &started(2, 1));
+    let refusal = refused(&mut view, &started_with(1, copied));
+    assert_eq!(refusal, Refusal::NameTaken { node });
+    assert_eq!(done(&mut view, &started(2, 1)), version, "its own is known");
 }
 
 #[test]
@@ -138,7 +135,7 @@ fn a_lost_replica_gets_a_successor_with_a_new_id() {
             row.replica_on(NodeId(node))
         );
     }
-    assert_eq!(done(&mut view, &lost(2)), version + 1, "said again");
+    assert_eq!(done(&mut view, &lost(2)), version + 1, "repeated");
     let gone = refused(&mut view, &lost(7));
     assert_eq!(gone, Refusal::UnknownNode { node: NodeId(7) });
 }
@@ -191,27 +188,17 @@ fn a_name_is_taken_while_its_node_lives() {
 fn a_leaving_replica_can_be_reinstated_but_gets_a_new_id_once_it_has_left() {
     let mut view = running_cluster(4, 4);
     let shard = ShardId(0);
-    let home: Vec<NodeId> = view.shards[0].replicas.iter().map(|r| r.node).collect();
-    let other = (1..=4).map(NodeId).find(|id| !home.contains(id)).unwrap();
+    let (home, away) = home_and_away(&view);
     let before = view.shards[0].replicas.clone();
-    let to = |view: &View, nodes: Vec<NodeId>| Command::Place {
-        base: view.version,
-        rows: vec![Placement {
-            shard,
-            preferred: Some(nodes[0]),
-            nodes,
-        }],
-    };
-    let away = to(&view, vec![home[0], home[1], other]);
-    done(&mut view, &away);
+    let move_to = |view: &mut View, nodes: &[u64]| done(view, &place_on(view, 0, nodes));
+    move_to(&mut view, &away);
     assert_eq!(
         view.shards[0].replicas[..2],
         before[..2],
         "a node that stays keeps its replica"
     );
     let copy = view.shards[0].replicas[2];
-    let back = to(&view, home.clone());
-    done(&mut view, &back);
+    move_to(&mut view, &home);
     assert_eq!(view.shards[0].replicas, before, "its group still has it");
     assert_eq!(view.shards[0].leaving, [copy], "the other one goes instead");
     let left = |replica: Replica| Command::Left {
@@ -222,33 +209,18 @@ fn a_leaving_replica_can_be_reinstated_but_gets_a_new_id_once_it_has_left() {
     let late = done(&mut view, &left(before[2]));
     assert_eq!(late, version, "a planned replica stays");
     done(&mut view, &left(copy));
-    let away = to(&view, vec![home[0], home[1], other]);
-    done(&mut view, &away);
+    move_to(&mut view, &away);
     done(&mut view, &left(before[2]));
-    let back = to(&view, home.clone());
-    done(&mut view, &back);
-    assert!(view.shards[0].replica_on(home[2]).unwrap() > before[2].id);
+    move_to(&mut view, &home);
+    assert!(view.shards[0].replica_on(NodeId(home[2])).unwrap() > before[2].id);
 }
 
 #[test]
 fn a_plan_from_an_older_view_or_against_the_rules_is_refused() {
     let mut view = cluster(4, 4);
-    let rows = |nodes: &[u64]| {
-        vec![Placement {
-            shard: ShardId(0),
-            nodes: nodes.iter().copied().map(NodeId).collect(),
-            preferred: None,
-        }]
-    };
-    let place = |view: &View, nodes: &[u64]| Command::Place {
-        base: view.version,
-        rows: rows(nodes),
-    };
-    let home: Vec<u64> = view.shards[0].replicas.iter().map(|r| r.node.0).collect();
-    let other = (1..=4).find(|id| !home.contains(id)).unwrap();
-    let moved = [home[0], home[1], other];
+    let (_, moved) = home_and_away(&view);
 
-    let early = place(&view, &moved);
+    let early = place_on(&view, 0, &moved);
     assert_eq!(
         refused(&mut view, &early),
         Refusal::NotBegun { shard: ShardId(0) }
@@ -262,10 +234,10 @@ fn a_plan_from_an_older_view_or_against_the_rules_is_refused() {
     );
     let bad = Refusal::BadPlacement { shard: ShardId(0) };
     for nodes in [&[1, 1][..], &[][..], &[1, 9][..]] {
-        let command = place(&view, nodes);
+        let command = place_on(&view, 0, nodes);
         assert_eq!(refused(&mut view, &command), bad);
     }
-    let good = place(&view, &moved);
+    let good = place_on(&view, 0, &moved);
     done(&mut view, &good);
 }
 

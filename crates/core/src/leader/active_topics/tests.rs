@@ -1,23 +1,11 @@
 //! Tests of how requests reach a topic's feed, in isolation from the leader.
 
 use super::*;
+use crate::leader::waiting::tests::{Draft, until};
 use crate::shard::Command;
-use crate::shard::tests::{World, draft, ephemeral, explicit, name, pos, retain, table};
+use crate::shard::tests::{World, draft, durable, ephemeral, explicit, name, pos, table};
 
-/// A waiting draft.
-struct Held(TopicName);
-
-impl Request for Held {
-    fn draft_topic(&self) -> Option<&TopicName> {
-        Some(&self.0)
-    }
-
-    fn is_expired(&self, _: Duration) -> bool {
-        false
-    }
-}
-
-type Topics = ActiveTopics<Feed, Held>;
+type Topics = ActiveTopics<Feed, Draft>;
 
 /// Returns a shard whose `e.>` topics are ephemeral, and its active topics.
 fn world() -> (World, Topics) {
@@ -50,7 +38,7 @@ fn a_stream_waits_for_its_epoch_and_later_drafts_queue_behind_it() {
         Err(Blocked::Waits)
     );
     assert!(both.1.wants_epochs());
-    both.1.wait(Held(name("e.a")));
+    both.1.wait(until("e.a", Duration::MAX));
     // An epoch is available now, but this draft must not overtake the waiting one.
     assert_eq!(
         serve(&mut both, "e.a", Use::Publish, Some(7)),
@@ -114,11 +102,9 @@ fn a_stream_ends_when_its_topic_is_created_deleted_or_changes_class() {
     };
     let changed = BTreeSet::from([name("e.a"), name("d"), name("nobody")]);
     assert_eq!(names(topics.on_changed(&changed)), [name("e.a")]);
-    let mut durable = retain(10);
-    durable.class = Some(Class::Durable);
     let mut rules = table(9);
     assert!(rules.put("e.>".parse().unwrap(), ephemeral()));
-    assert!(rules.put("e.b".parse().unwrap(), durable));
+    assert!(rules.put("e.b".parse().unwrap(), durable()));
     world.apply(Command::SetRules(rules));
     let out = topics.on_rules(|topic| world.shard.usable_as(topic));
     assert_eq!(names(out), [name("e.b")]);

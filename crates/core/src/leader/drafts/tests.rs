@@ -4,8 +4,7 @@ use super::*;
 use crate::code::Code;
 use crate::position::Position;
 use crate::receipt::Refusal;
-use crate::rule::RuleLayer;
-use crate::shard::tests::{World, ephemeral};
+use crate::shard::tests::{World, durable, ephemeral};
 use crate::testing::keyed;
 
 const MS: Duration = Duration::from_millis(1);
@@ -18,11 +17,10 @@ const GOOD: Standing = Standing {
 };
 
 /// The ticket of the nth draft, which an earlier draft may block.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Nth {
     nth: u64,
     held: bool,
-    proposed: bool,
 }
 
 impl Ticket for Nth {
@@ -39,13 +37,9 @@ impl Ticket for Nth {
 
     fn refuse_later(&self, _: &Refusal) {}
 
-    fn propose(&mut self) {
-        self.proposed = true;
-    }
+    fn propose(&mut self) {}
 
-    fn not_placed(&mut self) {
-        self.proposed = false;
-    }
+    fn not_placed(&mut self) {}
 }
 
 fn work(nth: u64, bytes: usize, timeout_ms: u32) -> Work<Nth> {
@@ -53,10 +47,7 @@ fn work(nth: u64, bytes: usize, timeout_ms: u32) -> Work<Nth> {
     draft.key_age_ms = 5;
     Work {
         draft,
-        ticket: Nth {
-            nth,
-            ..Nth::default()
-        },
+        ticket: Nth { nth, held: false },
         arrived: Duration::ZERO,
         deadline: MS * timeout_ms,
     }
@@ -81,12 +72,13 @@ fn close(drafts: &mut Drafts<Nth>, at: Duration) -> Option<(NextBatch, usize)> {
     Some((closed, refused.len()))
 }
 
+const PLACED: DraftOutcome = DraftOutcome::Placed {
+    position: Position::new(7, 1),
+    dedup_remaining_ms: None,
+};
+
 fn placed(count: usize) -> BatchEnd {
-    let one = DraftOutcome::Placed {
-        position: Position::new(7, 1),
-        dedup_remaining_ms: None,
-    };
-    BatchEnd::Applied(TERM, Outcome::Placed(vec![one; count]))
+    BatchEnd::Applied(TERM, Outcome::Placed(vec![PLACED; count]))
 }
 
 /// Returns the number and error code of each response. `None` is an ack.
@@ -159,9 +151,7 @@ fn only_what_was_applied_in_the_own_term_is_acked() {
     };
     assert_eq!(ends(placed(1), GOOD), None);
     assert_eq!(ends(placed(1), deposed), unsure);
-    let BatchEnd::Applied(_, outcome) = placed(1) else {
-        unreachable!()
-    };
+    let outcome = Outcome::Placed(vec![PLACED]);
     assert_eq!(ends(BatchEnd::Applied(Term(2), outcome), GOOD), unsure);
     assert_eq!(ends(BatchEnd::Unknown, GOOD), unsure);
     assert_eq!(ends(BatchEnd::NoQuorum, GOOD), Some(Code::NoQuorum));
@@ -222,11 +212,7 @@ fn a_topic_that_became_ephemeral_waits_for_its_drafts_in_the_log() {
         drafts.admit(work, Duration::ZERO, &GOOD, shard)
     };
     world.rules("s.*", ephemeral());
-    let durable = RuleLayer {
-        class: Some(Class::Durable),
-        ..RuleLayer::default()
-    };
-    world.create("s.score", durable).unwrap();
+    world.create("s.score", durable()).unwrap();
     assert!(take(&mut drafts, "s.score", &world.shard).is_none());
     // No rule changes, but without its own rules the topic is now ephemeral like the others.
     world.delete("s.score").unwrap();
@@ -293,11 +279,8 @@ fn a_leader_that_cannot_serve_reports_the_reason() {
 fn ephemeral_drafts_of_a_batch_come_after_the_stored_ones() {
     let mut drafts = drafts([(1, 9_000), (1, 9_000)]);
     let id = close(&mut drafts, MS).unwrap().0.id;
-    let BatchEnd::Applied(term, Outcome::Placed(mut outcomes)) = placed(2) else {
-        unreachable!()
-    };
-    outcomes[0] = DraftOutcome::Ephemeral;
-    drafts.record_end(id, BatchEnd::Applied(term, Outcome::Placed(outcomes)));
+    let outcomes = vec![DraftOutcome::Ephemeral, PLACED];
+    drafts.record_end(id, BatchEnd::Applied(TERM, Outcome::Placed(outcomes)));
     let answers = drafts.next_answers(&GOOD).unwrap();
     let ephemeral = |decision: &Decision<Nth>| matches!(decision, Decision::Ephemeral(_));
     assert_eq!(

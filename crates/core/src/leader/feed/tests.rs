@@ -1,19 +1,12 @@
 //! Tests of a feed and its listeners, in isolation from the leader.
 
 use super::*;
-use crate::attach::LinkId;
-use crate::link::{AttachId, Live};
+use crate::attach::tests::{listener, offsets};
+use crate::link::Live;
 use crate::rule::Html;
 use crate::shard::tests::{World, draft, ephemeral, name, place, retain};
 
 const TERM: Term = Term(3);
-
-fn listener(id: u64) -> Listener {
-    Listener {
-        link: LinkId(1),
-        id: AttachId(id),
-    }
-}
 
 /// Returns a feed of a topic, with one listener at its head.
 fn follow(world: &World, topic: &str) -> Feed {
@@ -30,17 +23,11 @@ fn place_all(world: &mut World, topic: &str, count: usize) -> Vec<Arc<Message>> 
     world.effects.placed[&name(topic)].clone()
 }
 
-/// Returns the offsets that listeners receive, and whether an attachment ended.
-fn delivered(update: &FeedUpdate) -> (Vec<u64>, bool) {
-    let mut offsets = Vec::new();
-    let mut ended = false;
-    for notice in &update.notices {
-        match notice {
-            Notice::Run(_, run) => offsets.extend(run.messages.iter().map(|m| m.position.offset.0)),
-            Notice::Ended(..) => ended = true,
-        }
-    }
-    (offsets, ended)
+/// Updates the feed. Returns the offsets that listeners receive, and whether an attachment ended.
+fn offer(feed: &mut Feed, world: &World, placed: Vec<Arc<Message>>) -> (Vec<u64>, bool) {
+    let notices = feed.offer_new_messages(&world.shard, placed).notices;
+    let ended = notices.iter().any(|one| matches!(one, Notice::Ended(..)));
+    (offsets(&notices), ended)
 }
 
 #[test]
@@ -50,11 +37,10 @@ fn a_live_listener_gets_messages_that_are_not_retained() {
     world.publish("score");
     let mut feed = follow(&world, "score");
     let placed = place_all(&mut world, "score", 3);
-    let update = feed.offer_new_messages(&world.shard, placed);
-    assert_eq!(delivered(&update), (vec![2, 3, 4], false));
+    assert_eq!(offer(&mut feed, &world, placed), (vec![2, 3, 4], false));
     // Without the applied messages, two of them have already been trimmed.
     place_all(&mut world, "score", 3);
-    let (offsets, ended) = delivered(&feed.offer_new_messages(&world.shard, Vec::new()));
+    let (offsets, ended) = offer(&mut feed, &world, Vec::new());
     assert!(ended && offsets.is_empty(), "{offsets:?}");
 }
 
@@ -64,19 +50,14 @@ fn a_listener_waiting_for_a_topic_gets_all_its_first_messages() {
     world.rules("score.*", retain(1));
     let mut feed = follow(&world, "score.9");
     let placed = place_all(&mut world, "score.9", 3);
-    let update = feed.offer_new_messages(&world.shard, placed);
-    assert_eq!(delivered(&update), (vec![1, 2, 3], false));
+    assert_eq!(offer(&mut feed, &world, placed), (vec![1, 2, 3], false));
     // The same holds for a listener that waits again after the topic was deleted.
     world.delete("score.9").unwrap();
-    assert_eq!(
-        delivered(&feed.offer_new_messages(&world.shard, Vec::new())),
-        (vec![], true)
-    );
+    assert_eq!(offer(&mut feed, &world, Vec::new()), (vec![], true));
     let attached = feed.attach(listener(2), None, TERM, &world.shard, 0);
     assert!(!attached.unwrap().exists);
     let placed = place_all(&mut world, "score.9", 3);
-    let update = feed.offer_new_messages(&world.shard, placed);
-    assert_eq!(delivered(&update), (vec![1, 2, 3], false));
+    assert_eq!(offer(&mut feed, &world, placed), (vec![1, 2, 3], false));
 }
 
 #[test]
@@ -86,8 +67,7 @@ fn a_listener_of_a_short_lived_topic_is_not_moved_to_its_successor() {
     let mut placed = place_all(&mut world, "news", 2);
     world.delete("news").unwrap();
     placed.extend(place_all(&mut world, "news", 2));
-    let update = feed.offer_new_messages(&world.shard, placed);
-    assert_eq!(delivered(&update), (vec![1, 2], true));
+    assert_eq!(offer(&mut feed, &world, placed), (vec![1, 2], true));
 }
 
 #[test]
@@ -97,8 +77,7 @@ fn deleting_a_topic_detaches_its_listeners() {
     let mut feed = follow(&world, "news");
     world.delete("news").unwrap();
     world.publish("news");
-    let update = feed.offer_new_messages(&world.shard, Vec::new());
-    assert_eq!(delivered(&update), (vec![], true));
+    assert_eq!(offer(&mut feed, &world, Vec::new()), (vec![], true));
     assert!(feed.unused(0).is_some());
 }
 

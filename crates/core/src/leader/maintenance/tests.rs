@@ -42,21 +42,14 @@ fn a_new_shard_is_set_up_step_by_step_and_a_failure_waits_for_a_tick() {
     wanted.epochs = 5;
     let mut maintenance = Maintenance::default();
     let fresh = Shard::new(1);
-    let begins = next(&mut maintenance, &wanted, 0, &fresh);
+    let due = |maintenance: &mut Maintenance| next(maintenance, &wanted, 0, &fresh);
+    let begins = due(&mut maintenance);
     assert!(matches!(begins, Some(Due::Propose(Command::Begin { .. }))));
-    assert_eq!(
-        next(&mut maintenance, &wanted, 0, &fresh),
-        None,
-        "one is in flight"
-    );
+    assert_eq!(due(&mut maintenance), None, "one is in flight");
     maintenance.on_ended(true);
-    assert_eq!(
-        next(&mut maintenance, &wanted, 0, &fresh),
-        None,
-        "it failed"
-    );
+    assert_eq!(due(&mut maintenance), None, "it failed");
     maintenance.on_tick();
-    assert_eq!(next(&mut maintenance, &wanted, 0, &fresh), begins);
+    assert_eq!(due(&mut maintenance), begins);
     maintenance.on_ended(false);
 
     let mut world = World::new();
@@ -105,10 +98,10 @@ fn above_the_share_the_largest_topics_are_trimmed() {
 fn a_begun_shard_is_reported_until_the_cluster_records_it() {
     let world = World::new();
     let mut maintenance = Maintenance::default();
-    let mut tells = |secs, is_known| {
+    let mut reports = |secs, is_known| {
         maintenance.should_report_begun(Duration::from_secs(secs), is_known, &world.shard)
     };
-    assert!(tells(1, false));
-    assert!(!tells(2, false));
-    assert!(!tells(6, true) && tells(6, false));
+    assert!(reports(1, false));
+    assert!(!reports(2, false));
+    assert!(!reports(6, true) && reports(6, false));
 }

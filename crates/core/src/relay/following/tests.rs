@@ -34,7 +34,7 @@ fn following(count: u64) -> AttachmentTracker<u64> {
 }
 
 /// Delivers a digest. Returns true if the shard must attach again.
-fn hears(following: &mut AttachmentTracker<u64>, rows: &[(u64, u64)], now: u64) -> bool {
+fn on_digest(following: &mut AttachmentTracker<u64>, rows: &[(u64, u64)], now: u64) -> bool {
     let (count, sum) = leader_digest(rows);
     following.digest(HOME, count, sum, second(now))
 }
@@ -46,7 +46,7 @@ fn a_digest_from_before_a_detach_arrived_is_no_error() {
     for gone in 1..=50 {
         assert_eq!(edge.detach_locally(AttachId(gone)), Some(gone));
         let counted: Vec<_> = (gone..=100).map(|topic| (topic, 10)).collect();
-        assert!(!hears(&mut edge, &counted, gone));
+        assert!(!on_digest(&mut edge, &counted, gone));
     }
     assert_eq!(
         (edge.count(), edge.rows.len()),
@@ -65,13 +65,13 @@ fn a_detached_topic_advances_until_the_leader_sees_the_detach() {
         None,
         "it has no subscriber"
     );
-    assert!(!hears(&mut edge, &[(2, 11), (3, 10)], 1));
+    assert!(!on_digest(&mut edge, &[(2, 11), (3, 10)], 1));
     assert_eq!(edge.moved(AttachId(2), at(12), second(2)), None);
-    assert!(!hears(&mut edge, &[(2, 12), (3, 10)], 2));
+    assert!(!on_digest(&mut edge, &[(2, 12), (3, 10)], 2));
     // The leader ends it instead, so it is no longer counted.
     assert_eq!(edge.ended(AttachId(2)), None);
-    assert!(!hears(&mut edge, &[(3, 10)], 3));
-    assert!(!hears(&mut edge, &[(3, 10)], 4));
+    assert!(!on_digest(&mut edge, &[(3, 10)], 3));
+    assert!(!on_digest(&mut edge, &[(3, 10)], 4));
 }
 
 #[test]
@@ -80,15 +80,15 @@ fn a_topic_reattached_at_once_is_counted_once_or_twice() {
     edge.detach_locally(AttachId(1));
     edge.on_attach_request(AttachId(9), HOME, 1, 1, second(0));
     assert!(
-        !hears(&mut edge, &[(1, 10), (2, 10)], 1),
+        !on_digest(&mut edge, &[(1, 10), (2, 10)], 1),
         "only the old one is live there"
     );
     assert_eq!(edge.moved(AttachId(9), at(10), second(1)), Some(1));
     assert!(
-        !hears(&mut edge, &[(1, 10), (2, 10)], 2),
+        !on_digest(&mut edge, &[(1, 10), (2, 10)], 2),
         "only the new one is"
     );
-    assert!(!hears(&mut edge, &[(1, 10), (2, 10)], 3));
+    assert!(!on_digest(&mut edge, &[(1, 10), (2, 10)], 3));
     assert!(edge.has(AttachId(9)) && !edge.has(AttachId(1)));
 }
 
@@ -97,13 +97,17 @@ fn a_silently_lost_attachment_is_found_while_others_detach() {
     let mut edge = following(5);
     // A run of topic 5 was sent but never arrived.
     edge.detach_locally(AttachId(1));
-    assert!(!hears(
+    assert!(!on_digest(
         &mut edge,
         &[(1, 10), (2, 10), (3, 10), (4, 10), (5, 11)],
         1
     ));
     edge.detach_locally(AttachId(2));
-    assert!(hears(&mut edge, &[(2, 10), (3, 10), (4, 10), (5, 11)], 2));
+    assert!(on_digest(
+        &mut edge,
+        &[(2, 10), (3, 10), (4, 10), (5, 11)],
+        2
+    ));
     assert_eq!(edge.of(HOME), [AttachId(3), AttachId(4), AttachId(5)]);
 }
 
@@ -111,10 +115,10 @@ fn a_silently_lost_attachment_is_found_while_others_detach() {
 fn an_occasional_wrong_digest_is_tolerated() {
     let mut edge = following(1);
     let (right, wrong) = ([(1, 10)], [(1, 11)]);
-    assert!(!hears(&mut edge, &wrong, 1));
-    assert!(!hears(&mut edge, &right, 2));
-    assert!(!hears(&mut edge, &wrong, 3));
-    assert!(hears(&mut edge, &wrong, 4));
+    assert!(!on_digest(&mut edge, &wrong, 1));
+    assert!(!on_digest(&mut edge, &right, 2));
+    assert!(!on_digest(&mut edge, &wrong, 3));
+    assert!(on_digest(&mut edge, &wrong, 4));
     assert!(edge.silent(second(7)).is_empty());
     assert_eq!(edge.silent(second(8)), BTreeSet::from([HOME]));
 }

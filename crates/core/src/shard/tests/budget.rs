@@ -18,24 +18,15 @@ fn trim(shard: &Shard, max_bytes: u64) -> Option<Command> {
     shard.trim_for(max_bytes, max_bytes)
 }
 
-/// Lowers the log's feature level, as in a cluster with older binaries.
-fn below(log: &mut [Entry], level: u32) {
-    for entry in log {
-        if let Command::Begin { level: known, .. } = &mut entry.command {
-            *known = level;
-        }
-    }
-}
-
 proptest! {
     #[test]
     fn trims_lead_to_the_share_and_replicas_stay_equal(
-        log in any_log(),
+        mut log in any_log(),
         share in 0_u64..6_000,
         level in 3_u32..=4,
     ) {
-        let mut log = log;
-        below(&mut log, level);
+        // A lower feature level is that of a cluster with older binaries.
+        log[0].command = begin(level);
         let mut leader = Shard::new(SHARDS);
         for (n, entry) in log.iter().enumerate() {
             leader.apply(at(n), entry);
@@ -139,26 +130,4 @@ fn expired_messages_are_reported_as_age_and_not_as_budget() {
     let gap = world.gap("old", pos(101, 0));
     assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Age));
     assert_eq!(world.resume_from("new", Since::Earliest).start, pos(102, 1));
-}
-
-#[test]
-fn a_shard_within_its_share_is_left_alone() {
-    let mut world = World::new();
-    world.publish("news");
-    let bytes = world.shard.bytes();
-    assert_eq!(trim(&world.shard, bytes), None);
-    assert!(trim(&world.shard, bytes - 1).is_some());
-}
-
-#[test]
-fn a_reader_behind_the_trim_is_told_how_much_it_missed() {
-    let mut world = World::new();
-    world.publish_many("news", 10);
-    let one = content("hi").cost();
-    while let Some(trim) = trim(&world.shard, 3 * one) {
-        world.apply(trim);
-    }
-    let gap = world.gap("news", pos(101, 2));
-    assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Budget));
-    assert_eq!((gap.to, gap.missed), (pos(101, 7), Some(5)));
 }

@@ -9,14 +9,6 @@ fn after(ms: u64) -> PatternRules {
     PatternRules::new(RuleLayer::default(), Some(Duration::from_millis(ms)))
 }
 
-/// Advances time and applies ticks as a leader would.
-fn idle(world: &mut World, ms: u64) {
-    world.later(ms);
-    while world.shard.needs_tick(world.now) {
-        world.apply(Command::Tick);
-    }
-}
-
 #[test]
 fn one_topic_per_user_does_not_fill_the_cluster_permanently() {
     let mut world = World::new();
@@ -28,9 +20,9 @@ fn one_topic_per_user_does_not_fill_the_cluster_permanently() {
     }
     let full = refused(Code::LimitExceeded);
     assert_eq!(world.place(draft("user.4", "hi")), full);
-    idle(&mut world, 7 * DAY - 1);
+    world.idle(7 * DAY - 1);
     assert_eq!(world.place(draft("user.4", "hi")), full, "not yet");
-    idle(&mut world, 1);
+    world.idle(1);
     assert_eq!(
         (world.shard.topic_count(), world.shard.trace_count()),
         (0, 3)
@@ -49,11 +41,10 @@ fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
     world.rules(">", after(HOUR));
     let waiting = world.resume_from("news", Since::Latest).head;
     world.publish_many("news", 5);
-    idle(&mut world, DAY);
+    world.idle(DAY);
     assert_eq!(world.shard.topic_count(), 0);
-    let told = |world: &World| {
-        let all = world.resume_from("news", Since::After(pos(101, 5)));
-        assert_eq!(all.answer, Answer::Recovered(pos(101, 5)));
+    let verify = |world: &World| {
+        let all = world.recovers("news", pos(101, 5));
         assert!(all.exists);
         for (from, missed) in [(pos(101, 3), 2), (pos(101, 0), 5), (waiting, 5)] {
             let gap = world.gap("news", from);
@@ -61,12 +52,11 @@ fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
             assert_eq!((gap.to, gap.missed), (pos(101, 5), Some(missed)));
         }
     };
-    told(&world);
+    verify(&world);
     // The next message recreates the topic, and its stream continues.
     assert_eq!(world.publish("news"), pos(101, 6));
-    told(&world);
-    let page = world.shard.page(&name("news"), pos(101, 5), 10, 1_000);
-    let page = page.unwrap();
+    verify(&world);
+    let page = world.page("news", pos(101, 5));
     assert_eq!((page.gap, page.messages.len()), (None, 1));
     let dump = world.shard.freeze();
     let dump = dump.dump().next().unwrap();
@@ -95,16 +85,16 @@ fn topics_that_must_be_kept_are_not_forgotten() {
         world.publish(topic);
     }
     world.place(keyed("keyed", "hi", "k"));
-    idle(&mut world, HOUR - 1);
+    world.idle(HOUR - 1);
     world.publish("busy");
-    idle(&mut world, HOUR / 2);
+    world.idle(HOUR / 2);
     let here = |world: &World| {
         let rows = world.shard.list(None, None, 10);
         let names = rows.iter().map(|row| row.name.to_string());
         names.collect::<Vec<_>>().join(" ")
     };
     assert_eq!(here(&world), "busy held keyed own rare ticker");
-    idle(&mut world, DAY);
+    world.idle(DAY);
     assert_eq!(here(&world), "own rare ticker");
     let shown = |topic: &str| world.shard.get(&name(topic)).unwrap().forget_after;
     assert_eq!((shown("idle"), shown("own")), (hour, None));
@@ -115,7 +105,7 @@ fn no_topic_is_forgotten_if_creation_is_explicit() {
     let mut world = World::new();
     world.apply(Command::SetRules(explicit()));
     world.create("news", RuleLayer::default()).unwrap();
-    idle(&mut world, 30 * DAY);
+    world.idle(30 * DAY);
     assert_eq!(world.shard.topic_count(), 1);
     assert_eq!(world.publish("news"), pos(101, 1));
 }
@@ -125,19 +115,13 @@ fn a_key_is_still_deduplicated_after_its_topic_was_forgotten() {
     let mut world = World::new();
     world.rules(">", after(1_000));
     world.store(keyed("news", "a", "k"));
-    idle(&mut world, 2 * HOUR);
+    world.idle(2 * HOUR);
     assert_eq!(world.shard.topic_count(), 0);
     world.rules("news", dedup_age(86_400));
     // The key was remembered for two minutes, and was first sent before the last message.
-    let again = Draft {
-        key_age_ms: 2 * HOUR,
-        ..keyed("news", "a", "k")
-    };
+    let again = aged(2 * HOUR, keyed("news", "a", "k"));
     assert_eq!(world.place(again), refused(Code::IdempotencyExpired));
-    let other = Draft {
-        key_age_ms: HOUR,
-        ..keyed("news", "b", "k2")
-    };
+    let other = aged(HOUR, keyed("news", "b", "k2"));
     assert_eq!(world.store(other), pos(101, 2));
 }
 
@@ -147,7 +131,7 @@ fn a_forgotten_topic_can_be_ended_and_created_like_any_other() {
     for topic in ["news", "chat", "live"] {
         world.publish(topic);
     }
-    idle(&mut world, 8 * DAY);
+    world.idle(8 * DAY);
     assert_eq!(world.delete("news"), Ok(Epoch(104)));
     let gap = world.gap("news", pos(101, 1));
     assert_eq!(gap.reason, GapReason::EpochChanged);
@@ -164,11 +148,8 @@ fn a_forgotten_topic_can_be_ended_and_created_like_any_other() {
 fn an_expectation_holds_for_a_forgotten_topic() {
     let mut world = World::new();
     let head = world.publish("lock");
-    idle(&mut world, 8 * DAY);
-    let expecting = |expect| Draft {
-        expect: Some(expect),
-        ..draft("lock", "mine")
-    };
+    world.idle(8 * DAY);
+    let expecting = |expect| expecting(expect, draft("lock", "mine"));
     let DraftOutcome::Refused(refusal) = world.place(expecting(Position::NONE)) else {
         panic!("the topic existed before");
     };
@@ -180,14 +161,14 @@ fn an_expectation_holds_for_a_forgotten_topic() {
 fn topics_that_predate_the_feature_level_are_forgotten_too() {
     let mut world = World::at_level(4);
     world.publish("news");
-    idle(&mut world, 30 * DAY);
+    world.idle(30 * DAY);
     assert_eq!(world.shard.topic_count(), 1);
     // A replica restored from a snapshot behaves like one that applied the log.
     let mut other = Shard::restore(SHARDS, world.blocks()).unwrap();
     world.apply(Command::SetLevel(5));
-    idle(&mut world, 7 * DAY - 1);
+    world.idle(7 * DAY - 1);
     assert_eq!(world.shard.topic_count(), 1);
-    idle(&mut world, 1);
+    world.idle(1);
     assert_eq!(world.shard.topic_count(), 0);
     let seen = usize::try_from(other.applied().index).unwrap();
     for (n, entry) in world.log.iter().enumerate().skip(seen) {
@@ -203,7 +184,7 @@ fn many_topics_are_forgotten_incrementally() {
     for n in 0..3_000 {
         world.publish(&format!("user.{n}"));
     }
-    idle(&mut world, HOUR);
+    world.idle(HOUR);
     world.later(7 * DAY);
     let mut left = world.shard.topic_count();
     while world.shard.needs_tick(world.now) {
@@ -222,7 +203,7 @@ fn many_topics_are_forgotten_incrementally() {
 fn an_accepted_loss_discards_the_positions_of_forgotten_topics() {
     let mut world = World::new();
     let read = world.publish("news");
-    idle(&mut world, 8 * DAY);
+    world.idle(8 * DAY);
     world.apply(Command::Repair);
     assert_eq!(world.gap("news", read).reason, GapReason::DataLoss);
     assert!(world.publish("news").epoch > read.epoch);

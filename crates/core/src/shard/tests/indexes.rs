@@ -4,6 +4,7 @@
 use super::*;
 
 /// The contents of a snapshot.
+#[derive(Default)]
 struct Indexes {
     header: Header,
     rows: Vec<TopicRow>,
@@ -11,20 +12,16 @@ struct Indexes {
 }
 
 fn indexes(shard: &Shard) -> Indexes {
-    let (mut header, mut rows, mut stones) = (Header::default(), Vec::new(), Vec::new());
+    let mut all = Indexes::default();
     for block in shard.freeze() {
         match block {
-            Block::Header(said) => header = *said,
-            Block::Topics(more) => rows.extend(more),
-            Block::Tombstones(more) => stones.extend(more),
+            Block::Header(header) => all.header = *header,
+            Block::Topics(more) => all.rows.extend(more),
+            Block::Tombstones(more) => all.stones.extend(more),
             Block::History(_) | Block::Keys { .. } | Block::Traces(_) | Block::End(_) => {}
         }
     }
-    Indexes {
-        header,
-        rows,
-        stones,
-    }
+    all
 }
 
 /// Returns the log indexes of a topic's last trimmed message and of its retained messages.

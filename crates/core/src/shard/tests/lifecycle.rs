@@ -143,7 +143,7 @@ fn after_an_accepted_loss_streams_continue_under_new_epochs() {
     let loss = |from, to| Gap::new(GapReason::DataLoss, from, to);
     // Messages that were already read are not delivered again, but the other surviving ones are.
     assert_eq!(world.gap("news", read), loss(read, pos(epoch, 1)));
-    let page = world.shard.page(&name("news"), read, 10, 1_000).unwrap();
+    let page = world.page("news", read);
     assert_eq!(page.gap, Some(loss(read, pos(epoch, 1))));
     assert_eq!(page.messages[0].position, pos(epoch, 2));
     // These positions were read from the lost copies, one in a stream that this copy never had.
@@ -156,8 +156,7 @@ fn after_an_accepted_loss_streams_continue_under_new_epochs() {
     let polled = world.poll("absent", Since::After(waiting));
     assert_eq!(polled.head, pos(epoch, 0));
     assert_eq!(world.publish("news"), pos(epoch, 3));
-    let resumed = world.resume_from("news", Since::After(pos(epoch, 1)));
-    assert_eq!(resumed.answer, Answer::Recovered(pos(epoch, 1)));
+    world.recovers("news", pos(epoch, 1));
 }
 
 #[test]
@@ -179,10 +178,6 @@ fn a_reader_of_an_ephemeral_stream_gets_a_gap_when_the_topic_becomes_durable() {
         };
         (world, pos(block.first.0, 0))
     };
-    let durable = RuleLayer {
-        class: Some(Class::Durable),
-        ..RuleLayer::default()
-    };
     let (mut world, began) = follow();
     world.rules("other", RuleLayer::default());
     assert_eq!(world.gap("live.a", began).reason, GapReason::EpochChanged);
@@ -191,10 +186,9 @@ fn a_reader_of_an_ephemeral_stream_gets_a_gap_when_the_topic_becomes_durable() {
 
     let (mut world, began) = follow();
     let waiting = world.resume_from("news", Since::Latest).head;
-    world.create("live.a", durable).unwrap();
+    world.create("live.a", durable()).unwrap();
     assert_eq!(world.gap("live.a", began).reason, GapReason::EpochChanged);
-    let resumed = world.resume_from("news", Since::After(waiting));
-    assert_eq!(resumed.answer, Answer::Recovered(waiting));
+    world.recovers("news", waiting);
 }
 
 #[test]

@@ -16,12 +16,15 @@ use std::time::Duration;
 
 use super::*;
 use crate::code::Code;
-use crate::gap::{Answer, Gap, GapReason, Resumed, Since, TrimmedBy};
+use crate::gap::{Answer, Gap, GapReason, Page, Resumed, Since, TrimmedBy};
 use crate::id::Term;
 use crate::message::Draft;
 use crate::position::{Epoch, Offset, Position};
 use crate::rule::{Class, CreatePolicy, PatternRules, RuleLayer, RuleTable};
-pub(crate) use crate::testing::{content, draft, ephemeral, keyed, retain, topic as name};
+pub(crate) use crate::testing::{
+    aged, content, dedup_age, draft, durable, ephemeral, expecting, keyed, retain, retain_age,
+    retain_bytes, topic as name,
+};
 
 /// The epoch counter at `Begin`. The first topic has epoch 101.
 pub(crate) const FIRST: u64 = 100;
@@ -140,6 +143,27 @@ impl World {
         gap
     }
 
+    /// Checks that a subscriber at `from` continues without a gap, and returns the response.
+    #[track_caller]
+    pub(crate) fn recovers(&self, topic: &str, from: Position) -> Resumed {
+        let resumed = self.resume_from(topic, Since::After(from));
+        assert_eq!(resumed.answer, Answer::Recovered(from));
+        resumed
+    }
+
+    /// Returns up to ten messages after a position.
+    pub(crate) fn page(&self, topic: &str, after: Position) -> Page {
+        self.shard.page(&name(topic), after, 10, 1_000).unwrap()
+    }
+
+    /// Advances time and applies ticks as a leader would.
+    pub(crate) fn idle(&mut self, ms: u64) {
+        self.later(ms);
+        while self.shard.needs_tick(self.now) {
+            self.apply(Command::Tick);
+        }
+    }
+
     pub(crate) fn blocks(&self) -> Vec<Block> {
         self.shard.freeze().collect()
     }
@@ -173,22 +197,6 @@ pub(crate) fn place(drafts: Vec<Draft>) -> Command {
 
 pub(crate) fn refused(code: Code) -> DraftOutcome {
     DraftOutcome::Refused(code.into())
-}
-
-/// Returns rules that remember keys for `secs` seconds.
-pub(crate) fn dedup_age(secs: u64) -> RuleLayer {
-    RuleLayer {
-        dedup_age: Some(Duration::from_secs(secs)),
-        ..RuleLayer::default()
-    }
-}
-
-/// Returns rules that retain messages for `secs` seconds.
-pub(crate) fn retain_age(secs: u64) -> RuleLayer {
-    RuleLayer {
-        retain_age: Some(Duration::from_secs(secs)),
-        ..RuleLayer::default()
-    }
 }
 
 pub(crate) fn table(version: u64) -> RuleTable {

@@ -18,8 +18,8 @@ fn the_first_draft_creates_the_topic_and_offsets_are_dense() {
     };
     let wanted = [pos(101, 2), pos(102, 1), pos(101, 3)].map(placed);
     assert_eq!(outcomes, Outcome::Placed(wanted.to_vec()));
-    let told = &world.effects.placed[&name("news")];
-    let payloads: Vec<_> = told.iter().map(|m| m.content.payload.clone()).collect();
+    let messages = &world.effects.placed[&name("news")];
+    let payloads: Vec<_> = messages.iter().map(|m| m.content.payload.clone()).collect();
     assert_eq!(payloads, ["b", "d"]);
     assert_eq!(world.effects.created, [name("chat")]);
 }
@@ -56,7 +56,7 @@ fn a_repeat_in_one_batch_is_a_duplicate() {
     let mut world = World::new();
     let twice = vec![keyed("news", "a", "k"), keyed("news", "a", "k")];
     let Outcome::Placed(outcomes) = world.apply(place(twice)) else {
-        panic!("drafts have fates");
+        panic!("drafts have results");
     };
     assert!(matches!(outcomes[0], DraftOutcome::Placed { .. }));
     assert!(
@@ -69,10 +69,7 @@ fn a_key_older_than_the_window_is_not_silently_stored_twice() {
     let mut world = World::new();
     world.place(keyed("news", "a", "k"));
     world.later(3 * MINUTE);
-    let late = Draft {
-        key_age_ms: 3 * MINUTE,
-        ..keyed("news", "a", "k")
-    };
+    let late = aged(3 * MINUTE, keyed("news", "a", "k"));
     assert_eq!(world.place(late.clone()), refused(Code::IdempotencyExpired));
     let elsewhere = Draft {
         topic: name("other"),
@@ -89,10 +86,7 @@ fn a_key_whose_row_is_known_is_a_duplicate_whatever_its_age() {
     let mut world = World::new();
     world.place(keyed("news", "a", "k"));
     world.later(2 * MINUTE - 1);
-    let late = Draft {
-        key_age_ms: 2 * MINUTE,
-        ..keyed("news", "a", "k")
-    };
+    let late = aged(2 * MINUTE, keyed("news", "a", "k"));
     assert!(matches!(
         world.place(late),
         DraftOutcome::Duplicate {
@@ -118,20 +112,14 @@ fn a_lengthened_window_remembers_its_earlier_length() {
     world.rules("news", dedup_age(1));
     world.place(keyed("news", "a", "k"));
     world.later(5_000).rules("news", dedup_age(3_600));
-    let late = Draft {
-        key_age_ms: 5_000,
-        ..keyed("news", "a", "k")
-    };
+    let late = aged(5_000, keyed("news", "a", "k"));
     assert_eq!(world.place(late), refused(Code::IdempotencyExpired));
 }
 
 #[test]
 fn a_draft_is_placed_only_if_its_expectation_matches_the_head() {
     let mut world = World::new();
-    let expecting = |expect| Draft {
-        expect: Some(expect),
-        ..draft("news", "a")
-    };
+    let expecting = |expect| expecting(expect, draft("news", "a"));
     let failed = |head| {
         DraftOutcome::Refused(Refused {
             code: Code::ExpectationFailed,
@@ -155,20 +143,14 @@ fn expecting_none_also_matches_a_topic_without_messages() {
     for expect in [Position::NONE, pos(101, 0)] {
         let mut world = World::new();
         world.create("news", RuleLayer::default()).unwrap();
-        world.store(Draft {
-            expect: Some(expect),
-            ..draft("news", "a")
-        });
+        world.store(expecting(expect, draft("news", "a")));
     }
 }
 
 #[test]
 fn a_draft_placed_as_expected_is_a_duplicate_when_it_comes_again() {
     let mut world = World::new();
-    let first = Draft {
-        expect: Some(Position::NONE),
-        ..keyed("news", "a", "k")
-    };
+    let first = expecting(Position::NONE, keyed("news", "a", "k"));
     world.place(first.clone());
     assert!(matches!(world.place(first), DraftOutcome::Duplicate { .. }));
 }

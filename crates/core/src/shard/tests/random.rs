@@ -204,7 +204,7 @@ proptest! {
             for draft in &batch.drafts {
                 let one = Entry { command: place(vec![draft.clone()]), ..entry.clone() };
                 let (Outcome::Placed(draft_outcome), effects) = single.apply(at(n), &one) else {
-                    panic!("drafts have fates");
+                    panic!("drafts have results");
                 };
                 outcomes.extend(draft_outcome);
                 for (topic, run) in effects.placed {
@@ -225,9 +225,7 @@ proptest! {
     #[test]
     fn every_resume_response_is_correct(log in any_log()) {
         let mut shard = Shard::new(SHARDS);
-        for (n, entry) in log.iter().enumerate() {
-            shard.apply(at(n), entry);
-        }
+        apply(&mut shard, 0, &log);
         for (topic, epoch) in (0..5).flat_map(|t| (98..130).map(move |e| (format!("t{t}"), e))) {
             for offset in [0, 1, 2, 3, 8] {
                 honest(&shard, &topic, pos(epoch, offset), false)?;

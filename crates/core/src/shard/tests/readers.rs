@@ -30,13 +30,9 @@ fn a_waiting_reader_gets_the_topic_from_its_first_message() {
     assert!(!waiting.exists);
     world.publish("other");
     world.publish("news");
-    let resumed = world.resume_from("news", Since::After(waiting.head));
-    assert_eq!(resumed.answer, Answer::Recovered(waiting.head));
+    let resumed = world.recovers("news", waiting.head);
     assert_eq!(resumed.head, pos(102, 1));
-    let page = world
-        .shard
-        .page(&name("news"), waiting.head, 10, 1_000)
-        .unwrap();
+    let page = world.page("news", waiting.head);
     assert_eq!(page.gap, None);
     assert_eq!(page.messages[0].position, pos(102, 1));
 }
@@ -50,7 +46,7 @@ fn a_reader_that_waited_too_long_gets_a_retention_gap() {
     let gap = world.gap("news", waiting);
     assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Count));
     assert_eq!((gap.to, gap.missed), (pos(101, 3), Some(3)));
-    let page = world.shard.page(&name("news"), waiting, 10, 1_000).unwrap();
+    let page = world.page("news", waiting);
     assert_eq!(page.gap, Some(gap));
     assert_eq!(page.messages[0].position, pos(101, 4));
 }
@@ -65,12 +61,10 @@ fn a_topic_that_was_created_and_deleted_causes_a_gap() {
     assert_eq!(gap.reason, GapReason::EpochChanged);
     assert_eq!((gap.to, gap.missed), (pos(ended.0, 0), None));
     // A reader can wait at the head that follows the gap.
-    let again = world.resume_from("news", Since::After(gap.to));
-    assert_eq!(again.answer, Answer::Recovered(gap.to));
+    world.recovers("news", gap.to);
     world.publish("news");
     assert_eq!(world.gap("news", waiting).to, pos(103, 0));
-    let again = world.resume_from("news", Since::After(gap.to));
-    assert_eq!(again.answer, Answer::Recovered(gap.to));
+    world.recovers("news", gap.to);
 }
 
 #[test]
@@ -88,8 +82,7 @@ fn a_reader_that_waited_in_an_earlier_cluster_gets_a_gap() {
         GapReason::EpochChanged,
         "once there is a topic too"
     );
-    let resumed = world.resume_from("news", Since::After(gap.to));
-    assert_eq!(resumed.answer, Answer::Recovered(gap.to));
+    world.recovers("news", gap.to);
 }
 
 #[test]
@@ -98,13 +91,12 @@ fn deleting_another_topic_causes_no_gap() {
     let waiting = world.resume_from("news", Since::Latest).head;
     world.publish("other");
     world.delete("other").unwrap();
-    let resumed = world.resume_from("news", Since::After(waiting));
-    assert_eq!(resumed.answer, Answer::Recovered(waiting));
+    let resumed = world.recovers("news", waiting);
     assert_eq!(resumed.head, pos(102, 0), "the present counter");
 }
 
 #[test]
-fn a_reader_of_a_deleted_and_recreated_topic_is_told_so() {
+fn a_reader_of_a_deleted_and_recreated_topic_gets_a_gap() {
     let mut world = World::new();
     world.publish("news");
     let old = world.publish("news");
@@ -127,8 +119,7 @@ fn after_a_day_the_shard_no_longer_knows_why_a_topic_ended() {
     world.publish("other");
     let ended = world.delete("other").unwrap();
     world.later(24 * HOUR - 1).apply(Command::Tick);
-    let resumed = world.resume_from("news", Since::After(waiting));
-    assert_eq!(resumed.answer, Answer::Recovered(waiting));
+    world.recovers("news", waiting);
     assert!(world.shard.needs_tick(world.now + 1));
     world.later(1).apply(Command::Tick);
     let gap = world.gap("news", waiting);
@@ -138,8 +129,7 @@ fn after_a_day_the_shard_no_longer_knows_why_a_topic_ended() {
         "the shard cannot prove that none was"
     );
     let head = pos(ended.0, 0);
-    let resumed = world.resume_from("news", Since::After(head));
-    assert_eq!(resumed.answer, Answer::Recovered(head));
+    world.recovers("news", head);
 }
 
 #[test]
@@ -158,8 +148,7 @@ fn tombstones_are_bounded_and_the_oldest_are_forgotten() {
     assert_eq!(again.answer, Answer::Recovered(polled));
     // Dropping an older tombstone of a name with a later one loses nothing, so only `a` was
     // forgotten.
-    let resumed = world.resume_from("c", Since::After(pos(FIRST + 2, 0)));
-    assert_eq!(resumed.answer, Answer::Recovered(pos(FIRST + 2, 0)));
+    world.recovers("c", pos(FIRST + 2, 0));
 }
 
 #[test]
@@ -189,7 +178,7 @@ fn a_polls_counter_moves_once_an_hour() {
 }
 
 #[test]
-fn a_poll_is_told_about_a_deleted_topic_only_once() {
+fn a_poll_gets_one_gap_for_a_deleted_topic() {
     let mut world = World::new();
     let old = world.publish("news");
     let ended = world.delete("news").unwrap();
@@ -214,7 +203,7 @@ fn a_position_ahead_of_the_head_is_reported_at_once() {
             (gap.reason, gap.from, gap.to),
             (GapReason::PositionAhead, ahead, head)
         );
-        let page = world.shard.page(&name("news"), ahead, 10, 1_000).unwrap();
+        let page = world.page("news", ahead);
         assert_eq!((page.gap, page.messages.len(), page.head), (None, 0, head));
     }
     for ahead in [pos(102, 0), pos(101, 7)] {
@@ -225,7 +214,7 @@ fn a_position_ahead_of_the_head_is_reported_at_once() {
         );
         let polled = world.poll("absent", Since::After(ahead));
         assert_eq!(polled.answer, Answer::Gap(gap));
-        let page = world.shard.page(&name("absent"), ahead, 10, 1_000).unwrap();
+        let page = world.page("absent", ahead);
         assert_eq!((page.gap, page.head), (None, pos(101, 0)));
     }
 }

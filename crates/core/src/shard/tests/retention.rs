@@ -10,18 +10,14 @@ fn the_oldest_messages_are_dropped_above_the_count_limit() {
     world.publish_many("news", 5);
     let gap = trimmed(TrimmedBy::Count, pos(101, 1), pos(101, 2));
     assert_eq!(world.gap("news", pos(101, 1)), gap);
-    let resumed = world.resume_from("news", Since::After(pos(101, 2)));
-    assert_eq!(resumed.answer, Answer::Recovered(pos(101, 2)));
+    let resumed = world.recovers("news", pos(101, 2));
     assert_eq!((resumed.start, resumed.head), (pos(101, 3), pos(101, 5)));
 }
 
 #[test]
 fn the_oldest_messages_are_dropped_above_the_byte_limit() {
     let mut world = World::new();
-    let own = RuleLayer {
-        retain_bytes: Some(2 * content("hi").cost()),
-        ..RuleLayer::default()
-    };
+    let own = retain_bytes(2 * content("hi").cost());
     world.create("news", own).unwrap();
     world.publish_many("news", 3);
     let gap = trimmed(TrimmedBy::Bytes, pos(101, 0), pos(101, 1));
@@ -67,8 +63,7 @@ fn time_without_a_leader_expires_no_history() {
     world.publish("news");
     // Only running time counts, and it did not advance.
     world.apply(Command::Tick);
-    let resumed = world.resume_from("news", Since::After(pos(101, 0)));
-    assert_eq!(resumed.answer, Answer::Recovered(pos(101, 0)));
+    world.recovers("news", pos(101, 0));
 }
 
 #[test]
@@ -107,9 +102,7 @@ fn new_rules_are_applied_to_many_topics_incrementally() {
     let kept = |world: &World| world.shard.bytes() / content("hi").cost();
     world.rules(">", retain(1));
     assert_eq!(kept(&world), 2 * topics - 1_024);
-    while world.shard.needs_tick(world.now) {
-        world.apply(Command::Tick);
-    }
+    world.idle(0);
     assert_eq!(kept(&world), topics);
 }
 
@@ -164,6 +157,7 @@ fn the_budget_trims_the_largest_topic_and_is_named() {
     let one = content("hi").cost();
     let trim = |world: &World, most| world.shard.trim_for(most, most);
     assert_eq!(trim(&world, 11 * one), None);
+    assert!(trim(&world, 11 * one - 1).is_some());
     let first = trim(&world, 9 * one).unwrap();
     world.apply(first);
     assert_eq!(world.shard.bytes(), 9 * one);

@@ -24,33 +24,6 @@ fn full() -> World {
 }
 
 #[test]
-fn a_restored_shard_is_equal_and_applies_entries_identically() {
-    let mut world = full();
-    let mut restored = Shard::restore(SHARDS, world.blocks()).unwrap();
-    let again: Vec<_> = restored.freeze().collect();
-    assert_eq!(again, world.blocks());
-    assert_eq!(restored.bytes(), world.shard.bytes());
-    assert_eq!(restored.dedup.len(), 5);
-    for command in [
-        place(vec![keyed("news", "a", "k4"), draft("gone", "b")]),
-        Command::Tick,
-    ] {
-        let running_ms = world.later(20_000).now;
-        let outcome = world.apply(command.clone());
-        let entry = Entry {
-            running_ms,
-            command,
-        };
-        let next = at(world.log.len() - 1);
-        assert_eq!(
-            restored.apply(next, &entry),
-            (outcome, world.effects.clone())
-        );
-        assert_eq!(restored.chain(), world.shard.chain());
-    }
-}
-
-#[test]
 fn a_frozen_shard_does_not_see_later_changes() {
     let mut world = full();
     let frozen = world.shard.freeze();
@@ -65,10 +38,7 @@ fn a_frozen_shard_does_not_see_later_changes() {
 #[test]
 fn large_topics_and_many_rows_are_cut_into_blocks() {
     let mut world = World::new();
-    let own = RuleLayer {
-        retain_bytes: Some(1 << 30),
-        ..RuleLayer::default()
-    };
+    let own = retain_bytes(1 << 30);
     world.create("large", own).unwrap();
     let payload = "x".repeat(60_000);
     for n in 0..60 {
