@@ -8,20 +8,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId};
 use fanfare_host::golden::{self, Values};
-use fanfare_host::{Disk, MemDisk, SeededRng};
+use fanfare_host::{Disk, MemDisk};
 use openraft::EntryPayload;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 
+use crate::format::{Part, Reply};
 use crate::raft_types::{
-    CommittedLeaderId, Encoded, Entry, LogId, Membership, SnapshotMeta, StoredMembership, Types,
-    Vote,
+    Encoded, Entry, LogId, Membership, SnapshotMeta, StoredMembership, Types, Vote, log_id,
 };
-use crate::snapshot::SnapshotFile;
-use crate::testing::{Counter, Numbers, at, commit, files_below, never, put_file};
-use crate::wal::{Record, RecordKind, Wal, WalOptions};
-use crate::{Codec as _, Identity, StateMachine as _, format};
+use crate::snapshot::WriteSpeed;
+use crate::testing::{
+    Counter, DIR, GROUP, Numbers, at, commit, files_below, log_options, open_snapshots, put_file,
+};
+use crate::wal::{Record, RecordKind, Wal};
+use crate::{Codec as _, GroupId, Identity, StateMachine as _, format};
 
 type Append = AppendEntriesRequest<Types<Counter>>;
 
@@ -30,11 +32,13 @@ fn values(version: &str, file: &str, now: &Values) -> Values {
     golden::values(&dir.join(version).join(file), now)
 }
 
+fn named(rows: impl IntoIterator<Item = (&'static str, Bytes)>) -> Values {
+    let owned = |(name, bytes): (&str, Bytes)| (name.to_owned(), bytes.to_vec());
+    rows.into_iter().map(owned).collect()
+}
+
 fn id(term: u64, index: u64) -> LogId {
-    LogId {
-        leader_id: CommittedLeaderId::new(term),
-        index,
-    }
+    log_id(at(term, index))
 }
 
 fn vote(committed: bool) -> Vote {
@@ -84,7 +88,7 @@ fn frames() -> Values {
     let partial = AppendEntriesResponse::<Types<Counter>>::PartialSuccess(Some(id(7, 41)));
     let higher = AppendEntriesResponse::<Types<Counter>>::HigherVote(vote(true));
     let stored = StoredMembership::new(Some(id(5, 1)), members());
-    [
+    named([
         ("append_request", format::append_request(&append())),
         ("append_partial", format::append_response(&partial)),
         ("append_higher", format::append_response(&higher)),
@@ -96,9 +100,7 @@ fn frames() -> Values {
             "snapshot_head",
             format::snapshot_head(Some(&id(6, 40)), &stored),
         ),
-    ]
-    .map(|(name, bytes)| (name.to_owned(), bytes.to_vec()))
-    .into()
+    ])
 }
 
 #[test]
@@ -120,8 +122,8 @@ fn raft_calls_and_stored_structs_keep_their_encoding() {
         panic!("no members");
     };
     assert_eq!(*found, members());
-    let asked = format::read_vote_request::<Counter>(of("vote_request")).unwrap();
-    assert!(asked.leadership_transfer && asked.last_log_id == Some(id(6, 40)));
+    let request = format::read_vote_request::<Counter>(of("vote_request")).unwrap();
+    assert!(request.leadership_transfer && request.last_log_id == Some(id(6, 40)));
     let granted = format::read_vote_response::<Counter>(of("vote_response")).unwrap();
     assert!(granted.vote_granted);
     assert_eq!(format::read_vote(&of("vote")).unwrap(), vote(true));
@@ -132,33 +134,30 @@ fn raft_calls_and_stored_structs_keep_their_encoding() {
     assert_eq!(old, frames());
 }
 
+/// Returns every kind of reply to a snapshot.
+fn replies() -> [(&'static str, Reply); 5] {
+    [
+        ("reply_busy", Reply::Busy),
+        ("reply_corrupt", Reply::Corrupt("bad".to_owned())),
+        ("reply_done", Reply::Done(vote(true))),
+        ("reply_taken", Reply::Taken(65_536)),
+        ("reply_working", Reply::Working),
+    ]
+}
+
 /// Encodes the messages of a snapshot transfer: offers, chunks and replies.
 fn transfers() -> Values {
-    use format::Reply;
-    let group = crate::GroupId::Shard(fanfare_core::id::ShardId(5));
-    [
+    let parts = [
         ("offer", format::offer(&vote(true), &meta(), 70_000)),
-        ("chunk", format::chunk(group, 65_536, b"some bytes")),
-        (
-            "chunk_of_metadata",
-            format::chunk(crate::GroupId::Meta, 0, b""),
-        ),
-        ("reply_busy", format::reply(&Reply::Busy)),
-        (
-            "reply_corrupt",
-            format::reply(&Reply::Corrupt("bad".to_owned())),
-        ),
-        ("reply_done", format::reply(&Reply::Done(vote(true)))),
-        ("reply_taken", format::reply(&Reply::Taken(65_536))),
-        ("reply_working", format::reply(&Reply::Working)),
-    ]
-    .map(|(name, bytes)| (name.to_owned(), bytes.to_vec()))
-    .into()
+        ("chunk", format::chunk(GROUP, 65_536, b"some bytes")),
+        ("chunk_of_metadata", format::chunk(GroupId::Meta, 0, b"")),
+    ];
+    let replies = replies().map(|(name, reply)| (name, format::reply(&reply)));
+    named(parts.into_iter().chain(replies))
 }
 
 #[test]
 fn snapshot_transfer_messages_keep_their_encoding() {
-    use format::{Part, Reply};
     let old = values("v1", "transfers.txt", &transfers());
     assert_eq!(old, transfers());
     let of = |name: &str| Bytes::from(old[name].clone());
@@ -177,19 +176,11 @@ fn snapshot_transfer_messages_keep_their_encoding() {
         panic!("no chunk");
     };
     assert_eq!((group, at, &bytes[..]), (5, 65_536, &b"some bytes"[..]));
-    let replies = [
-        ("reply_busy", Reply::Busy),
-        ("reply_corrupt", Reply::Corrupt("bad".to_owned())),
-        ("reply_done", Reply::Done(vote(true))),
-        ("reply_taken", Reply::Taken(65_536)),
-        ("reply_working", Reply::Working),
-    ];
-    for (name, said) in replies {
-        assert_eq!(format::read_reply(of(name)).unwrap(), said);
+    for (name, reply) in replies() {
+        assert_eq!(format::read_reply(of(name)).unwrap(), reply);
     }
 }
 
-const DIR: &str = "/data";
 const SEGMENT: u64 = 4_096;
 
 /// Returns a directory's files by name, without their trailing zeros.
@@ -217,17 +208,7 @@ fn disk_of(files: &Values, length: u64) -> MemDisk {
 }
 
 fn open(disk: MemDisk) -> Wal {
-    let options = WalOptions {
-        segment_bytes: SEGMENT,
-        carry_bytes: 256,
-        ahead: false,
-        ..WalOptions::new(Arc::new(SeededRng::new(7)))
-    };
-    Wal::open(Arc::new(disk), Path::new(DIR), options).unwrap()
-}
-
-fn record(kind: RecordKind, term: u64, index: u64) -> Record {
-    Record::new(kind, term, index)
+    Wal::open(Arc::new(disk), Path::new(DIR), log_options(SEGMENT)).unwrap()
 }
 
 /// Writes every kind of record, across two segments.
@@ -237,12 +218,15 @@ fn write_log(disk: &MemDisk) {
     let entry = |term, index| Record::entry(term, index, 1, vec![b'x'; 300].into());
     commit(1, (0..8).map(|index| entry(1, index)).collect());
     commit(2, vec![Record::vote(Bytes::from_static(b"a vote"))]);
-    commit(1, vec![record(RecordKind::Truncation, 0, 6), entry(2, 6)]);
+    commit(
+        1,
+        vec![Record::new(RecordKind::Truncation, 0, 6), entry(2, 6)],
+    );
     commit(2, vec![entry(3, 0), entry(3, 1)]);
     commit(3, vec![entry(1, 0)]);
-    commit(1, vec![record(RecordKind::Purge, 1, 2)]);
+    commit(1, vec![Record::new(RecordKind::Purge, 1, 2)]);
     commit(1, vec![Record::committed(Some(at(1, 5)))]);
-    commit(3, vec![record(RecordKind::Removal, 0, 0)]);
+    commit(3, vec![Record::new(RecordKind::Removal, 0, 0)]);
     wal.mark_durable().unwrap();
 }
 
@@ -299,37 +283,18 @@ fn counter() -> Counter {
     Counter::of((0..10).map(|n| n * 1_000))
 }
 
-fn write_snapshot(disk: &MemDisk) {
-    use crate::snapshot::{SnapshotContext, Snapshots, WriteSpeed};
-    let share = SnapshotContext::new(
-        Arc::new(disk.clone()),
-        Arc::new(fanfare_host::RealClock::new()),
-        crate::Reserve::default(),
-        Arc::default(),
-        never(),
-    );
-    let snapshots = Snapshots::open(share, DIR.into()).unwrap();
-    let mut state = counter().freeze();
-    snapshots
-        .write(&meta(), state.as_mut(), WriteSpeed::Unthrottled)
-        .unwrap();
-}
-
-fn read_snapshot(disk: &MemDisk) -> SnapshotFile {
-    let path = disk.list(Path::new(DIR)).unwrap().pop().unwrap();
-    SnapshotFile::open(disk, path).unwrap()
-}
-
 #[test]
 fn the_snapshot_file_keeps_its_encoding() {
     let written = MemDisk::new();
-    write_snapshot(&written);
+    let (snapshots, mut state) = (open_snapshots(&written).unwrap(), counter().freeze());
+    let speed = WriteSpeed::Unthrottled;
+    snapshots.write(&meta(), state.as_mut(), speed).unwrap();
     let old = values("v1", "snapshot.txt", &files(&written));
-    let file = read_snapshot(&disk_of(&old, 0));
+    let snapshots = open_snapshots(&disk_of(&old, 0)).unwrap();
+    let file = snapshots.current().unwrap();
     assert_eq!(file.meta.last_log_id, meta().last_log_id);
     assert_eq!(file.meta.last_membership, meta().last_membership);
     let mut restored = Counter::default();
-    let mut blocks = file.blocks().unwrap().map(Result::unwrap);
-    restored.restore(&mut blocks).unwrap();
+    file.restore(&mut restored).unwrap();
     assert_eq!(restored.numbers(), counter().numbers());
 }

@@ -35,13 +35,6 @@ pub enum IdentityError {
     Missing { path: PathBuf },
     #[error("{path} is corrupt: {what}")]
     Corrupt { path: PathBuf, what: &'static str },
-    /// The marker belongs to another cluster or node.
-    #[error("{path} belongs to node {node} of cluster {cluster}")]
-    Foreign {
-        path: PathBuf,
-        cluster: ClusterId,
-        node: NodeId,
-    },
     #[error("{path} has format {found}, and this version reads formats up to {known}")]
     Newer {
         path: PathBuf,
@@ -101,23 +94,6 @@ impl Identity {
         create_dir(disk, dir).map_err(IdentityError::at(&path(dir)))?;
         first.put(disk, dir)?;
         Ok(first)
-    }
-
-    /// Fails if the marker belongs to another cluster or node.
-    pub fn expect(
-        self,
-        dir: &Path,
-        cluster: ClusterId,
-        node: NodeId,
-    ) -> Result<Self, IdentityError> {
-        if (self.cluster, self.node) == (cluster, node) {
-            return Ok(self);
-        }
-        Err(IdentityError::Foreign {
-            path: path(dir),
-            cluster: self.cluster,
-            node: self.node,
-        })
     }
 
     /// Returns the marker for the next start.

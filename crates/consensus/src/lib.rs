@@ -6,6 +6,7 @@
 
 mod acked;
 pub mod barrier;
+mod context;
 mod dirs;
 mod format;
 #[cfg(test)]
@@ -13,6 +14,8 @@ mod golden_tests;
 mod group;
 pub mod identity;
 mod inspect;
+#[cfg(feature = "testing")]
+pub mod loopback;
 mod lost;
 mod machine;
 mod markers;

@@ -200,7 +200,7 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
         };
         let responses: Responses<'s, M> = stream::unfold(Some(pipeline), |pipeline| async {
             let mut pipeline = pipeline?;
-            let response = pipeline.next().await?;
+            let response = pipeline.next().await.transpose()?;
             let goes_on = matches!(response, Ok((Ok(_), true)));
             let response = response.map(|(response, _)| response);
             Some((response, goes_on.then_some(pipeline)))
@@ -318,20 +318,20 @@ enum Event<R> {
 impl<M: StateMachine, S> Pipeline<'_, M, S> {
     /// Returns the next response and whether more may follow, or `None` once every request has a
     /// response.
-    async fn next(&mut self) -> Option<Rpc<M, (StreamAppendResult<Types<M>>, bool)>>
+    async fn next(&mut self) -> Rpc<M, Option<(StreamAppendResult<Types<M>>, bool)>>
     where
         S: Stream<Item = AppendEntriesRequest<Types<M>>> + Send + Unpin,
     {
         loop {
             let clock = &self.peer.network.clock;
             if self.in_flight.is_empty() && self.input.is_none() {
-                return None;
+                return Ok(None);
             }
             if let Some(oldest) = self.in_flight.front()
                 && !self.peer.network.kept.serves(oldest.previous)
             {
                 let why = "the log has no room for a replica that is so far behind";
-                return Some(Err(unreachable::<M>(why)));
+                return Err(unreachable::<M>(why));
             }
             let commit_notice = self.commit_notice.as_ref().map(|(_, at)| *at);
             let oldest = self.in_flight.front().map(|in_flight| in_flight.until);
@@ -357,17 +357,11 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
             };
             match event {
                 Event::Request(None) => {
-                    if let Err(error) = self.send_commit_notice() {
-                        return Some(Err(unreachable::<M>(error)));
-                    }
+                    self.send_commit_notice()?;
                     self.input = None;
                     self.bodies = None;
                 }
-                Event::CommitNotice => {
-                    if let Err(error) = self.send_commit_notice() {
-                        return Some(Err(unreachable::<M>(error)));
-                    }
-                }
+                Event::CommitNotice => self.send_commit_notice()?,
                 Event::Request(Some(request)) => {
                     if !self.outdate(&request) && self.may_wait(&request) {
                         let at = commit_notice
@@ -376,25 +370,23 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
                         continue;
                     }
                     self.commit_notice = None;
-                    if let Err(error) = self.send(&request) {
-                        return Some(Err(unreachable::<M>(error)));
-                    }
+                    self.send(&request)?;
                 }
-                Event::TimedOut => return Some(Err(unreachable::<M>(TransportError::Timeout))),
+                Event::TimedOut => return Err(unreachable::<M>(TransportError::Timeout)),
                 Event::Response(None) => {
                     let ended =
                         TransportError::Unreachable("the stream of appends ended".to_owned());
-                    return Some(Err(unreachable::<M>(ended)));
+                    return Err(unreachable::<M>(ended));
                 }
-                Event::Response(Some(Err(error))) => return Some(Err(unreachable::<M>(error))),
+                Event::Response(Some(Err(error))) => return Err(unreachable::<M>(error)),
                 Event::Response(Some(Ok(body))) => {
                     let outdated = self
                         .in_flight
                         .front()
                         .is_some_and(|in_flight| in_flight.outdated);
-                    let response = self.handle_response(body);
-                    if !(outdated && matches!(response, Ok((Ok(_), true)))) {
-                        return Some(response);
+                    let response = self.handle_response(body)?;
+                    if !(outdated && matches!(response, (Ok(_), true))) {
+                        return Ok(Some(response));
                     }
                 }
             }
@@ -434,14 +426,14 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
         of_shard && request.entries.is_empty() && self.responses.is_some()
     }
 
-    fn send_commit_notice(&mut self) -> Result<(), TransportError> {
+    fn send_commit_notice(&mut self) -> Rpc<M, ()> {
         match self.commit_notice.take() {
             Some((request, _)) => self.send(&request),
             None => Ok(()),
         }
     }
 
-    fn send(&mut self, request: &AppendEntriesRequest<Types<M>>) -> Result<(), TransportError> {
+    fn send(&mut self, request: &AppendEntriesRequest<Types<M>>) -> Rpc<M, ()> {
         let network = &self.peer.network;
         if self.responses.is_none() {
             let (bodies, from_here) = mpsc::channel(WINDOW);
@@ -454,7 +446,7 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
         let bodies = self.bodies.as_ref();
         let sent = bodies.and_then(|to| to.try_send(format::append_request(request)).ok());
         let closed = || TransportError::Unreachable("the stream of appends is closed".to_owned());
-        sent.ok_or_else(closed)
+        sent.ok_or_else(closed).map_err(unreachable::<M>)
     }
 
     fn handle_response(&mut self, body: Bytes) -> Rpc<M, (StreamAppendResult<Types<M>>, bool)> {

@@ -22,7 +22,8 @@ use crate::machine::Raft;
 use crate::raft_types::Types;
 use crate::snapshot::Receiver;
 use crate::wal::Log;
-use crate::{Call, Codec, GroupId, Kind, Malformed, Route, StateMachine, TransportError, format};
+use crate::wire::Responses;
+use crate::{Call, Codec, GroupId, Kind, Route, StateMachine, TransportError, format};
 
 /// A replica that handles requests.
 pub(crate) trait ReplicaHandler: Send + Sync {
@@ -31,13 +32,13 @@ pub(crate) trait ReplicaHandler: Send + Sync {
     fn serve_appends(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, TransportError>>,
+        responses: Responses,
     ) -> BoxFuture<'static, ()>;
 
     fn serve_snapshot(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, TransportError>>,
+        responses: Responses,
     ) -> BoxFuture<'static, ()>;
 
     /// Ends the replica's pipelines, including idle ones, after it has been unregistered.
@@ -96,7 +97,7 @@ impl RaftServer {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, TransportError>>,
+        responses: Responses,
     ) {
         match self.find(route) {
             Some(served) => served.serve_appends(bodies, responses).await,
@@ -110,7 +111,7 @@ impl RaftServer {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, TransportError>>,
+        responses: Responses,
     ) {
         match self.find(route) {
             Some(served) => served.serve_snapshot(bodies, responses).await,
@@ -156,16 +157,12 @@ pub(crate) struct RaftHandler<M: StateMachine> {
     /// Whether appends are rejected when the log is full. This is true for shards. The metadata
     /// group may use the reserve.
     pub(crate) needs_room: bool,
-    pub(crate) receiver: Arc<Receiver<M>>,
+    pub(crate) receiver: Receiver<M>,
     pub(crate) replica: ReplicaId,
     /// The term of the leader that last asked this replica to take over.
-    pub(crate) asked: Arc<AtomicU64>,
+    pub(crate) handed_over_in: AtomicU64,
     /// Cancelled when the replica is unregistered.
     pub(crate) gone: CancellationToken,
-}
-
-fn bad(error: &Malformed) -> TransportError {
-    TransportError::Unreachable(error.to_string())
 }
 
 fn stopped<M: StateMachine>(error: RaftError<Types<M>>) -> TransportError {
@@ -185,8 +182,7 @@ impl<M: StateMachine> RaftHandler<M> {
         body: Bytes,
     ) -> Result<AppendEntriesRequest<Types<M>>, TransportError> {
         let bytes = body.len();
-        let request = format::read_append_request::<M>(body, self.codec.as_ref());
-        let request = request.map_err(|error| bad(&error))?;
+        let request = format::read_append_request::<M>(body, self.codec.as_ref())?;
         if self.needs_room && !request.entries.is_empty() && !self.log.takes(bytes) {
             return Err(TransportError::Unreachable(
                 "the log has no room".to_owned(),
@@ -195,11 +191,7 @@ impl<M: StateMachine> RaftHandler<M> {
         Ok(request)
     }
 
-    async fn pipeline(
-        self: Arc<Self>,
-        bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, TransportError>>,
-    ) {
+    async fn pipeline(self: Arc<Self>, bodies: mpsc::Receiver<Bytes>, responses: Responses) {
         let refused = Arc::new(Mutex::new(None));
         let state = (Arc::clone(&self), bodies, Arc::clone(&refused));
         let requests = stream::unfold(state, |(this, mut bodies, refused)| async move {
@@ -241,21 +233,20 @@ impl<M: StateMachine> RaftHandler<M> {
                 Ok(format::append_response(&response))
             }
             Kind::Vote => {
-                let request = format::read_vote_request::<M>(body).map_err(|error| bad(&error))?;
+                let request = format::read_vote_request::<M>(body)?;
                 let response = self.raft.vote(request).await.map_err(stopped)?;
                 Ok(format::vote_response(&response))
             }
             Kind::PreVote => {
-                let request = format::read_vote_request::<M>(body).map_err(|error| bad(&error))?;
+                let request = format::read_vote_request::<M>(body)?;
                 let response = self.raft.pre_vote(request).await.map_err(stopped)?;
                 Ok(format::vote_response(&response))
             }
             Kind::Transfer => {
-                let request =
-                    format::read_transfer_request::<M>(body).map_err(|error| bad(&error))?;
+                let request = format::read_transfer_request::<M>(body)?;
                 if *request.to_node_id() == self.replica.0 {
                     let term = request.from_leader().leader_id.term;
-                    self.asked.store(term, Ordering::Relaxed);
+                    self.handed_over_in.store(term, Ordering::Relaxed);
                 }
                 let response = self.raft.handle_transfer_leader(request).await;
                 let response = response.map_err(|error| halted::<M>(&error))?;
@@ -289,7 +280,7 @@ impl<M: StateMachine> ReplicaHandler for RaftHandler<M> {
         Box::pin(async {
             self.receiver.stop().await;
             if let Err(error) = self.raft.shutdown().await {
-                tracing::warn!(%error, "a replica did not stop cleanly");
+                tracing::warn!(%error, replica = %self.replica, "a replica did not stop cleanly");
             }
         })
     }
@@ -297,7 +288,7 @@ impl<M: StateMachine> ReplicaHandler for RaftHandler<M> {
     fn serve_appends(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, TransportError>>,
+        responses: Responses,
     ) -> BoxFuture<'static, ()> {
         Box::pin(self.pipeline(bodies, responses))
     }
@@ -305,7 +296,7 @@ impl<M: StateMachine> ReplicaHandler for RaftHandler<M> {
     fn serve_snapshot(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        responses: mpsc::Sender<Result<Bytes, TransportError>>,
+        responses: Responses,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move { self.receiver.serve(bodies, responses).await })
     }

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use fanfare_core::id::ReplicaId;
 use fanfare_host::{Clock, Disk, Rng};
 
+use crate::context::StoreContext;
 use crate::dirs::{name, parse};
 use crate::lost::LostReplicas;
 use crate::machine::blocking;
 use crate::markers::{Dirs, MarkerState, has_log};
-use crate::snapshot::{self, SnapshotContext, Snapshots};
-use crate::wal::{Job, LogParts, Record, RecordKind, WalOptions, create_dir};
+use crate::snapshot::{self, Snapshots};
+use crate::wal::{Job, Record, RecordKind, WalOptions, create_dir};
 use crate::{GroupId, Log, Metrics, OnPoison, OpenError, Reserve, StoreMismatch};
 
 /// The size limits and host dependencies of a store.
@@ -73,12 +74,11 @@ impl StoreOptions {
 /// A node's open store. Clones refer to the same store.
 #[derive(Clone)]
 pub struct Store {
-    disk: Arc<dyn Disk>,
     replicas: PathBuf,
     of_log: PathBuf,
     log: Log,
     losses: LostReplicas,
-    share: SnapshotContext,
+    share: StoreContext,
     options: Arc<StoreOptions>,
 }
 
@@ -124,25 +124,9 @@ impl Store {
         let losses = LostReplicas::open(Arc::clone(&disk), &dir, Arc::clone(&options.metrics))
             .map_err(failed)?;
         let wal = losses.open_log(&of_log, wal)?;
-        let share = SnapshotContext::new(
-            Arc::clone(&disk),
-            Arc::clone(&options.clock),
-            options.reserve,
-            Arc::clone(&options.metrics),
-            Arc::clone(&on_poison),
-        );
-        let parts = LogParts {
-            disk: Arc::clone(&disk),
-            dir: of_log.clone(),
-            clock: Arc::clone(&options.clock),
-            reserve: options.reserve,
-            queue_bytes: options.queue_bytes,
-            on_poison,
-            metrics: Arc::clone(&options.metrics),
-        };
-        let log = Log::start(wal, parts).map_err(failed)?;
+        let share = StoreContext::new(disk, &options, on_poison);
+        let log = Log::start(wal, &share, of_log.clone(), options.queue_bytes).map_err(failed)?;
         Ok(Self {
-            disk,
             replicas,
             of_log,
             log,
@@ -158,11 +142,15 @@ impl Store {
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let store = self.clone();
-        blocking(&*self.disk, move || work(&store)).await
+        blocking(self.disk(), move || work(&store)).await
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {
-        &*self.disk
+        &*self.share.disk
+    }
+
+    fn replica_dir(&self, group: GroupId, replica: ReplicaId) -> PathBuf {
+        self.replicas.join(name(group, replica))
     }
 
     pub(crate) fn dirs(&self) -> Dirs<'_> {
@@ -179,7 +167,7 @@ impl Store {
     /// Returns the sorted replicas that were started in this store and have not been removed. This
     /// blocks.
     pub fn replicas(&self) -> io::Result<Vec<(GroupId, ReplicaId)>> {
-        let paths = self.disk.list(&self.replicas)?;
+        let paths = self.disk().list(&self.replicas)?;
         let mut found: Vec<_> = paths.iter().filter_map(|path| parse(path)).collect();
         found.sort_unstable();
         Ok(found)
@@ -202,8 +190,8 @@ impl Store {
         if !self.replicas()?.contains(&(group, replica)) {
             return Ok(false);
         }
-        let dir = self.replicas.join(name(group, replica));
-        Ok(!snapshot::paths(&*self.disk, &dir)?.is_empty())
+        let dir = self.replica_dir(group, replica);
+        Ok(!snapshot::paths(self.disk(), &dir)?.is_empty())
     }
 
     /// Returns true if the log is over budget and this replica holds the largest share of its
@@ -242,16 +230,16 @@ impl Store {
         self.log
             .submit_and_wait(Job::new(replica.0, vec![removal]))
             .await?;
-        let (disk, replicas) = (Arc::clone(&self.disk), self.replicas.clone());
-        let dir = replicas.join(name(group, replica));
-        let remove = move || {
+        let dir = self.replica_dir(group, replica);
+        let remove = move |store: &Self| {
+            let disk = store.disk();
             for path in disk.list(&dir)? {
                 disk.remove(&path)?;
             }
             disk.remove_dir(&dir)?;
-            disk.sync_dir(&replicas)
+            disk.sync_dir(&store.replicas)
         };
-        blocking(&*self.disk, remove).await?;
+        self.run_blocking(remove).await?;
         self.losses.forget(group, replica);
         Ok(())
     }
@@ -275,8 +263,7 @@ impl Store {
         group: GroupId,
         replica: ReplicaId,
     ) -> io::Result<bool> {
-        let last =
-            snapshot::last_entry_from_name(&*self.disk, &self.replicas.join(name(group, replica)))?;
+        let last = snapshot::last_entry_from_name(self.disk(), &self.replica_dir(group, replica))?;
         let logged =
             last.is_some_and(|(index, term)| self.log.term(replica.0, index) == Some(term));
         Ok(group != GroupId::Meta && logged && self.log.extent(replica.0).purged.is_none())
@@ -285,6 +272,6 @@ impl Store {
     /// Opens a replica's snapshots. This creates its directory, which adds the replica to the
     /// store.
     pub(crate) fn snapshots(&self, group: GroupId, replica: ReplicaId) -> io::Result<Snapshots> {
-        Snapshots::open(self.share.clone(), self.replicas.join(name(group, replica)))
+        Snapshots::open(self.share.clone(), self.replica_dir(group, replica))
     }
 }

@@ -6,7 +6,10 @@ use fanfare_core::id::ReplicaId;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
-use crate::GroupId;
+use crate::{GroupId, Malformed};
+
+/// The channel for the responses of a pipeline or a snapshot transfer.
+pub(crate) type Responses = mpsc::Sender<Result<Bytes, TransportError>>;
 
 /// The kinds of Raft request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -103,4 +106,10 @@ pub enum TransportError {
     Unreachable(String),
     #[error("no answer in time")]
     Timeout,
+}
+
+impl From<Malformed> for TransportError {
+    fn from(error: Malformed) -> Self {
+        Self::Unreachable(error.to_string())
+    }
 }

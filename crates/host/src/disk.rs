@@ -194,8 +194,6 @@ pub trait File: Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Truncates or extends the file.
-    fn set_len(&self, len: u64) -> io::Result<()>;
     /// Returns true if the length is 0.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

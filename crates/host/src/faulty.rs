@@ -233,8 +233,8 @@ impl Disk for FaultyDisk {
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        let told = self.faults.0.plan.lock().space;
-        told.map_or_else(|| self.inner.space(path), Ok)
+        let space = self.faults.0.plan.lock().space;
+        space.map_or_else(|| self.inner.space(path), Ok)
     }
 
     fn lock(&self, dir: &Path, make: bool) -> io::Result<DirLock> {
@@ -271,9 +271,5 @@ impl File for FaultyFile {
 
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.inner.set_len(len)
     }
 }

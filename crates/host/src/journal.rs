@@ -9,6 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::power_cut::{Call, FileId, Node, PowerCut};
+use crate::volatile::Write;
 use crate::{DirLock, Disk, File, HeldDir, Open, Space, read_file};
 
 /// Records the changes made to the underlying disk. Clones share the same disk and journal.
@@ -72,9 +73,11 @@ impl JournalDisk {
     #[must_use]
     pub fn describe_calls(&self, calls: usize, last: usize) -> String {
         let journal = self.journal.lock();
-        let told = journal.calls.iter().enumerate().take(calls);
-        let told = told.skip(calls.saturating_sub(last));
-        told.map(|(at, call)| format!("{at:>5} {call}\n")).collect()
+        let shown = journal.calls.iter().enumerate().take(calls);
+        let shown = shown.skip(calls.saturating_sub(last));
+        shown
+            .map(|(at, call)| format!("{at:>5} {call}\n"))
+            .collect()
     }
 }
 
@@ -189,19 +192,6 @@ struct JournalFile {
     journal: Arc<Mutex<Journal>>,
 }
 
-impl JournalFile {
-    fn note<T>(
-        &self,
-        act: impl FnOnce() -> io::Result<T>,
-        call: impl FnOnce(bool) -> Call,
-    ) -> io::Result<T> {
-        let mut journal = self.journal.lock();
-        let done = act();
-        journal.calls.push(call(done.is_ok()));
-        done
-    }
-}
-
 impl File for JournalFile {
     fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
         self.inner.read_exact_at(buf, at)
@@ -209,29 +199,23 @@ impl File for JournalFile {
 
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
         let (file, bytes) = (self.id, Arc::from(buf));
-        self.note(
-            || self.inner.write_all_at(buf, at),
-            |done| Call::Write {
-                file,
-                at,
-                bytes,
-                done,
-            },
-        )
+        let mut journal = self.journal.lock();
+        let result = self.inner.write_all_at(buf, at);
+        let (write, done) = (Write { at, bytes }, result.is_ok());
+        journal.calls.push(Call::Write { file, write, done });
+        result
     }
 
     fn sync(&self) -> io::Result<()> {
-        let file = self.id;
-        self.note(|| self.inner.sync(), |done| Call::Sync { file, done })
+        let mut journal = self.journal.lock();
+        let result = self.inner.sync();
+        let (file, done) = (self.id, result.is_ok());
+        journal.calls.push(Call::Sync { file, done });
+        result
     }
 
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        let file = self.id;
-        self.note(|| self.inner.set_len(len), |_| Call::SetLen { file, len })
     }
 }
 

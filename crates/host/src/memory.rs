@@ -124,13 +124,17 @@ impl Disk for MemDisk {
 
 struct MemFile(SharedContents);
 
-fn to_usize(at: u64) -> io::Result<usize> {
-    usize::try_from(at).map_err(|_| io::ErrorKind::InvalidInput.into())
+/// Writes `buf` into a file's contents, extending them if necessary.
+pub(crate) fn write_at(contents: &mut Vec<u8>, at: u64, buf: &[u8]) {
+    let at = usize::try_from(at).unwrap_or(usize::MAX);
+    let end = at + buf.len();
+    contents.resize(contents.len().max(end), 0);
+    contents[at..end].copy_from_slice(buf);
 }
 
 impl File for MemFile {
     fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        let at = to_usize(at)?;
+        let at = usize::try_from(at).unwrap_or(usize::MAX);
         let bytes = self.0.lock();
         let found = bytes.get(at..at.saturating_add(buf.len()));
         buf.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
@@ -138,13 +142,7 @@ impl File for MemFile {
     }
 
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
-        let at = to_usize(at)?;
-        let mut bytes = self.0.lock();
-        let end = at + buf.len();
-        if bytes.len() < end {
-            bytes.resize(end, 0);
-        }
-        bytes[at..end].copy_from_slice(buf);
+        write_at(&mut self.0.lock(), at, buf);
         Ok(())
     }
 
@@ -154,10 +152,5 @@ impl File for MemFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.lock().len() as u64)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.lock().resize(to_usize(len)?, 0);
-        Ok(())
     }
 }

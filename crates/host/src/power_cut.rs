@@ -7,12 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use crate::MemDisk;
-
-/// The unit that a power cut keeps or loses atomically.
-const BLOCK: u64 = 512;
+use crate::memory::write_at;
+use crate::volatile::Write;
 
 /// Identifies a file regardless of its name, like an inode number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,13 +36,8 @@ pub(crate) enum Call {
     SyncDir(PathBuf),
     Write {
         file: FileId,
-        at: u64,
-        bytes: Arc<[u8]>,
+        write: Write,
         done: bool,
-    },
-    SetLen {
-        file: FileId,
-        len: u64,
     },
     Sync {
         file: FileId,
@@ -63,16 +56,10 @@ impl fmt::Display for Call {
             }
             Self::Remove(path) => write!(f, "remove {}", path.display()),
             Self::SyncDir(path) => write!(f, "sync {}", path.display()),
-            Self::Write {
-                file,
-                at,
-                bytes,
-                done,
-            } => {
-                let length = bytes.len();
+            Self::Write { file, write, done } => {
+                let (at, length) = (write.at, write.bytes.len());
                 write!(f, "write {} at {at}, {length} bytes{}", file.0, word(done))
             }
-            Self::SetLen { file, len } => write!(f, "length of {} is {len}", file.0),
             Self::Sync { file, done } => write!(f, "sync {}{}", file.0, word(done)),
         }
     }
@@ -88,58 +75,20 @@ enum Durability {
     Durable,
 }
 
-#[derive(Clone, Debug)]
-enum Change {
-    Write { at: u64, bytes: Arc<[u8]> },
-    SetLen(u64),
-}
-
-impl Change {
-    /// Returns the byte ranges that are kept or lost independently.
-    fn blocks(&self) -> Vec<(u64, u64)> {
-        let Self::Write { at, bytes } = self else {
-            return vec![(0, 0)];
-        };
-        let end = at + bytes.len() as u64;
-        let mut from = *at;
-        let mut blocks = Vec::new();
-        while from < end {
-            let to = end.min((from / BLOCK + 1) * BLOCK);
-            blocks.push((from, to));
-            from = to;
-        }
-        blocks
-    }
-
-    fn apply(&self, (from, to): (u64, u64), file: &mut Vec<u8>) {
-        let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX);
-        match self {
-            Self::SetLen(len) => file.resize(place(*len), 0),
-            Self::Write { at, bytes } => {
-                file.resize(file.len().max(place(to)), 0);
-                let part = &bytes[place(from - at)..place(to - at)];
-                file[place(from)..place(to)].copy_from_slice(part);
-            }
-        }
-    }
-}
-
 /// A file's durable bytes, and its later changes in order.
 #[derive(Clone, Debug, Default)]
 struct Content {
     base: Vec<u8>,
-    later: Vec<(Change, Durability)>,
+    later: Vec<(Write, Durability)>,
 }
 
 impl Content {
     /// Applies the leading durable changes to the base.
     fn settle(&mut self) {
-        let open = |(_, durability): &(Change, Durability)| *durability != Durability::Durable;
+        let open = |(_, durability): &(Write, Durability)| *durability != Durability::Durable;
         let durable = self.later.iter().position(open);
         for (change, _) in self.later.drain(..durable.unwrap_or(self.later.len())) {
-            for block in change.blocks() {
-                change.apply(block, &mut self.base);
-            }
+            write_at(&mut self.base, change.at, &change.bytes);
         }
     }
 }
@@ -157,7 +106,7 @@ fn paths(call: &Call) -> Vec<&Path> {
     match call {
         Call::Put(path, _) | Call::Remove(path) => vec![path],
         Call::Move { from, to, .. } => vec![from, to],
-        Call::SyncDir(_) | Call::Write { .. } | Call::SetLen { .. } | Call::Sync { .. } => vec![],
+        Call::SyncDir(_) | Call::Write { .. } | Call::Sync { .. } => vec![],
     }
 }
 
@@ -169,7 +118,7 @@ fn rename(names: &mut BTreeMap<PathBuf, Node>, call: &Call) {
             names.remove(from);
             names.insert(to.clone(), *node);
         }
-        Call::SyncDir(_) | Call::Write { .. } | Call::SetLen { .. } | Call::Sync { .. } => {}
+        Call::SyncDir(_) | Call::Write { .. } | Call::Sync { .. } => {}
     }
 }
 
@@ -184,39 +133,26 @@ impl PowerCut {
     }
 
     pub(crate) fn record(&mut self, call: &Call) {
-        let (file, change, durability) = match call {
-            Call::Put(..) | Call::Move { .. } | Call::Remove(_) => {
-                return self.open.push(call.clone());
-            }
-            Call::SyncDir(dir) => return self.sync_dir(dir),
+        let outcome = |done: bool, on_success| match done {
+            true => on_success,
+            false => Durability::Failed,
+        };
+        match call {
+            Call::Put(..) | Call::Move { .. } | Call::Remove(_) => self.open.push(call.clone()),
+            Call::SyncDir(dir) => self.sync_dir(dir),
             Call::Sync { file, done } => {
                 let content = self.files.entry(*file).or_default();
                 let fresh = content.later.iter_mut().map(|(_, durability)| durability);
                 for durability in fresh.filter(|durability| **durability == Durability::Unsynced) {
-                    *durability = match done {
-                        true => Durability::Durable,
-                        false => Durability::Failed,
-                    };
+                    *durability = outcome(*done, Durability::Durable);
                 }
-                return content.settle();
+                content.settle();
             }
-            Call::Write {
-                file,
-                at,
-                bytes,
-                done,
-            } => {
-                let (at, bytes) = (*at, Arc::clone(bytes));
-                let durability = match done {
-                    true => Durability::Unsynced,
-                    false => Durability::Failed,
-                };
-                (*file, Change::Write { at, bytes }, durability)
+            Call::Write { file, write, done } => {
+                let later = &mut self.files.entry(*file).or_default().later;
+                later.push((write.clone(), outcome(*done, Durability::Unsynced)));
             }
-            Call::SetLen { file, len } => (*file, Change::SetLen(*len), Durability::Unsynced),
-        };
-        let content = self.files.entry(file).or_default();
-        content.later.push((change, durability));
+        }
     }
 
     /// Makes a directory's entries durable. This includes both paths of a rename, and all earlier
@@ -250,7 +186,7 @@ impl PowerCut {
     pub fn open(&self) -> usize {
         let later = self.files.values().flat_map(|content| &content.later);
         let open = later.filter(|(_, durability)| *durability != Durability::Durable);
-        self.open.len() + open.map(|(change, _)| change.blocks().len()).sum::<usize>()
+        self.open.len() + open.flat_map(|(change, _)| change.blocks()).count()
     }
 
     /// Builds the disk that remains. `keep` is called for each unsynced item and decides whether it
@@ -267,9 +203,9 @@ impl PowerCut {
         for (id, content) in &self.files {
             let mut bytes = content.base.clone();
             for (change, durability) in &content.later {
-                for block in change.blocks() {
+                for (at, block) in change.blocks() {
                     if *durability == Durability::Durable || keep() {
-                        change.apply(block, &mut bytes);
+                        write_at(&mut bytes, at, block);
                     }
                 }
             }

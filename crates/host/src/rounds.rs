@@ -87,19 +87,19 @@ where
         request: impl Fn(usize) -> F,
     ) {
         let is_done = false;
-        let mut asking = Self {
+        let mut task = Self {
             rounds,
             key,
             is_done,
         };
-        while let Some(waiting) = asking.rounds.next(&asking.key) {
+        while let Some(waiting) = task.rounds.next(&task.key) {
             let result = request(waiting.len()).await;
             for one in waiting {
                 // Sending only fails if the caller has stopped waiting.
                 one.send(result.clone()).ok();
             }
         }
-        asking.is_done = true;
+        task.is_done = true;
     }
 }
 

@@ -155,10 +155,7 @@ impl State {
 
 impl TlsSocket {
     fn new(inner: Arc<dyn Socket>, mut tls: Connection) -> Self {
-        match &mut tls {
-            Connection::Client(tls) => tls.set_buffer_limit(Some(MAX_RECORD)),
-            Connection::Server(tls) => tls.set_buffer_limit(Some(MAX_RECORD)),
-        }
+        tls.set_buffer_limit(Some(MAX_RECORD));
         let state = Mutex::new(State {
             tls,
             decrypted: 0,

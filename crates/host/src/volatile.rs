@@ -20,6 +20,35 @@ pub(crate) fn missing(path: &Path) -> io::Error {
 /// The unit that a power cut keeps or loses atomically.
 const BLOCK: usize = 512;
 
+/// A write that has not reached the disk yet.
+#[derive(Clone, Debug)]
+pub(crate) struct Write {
+    pub(crate) at: u64,
+    pub(crate) bytes: Arc<[u8]>,
+}
+
+impl Write {
+    /// Returns the offset and bytes of each block, which a power cut keeps or loses on its own.
+    pub(crate) fn blocks(&self) -> impl Iterator<Item = (u64, &[u8])> {
+        let to_boundary = BLOCK - usize::try_from(self.at % BLOCK as u64).unwrap_or(0);
+        let (first, rest) = self.bytes.split_at(to_boundary.min(self.bytes.len()));
+        let starts = (self.at + first.len() as u64..).step_by(BLOCK);
+        let first = (!first.is_empty()).then_some((self.at, first));
+        first.into_iter().chain(starts.zip(rest.chunks(BLOCK)))
+    }
+
+    /// Applies the write to `buf`, which holds the file's bytes from offset `at`.
+    fn overlay(&self, buf: &mut [u8], at: u64) {
+        let within = |to: u64| usize::try_from(to.saturating_sub(at)).unwrap_or(usize::MAX);
+        let start = within(self.at).min(buf.len());
+        let end = within(self.at + self.bytes.len() as u64).min(buf.len());
+        if start < end {
+            let skip = usize::try_from(at.saturating_sub(self.at)).unwrap_or(usize::MAX);
+            buf[start..end].copy_from_slice(&self.bytes[skip..skip + end - start]);
+        }
+    }
+}
+
 /// A disk that loses its unsynced changes on [`kill`](Self::kill). Clones share the same state.
 ///
 /// Every call fails after a kill. To simulate a restart, create a new one over the same underlying
@@ -52,15 +81,10 @@ struct Content {
     /// synced.
     home: Option<(PathBuf, Box<dyn File>)>,
     /// The synced changes of a file that is not on the underlying disk yet.
-    held: Vec<Change>,
+    held: Vec<Write>,
     /// The unsynced changes.
-    fresh: Vec<Change>,
+    fresh: Vec<Write>,
     len: u64,
-}
-
-enum Change {
-    Write { at: u64, bytes: Vec<u8> },
-    SetLen(u64),
 }
 
 impl Name {
@@ -109,20 +133,9 @@ impl VolatileDisk {
             let Some((_, file)) = &content.home else {
                 continue;
             };
-            for change in &content.fresh {
-                let Change::Write { at, bytes } = change else {
-                    continue;
-                };
-                let mut at = *at;
-                let mut rest = bytes.as_slice();
-                while !rest.is_empty() {
-                    let to_boundary = BLOCK - usize::try_from(at % BLOCK as u64).unwrap_or(0);
-                    let (block, after) = rest.split_at(to_boundary.min(rest.len()));
-                    if keep() {
-                        file.write_all_at(block, at)?;
-                    }
-                    at += block.len() as u64;
-                    rest = after;
+            for (at, block) in content.fresh.iter().flat_map(Write::blocks) {
+                if keep() {
+                    file.write_all_at(block, at)?;
                 }
             }
         }
@@ -209,7 +222,7 @@ impl Shared {
         let temporary = PathBuf::from(temporary);
         let file = self.inner.open(&temporary, Open::Create)?;
         for change in content.held.drain(..) {
-            change.apply(file.as_ref())?;
+            file.write_all_at(&change.bytes, change.at)?;
         }
         file.sync()?;
         self.inner.rename(&temporary, path)?;
@@ -336,34 +349,6 @@ impl Disk for VolatileDisk {
     }
 }
 
-impl Change {
-    fn apply(self, file: &dyn File) -> io::Result<()> {
-        match self {
-            Self::Write { at, bytes } => file.write_all_at(&bytes, at),
-            Self::SetLen(len) => file.set_len(len),
-        }
-    }
-
-    /// Applies the change to `buf`, which holds the file's bytes from offset `at`.
-    fn overlay(&self, buf: &mut [u8], at: u64) {
-        let within = |to: u64| usize::try_from(to.saturating_sub(at)).unwrap_or(usize::MAX);
-        match self {
-            Self::SetLen(len) => {
-                let from = within(*len).min(buf.len());
-                buf[from..].fill(0);
-            }
-            Self::Write { at: from, bytes } => {
-                let start = within(*from).min(buf.len());
-                let end = within(from + bytes.len() as u64).min(buf.len());
-                if start < end {
-                    let skip = usize::try_from(at.saturating_sub(*from)).unwrap_or(usize::MAX);
-                    buf[start..end].copy_from_slice(&bytes[skip..skip + end - start]);
-                }
-            }
-        }
-    }
-}
-
 struct VolatileFile {
     node: Arc<Node>,
     disk: Arc<Shared>,
@@ -392,10 +377,8 @@ impl File for VolatileFile {
         self.disk.alive()?;
         let mut content = self.node.0.lock();
         content.len = content.len.max(at + buf.len() as u64);
-        content.fresh.push(Change::Write {
-            at,
-            bytes: buf.to_vec(),
-        });
+        let bytes = buf.into();
+        content.fresh.push(Write { at, bytes });
         Ok(())
     }
 
@@ -406,7 +389,7 @@ impl File for VolatileFile {
         match &content.home {
             Some((_, file)) => {
                 for change in content.fresh.drain(..) {
-                    change.apply(file.as_ref())?;
+                    file.write_all_at(&change.bytes, change.at)?;
                 }
                 file.sync()
             }
@@ -420,14 +403,6 @@ impl File for VolatileFile {
     fn len(&self) -> io::Result<u64> {
         self.disk.alive()?;
         Ok(self.node.0.lock().len)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.disk.alive()?;
-        let mut content = self.node.0.lock();
-        content.len = len;
-        content.fresh.push(Change::SetLen(len));
-        Ok(())
     }
 }
 

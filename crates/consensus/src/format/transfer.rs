@@ -129,7 +129,6 @@ mod tests {
     use fanfare_core::id::ShardId;
 
     use super::*;
-    use crate::raft_types::LeaderId;
 
     #[test]
     fn a_chunk_round_trips_and_any_flipped_bit_is_detected() {
@@ -144,27 +143,6 @@ mod tests {
             let mut flipped = body.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);
             assert!(read_part(Bytes::from(flipped)).is_err(), "bit {bit}");
-        }
-    }
-
-    #[test]
-    fn replies_round_trip() {
-        let vote = Vote {
-            leader_id: LeaderId {
-                term: 3,
-                voted_for: 2,
-            },
-            committed: true,
-        };
-        let all = [
-            Reply::Taken(9),
-            Reply::Working,
-            Reply::Done(vote),
-            Reply::Corrupt("a block".to_owned()),
-            Reply::Busy,
-        ];
-        for expected in all {
-            assert_eq!(read_reply(reply(&expected)).unwrap(), expected);
         }
     }
 }

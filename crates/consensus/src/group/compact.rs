@@ -68,11 +68,11 @@ impl<M: StateMachine> Group<M> {
     pub fn due(&self) -> Option<Due> {
         let limits = self.0.store.options();
         let replica = self.0.config.replica.0;
-        let asked = self.0.purging.load(Ordering::Relaxed);
+        let purging = self.0.purging.load(Ordering::Relaxed);
         // A snapshot only helps with a corrupt entry that has been applied. It is also unnecessary
         // if a pending purge covers the entry, since openraft completes that purge once no
         // replication stream needs the range.
-        let helps = |bad: u64| self.0.damage.has_applied(bad) && (asked == 0 || bad > asked);
+        let helps = |bad: u64| self.0.damage.has_applied(bad) && (purging == 0 || bad > purging);
         let bad = self.0.log.last_bad(replica).is_some_and(helps);
         if self.0.snapshots.growth().is_damaged() || bad {
             return Some(Due::Damaged);
@@ -191,7 +191,7 @@ impl<M: StateMachine> Group<M> {
         let mut metrics = self.0.raft.metrics();
         let trigger = self.0.raft.trigger().snapshot().await;
         trigger.map_err(|_| SnapshotError::Stopped)?;
-        let told = async {
+        let registered = async {
             loop {
                 let known = metrics.borrow_watched().snapshot;
                 if known.is_some_and(|known| known.index >= index) {
@@ -201,7 +201,8 @@ impl<M: StateMachine> Group<M> {
                 changed.map_err(|_| SnapshotError::Stopped)?;
             }
         };
-        let in_time = fanfare_host::within(self.0.clock.as_ref(), REGISTER_TIMEOUT, told).await;
+        let in_time =
+            fanfare_host::within(self.0.clock.as_ref(), REGISTER_TIMEOUT, registered).await;
         in_time.unwrap_or(Err(SnapshotError::Stopped))
     }
 
@@ -248,8 +249,8 @@ impl<M: StateMachine> Group<M> {
             return Ok(());
         }
         self.0.purging.store(upto, Ordering::Relaxed);
-        let told = self.0.raft.trigger().purge_log(upto).await;
-        told.map_err(|_| SnapshotError::Stopped)?;
+        let sent = self.0.raft.trigger().purge_log(upto).await;
+        sent.map_err(|_| SnapshotError::Stopped)?;
         if force {
             self.0.kept.behind(upto);
         }
@@ -274,9 +275,9 @@ impl<M: StateMachine> Group<M> {
         let there = next(metrics.purged);
         let mut needed = u64::MAX;
         for (follower, matched) in metrics.replication.iter().flatten() {
-            let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(follower));
+            let contact = metrics.heartbeat.as_ref().and_then(|all| all.get(follower));
             let alive =
-                heard.is_some_and(|at| at.is_some_and(|at| at.elapsed() < FOLLOWER_TIMEOUT));
+                contact.is_some_and(|at| at.is_some_and(|at| at.elapsed() < FOLLOWER_TIMEOUT));
             let first = next(*matched);
             if let Some(sent) = self.0.transfers.to(*follower) {
                 needed = needed.min(sent + 1);

@@ -65,16 +65,16 @@ impl<M: StateMachine> Group<M> {
     ) -> Result<(), HandOverError> {
         let ready = in_time(self.0.clock.as_ref(), within, self.ready_for(successor)).await;
         ready.unwrap_or(Err(HandOverError::NotReady))?;
-        let asked = self.0.raft.trigger().transfer_leader(successor.0).await;
-        asked.map_err(|_| HandOverError::Stopped)
+        let sent = self.0.raft.trigger().transfer_leader(successor.0).await;
+        sent.map_err(|_| HandOverError::Stopped)
     }
 
     /// Returns true if the leader of the previous term asked this replica to take over, so `term`
     /// began with a transfer and not with a leader failure.
     #[must_use]
     pub fn was_asked_to_lead(&self, term: Term) -> bool {
-        let asked = self.0.asked.load(Ordering::Relaxed);
-        asked > 0 && asked + 1 == term.0
+        let previous = self.0.handler.handed_over_in.load(Ordering::Relaxed);
+        previous > 0 && previous + 1 == term.0
     }
 
     async fn ready_for(&self, successor: ReplicaId) -> Result<(), HandOverError> {
@@ -107,9 +107,9 @@ fn readiness<M: StateMachine>(
     }
     let mut voters = metrics.membership_config.voter_ids();
     let votes = voters.any(|id| id == successor.0);
-    let heard = metrics.heartbeat.as_ref();
-    let heard = heard.and_then(|of| *of.get(&successor.0)?);
-    let lately = heard.is_some_and(|at| at.elapsed() < silence);
+    let contact = metrics.heartbeat.as_ref();
+    let contact = contact.and_then(|of| *of.get(&successor.0)?);
+    let lately = contact.is_some_and(|at| at.elapsed() < silence);
     if successor.0 == metrics.id || !votes || !lately {
         return Readiness::Unfit;
     }
@@ -133,45 +133,33 @@ fn lag<M: StateMachine>(metrics: &RaftMetrics<Types<M>>, successor: ReplicaId) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Cluster, WAIT};
+    use crate::testing::{Cluster, WAIT, soon};
 
     #[tokio::test]
     async fn the_successor_serves_in_a_new_term_and_has_everything() {
-        let cluster = Cluster::of(3).await;
-        let (id, term) = cluster.leader(Term(0)).await;
-        let leader = &cluster.members[&id];
-        for number in 1..=50 {
-            leader.propose(number).await;
-        }
+        let (cluster, id, term) = Cluster::of(3).await;
+        let leader = &cluster[id];
+        leader.propose_each(1..=50).await;
         let successor = ReplicaId(id.0 % 3 + 1);
         leader.group.hand_over(successor, WAIT).await.unwrap();
-        let role = cluster.members[&successor].until(|role| role.serves).await;
+        let role = cluster[successor].until(|role| role.serves).await;
         assert!(role.term > term);
         assert!(!leader.group.was_asked_to_lead(term), "it was elected");
-        assert!(
-            cluster.members[&successor]
-                .group
-                .was_asked_to_lead(role.term)
-        );
-        assert_eq!(cluster.members[&successor].propose(51).await, 51);
+        assert!(cluster[successor].group.was_asked_to_lead(role.term));
+        assert_eq!(cluster[successor].propose(51).await, 51);
         let all: Vec<u64> = (1..=51).collect();
         leader.holds(&all).await;
     }
 
     #[tokio::test]
     async fn a_non_voter_or_an_unresponsive_replica_cannot_be_a_successor() {
-        let mut cluster = Cluster::of(3).await;
-        let (id, _) = cluster.leader(Term(0)).await;
+        let (mut cluster, id, _) = Cluster::of(3).await;
         let silent = ReplicaId(id.0 % 3 + 1);
         cluster.stop(silent).await;
-        let leader = &cluster.members[&id];
+        let leader = &cluster[id];
         leader.propose(1).await;
-        let deaf = async {
-            while leader.group.could_take_over(silent, u64::MAX) {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(WAIT, deaf).await.unwrap();
+        let is_unfit = || !leader.group.could_take_over(silent, u64::MAX);
+        soon("the loss of contact", is_unfit).await;
         for nobody in [silent, id, ReplicaId(9)] {
             let refused = leader.group.hand_over(nobody, WAIT).await;
             assert_eq!(refused, Err(HandOverError::NotReady));
@@ -181,9 +169,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_follower_cannot_hand_over() {
-        let cluster = Cluster::of(3).await;
-        let (id, _) = cluster.leader(Term(0)).await;
-        let follower = &cluster.members[&ReplicaId(id.0 % 3 + 1)];
+        let (cluster, id, _) = Cluster::of(3).await;
+        let follower = &cluster[ReplicaId(id.0 % 3 + 1)];
         follower.until(|role| role.leader == Some(id)).await;
         let refused = follower.group.hand_over(id, WAIT).await;
         assert_eq!(refused, Err(HandOverError::NotLeader { leader: Some(id) }));
@@ -191,9 +178,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_third_replica_leads_if_the_successor_dies_during_the_handover() {
-        let mut cluster = Cluster::of(3).await;
-        let (id, term) = cluster.leader(Term(0)).await;
-        let leader = &cluster.members[&id];
+        let (mut cluster, id, term) = Cluster::of(3).await;
+        let leader = &cluster[id];
         leader.propose(1).await;
         let successor = ReplicaId(id.0 % 3 + 1);
         // The successor must be responsive when it is chosen, and cut off before the request
@@ -201,12 +187,7 @@ mod tests {
         // it and retry.
         loop {
             cluster.heal();
-            let heard = async {
-                while !leader.group.could_take_over(successor, 1) {
-                    tokio::task::yield_now().await;
-                }
-            };
-            tokio::time::timeout(WAIT, heard).await.unwrap();
+            soon("contact", || leader.group.could_take_over(successor, 1)).await;
             cluster.cut(successor);
             match leader.group.hand_over(successor, WAIT).await {
                 Ok(()) => break,

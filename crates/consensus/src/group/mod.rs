@@ -25,7 +25,7 @@ use crate::machine::{Machine, Raft, blocking};
 use crate::network::{Network, RetentionFloor};
 use crate::pace::Timer;
 use crate::runtime;
-use crate::server::RaftHandler;
+use crate::server::{RaftHandler, ReplicaHandler as _};
 use crate::snapshot::{Receiver, Sender, Snapshots, Transfers};
 use crate::storage::{Damage, LogStore};
 use crate::{Codec, GroupId, Log, Pace, RaftServer, Role, StateMachine, Store, Transport};
@@ -147,7 +147,6 @@ pub struct Group<M: StateMachine>(Arc<Running<M>>);
 
 struct Running<M: StateMachine> {
     raft: Raft<M>,
-    codec: Arc<dyn Codec<M::Command>>,
     config: GroupConfig,
     role: tokio::sync::watch::Receiver<Role>,
     log: Log,
@@ -159,9 +158,7 @@ struct Running<M: StateMachine> {
     kept: RetentionFloor,
     /// The last index that openraft was asked to purge.
     purging: AtomicU64,
-    receiver: Arc<Receiver<M>>,
-    /// The term of the leader that last asked this replica to take over.
-    asked: Arc<AtomicU64>,
+    handler: Arc<RaftHandler<M>>,
     server: RaftServer,
     clock: Arc<dyn Clock>,
     /// Whether this replica has ever requested a membership with more than one voter.
@@ -202,18 +199,10 @@ impl<M: StateMachine> Group<M> {
             }
             opened => opened,
         };
+        let note = LostReplicas::mark_and_quarantine;
+        let lost = |why| corruption_error(&deps.store, group, replica, why, note);
         let snapshots = match deps.store.run_blocking(open).await {
-            Err(error) if is_bad_data(&error) => {
-                let why = error.to_string();
-                return Err(corruption_error(
-                    &deps.store,
-                    group,
-                    replica,
-                    why,
-                    LostReplicas::mark_and_quarantine,
-                )
-                .await);
-            }
+            Err(error) if is_bad_data(&error) => return Err(lost(error.to_string()).await),
             opened => opened.map_err(|error| StartError::Stored(error.to_string()))?,
         };
         let (purged, known) = (log.extent(replica.0).purged, snapshots.current());
@@ -221,16 +210,8 @@ impl<M: StateMachine> Group<M> {
         if purged.is_some_and(|purged| reached.is_none_or(|last| last.index < purged.index)) {
             // Starting from an empty state would lose acknowledged entries.
             let text =
-                "the log was shortened, and the snapshot that should replace that part is missing"
-                    .to_owned();
-            return Err(corruption_error(
-                &deps.store,
-                group,
-                replica,
-                text,
-                LostReplicas::mark_and_quarantine,
-            )
-            .await);
+                "the log was shortened, and the snapshot that should replace that part is missing";
+            return Err(lost(text.to_owned()).await);
         }
         let (transfers, acked) = (Transfers::default(), Acked::default());
         let kept = RetentionFloor::default();
@@ -261,19 +242,17 @@ impl<M: StateMachine> Group<M> {
             .map_err(|error| StartError::Stored(error.to_string()))?;
         let own = (group, replica);
         let receiver = Receiver::new(raft.clone(), snapshots.clone(), log.clone(), own);
-        let receiver = Arc::new(receiver);
-        let asked = Arc::new(AtomicU64::new(0));
-        let serving = RaftHandler {
+        let handler = Arc::new(RaftHandler {
             raft: raft.clone(),
-            codec: Arc::clone(&codec),
+            codec,
             log: log.clone(),
             needs_room: group != GroupId::Meta,
-            receiver: Arc::clone(&receiver),
+            receiver,
             replica,
-            asked: Arc::clone(&asked),
+            handed_over_in: AtomicU64::new(0),
             gone: CancellationToken::new(),
-        };
-        if !deps.server.enter(group, replica, Arc::new(serving)) {
+        });
+        if !deps.server.enter(group, replica, handler.clone()) {
             return Err(StartError::Running(replica));
         }
         let timer = Arc::new(Timer::new(deps.pace.clone(), replica, config.heartbeat));
@@ -282,7 +261,6 @@ impl<M: StateMachine> Group<M> {
         let role = watch::follow(&raft, timer, broken, &deps.tasks);
         Ok(Self(Arc::new(Running {
             raft,
-            codec,
             config,
             role,
             log,
@@ -293,8 +271,7 @@ impl<M: StateMachine> Group<M> {
             acked,
             kept,
             purging: AtomicU64::new(0),
-            receiver,
-            asked,
+            handler,
             server: deps.server.clone(),
             clock: Arc::clone(&deps.clock),
             grows: AtomicBool::new(false),
@@ -304,10 +281,7 @@ impl<M: StateMachine> Group<M> {
     /// Unregisters the replica from the server and stops it. Pending proposals fail with `Unknown`.
     pub async fn stop(&self) {
         self.0.server.leave(self.group(), self.replica());
-        self.0.receiver.stop().await;
-        if let Err(error) = self.0.raft.shutdown().await {
-            tracing::warn!(%error, replica = %self.0.config.replica, "a replica did not stop cleanly");
-        }
+        self.0.handler.stop().await;
     }
 
     /// Cleans up a replica that stopped by itself, and returns the cause. If its log was corrupt,

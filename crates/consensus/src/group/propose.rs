@@ -83,7 +83,7 @@ impl<M: StateMachine> Group<M> {
         term: Term,
         command: M::Command,
     ) -> Result<Proposal<M>, ProposeError> {
-        let bytes = self.0.codec.encode(&command);
+        let bytes = self.0.handler.codec.encode(&command);
         let encoded = Encoded {
             bytes,
             command: Some(Arc::new(command)),
@@ -112,8 +112,8 @@ impl<M: StateMachine> Group<M> {
             return applied.map_or(Err(ConfirmError::NoQuorum), |id| Ok(position(&id)));
         }
         let confirmed = async {
-            let asked = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
-            let linearizer = asked.map_err(to_confirm_error::<M>)?;
+            let requested = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
+            let linearizer = requested.map_err(to_confirm_error::<M>)?;
             let ready = linearizer.await_ready(&self.0.raft).await;
             let state = ready.map_err(|_| ConfirmError::Stopped)?;
             Ok(position(state.read_log_id().log_id()))

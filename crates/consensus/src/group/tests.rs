@@ -10,13 +10,10 @@ use crate::testing::{Cluster, PANIC, WAIT, soon};
 use crate::wal::ReadPurpose;
 use crate::{ConfirmError, Due, ProposeError};
 
-const FIRST: Term = Term(0);
-
 #[tokio::test]
 async fn every_replica_applies_what_the_leader_commits() {
-    let cluster = Cluster::of(3).await;
-    let (leader, term) = cluster.leader(FIRST).await;
-    let leader = &cluster.members[&leader];
+    let (cluster, leader, term) = Cluster::of(3).await;
+    let leader = &cluster[leader];
     let mut last = None;
     for number in 1..=20 {
         let placed = leader.group.propose(term, number, WAIT).await;
@@ -41,16 +38,15 @@ async fn every_replica_applies_what_the_leader_commits() {
 
 #[tokio::test]
 async fn a_follower_and_a_wrong_term_refuse_definitely() {
-    let cluster = Cluster::of(3).await;
-    let (id, term) = cluster.leader(FIRST).await;
-    let follower = cluster.member(id.0 % 3 + 1);
+    let (cluster, id, term) = Cluster::of(3).await;
+    let follower = &cluster[ReplicaId(id.0 % 3 + 1)];
     follower.until(|role| role.leader == Some(id)).await;
     let refused = follower.group.propose(term, 1, WAIT).await;
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(id) }));
     let refused = follower.group.confirm(WAIT).await;
     assert_eq!(refused, Err(ConfirmError::NotLeader { leader: Some(id) }));
     assert!(!follower.group.has_quorum_contact());
-    let leader = &cluster.members[&id];
+    let leader = &cluster[id];
     let refused = leader.group.propose(Term(term.0 + 1), 1, WAIT).await;
     assert!(
         matches!(refused, Err(ProposeError::NotLeader { .. })),
@@ -61,30 +57,26 @@ async fn a_follower_and_a_wrong_term_refuse_definitely() {
 
 #[tokio::test]
 async fn a_follower_that_refuses_connections_is_retried_with_backoff() {
-    let cluster = Cluster::with_stable_leader(3).await;
-    let (id, _) = cluster.leader(FIRST).await;
-    let leader = &cluster.members[&id];
+    let (cluster, id, _) = Cluster::with_stable_leader(3).await;
+    let leader = &cluster[id];
     leader.propose(1).await;
     let mut others = cluster.members.keys().filter(|other| **other != id);
     cluster.cut(*others.next().unwrap());
     leader.propose(2).await;
-    let before = cluster.ways();
+    let before = cluster.streams();
     // Count the connection attempts during one idle second.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let tries = cluster.ways() - before;
+    let tries = cluster.streams() - before;
     assert!(tries <= 12, "{tries} tries in a second");
 }
 
 #[tokio::test]
 async fn a_single_entry_takes_one_call_per_follower() {
-    let cluster = Cluster::of(3).await;
-    let (id, _) = cluster.leader(FIRST).await;
-    let leader = &cluster.members[&id];
+    let (cluster, id, _) = Cluster::of(3).await;
+    let leader = &cluster[id];
     leader.propose(0).await;
     let before = cluster.appends();
-    for number in 1..=100 {
-        leader.propose(number).await;
-    }
+    leader.propose_each(1..=100).await;
     let calls = cluster.appends() - before;
     // Allow some slack, because a stall of the machine makes commit notifications go out
     // separately.
@@ -99,40 +91,33 @@ async fn a_single_entry_takes_one_call_per_follower() {
 
 #[tokio::test]
 async fn a_stopped_leader_is_succeeded_by_an_up_to_date_replica() {
-    let mut cluster = Cluster::of(3).await;
-    let (old, term) = cluster.leader(FIRST).await;
-    for number in [1, 2, 3] {
-        cluster.members[&old].propose(number).await;
-    }
-    let stopped = cluster.members[&old].group.clone();
+    let (mut cluster, old, term) = Cluster::of(3).await;
+    cluster[old].propose_each(1..=3).await;
+    let stopped = cluster[old].group.clone();
     cluster.stop(old).await;
     assert_eq!(
         stopped.propose(term, 9, WAIT).await,
         Err(ProposeError::Stopped)
     );
     let (new, _) = cluster.leader(term).await;
-    assert_eq!(cluster.members[&new].propose(4).await, 4);
+    assert_eq!(cluster[new].propose(4).await, 4);
     cluster.start(old).await;
-    cluster.members[&old].holds(&[1, 2, 3, 4]).await;
+    cluster[old].holds(&[1, 2, 3, 4]).await;
 }
 
 #[tokio::test]
 async fn a_group_recovers_from_its_disks_after_a_full_stop() {
-    let mut cluster = Cluster::of(3).await;
-    let (leader, term) = cluster.leader(FIRST).await;
-    let all: Vec<u64> = (1..=50).collect();
-    for &number in &all {
-        cluster.members[&leader].propose(number).await;
-    }
+    let (mut cluster, leader, term) = Cluster::of(3).await;
+    cluster[leader].propose_each(1..=50).await;
     for id in [1, 2, 3].map(ReplicaId) {
         cluster.stop(id).await;
     }
     for id in [1, 2, 3].map(ReplicaId) {
         cluster.start(id).await;
-        assert!(!cluster.members[&id].group.is_empty());
+        assert!(!cluster[id].group.is_empty());
     }
     let (leader, _) = cluster.leader(term).await;
-    assert_eq!(cluster.members[&leader].propose(51).await, 51);
+    assert_eq!(cluster[leader].propose(51).await, 51);
     for member in cluster.members.values() {
         member.holds(&(1..=51).collect::<Vec<_>>()).await;
     }
@@ -140,9 +125,8 @@ async fn a_group_recovers_from_its_disks_after_a_full_stop() {
 
 #[tokio::test]
 async fn an_isolated_leader_reports_unknown_outcomes_and_then_refuses() {
-    let cluster = Cluster::of(3).await;
-    let (id, term) = cluster.leader(FIRST).await;
-    let leader = &cluster.members[&id];
+    let (cluster, id, term) = Cluster::of(3).await;
+    let leader = &cluster[id];
     leader.propose(1).await;
     cluster.cut(id);
     let brief = Duration::from_millis(100);
@@ -181,9 +165,8 @@ async fn an_isolated_leader_reports_unknown_outcomes_and_then_refuses() {
 
 #[tokio::test]
 async fn a_leader_that_nobody_hears_detects_it_regardless_of_its_wall_clock() {
-    let cluster = Cluster::of(3).await;
-    let (id, _) = cluster.leader(FIRST).await;
-    let leader = &cluster.members[&id];
+    let (cluster, id, _) = Cluster::of(3).await;
+    let leader = &cluster[id];
     leader.propose(1).await;
     soon("contact with a quorum", || {
         leader.group.has_quorum_contact()
@@ -199,9 +182,8 @@ async fn a_leader_that_nobody_hears_detects_it_regardless_of_its_wall_clock() {
 
 #[tokio::test]
 async fn a_confirmed_leader_has_applied_all_earlier_entries() {
-    let cluster = Cluster::of(3).await;
-    let (id, term) = cluster.leader(FIRST).await;
-    let leader = &cluster.members[&id];
+    let (cluster, id, term) = Cluster::of(3).await;
+    let leader = &cluster[id];
     let (placed, _) = leader.group.propose(term, 5, WAIT).await.unwrap();
     assert!(leader.group.confirm(WAIT).await.unwrap() >= placed);
     assert_eq!(leader.counter.numbers(), [5]);
@@ -209,9 +191,8 @@ async fn a_confirmed_leader_has_applied_all_earlier_entries() {
 
 #[tokio::test]
 async fn a_new_leader_serves_nothing_before_it_knows_what_was_committed() {
-    let mut cluster = Cluster::of(3).await;
-    let (old, term) = cluster.leader(FIRST).await;
-    cluster.members[&old].propose(1).await;
+    let (mut cluster, old, term) = Cluster::of(3).await;
+    cluster[old].propose(1).await;
     // The next leader has that entry, but cannot know that it is committed.
     cluster.mute(true);
     cluster.stop(old).await;
@@ -226,21 +207,20 @@ async fn a_new_leader_serves_nothing_before_it_knows_what_was_committed() {
     assert!(confirmed.is_err(), "{confirmed:?}");
     cluster.mute(false);
     let (new, _) = cluster.leader(term).await;
-    let new = &cluster.members[&new];
+    let new = &cluster[new];
     new.group.confirm(WAIT).await.unwrap();
     assert_eq!(new.counter.numbers(), [1]);
 }
 
 #[tokio::test]
 async fn a_new_replica_catches_up_becomes_a_voter_and_replaces_another() {
-    let mut cluster = Cluster::of(3).await;
-    let (id, term) = cluster.leader(FIRST).await;
-    cluster.members[&id].propose(1).await;
+    let (mut cluster, id, term) = Cluster::of(3).await;
+    cluster[id].propose(1).await;
     cluster.start(ReplicaId(4)).await;
-    assert!(cluster.member(4).group.is_empty());
-    let leader = &cluster.members[&id];
+    assert!(cluster[ReplicaId(4)].group.is_empty());
+    let leader = &cluster[id];
     leader.group.add_learner(ReplicaId(4)).await.unwrap();
-    cluster.member(4).holds(&[1]).await;
+    cluster[ReplicaId(4)].holds(&[1]).await;
     assert_eq!(leader.group.status().learners, [ReplicaId(4)]);
     let out = ReplicaId(id.0 % 3 + 1);
     let voters: BTreeSet<ReplicaId> = (1..=4)
@@ -251,26 +231,25 @@ async fn a_new_replica_catches_up_becomes_a_voter_and_replaces_another() {
     let status = leader.group.status();
     assert_eq!(status.voters, voters.into_iter().collect::<Vec<_>>());
     cluster.stop(out).await;
-    let leader = &cluster.members[&id];
+    let leader = &cluster[id];
     let placed = leader.group.propose(term, 2, WAIT).await;
     assert_eq!(placed.unwrap().1, 2);
-    cluster.member(4).holds(&[1, 2]).await;
+    cluster[ReplicaId(4)].holds(&[1, 2]).await;
 }
 
 #[tokio::test]
 async fn a_snapshot_takes_the_place_of_the_log_it_covers() {
-    let mut cluster = Cluster::of(1).await;
-    let (id, term) = cluster.leader(FIRST).await;
+    let (mut cluster, id, term) = Cluster::of(1).await;
     let all: Vec<u64> = (1..=1500).collect();
-    let leader = &cluster.members[&id];
+    let leader = &cluster[id];
     assert!(leader.propose_all(1..1501).await.into_iter().eq(1..=1500));
     let index = leader.group.snapshot(Due::Grown(0)).await.unwrap();
     assert_eq!(leader.group.status().snapshot, index);
     leader.propose(7).await;
     cluster.stop(id).await;
     cluster.start(id).await;
-    let (_, _) = cluster.leader(term).await;
-    let member = &cluster.members[&id];
+    cluster.leader(term).await;
+    let member = &cluster[id];
     assert!(member.group.status().snapshot >= 1500);
     member.holds(&[all, vec![7]].concat()).await;
     assert_eq!(member.propose(8).await, 1502);
@@ -278,9 +257,8 @@ async fn a_snapshot_takes_the_place_of_the_log_it_covers() {
 
 #[tokio::test]
 async fn a_removed_replica_leaves_nothing_on_the_disk() {
-    let mut cluster = Cluster::of(3).await;
-    let (id, _) = cluster.leader(FIRST).await;
-    cluster.members[&id].propose(1).await;
+    let (mut cluster, id, _) = Cluster::of(3).await;
+    cluster[id].propose(1).await;
     let out = cluster.members.remove(&id).unwrap();
     out.group.stop().await;
     let group = out.group.group();
@@ -289,24 +267,23 @@ async fn a_removed_replica_leaves_nothing_on_the_disk() {
     assert_eq!(out.store.replicas().unwrap(), []);
     out.store.close().await;
     cluster.start(id).await;
-    assert!(cluster.members[&id].group.is_empty());
+    assert!(cluster[id].group.is_empty());
 }
 
 #[tokio::test]
 async fn a_follower_that_lost_acknowledged_entries_is_reported_and_the_leader_continues() {
     for empty in [false, true] {
-        let mut cluster = Cluster::with_stable_leader(3).await;
-        let (leader, term) = cluster.leader(FIRST).await;
+        let (mut cluster, leader, term) = Cluster::with_stable_leader(3).await;
         let away = ReplicaId(leader.0 % 3 + 1);
-        cluster.members[&leader].propose(1).await;
-        cluster.members[&away].holds(&[1]).await;
+        cluster[leader].propose(1).await;
+        cluster[away].holds(&[1]).await;
         cluster.stop(away).await;
         let image = cluster.image(away);
         cluster.start(away).await;
-        cluster.members[&leader].propose(2).await;
-        cluster.members[&away].holds(&[1, 2]).await;
+        cluster[leader].propose(2).await;
+        cluster[away].holds(&[1, 2]).await;
         // The follower may have every entry before the leader has received its acknowledgement.
-        let group = &cluster.members[&leader].group;
+        let group = &cluster[leader].group;
         soon("the acknowledgement", || group.could_take_over(away, 1)).await;
         cluster.stop(away).await;
         let forgot = match empty {
@@ -315,7 +292,7 @@ async fn a_follower_that_lost_acknowledged_entries_is_reported_and_the_leader_co
         };
         cluster.put_disk(away, forgot);
         cluster.start(away).await;
-        let group = &cluster.members[&leader].group;
+        let group = &cluster[leader].group;
         soon("the report", || group.regressed() == [away]).await;
         let (at, count) = group.propose(term, 3, WAIT).await.unwrap();
         assert_eq!((at.term, count), (term, 3), "the same leadership");
@@ -324,12 +301,8 @@ async fn a_follower_that_lost_acknowledged_entries_is_reported_and_the_leader_co
 
 #[tokio::test]
 async fn the_log_releases_a_command_once_it_is_applied() {
-    let cluster = Cluster::of(3).await;
-    let (leader, _) = cluster.leader(FIRST).await;
-    let all: Vec<u64> = (1..=20).collect();
-    for &number in &all {
-        cluster.members[&leader].propose(number).await;
-    }
+    let (cluster, leader, _) = Cluster::of(3).await;
+    let all = cluster[leader].propose_each(1..=20).await;
     for (id, member) in &cluster.members {
         member.holds(&all).await;
         let log = member.store.log();
@@ -343,17 +316,16 @@ async fn the_log_releases_a_command_once_it_is_applied() {
 #[tokio::test]
 async fn a_large_log_index_triggers_a_snapshot() {
     const BOUND: usize = 64 << 10;
-    let cluster = Cluster::sized(1, |options| {
+    let (cluster, id, _) = Cluster::sized(1, |options| {
         options.snapshot_after = u64::MAX;
         options.index_bytes = BOUND;
-    });
-    let cluster = cluster.await;
-    let (id, _) = cluster.leader(FIRST).await;
-    let group = &cluster.members[&id].group;
-    let log = cluster.members[&id].store.log();
+    })
+    .await;
+    let group = &cluster[id].group;
+    let log = cluster[id].store.log();
     while log.index_bytes() <= BOUND {
         assert_eq!(group.due(), None);
-        cluster.members[&id].propose_all(0..100).await;
+        cluster[id].propose_all(0..100).await;
     }
     assert_eq!(group.due(), Some(Due::Full));
     group.snapshot(Due::Full).await.unwrap();
@@ -363,9 +335,8 @@ async fn a_large_log_index_triggers_a_snapshot() {
 
 #[tokio::test]
 async fn a_replica_stops_when_its_state_machine_panics_without_further_commands() {
-    let cluster = Cluster::of(1).await;
-    let (id, term) = cluster.leader(FIRST).await;
-    let group = &cluster.members[&id].group;
+    let (cluster, id, term) = Cluster::of(1).await;
+    let group = &cluster[id].group;
     let outcome = group.propose(term, PANIC, WAIT).await;
     assert_eq!(outcome, Err(ProposeError::Unknown));
     let ended = tokio::time::timeout(WAIT, group.ended()).await;

@@ -1,10 +1,11 @@
-//! Tests that the marker survives power cuts, identifies its owner, and detects every flipped bit.
+//! Tests that the marker survives power cuts and detects every flipped bit.
 
 use std::sync::Arc;
 
 use fanfare_host::{MemDisk, Open, VolatileDisk};
 
 use super::*;
+use crate::testing::damaged;
 
 const CLUSTER: ClusterId = ClusterId(0xC0FFEE);
 const NODE: NodeId = NodeId(3);
@@ -36,24 +37,6 @@ fn a_marker_is_created_once_and_counts_starts_across_power_cuts() {
 }
 
 #[test]
-fn a_marker_of_another_node_is_reported() {
-    let disk = MemDisk::new();
-    let marker = Identity::create(&disk, dir(), CLUSTER, NODE, DISK).unwrap();
-    assert_eq!(marker.expect(dir(), CLUSTER, NODE).unwrap(), marker);
-    for (cluster, node) in [(ClusterId(1), NODE), (CLUSTER, NodeId(4))] {
-        let refused = marker.expect(dir(), cluster, node).unwrap_err();
-        assert!(matches!(
-            refused,
-            IdentityError::Foreign {
-                node: NODE,
-                cluster: CLUSTER,
-                ..
-            }
-        ));
-    }
-}
-
-#[test]
 fn a_flipped_or_truncated_marker_is_reported_as_corrupt_not_missing() {
     let disk = MemDisk::new();
     Identity::create(&disk, dir(), CLUSTER, NODE, DISK).unwrap();
@@ -73,10 +56,10 @@ fn a_flipped_or_truncated_marker_is_reported_as_corrupt_not_missing() {
         assert!(known, "bit {bit}: {refused}");
     }
     file.write_all_at(&good, 0).unwrap();
-    for length in 0..SIZE as u64 {
-        file.set_len(length).unwrap();
+    for length in 0..SIZE {
+        let short = damaged(&disk, &path(dir()), |bytes| bytes.truncate(length));
         assert!(matches!(
-            Identity::read(&disk, dir()),
+            Identity::read(&short, dir()),
             Err(IdentityError::Corrupt { .. })
         ));
     }

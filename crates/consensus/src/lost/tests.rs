@@ -6,27 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ShardId};
-use fanfare_host::{MemDisk, RealClock, SystemRng, Tasks};
+use fanfare_host::{MemDisk, RealClock, Tasks};
 
 use super::*;
 use crate::testing::{
-    Counter, Numbers, TestNetwork, append, bytes_of, files_below, never, put_file,
+    Counter, DIR, LOG, Numbers, TestNetwork, append, bytes_of, files_below, open_store, put_file,
 };
 use crate::{
-    Group, GroupConfig, GroupDeps, Identity, Pace, RaftServer, StartError, Store, StoreOptions,
-    inspect,
+    Group, GroupConfig, GroupDeps, Identity, Pace, RaftServer, StartError, Store, inspect,
 };
-
-const DATA: &str = "/data";
-
-fn open(disk: &MemDisk) -> Result<Store, OpenError> {
-    let options = StoreOptions::new(Arc::new(RealClock::new()), Arc::new(SystemRng));
-    let options = StoreOptions {
-        segment_bytes: 64 << 10,
-        ..options
-    };
-    Store::open(Arc::new(disk.clone()), DATA, options, never())
-}
 
 fn shard(replica: u64) -> (GroupId, ReplicaId) {
     let number = u32::try_from(replica).unwrap();
@@ -39,7 +27,7 @@ const META: (GroupId, ReplicaId) = (GroupId::Meta, ReplicaId(1));
 /// names its replica.
 async fn stopped() -> MemDisk {
     let disk = MemDisk::new();
-    let store = open(&disk).unwrap();
+    let store = open_store(&disk).unwrap();
     for (group, replica) in [META, shard(2), shard(3), shard(4)] {
         store.snapshots(group, replica).unwrap();
         for index in 0..4 {
@@ -50,7 +38,7 @@ async fn stopped() -> MemDisk {
     }
     store.close().await;
     // Opening it again appends a durability mark after all records.
-    open(&disk).unwrap().close().await;
+    open_store(&disk).unwrap().close().await;
     disk
 }
 
@@ -75,24 +63,20 @@ fn last_entries(store: &Store) -> Vec<Option<u64>> {
         .collect()
 }
 
-fn deps(store: Store) -> GroupDeps {
-    GroupDeps {
-        store,
-        server: RaftServer::new(),
-        wire: Arc::new(TestNetwork::default()),
-        clock: Arc::new(RealClock::new()),
-        tasks: Tasks::default(),
-        pace: Pace::default(),
-    }
-}
-
 async fn start(
     store: &Store,
     (group, replica): (GroupId, ReplicaId),
 ) -> Result<Group<Counter>, StartError> {
     let config = GroupConfig::new(group, replica);
-    let counter = Counter::default();
-    Group::start(config, &deps(store.clone()), counter, Arc::new(Numbers)).await
+    let deps = GroupDeps {
+        store: store.clone(),
+        server: RaftServer::new(),
+        wire: Arc::new(TestNetwork::default()),
+        clock: Arc::new(RealClock::new()),
+        tasks: Tasks::default(),
+        pace: Pace::default(),
+    };
+    Group::start(config, &deps, Counter::default(), Arc::new(Numbers)).await
 }
 
 #[tokio::test]
@@ -100,7 +84,7 @@ async fn corruption_marks_the_affected_shard_replica_as_lost_until_it_is_removed
     let disk = stopped().await;
     flip(&disk, 3);
     for round in 0..2 {
-        let store = open(&disk).unwrap();
+        let store = open_store(&disk).unwrap();
         assert_eq!(store.lost(), [shard(3)], "round {round}");
         assert_eq!(last_entries(&store), [Some(3), Some(3), None, Some(3)]);
         let refused = start(&store, shard(3)).await.map(drop);
@@ -109,12 +93,12 @@ async fn corruption_marks_the_affected_shard_replica_as_lost_until_it_is_removed
     }
     let aside = disk.list(Path::new("/data/quarantine")).unwrap();
     assert_eq!(aside, [Path::new("/data/quarantine/0000000001.wal")]);
-    let store = open(&disk).unwrap();
+    let store = open_store(&disk).unwrap();
     let (group, replica) = shard(3);
     store.remove(group, replica).await.unwrap();
     assert_eq!(store.lost(), []);
     store.close().await;
-    let store = open(&disk).unwrap();
+    let store = open_store(&disk).unwrap();
     assert_eq!(
         (store.lost(), store.replicas().unwrap()),
         (vec![], vec![META, shard(2), shard(4)])
@@ -126,7 +110,7 @@ async fn corruption_marks_the_affected_shard_replica_as_lost_until_it_is_removed
 
 #[tokio::test]
 async fn a_replica_whose_log_became_corrupt_while_running_cannot_seed_a_repair() {
-    let store = open(&stopped().await).unwrap();
+    let store = open_store(&stopped().await).unwrap();
     let (group, replica) = shard(3);
     assert_eq!(store.last_entry(replica).map(|at| at.index), Some(3));
     store.losses().mark(group, replica, "bad bytes").unwrap();
@@ -137,16 +121,16 @@ async fn a_replica_whose_log_became_corrupt_while_running_cannot_seed_a_repair()
 #[tokio::test]
 async fn a_single_flipped_bit_loses_no_data() {
     let disk = stopped().await;
-    let before = files_below(&disk, Path::new("/data/log"));
+    let before = files_below(&disk, Path::new(LOG));
     // This includes the metadata replica.
     for replica in 1..=3 {
         change(&disk, replica, 2);
     }
-    let store = open(&disk).unwrap();
+    let store = open_store(&disk).unwrap();
     assert_eq!(store.lost(), []);
     assert_eq!(last_entries(&store), [Some(3); 4]);
     store.close().await;
-    let after = files_below(&disk, Path::new("/data/log"));
+    let after = files_below(&disk, Path::new(LOG));
     let marks = |bytes: &[u8]| bytes.iter().filter(|byte| **byte != 0).count();
     assert!(before[0].1.starts_with(&after[0].1[..400]), "as it was");
     assert!(marks(&after[0].1) >= marks(&before[0].1));
@@ -157,7 +141,7 @@ async fn a_single_flipped_bit_loses_no_data() {
 async fn the_other_files_of_a_lost_replica_stay_until_it_is_removed() {
     let disk = stopped().await;
     flip(&disk, 3);
-    let store = open(&disk).unwrap();
+    let store = open_store(&disk).unwrap();
     // The other replicas keep writing, and purge all their old entries.
     for index in 4..200 {
         for replica in [1, 2, 4] {
@@ -167,14 +151,14 @@ async fn the_other_files_of_a_lost_replica_stay_until_it_is_removed() {
         }
     }
     store.close().await;
-    let first = |disk: &MemDisk| disk.list(Path::new("/data/log")).unwrap().remove(0);
+    let first = |disk: &MemDisk| disk.list(Path::new(LOG)).unwrap().remove(0);
     assert!(first(&disk).as_path() > Path::new("/data/log/0000000002.wal"));
     let kept = |disk: &MemDisk| {
-        let found = survey(disk, Path::new("/data/log"), &BTreeSet::new()).unwrap();
+        let found = survey(disk, Path::new(LOG), &BTreeSet::new()).unwrap();
         found.live.get(&3).copied()
     };
     assert!(kept(&disk) > Some(0));
-    let store = open(&disk).unwrap();
+    let store = open_store(&disk).unwrap();
     let (group, replica) = shard(3);
     store.remove(group, replica).await.unwrap();
     store.close().await;
@@ -192,7 +176,7 @@ async fn corrupt_records_of_a_removed_replica_affect_no_other() {
         .unwrap();
     flip(&disk, 3);
     for _ in 0..2 {
-        let store = open(&disk).unwrap();
+        let store = open_store(&disk).unwrap();
         assert_eq!(store.lost(), []);
         assert_eq!(last_entries(&store), [Some(3), Some(3), None, Some(3)]);
         store.close().await;
@@ -203,9 +187,9 @@ async fn corrupt_records_of_a_removed_replica_affect_no_other() {
 async fn corruption_in_the_metadata_group_prevents_startup_and_changes_nothing() {
     let disk = stopped().await;
     flip(&disk, 1);
-    let before = files_below(&disk, Path::new(DATA));
+    let before = files_below(&disk, Path::new(DIR));
     for _ in 0..2 {
-        let refused = open(&disk).map(drop).unwrap_err();
+        let refused = open_store(&disk).map(drop).unwrap_err();
         let text = refused.to_string();
         assert!(
             text.contains("/data/log/0000000001.wal is corrupt at byte"),
@@ -215,7 +199,7 @@ async fn corruption_in_the_metadata_group_prevents_startup_and_changes_nothing()
             text.contains("metadata group") && text.contains("cluster replace"),
             "{text}"
         );
-        assert_eq!(files_below(&disk, Path::new(DATA)), before);
+        assert_eq!(files_below(&disk, Path::new(DIR)), before);
     }
 }
 
@@ -226,7 +210,7 @@ async fn a_corrupt_snapshot_loses_its_shard_replica_and_is_quarantined() {
     let name = "00000000000000000009-00000000000000000001.snapshot";
     let dir = Path::new("/data/replicas/shard-2-2");
     put_file(&disk, &dir.join(name), b"no snapshot");
-    let store = open(&disk).unwrap();
+    let store = open_store(&disk).unwrap();
     let refused = start(&store, shard(2)).await.map(drop);
     assert!(matches!(refused, Err(StartError::Lost(_))), "{refused:?}");
     assert_eq!(store.lost(), [shard(2)]);
@@ -242,7 +226,7 @@ async fn a_bad_snapshot_of_the_metadata_group_is_not_touched() {
     let disk = stopped().await;
     let dir = Path::new("/data/replicas/meta-1");
     put_file(&disk, &dir.join("1-1.snapshot"), b"no snapshot");
-    let store = open(&disk).unwrap();
+    let store = open_store(&disk).unwrap();
     let before = files_below(&disk, dir);
     let refused = start(&store, META).await.map(drop);
     let Err(StartError::Stored(why)) = refused else {
@@ -259,7 +243,7 @@ async fn unknown_replicas_are_put_aside_whole() {
     let disk = stopped().await;
     let dir = Path::new("/data/replicas/shard-4-4");
     put_file(&disk, &dir.join("1-1.snapshot"), b"precious");
-    let store = open(&disk).unwrap();
+    let store = open_store(&disk).unwrap();
     let (group, replica) = shard(4);
     let to = store.put_aside(group, replica).unwrap();
     assert_eq!(to, Path::new("/data/unknown/shard-4-4"));
@@ -272,15 +256,15 @@ async fn unknown_replicas_are_put_aside_whole() {
 #[tokio::test]
 async fn the_doctor_reports_faults_and_changes_nothing() {
     let disk = stopped().await;
-    let sound = inspect(&disk, Path::new(DATA)).unwrap();
+    let sound = inspect(&disk, Path::new(DIR)).unwrap();
     // The only fault is that this store never had a marker.
     assert_eq!(sound.faults.len(), 1, "{:?}", sound.faults);
     assert_eq!(sound.replicas.len(), 4);
     let last = sound.replicas[0].last.map(|at| at.index);
     assert_eq!((sound.replicas[0].first, last), (Some(0), Some(3)));
     flip(&disk, 3);
-    let before = files_below(&disk, Path::new(DATA));
-    let found = inspect(&disk, Path::new(DATA)).unwrap();
+    let before = files_below(&disk, Path::new(DIR));
+    let found = inspect(&disk, Path::new(DIR)).unwrap();
     let fault = found.faults.iter().find(|fault| fault.offset.is_some());
     let fault = fault.expect("the flipped bit");
     assert!(fault.path.ends_with("log/0000000001.wal"), "{fault:?}");
@@ -289,17 +273,17 @@ async fn the_doctor_reports_faults_and_changes_nothing() {
         "{fault:?}"
     );
     flip(&disk, 1);
-    let found = inspect(&disk, Path::new(DATA)).unwrap();
+    let found = inspect(&disk, Path::new(DIR)).unwrap();
     let advice = &found.faults[1].advice;
     assert!(
         advice.contains("cannot start like this: replace it"),
         "{advice}"
     );
     flip(&disk, 1);
-    assert_eq!(files_below(&disk, Path::new(DATA)), before);
+    assert_eq!(files_below(&disk, Path::new(DIR)), before);
     // After a start, the segment is quarantined, the replica is lost, and the rest is healthy.
-    open(&disk).unwrap().close().await;
-    let corrected = inspect(&disk, Path::new(DATA)).unwrap();
+    open_store(&disk).unwrap().close().await;
+    let corrected = inspect(&disk, Path::new(DIR)).unwrap();
     assert_eq!((corrected.faults.len(), corrected.quarantine.len()), (1, 1));
     let lost: Vec<u64> = corrected
         .replicas
@@ -320,8 +304,8 @@ fn an_unreadable_sector_is_treated_as_corruption() {
 #[tokio::test]
 async fn a_directory_that_no_node_has_used_has_no_faults() {
     let disk = MemDisk::new();
-    open(&disk).unwrap().close().await;
-    let found = inspect(&disk, Path::new(DATA)).unwrap();
+    open_store(&disk).unwrap().close().await;
+    let found = inspect(&disk, Path::new(DIR)).unwrap();
     assert!(
         found.marker.is_none() && found.faults.is_empty(),
         "{found:?}"
@@ -337,10 +321,10 @@ async fn a_lost_marker_is_restored_from_the_log() {
         disk: DiskId(3),
         generation: Generation(4),
     };
-    let store = open(&disk).unwrap();
+    let store = open_store(&disk).unwrap();
     store.sign(&marker).unwrap();
     store.close().await;
-    let found = inspect(&disk, Path::new(DATA)).unwrap();
+    let found = inspect(&disk, Path::new(DIR)).unwrap();
     let advice = &found.faults[0].advice;
     assert!(
         advice.contains("`cp /data/log/identity /data/identity`"),

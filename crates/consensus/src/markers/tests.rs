@@ -8,9 +8,7 @@ use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId};
 use fanfare_host::{Disk, JournalDisk, MemDisk, Open, SeededRng};
 
 use super::*;
-use crate::testing::{
-    DIR, GROUP, TestClock, append, files_below, never, options, power_cut_outcomes, put_file,
-};
+use crate::testing::{DIR, GROUP, append, files_below, open_store, power_cut_outcomes, put_file};
 use crate::wal::{Record, RecordKind};
 use crate::{LogPosition, OpenError};
 
@@ -20,20 +18,15 @@ fn dir(part: &str) -> PathBuf {
     Path::new(DIR).join(part)
 }
 
-fn open(disk: &dyn Disk, on: impl Disk) -> Result<(Store, Option<Identity>), OpenError> {
-    let store = Store::open(Arc::new(on), DIR, options(TestClock::new()), never())?;
-    Ok((store, Identity::read(disk, Path::new(DIR)).ok()))
-}
-
 /// Simulates a node start on `disk`, and returns the last log position of its replica.
 async fn start(disk: &MemDisk) -> Result<Option<LogPosition>, StoreMismatch> {
-    let (store, marker) = match open(disk, disk.clone()) {
+    let store = match open_store(disk) {
         Err(OpenError::StoreMismatch(why)) => return Err(why),
         opened => opened.unwrap(),
     };
-    let marker = match marker {
-        Some(marker) => marker,
-        None => Identity::create(disk, Path::new(DIR), ClusterId(1), NodeId(2), DiskId(3))?,
+    let marker = match Identity::read(disk, Path::new(DIR)) {
+        Ok(marker) => marker,
+        Err(_) => Identity::create(disk, Path::new(DIR), ClusterId(1), NodeId(2), DiskId(3))?,
     };
     let checked = store.check(&marker);
     let last = store.last_entry(REPLICA);
@@ -118,8 +111,7 @@ async fn a_recreated_log_is_rejected() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     let other = MemDisk::new();
-    let (store, _) = open(&other, other.clone()).unwrap();
-    store.close().await;
+    open_store(&other).unwrap().close().await;
     restore(&disk, "log", &files_below(&other, &dir("log")));
     let gone = start(&disk).await.unwrap_err();
     assert!(matches!(gone, StoreMismatch::LogGone { .. }), "{gone}");
@@ -160,7 +152,7 @@ async fn missing_replica_directories_are_reported_if_the_log_needs_them() {
         at(0),
         "the log has all entries"
     );
-    let (store, _) = open(&disk, disk.clone()).unwrap();
+    let store = open_store(&disk).unwrap();
     let purge = Record::new(RecordKind::Purge, 1, 0);
     assert!(append(&store, REPLICA.0, vec![purge]).await);
     store.close().await;
@@ -200,8 +192,8 @@ async fn missing_inner_markers_are_written_despite_a_power_cut_at_any_point() {
         disk.remove(&crate::identity::path(&dir(part))).unwrap();
     }
     let journal = JournalDisk::new(Arc::new(disk), Path::new("/")).unwrap();
-    let (store, marker) = open(&journal, journal.clone()).unwrap();
-    let marker = marker.unwrap();
+    let store = open_store(&journal).unwrap();
+    let marker = Identity::read(&journal, Path::new(DIR)).unwrap();
     assert_eq!(store.check(&marker).unwrap(), None);
     store.sign(&marker.next()).unwrap();
     marker.next_generation(&journal, Path::new(DIR)).unwrap();

@@ -1,6 +1,6 @@
 //! Tests which responses the append pipeline passes on to openraft.
 
-use fanfare_core::id::ShardId;
+use fanfare_host::MemDisk;
 use futures_util::FutureExt as _;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
@@ -8,50 +8,35 @@ use parking_lot::Mutex;
 use super::*;
 use crate::raft_types::CommittedLeaderId;
 use crate::snapshot::Transfers;
-use crate::testing::{Cluster, Counter, GROUP, ManualClock};
+use crate::testing::{Counter, GROUP, ManualClock, open_snapshots};
 
 type Response = Result<Bytes, TransportError>;
 
-/// A transport on which the test plays the peer replica, with a clock whose timers never fire.
+/// A transport on which the test plays the peer replica.
 #[derive(Default)]
-struct World {
-    time: ManualClock,
+struct ScriptedPeer {
     ends: Mutex<Option<(mpsc::Receiver<Bytes>, mpsc::Sender<Response>)>>,
 }
 
-impl World {
-    fn answer_next(&self) {
+impl ScriptedPeer {
+    fn respond_to_next(&self) {
         let mut ends = self.ends.lock();
-        let (bodies, answers) = ends.as_mut().unwrap();
+        let (bodies, responses) = ends.as_mut().unwrap();
         bodies.try_recv().expect("a request has left");
         let success = format::append_response::<Counter>(&AppendEntriesResponse::Success);
-        answers.try_send(Ok(success)).unwrap();
+        responses.try_send(Ok(success)).unwrap();
     }
 }
 
-impl Transport for World {
+impl Transport for ScriptedPeer {
     fn call(&self, _: Call) -> BoxFuture<'static, Response> {
         Box::pin(std::future::pending())
     }
 
     fn appends(&self, _: Route, bodies: mpsc::Receiver<Bytes>) -> mpsc::Receiver<Response> {
-        let (answers, handle_response) = mpsc::channel(WINDOW);
-        *self.ends.lock() = Some((bodies, answers));
-        handle_response
-    }
-}
-
-impl Clock for World {
-    fn now(&self) -> Duration {
-        self.time.now()
-    }
-
-    fn wall_ms(&self) -> u64 {
-        0
-    }
-
-    fn sleep_until(&self, _: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(std::future::pending())
+        let (responses, receiver) = mpsc::channel(WINDOW);
+        *self.ends.lock() = Some((bodies, responses));
+        receiver
     }
 }
 
@@ -75,16 +60,18 @@ fn request(previous: u64, entry: Option<u64>) -> AppendEntriesRequest<Types<Coun
 
 #[tokio::test]
 async fn an_old_response_is_not_matched_to_a_new_request() {
-    let (cluster, world) = (Cluster::of(1).await, Arc::new(World::default()));
-    let store = cluster.deps(ReplicaId(1)).store;
+    let (wire, clock) = (
+        Arc::new(ScriptedPeer::default()),
+        Arc::new(ManualClock::default()),
+    );
     let network = Network {
-        wire: world.clone(),
-        clock: world.clone(),
-        group: GroupId::Shard(ShardId(0)),
+        wire: wire.clone(),
+        clock: clock.clone(),
+        group: GROUP,
         replica: ReplicaId(1),
         append_timeout: Duration::from_secs(10),
         sender: Sender {
-            snapshots: store.snapshots(GROUP, ReplicaId(9)).unwrap(),
+            snapshots: open_snapshots(&MemDisk::new()).unwrap(),
             transfers: Transfers::default(),
             response_timeout: Duration::MAX,
         },
@@ -95,23 +82,29 @@ async fn an_old_response_is_not_matched_to_a_new_request() {
     let input = stream::poll_fn(move |context| input.poll_recv(context));
     let mut peer = network.peer(2, false);
     let option = RPCOption::new(Duration::from_secs(1));
-    let mut answers = peer.stream_append(input, option).await.unwrap();
-    let mut handed_on = || answers.next().now_or_never().flatten().map(Result::unwrap);
+    let mut responses = peer.stream_append(input, option).await.unwrap();
+    let mut passed_on = || {
+        responses
+            .next()
+            .now_or_never()
+            .flatten()
+            .map(Result::unwrap)
+    };
 
     // A commit notification that follows closely does not delay the append's response.
     requests.try_send(request(40, Some(41))).unwrap();
     requests.try_send(request(41, None)).unwrap();
-    assert_eq!(handed_on(), None);
-    world.answer_next();
-    assert_eq!(handed_on(), Some(Ok(Some(id(41)))));
+    assert_eq!(passed_on(), None);
+    wire.respond_to_next();
+    assert_eq!(passed_on(), Some(Ok(Some(id(41)))));
 
     requests.try_send(request(41, Some(42))).unwrap();
-    assert_eq!(handed_on(), None);
-    world.time.pass(Duration::from_secs(3));
+    assert_eq!(passed_on(), None);
+    clock.pass(Duration::from_secs(3));
     requests.try_send(request(42, None)).unwrap();
-    assert_eq!(handed_on(), None);
-    world.answer_next();
-    assert_eq!(handed_on(), None, "it may follow another leader by now");
-    world.answer_next();
-    assert_eq!(handed_on(), Some(Ok(Some(id(42)))));
+    assert_eq!(passed_on(), None);
+    wire.respond_to_next();
+    assert_eq!(passed_on(), None, "it may follow another leader by now");
+    wire.respond_to_next();
+    assert_eq!(passed_on(), Some(Ok(Some(id(42)))));
 }

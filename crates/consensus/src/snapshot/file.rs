@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_host::{Disk, File, Open, create_replacing};
 
-use super::SnapshotContext;
+use crate::context::StoreContext;
 use crate::raft_types::SnapshotMeta;
 use crate::{StateMachine, format};
 
@@ -49,7 +49,7 @@ pub(super) fn corrupt(path: &Path, what: &str) -> io::Error {
 
 /// Writes a snapshot to a new file at `path` and syncs it. The directory entry is not synced.
 pub(super) fn fill(
-    share: &SnapshotContext,
+    share: &StoreContext,
     path: &Path,
     meta: &SnapshotMeta,
     speed: WriteSpeed,
@@ -84,7 +84,7 @@ pub(super) fn fill(
 
 /// A sequential file writer that syncs every few MiB.
 pub(super) struct Output {
-    share: SnapshotContext,
+    share: StoreContext,
     file: Box<dyn File>,
     dir: PathBuf,
     at: u64,
@@ -95,11 +95,7 @@ pub(super) struct Output {
 
 impl Output {
     /// Creates a file at `path`, replacing any that an earlier failure left there.
-    pub(super) fn create(
-        share: &SnapshotContext,
-        path: &Path,
-        speed: WriteSpeed,
-    ) -> io::Result<Self> {
+    pub(super) fn create(share: &StoreContext, path: &Path, speed: WriteSpeed) -> io::Result<Self> {
         let dir = path.parent().unwrap_or(path).to_path_buf();
         share.room(&dir)?;
         Ok(Self {
@@ -121,7 +117,7 @@ impl Output {
         self.file.write_all_at(bytes, self.at)?;
         self.at += bytes.len() as u64;
         if self.at - self.synced >= SYNC_EVERY {
-            self.share.open()?;
+            self.share.check_open()?;
             self.file.sync()?;
             self.synced = self.at;
             self.share.room(&self.dir)?;

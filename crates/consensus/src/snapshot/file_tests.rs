@@ -1,24 +1,11 @@
 //! Tests snapshot files: a flipped or missing byte is detected, an earlier snapshot never replaces
 //! a later one, and a full volume fails only the snapshot.
 
-use fanfare_host::{Faults, FaultyDisk, MemDisk, Open, Operation, RealClock, Space};
+use fanfare_host::{Faults, FaultyDisk, MemDisk, Open, Operation, Space};
 
 use super::*;
-use crate::StateMachine as _;
-use crate::testing::{Counter, at, bytes_of, never};
-
-const DIR: &str = "/snapshots";
-
-fn open(disk: Arc<dyn Disk>) -> io::Result<Snapshots> {
-    let share = SnapshotContext::new(
-        disk,
-        Arc::new(RealClock::new()),
-        Reserve::default(),
-        Arc::default(),
-        never(),
-    );
-    Snapshots::open(share, DIR.into())
-}
+use crate::testing::{Counter, DIR, at, bytes_of, damaged, open_snapshots as open};
+use crate::{Reserve, StateMachine as _};
 
 fn write(snapshots: &Snapshots, index: u64) -> io::Result<SnapshotFile> {
     let meta = SnapshotMeta {
@@ -36,8 +23,7 @@ fn names(disk: &dyn Disk) -> Vec<PathBuf> {
 #[test]
 fn a_snapshot_with_a_flipped_or_missing_byte_is_refused_and_stays() {
     let disk = MemDisk::new();
-    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let snapshots = open(Arc::clone(&shared)).unwrap();
+    let snapshots = open(&disk).unwrap();
     let written = write(&snapshots, 9).unwrap();
     assert_eq!(written.blocks().unwrap().count(), 4);
     let path = names(&disk).pop().unwrap();
@@ -47,14 +33,13 @@ fn a_snapshot_with_a_flipped_or_missing_byte_is_refused_and_stays() {
         let mut bad = good.clone();
         bad[byte] ^= 0x40;
         file.write_all_at(&bad, 0).unwrap();
-        assert!(open(Arc::clone(&shared)).is_err(), "byte {byte} flipped");
+        assert!(open(&disk).is_err(), "byte {byte} flipped");
         assert!(written.verify().is_err() || (12..20).contains(&byte));
-        file.set_len(byte as u64).unwrap();
-        file.write_all_at(&good[..byte], 0).unwrap();
-        assert!(open(Arc::clone(&shared)).is_err(), "cut at {byte}");
         file.write_all_at(&good, 0).unwrap();
+        let short = damaged(&disk, &path, |bytes| bytes.truncate(byte));
+        assert!(open(&short).is_err(), "cut at {byte}");
     }
-    let found = open(shared).unwrap().current().unwrap();
+    let found = open(&disk).unwrap().current().unwrap();
     assert_eq!(
         (found.meta, found.length),
         (written.meta, good.len() as u64)
@@ -64,35 +49,35 @@ fn a_snapshot_with_a_flipped_or_missing_byte_is_refused_and_stays() {
 
 #[test]
 fn only_the_latest_snapshot_is_kept_and_an_older_one_cannot_replace_it() {
-    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
-    let snapshots = open(Arc::clone(&disk)).unwrap();
+    let disk = MemDisk::new();
+    let snapshots = open(&disk).unwrap();
     let old = write(&snapshots, 3).unwrap();
     let new = write(&snapshots, 9).unwrap();
-    assert_eq!(names(disk.as_ref()).len(), 1);
+    assert_eq!(names(&disk).len(), 1);
     // A transfer of the old snapshot can still read all of it.
     assert_eq!(old.blocks().unwrap().count(), 2);
     let kept = write(&snapshots, 5).unwrap();
     assert_eq!(kept.meta, new.meta);
-    assert_eq!(open(disk).unwrap().current().unwrap().meta, new.meta);
+    assert_eq!(open(&disk).unwrap().current().unwrap().meta, new.meta);
 }
 
 #[test]
 fn a_partly_written_snapshot_is_deleted_at_the_next_start() {
-    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
-    let snapshots = open(Arc::clone(&disk)).unwrap();
+    let disk = MemDisk::new();
+    let snapshots = open(&disk).unwrap();
     write(&snapshots, 3).unwrap();
     for name in ["written.new", "received-0.new"] {
         disk.open(&Path::new(DIR).join(name), Open::Create).unwrap();
     }
-    open(Arc::clone(&disk)).unwrap();
-    assert_eq!(names(disk.as_ref()).len(), 1);
+    open(&disk).unwrap();
+    assert_eq!(names(&disk).len(), 1);
 }
 
 #[test]
 fn a_full_volume_aborts_a_snapshot_and_keeps_the_previous_one() {
     let (below, faults) = (MemDisk::new(), Faults::default());
-    let disk: Arc<dyn Disk> = Arc::new(FaultyDisk::new(Arc::new(below), faults.clone()));
-    let snapshots = open(Arc::clone(&disk)).unwrap();
+    let disk = FaultyDisk::new(Arc::new(below), faults.clone());
+    let snapshots = open(&disk).unwrap();
     let old = write(&snapshots, 3).unwrap();
     for operation in [Operation::Create, Operation::Write, Operation::Rename] {
         faults.fail(operation, 1, io::ErrorKind::StorageFull);
@@ -108,5 +93,5 @@ fn a_full_volume_aborts_a_snapshot_and_keeps_the_previous_one() {
     ));
     faults.set_space(None);
     write(&snapshots, 9).unwrap();
-    assert_eq!(names(disk.as_ref()).len(), 1);
+    assert_eq!(names(&disk).len(), 1);
 }

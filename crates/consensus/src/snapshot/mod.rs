@@ -1,4 +1,4 @@
-//! A replica's snapshots, and the resources that all snapshots on a node share.
+//! A replica's snapshots.
 //!
 //! A snapshot is one file. It is written or received under a temporary name, synced, and then
 //! renamed. Only after that may the log be purged.
@@ -12,99 +12,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_host::{Clock, Disk};
+use fanfare_host::Disk;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
+use crate::FrozenState;
+use crate::context::StoreContext;
 use crate::raft_types::{LogId, SnapshotMeta};
 use crate::wal::create_dir;
-use crate::{FrozenState, Metrics, OnPoison, Reserve};
 pub(crate) use file::{SnapshotFile, WriteSpeed};
 pub(crate) use receive::Receiver;
 pub(crate) use send::{Sender, Transfers};
-
-/// The maximum number of snapshots that a node receives at once. Further senders are told to retry.
-const MAX_RECEIVING: usize = 4;
-
-/// The resources that all snapshots on a node share.
-#[derive(Clone)]
-pub(crate) struct SnapshotContext {
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) reserve: Reserve,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) on_poison: OnPoison,
-    /// Allows one snapshot to be written at a time.
-    pub(crate) building: Arc<Semaphore>,
-    pub(crate) receiving: Arc<Semaphore>,
-    /// Set when the store closes, after which nothing is written.
-    closed: Arc<AtomicBool>,
-}
-
-impl SnapshotContext {
-    pub(crate) fn new(
-        disk: Arc<dyn Disk>,
-        clock: Arc<dyn Clock>,
-        reserve: Reserve,
-        metrics: Arc<Metrics>,
-        on_poison: OnPoison,
-    ) -> Self {
-        Self {
-            disk,
-            clock,
-            reserve,
-            metrics,
-            on_poison,
-            building: Arc::new(Semaphore::new(1)),
-            receiving: Arc::new(Semaphore::new(MAX_RECEIVING)),
-            closed: Arc::default(),
-        }
-    }
-
-    /// Aborts the current write and waits for it to stop, since another process may open the store
-    /// next.
-    pub(crate) async fn close(&self) {
-        self.closed.store(true, Ordering::SeqCst);
-        // An error means that the semaphore is already closed, so nothing is being written.
-        drop(self.building.acquire().await);
-        self.building.close();
-    }
-
-    fn open(&self) -> io::Result<()> {
-        if self.closed.load(Ordering::SeqCst) {
-            let text = "the store is closed";
-            return Err(io::Error::new(io::ErrorKind::Interrupted, text));
-        }
-        Ok(())
-    }
-
-    /// Fails if there is no space for a snapshot. A snapshot may use half of the log's reserve,
-    /// because it lets the log shrink. The other half is for votes and the next segment.
-    fn room(&self, dir: &Path) -> io::Result<()> {
-        match self.disk.space(dir) {
-            Ok(space) if space.free < self.reserve.of(space.total) / 2 => {
-                let text = "a snapshot would use the space that the log reserves";
-                Err(io::Error::new(io::ErrorKind::StorageFull, text))
-            }
-            // If the free space is unknown, continue until a write fails.
-            Ok(_) | Err(_) => Ok(()),
-        }
-    }
-
-    /// Blocks for `time` to leave the disk to the log. This is skipped on a simulated disk, and
-    /// outside a runtime, where nothing competes for the disk.
-    fn pause(&self, time: Duration) {
-        if self.disk.lag().is_some() {
-            return;
-        }
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.block_on(self.clock.sleep(time));
-        }
-    }
-}
 
 /// The error for a snapshot that was abandoned because the in-memory state is corrupt.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -124,7 +43,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 pub(crate) struct Snapshots(Arc<Inner>);
 
 struct Inner {
-    share: SnapshotContext,
+    share: StoreContext,
     dir: PathBuf,
     current: Mutex<Option<SnapshotFile>>,
     /// A snapshot that is written but not yet handed to openraft.
@@ -174,7 +93,7 @@ impl Growth {
 impl Snapshots {
     /// Opens the snapshots in `dir`, and removes unfinished and superseded files. Fails if the
     /// latest snapshot does not pass a full verification.
-    pub(crate) fn open(share: SnapshotContext, dir: PathBuf) -> io::Result<Self> {
+    pub(crate) fn open(share: StoreContext, dir: PathBuf) -> io::Result<Self> {
         let disk = Arc::clone(&share.disk);
         create_dir(disk.as_ref(), &dir)?;
         for path in disk.list(&dir)? {
@@ -199,7 +118,7 @@ impl Snapshots {
         })))
     }
 
-    pub(crate) fn share(&self) -> &SnapshotContext {
+    pub(crate) fn share(&self) -> &StoreContext {
         &self.0.share
     }
 
@@ -283,7 +202,7 @@ impl Snapshots {
     fn place(&self, mut file: SnapshotFile) -> io::Result<SnapshotFile> {
         let (disk, dir) = (&self.0.share.disk, &self.0.dir);
         let _turn = self.0.placing.lock();
-        self.0.share.open()?;
+        self.0.share.check_open()?;
         if let Some(current) = self.current()
             && current.meta.last_log_id > file.meta.last_log_id
         {

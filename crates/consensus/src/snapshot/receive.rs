@@ -19,6 +19,7 @@ use super::{SnapshotFile, Snapshots, WriteSpeed, is_full};
 use crate::format::{Part, Reply, group_number, read_part, reply};
 use crate::machine::{Raft, Snapshot, blocking};
 use crate::raft_types::{SnapshotMeta, Vote};
+use crate::wire::Responses;
 use crate::{GroupId, Log, StateMachine, TransportError};
 
 /// The interval between keepalives while a snapshot is verified and installed.
@@ -39,8 +40,6 @@ pub(crate) struct Receiver<M: StateMachine> {
     running: Mutex<CancellationToken>,
     count: AtomicU64,
 }
-
-type Responses = mpsc::Sender<Result<Bytes, TransportError>>;
 
 fn failed(why: &(impl ToString + ?Sized)) -> TransportError {
     TransportError::Unreachable(why.to_string())
@@ -200,8 +199,8 @@ impl<M: StateMachine> Receiver<M> {
     async fn next(&self, bodies: &mut mpsc::Receiver<Bytes>) -> Result<Part, TransportError> {
         let body = within(&*self.snapshots.share().clock, IDLE_TIMEOUT, bodies.recv()).await;
         let body = body.ok_or(TransportError::Timeout)?;
-        read_part(body.ok_or_else(|| failed("the transfer was cut off"))?)
-            .map_err(|error| failed(&error))
+        let body = body.ok_or_else(|| failed("the transfer was cut off"))?;
+        Ok(read_part(body)?)
     }
 
     /// Receives all chunks and verifies the complete file.

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_host::{Clock, within};
+use fanfare_host::within;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -85,7 +85,6 @@ impl Sender {
         let sending = Sending {
             responded: &responded,
             sender: self,
-            clock: Arc::clone(&self.snapshots.share().clock),
             route,
             file,
             bodies,
@@ -115,6 +114,12 @@ impl Sender {
         }
         Some(sent)
     }
+
+    async fn in_time<T>(&self, step: impl Future<Output = T>) -> Result<T, TransportError> {
+        let clock = &*self.snapshots.share().clock;
+        let done = within(clock, self.response_timeout, step).await;
+        done.ok_or(TransportError::Timeout)
+    }
 }
 
 /// Returns the error for a busy receiver. It is retried like any other, but not counted as a
@@ -133,7 +138,6 @@ struct Sending<'a> {
     /// Whether the receiver has responded at all.
     responded: &'a AtomicBool,
     sender: &'a Sender,
-    clock: Arc<dyn Clock>,
     route: Route,
     file: SnapshotFile,
     bodies: mpsc::Sender<Bytes>,
@@ -174,26 +178,13 @@ impl Sending<'_> {
     }
 
     async fn put(&self, body: Bytes) -> Result<(), TransportError> {
-        let sent = within(
-            &*self.clock,
-            self.sender.response_timeout,
-            self.bodies.send(body),
-        )
-        .await;
-        sent.ok_or(TransportError::Timeout)?.map_err(|_| ended())
+        let sent = self.sender.in_time(self.bodies.send(body)).await?;
+        sent.map_err(|_| ended())
     }
 
     async fn reply(&mut self) -> Result<Reply, TransportError> {
-        let response = within(
-            &*self.clock,
-            self.sender.response_timeout,
-            self.responses.recv(),
-        )
-        .await;
-        let body = response
-            .ok_or(TransportError::Timeout)?
-            .ok_or_else(ended)??;
-        read_reply(body).map_err(|error| TransportError::Unreachable(error.to_string()))
+        let response = self.sender.in_time(self.responses.recv()).await?;
+        Ok(read_reply(response.ok_or_else(ended)??)?)
     }
 
     async fn read(&self, at: u64) -> Result<Bytes, TransportError> {

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::id::{ReplicaId, Term};
+use fanfare_core::id::ReplicaId;
 use fanfare_host::Operation;
 use tokio::sync::mpsc;
 
@@ -21,28 +21,25 @@ use crate::raft_types::{LeaderId, Vote};
 use crate::testing::{Cluster, GROUP, WAIT, WRITES, soon};
 use crate::{Due, Route, SnapshotError, TransportError};
 
-const FIRST: Term = Term(0);
-
 /// Proposes `numbers` through a replica, without waiting between them.
 async fn propose(cluster: &Cluster, id: ReplicaId, numbers: std::ops::Range<u64>) {
-    cluster.members[&id].propose_all(numbers).await;
+    cluster[id].propose_all(numbers).await;
 }
 
 /// Returns the index of a replica's last purged entry.
 fn purged(cluster: &Cluster, id: ReplicaId) -> Option<u64> {
-    let extent = cluster.members[&id].store.log().extent(id.0);
+    let extent = cluster[id].store.log().extent(id.0);
     extent.purged.map(|at| at.index)
 }
 
 /// Sets up three replicas, one of which was down while the leader purged entries that it needs.
 /// Returns the cluster, the leader, that follower and the count of numbers.
 async fn one_left_behind() -> (Cluster, ReplicaId, ReplicaId, u64) {
-    let mut cluster = Cluster::of(3).await;
-    let (leader, _) = cluster.leader(FIRST).await;
+    let (mut cluster, leader, _) = Cluster::of(3).await;
     propose(&cluster, leader, 0..10).await;
     let away = ReplicaId(leader.0 % 3 + 1);
-    cluster.members[&away].holds(&numbers(10)).await;
-    let had = cluster.members[&away].group.last_entry().unwrap().index;
+    cluster[away].holds(&numbers(10)).await;
+    let had = cluster[away].group.last_entry().unwrap().index;
     cluster.stop(away).await;
     propose(&cluster, leader, 10..600).await;
     compact(&cluster, leader, had).await;
@@ -51,7 +48,7 @@ async fn one_left_behind() -> (Cluster, ReplicaId, ReplicaId, u64) {
 
 /// Writes a snapshot, and waits until the log is purged past `least`.
 async fn compact(cluster: &Cluster, id: ReplicaId, least: u64) {
-    let index = cluster.members[&id].group.snapshot(Due::Full).await;
+    let index = cluster[id].group.snapshot(Due::Full).await;
     assert!(index.unwrap() > least);
     soon("the purge", || purged(cluster, id) > Some(least)).await;
 }
@@ -64,7 +61,7 @@ fn numbers(count: u64) -> Vec<u64> {
 async fn a_long_absent_replica_recovers_from_a_snapshot_and_can_lead() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.start(away).await;
-    let member = &cluster.members[&away];
+    let member = &cluster[away];
     member.holds(&numbers(count)).await;
     soon("the place of the snapshot", || {
         purged(&cluster, away) > Some(10)
@@ -72,15 +69,13 @@ async fn a_long_absent_replica_recovers_from_a_snapshot_and_can_lead() {
     .await;
     propose(&cluster, leader, count..count + 5).await;
     member.holds(&numbers(count + 5)).await;
-    let leading = &cluster.members[&leader].group;
+    let leading = &cluster[leader].group;
     soon("the heir's readiness", || leading.could_take_over(away, 10)).await;
     leading.hand_over(away, WAIT).await.unwrap();
     member.until(|role| role.serves).await;
     propose(&cluster, away, count + 5..count + 6).await;
     // It also recovers from its own disk, with the received snapshot and the log after it.
-    cluster.kill(away).await;
-    cluster.start(away).await;
-    cluster.members[&away].holds(&numbers(count + 6)).await;
+    cluster.recovers_from_crash(away, &numbers(count + 6)).await;
 }
 
 #[tokio::test]
@@ -88,30 +83,29 @@ async fn a_new_replica_catches_up_from_a_snapshot() {
     let (mut cluster, leader, _, count) = one_left_behind().await;
     let new = ReplicaId(4);
     cluster.start(new).await;
-    let group = &cluster.members[&leader].group;
+    let group = &cluster[leader].group;
     group.add_learner(new).await.unwrap();
-    cluster.members[&new].holds(&numbers(count)).await;
-    let group = &cluster.members[&leader].group;
+    cluster[new].holds(&numbers(count)).await;
+    let group = &cluster[leader].group;
     let is_near = || {
         let behind = group.status().behind;
         behind.iter().any(|(id, behind)| *id == new && *behind < 10)
     };
     soon("the learner's progress", is_near).await;
-    assert_eq!(cluster.members[&new].group.status().learners, [new]);
+    assert_eq!(cluster[new].group.status().learners, [new]);
 }
 
 #[tokio::test]
 async fn a_replica_that_is_a_little_behind_needs_no_snapshot() {
-    let mut cluster = Cluster::of(3).await;
-    let (leader, _) = cluster.leader(FIRST).await;
+    let (mut cluster, leader, _) = Cluster::of(3).await;
     propose(&cluster, leader, 0..10).await;
     let away = ReplicaId(leader.0 % 3 + 1);
     cluster.stop(away).await;
     propose(&cluster, leader, 10..20).await;
-    let group = &cluster.members[&leader].group;
+    let group = &cluster[leader].group;
     group.snapshot(Due::Grown(0)).await.unwrap();
     cluster.start(away).await;
-    cluster.members[&away].holds(&numbers(20)).await;
+    cluster[away].holds(&numbers(20)).await;
     assert_eq!(purged(&cluster, leader), None, "a tail of the log is kept");
     assert_eq!(cluster.files(away), Vec::<String>::new());
 }
@@ -134,7 +128,7 @@ async fn a_snapshot_corrupted_in_transit_is_sent_again() {
         }
     });
     cluster.start(away).await;
-    cluster.members[&away].holds(&numbers(count)).await;
+    cluster[away].holds(&numbers(count)).await;
     soon("an end without leftovers", || {
         cluster.files(away).len() == 1
     })
@@ -155,7 +149,7 @@ fn route(to: ReplicaId) -> Route {
 }
 
 fn snapshot_of(cluster: &Cluster, id: ReplicaId) -> SnapshotFile {
-    cluster.members[&id].group.snapshots().current().unwrap()
+    cluster[id].group.snapshots().current().unwrap()
 }
 
 /// Stops all replicas and starts `id`, so that only the test sends it messages.
@@ -177,14 +171,14 @@ async fn send_snapshot(
         bodies.send(piece).await.unwrap();
     }
     drop(bodies);
-    let (answers, mut replies) = mpsc::channel(64);
+    let (responses, mut replies) = mpsc::channel(64);
     cluster
         .raft(to)
-        .serve_snapshot(route(to), from_here, answers)
+        .serve_snapshot(route(to), from_here, responses)
         .await;
     let mut last = Err(TransportError::Timeout);
-    while let Some(answer) = replies.recv().await {
-        last = answer.map(|body| read_reply(body).unwrap());
+    while let Some(response) = replies.recv().await {
+        last = response.map(|body| read_reply(body).unwrap());
     }
     last
 }
@@ -229,7 +223,7 @@ async fn s65_an_incomplete_snapshot_is_refused_and_changes_nothing() {
             "a flipped bit" => assert!(matches!(ended, Ok(Reply::Corrupt(_))), "{ended:?}"),
             _ => assert!(ended.is_err(), "{what}: {ended:?}"),
         }
-        assert_eq!(cluster.members[&away].counter.numbers(), numbers(10));
+        assert_eq!(cluster[away].counter.numbers(), numbers(10));
         assert_eq!(cluster.files(away), Vec::<String>::new(), "{what}");
     }
     // An extra chunk arrives after the end.
@@ -242,14 +236,14 @@ async fn s65_an_incomplete_snapshot_is_refused_and_changes_nothing() {
 async fn a_snapshot_corrupted_on_the_senders_disk_is_detected_and_rewritten() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.corrupt_snapshot(leader);
-    assert_eq!(cluster.members[&leader].group.due(), None);
+    assert_eq!(cluster[leader].group.due(), None);
     cluster.start(away).await;
-    let group = cluster.members[&leader].group.clone();
+    let group = cluster[leader].group.clone();
     soon("the damage", || group.due() == Some(Due::Damaged)).await;
-    assert_eq!(cluster.members[&away].counter.numbers(), numbers(10));
+    assert_eq!(cluster[away].counter.numbers(), numbers(10));
     group.snapshot(Due::Damaged).await.unwrap();
     assert_eq!(group.due(), None);
-    cluster.members[&away].holds(&numbers(count)).await;
+    cluster[away].holds(&numbers(count)).await;
 }
 
 #[tokio::test]
@@ -257,9 +251,7 @@ async fn a_sender_with_an_old_term_is_rejected() {
     let (mut cluster, leader, away, _) = one_left_behind().await;
     let file = snapshot_of(&cluster, leader);
     cluster.start(away).await;
-    cluster.members[&away]
-        .until(|role| role.leader.is_some())
-        .await;
+    cluster[away].until(|role| role.leader.is_some()).await;
     let pieces = vec![offer(&vote(0), &file.meta, file.length)];
     let ended = send_snapshot(&cluster, away, pieces).await;
     assert!(
@@ -270,8 +262,7 @@ async fn a_sender_with_an_old_term_is_rejected() {
 
 #[tokio::test]
 async fn a_full_volume_at_any_step_aborts_the_snapshot_but_not_the_node() {
-    let cluster = Cluster::of(1).await;
-    let (id, _) = cluster.leader(FIRST).await;
+    let (cluster, id, _) = Cluster::of(1).await;
     propose(&cluster, id, 0..100).await;
     let (mut count, mut refused) = (100, 0);
     for step in WRITES {
@@ -280,7 +271,7 @@ async fn a_full_volume_at_any_step_aborts_the_snapshot_but_not_the_node() {
             let made = power.faults.count(step);
             power.faults.fail(step, nth, io::ErrorKind::StorageFull);
             let before = purged(&cluster, id);
-            let group = &cluster.members[&id].group;
+            let group = &cluster[id].group;
             match group.snapshot(Due::Full).await {
                 Ok(_) => {}
                 Err(SnapshotError::NoRoom) => {
@@ -299,18 +290,13 @@ async fn a_full_volume_at_any_step_aborts_the_snapshot_but_not_the_node() {
         count += 1;
     }
     assert!(refused >= 100, "{refused} were refused");
-    cluster.members[&id]
-        .group
-        .snapshot(Due::Full)
-        .await
-        .unwrap();
+    cluster[id].group.snapshot(Due::Full).await.unwrap();
     assert_eq!(cluster.files(id).len(), 1);
 }
 
 #[tokio::test]
 async fn a_crash_at_any_step_of_writing_loses_nothing() {
-    let mut cluster = Cluster::of(1).await;
-    let (id, mut term) = cluster.leader(FIRST).await;
+    let (mut cluster, id, mut term) = Cluster::of(1).await;
     let mut count = 0;
     for step in WRITES {
         for nth in 1..4 {
@@ -319,11 +305,11 @@ async fn a_crash_at_any_step_of_writing_loses_nothing() {
             let power = cluster.power(id);
             power.faults.fail(step, nth, io::ErrorKind::Other);
             // Ignore the result, because the power is cut at this point.
-            drop(cluster.members[&id].group.snapshot(Due::Full).await);
+            drop(cluster[id].group.snapshot(Due::Full).await);
             cluster.kill(id).await;
             cluster.start(id).await;
             (_, term) = cluster.leader(term).await;
-            cluster.members[&id].holds(&numbers(count)).await;
+            cluster[id].holds(&numbers(count)).await;
         }
     }
 }
@@ -336,7 +322,7 @@ async fn a_replica_recovers_from_a_crash_at_any_step_of_installing() {
         cluster.start(away).await;
         let power = cluster.power(away);
         power.faults.fail(step, 1, io::ErrorKind::Other);
-        let member = &cluster.members[&away];
+        let member = &cluster[away];
         let all = numbers(count);
         soon("the end of an installation", || {
             power.poisoned.load(Ordering::SeqCst)
@@ -345,10 +331,8 @@ async fn a_replica_recovers_from_a_crash_at_any_step_of_installing() {
         })
         .await;
         crashed += u64::from(member.counter.numbers() != all);
-        cluster.kill(away).await;
-        cluster.start(away).await;
-        cluster.members[&away].holds(&all).await;
-        let had = cluster.members[&away].group.last_entry().unwrap().index;
+        cluster.recovers_from_crash(away, &all).await;
+        let had = cluster[away].group.last_entry().unwrap().index;
         cluster.stop(away).await;
         propose(&cluster, leader, count..count + 200).await;
         count += 200;
@@ -368,9 +352,7 @@ async fn a_volume_too_full_to_rename_a_received_snapshot_stops_the_node() {
         power.poisoned.load(Ordering::SeqCst)
     })
     .await;
-    cluster.kill(away).await;
-    cluster.start(away).await;
-    cluster.members[&away].holds(&numbers(count)).await;
+    cluster.recovers_from_crash(away, &numbers(count)).await;
 }
 
 #[tokio::test]
@@ -391,9 +373,9 @@ async fn a_sender_may_leave_while_its_snapshot_is_installed() {
     ] {
         bodies.send(piece).await.unwrap();
     }
-    let (answers, replies) = mpsc::channel(64);
+    let (responses, replies) = mpsc::channel(64);
     let server = cluster.raft(away);
-    let mut serving = std::pin::pin!(server.serve_snapshot(route(away), from_here, answers));
+    let mut serving = std::pin::pin!(server.serve_snapshot(route(away), from_here, responses));
     tokio::select! {
         () = &mut serving => panic!("the snapshot was not taken"),
         () = soon("a snapshot that gets its name", || faults.count(Operation::Rename) > before) => {}
@@ -406,7 +388,7 @@ async fn a_sender_may_leave_while_its_snapshot_is_installed() {
     );
     drop(held);
     serving.await;
-    let member = &cluster.members[&away];
+    let member = &cluster[away];
     let installed = member.counter.numbers();
     assert!(!installed.is_empty() && installed.len() as u64 <= count);
     assert!(member.group.is_running());
@@ -414,13 +396,12 @@ async fn a_sender_may_leave_while_its_snapshot_is_installed() {
 
 #[tokio::test]
 async fn removing_a_replica_while_its_snapshot_is_written_does_not_stop_the_node() {
-    let cluster = Cluster::of(1).await;
-    let (id, _) = cluster.leader(FIRST).await;
+    let (cluster, id, _) = Cluster::of(1).await;
     propose(&cluster, id, 0..100).await;
     let power = cluster.power(id);
     let held = power.faults.hold(Operation::Rename);
     let before = power.faults.count(Operation::Rename);
-    let group = cluster.members[&id].group.clone();
+    let group = cluster[id].group.clone();
     let writer = group.clone();
     let writing =
         tokio_util::task::TaskTracker::new().spawn(async move { writer.snapshot(Due::Full).await });
@@ -429,7 +410,7 @@ async fn removing_a_replica_while_its_snapshot_is_written_does_not_stop_the_node
     })
     .await;
     group.stop().await;
-    let store = cluster.members[&id].store.clone();
+    let store = cluster[id].store.clone();
     let mut removing = std::pin::pin!(store.remove(GROUP, id));
     let early = tokio::time::timeout(Duration::from_millis(500), &mut removing).await;
     assert!(

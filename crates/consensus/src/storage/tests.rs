@@ -8,10 +8,9 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::id::{ReplicaId, Term};
+use fanfare_core::id::ReplicaId;
 use fanfare_host::{
-    Faults, FaultyDisk, MemDisk, Operation, RealClock, RealDisk, Space, StallGuard, SystemRng,
-    VolatileDisk,
+    Faults, FaultyDisk, MemDisk, Operation, RealDisk, Space, StallGuard, VolatileDisk,
 };
 use openraft::StorageError;
 use openraft::storage::RaftStateMachine as _;
@@ -19,18 +18,10 @@ use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::*;
 use crate::machine::Machine;
-use crate::testing::{Cluster, Counter, Numbers, append, at, never};
-use crate::{GroupId, OnPoison, Store, StoreOptions};
+use crate::testing::{Cluster, Counter, Numbers, append, at, never, open_store, options, soon};
+use crate::{GroupId, OnPoison, Store};
 
 const REPLICA: ReplicaId = ReplicaId(1);
-
-fn options() -> StoreOptions {
-    let options = StoreOptions::new(Arc::new(RealClock::new()), Arc::new(SystemRng));
-    StoreOptions {
-        segment_bytes: 64 << 10,
-        ..options
-    }
-}
 
 fn counted() -> (OnPoison, Arc<AtomicUsize>) {
     let count = Arc::new(AtomicUsize::new(0));
@@ -43,19 +34,12 @@ fn counted() -> (OnPoison, Arc<AtomicUsize>) {
 
 struct Builder;
 
-impl StoreBuilder<Types<Counter>, LogStore<Counter>, Machine<Counter>, (tempfile::TempDir, Store)>
-    for Builder
-{
-    async fn build(
-        &self,
-    ) -> Result<
-        (
-            (tempfile::TempDir, Store),
-            LogStore<Counter>,
-            Machine<Counter>,
-        ),
-        StorageError<Types<Counter>>,
-    > {
+/// What must stay alive while the suite uses a store.
+type Guard = (tempfile::TempDir, Store);
+type Built = (Guard, LogStore<Counter>, Machine<Counter>);
+
+impl StoreBuilder<Types<Counter>, LogStore<Counter>, Machine<Counter>, Guard> for Builder {
+    async fn build(&self) -> Result<Built, StorageError<Types<Counter>>> {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(Arc::new(RealDisk), dir.path(), options(), never()).unwrap();
         let log = LogStore::new(store.log().clone(), REPLICA.0);
@@ -84,7 +68,7 @@ fn entry(index: u64) -> Record {
 async fn jobs_that_wait_together_share_a_sync() {
     let faults = Faults::default();
     let disk = FaultyDisk::new(Arc::new(MemDisk::new()), faults.clone());
-    let store = Store::open(Arc::new(disk), "/data", options(), never()).unwrap();
+    let store = open_store(&disk).unwrap();
     let before = faults.count(Operation::Sync);
     let stalled = faults.hold(Operation::Sync);
     let (done, mut results) = tokio::sync::mpsc::channel(200);
@@ -109,7 +93,7 @@ async fn jobs_that_wait_together_share_a_sync() {
 }
 
 #[tokio::test]
-async fn after_a_failed_sync_nothing_is_acked_and_the_node_is_told_once() {
+async fn after_a_failed_sync_nothing_is_acked_and_the_node_is_notified_once() {
     for nth in 1..10 {
         let below = MemDisk::new();
         let faults = Faults::default();
@@ -132,7 +116,7 @@ async fn after_a_failed_sync_nothing_is_acked_and_the_node_is_told_once() {
         assert!(store.log().is_poisoned());
         assert_eq!(poison_count.load(Ordering::SeqCst), 1);
         volatile.kill();
-        let again = Store::open(Arc::new(below), "/data", options(), never()).unwrap();
+        let again = open_store(&below).unwrap();
         let last = again.log().extent(1).last.unwrap().index + 1;
         assert!(last >= acked, "{last} of {acked}");
         again.close().await;
@@ -143,7 +127,7 @@ async fn after_a_failed_sync_nothing_is_acked_and_the_node_is_told_once() {
 async fn a_closed_log_contains_everything_submitted_and_marks_it_durable() {
     let below = MemDisk::new();
     let volatile = VolatileDisk::new(Arc::new(below.clone()));
-    let store = Store::open(Arc::new(volatile.clone()), "/data", options(), never()).unwrap();
+    let store = open_store(&volatile).unwrap();
     assert!(append(&store, 1, vec![entry(0)]).await);
     let at = at(1, 0);
     let mut lazy = Job::new(1, vec![Record::committed(Some(at))]);
@@ -158,7 +142,7 @@ async fn a_closed_log_contains_everything_submitted_and_marks_it_durable() {
             .is_err()
     );
     volatile.kill();
-    let again = Store::open(Arc::new(below), "/data", options(), never()).unwrap();
+    let again = open_store(&below).unwrap();
     let extent = again.log().extent(1);
     assert_eq!((extent.last, extent.committed), (Some(at), Some(at)));
     again.close().await;
@@ -176,7 +160,7 @@ async fn free_space_below_the_reserve_counts_as_full() {
         free: reserve,
         total,
     }));
-    let store = Store::open(Arc::new(disk), "/data", options(), never()).unwrap();
+    let store = open_store(&disk).unwrap();
     assert!(!store.log().has_room());
     // A follower may still append a limited amount from the reserve.
     let spare = usize::try_from(reserve / 4).unwrap();
@@ -196,43 +180,35 @@ async fn free_space_below_the_reserve_counts_as_full() {
 /// Releases `held` when the returned sender signals, or after a timeout. The thread returns true if
 /// the signal came in time.
 fn held_until(held: StallGuard) -> (mpsc::Sender<()>, thread::JoinHandle<bool>) {
-    let (answer, answered) = mpsc::channel();
+    let (signal, signalled) = mpsc::channel();
     let waiting = thread::spawn(move || {
-        let came = answered.recv_timeout(Duration::from_secs(20)).is_ok();
+        let came = signalled.recv_timeout(Duration::from_secs(20)).is_ok();
         drop(held);
         came
     });
-    (answer, waiting)
+    (signal, waiting)
 }
 
 #[tokio::test]
 async fn a_leader_whose_disk_reads_hang_keeps_serving_while_a_follower_lags() {
-    let cluster = Cluster::sized(3, |options| options.cache_bytes = 32 << 10);
-    let mut cluster = cluster.await;
-    let (leader, _) = cluster.leader(Term(0)).await;
+    let (mut cluster, leader, _) =
+        Cluster::sized(3, |options| options.cache_bytes = 32 << 10).await;
     let away = ReplicaId(leader.0 % 3 + 1);
     cluster.stop(away).await;
-    let all: Vec<u64> = (0..1_000).collect();
-    for number in &all {
-        cluster.members[&leader].propose(*number).await;
-    }
+    let all = cluster[leader].propose_each(0..=999).await;
     let of_log = cluster.power(leader).of_log;
     let before = of_log.count(Operation::Read);
-    let (answer, waiting) = held_until(of_log.hold(Operation::Read));
+    let (signal, waiting) = held_until(of_log.hold(Operation::Read));
     cluster.start(away).await;
-    while of_log.count(Operation::Read) == before {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    cluster.members[&leader].propose(1_000).await;
+    soon("a read", || of_log.count(Operation::Read) > before).await;
+    cluster[leader].propose(1_000).await;
     // Sending only fails if the thread has timed out.
-    answer.send(()).ok();
+    signal.send(()).ok();
     assert!(
         waiting.join().unwrap(),
         "nothing proceeded before the disk did"
     );
-    cluster.members[&away]
-        .holds(&[all, vec![1_000]].concat())
-        .await;
+    cluster[away].holds(&[all, vec![1_000]].concat()).await;
 }
 
 #[tokio::test]
@@ -262,12 +238,12 @@ async fn a_panic_of_the_log_thread_fails_all_waiters_and_notifies_the_node() {
     let (on_poison, poison_count) = counted();
     let store = Store::open(Arc::new(MemDisk::new()), "/data", options(), on_poison).unwrap();
     let mut last = Job::new(1, vec![entry(0)]);
-    last.done = Some(Box::new(|_| panic!("as it was told")));
+    last.done = Some(Box::new(|_| panic!("failure injected by a test")));
     store.log().submit(last).await.unwrap();
     // The job fails whether it is queued before the writer stops or rejected afterwards.
     let next = store.log().submit_and_wait(Job::new(2, vec![entry(0)]));
     let next = tokio::time::timeout(Duration::from_secs(20), next).await;
-    assert!(next.expect("an answer").is_err());
+    assert!(next.expect("a response").is_err());
     store.close().await;
     assert!(store.log().is_poisoned());
     assert_eq!(poison_count.load(Ordering::SeqCst), 1);

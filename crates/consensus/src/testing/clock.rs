@@ -44,7 +44,7 @@ impl Clock for TestClock {
     }
 }
 
-/// A clock that only advances when [`pass`](Self::pass) is called.
+/// A clock that only advances when [`pass`](Self::pass) is called, and whose timers never fire.
 #[derive(Default)]
 pub(crate) struct ManualClock(AtomicU64);
 
@@ -65,6 +65,6 @@ impl Clock for ManualClock {
     }
 
     fn sleep_until(&self, _at: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(std::future::ready(()))
+        Box::pin(std::future::pending())
     }
 }

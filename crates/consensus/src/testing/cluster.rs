@@ -1,6 +1,7 @@
 //! An in-process test cluster that runs each replica of one group on its own node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Index, RangeInclusive};
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,15 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
-use fanfare_host::{
-    Disk, Faults, FaultyDisk, JournalDisk, MemDisk, Open, SystemRng, Tasks, VolatileDisk,
-};
+use fanfare_host::{Disk, Faults, FaultyDisk, JournalDisk, MemDisk, Open, Tasks, VolatileDisk};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::power::Power;
-use super::{Counter, Numbers, TestClock, bytes_of, put_file};
+use super::{Counter, DIR, Numbers, TestClock, bytes_of, options};
 use crate::{
     Call, Group, GroupConfig, GroupDeps, GroupId, Kind, Pace, RaftServer, Role, Route, Store,
     StoreOptions, Transport, TransportError,
@@ -28,27 +27,19 @@ pub(crate) const WAIT: Duration = Duration::from_secs(60);
 
 pub(crate) const GROUP: GroupId = GroupId::Shard(ShardId(5));
 
-/// The directory of a test node's store.
-pub(crate) const DIR: &str = "/data";
-
-/// Returns store options with small segments and frequent snapshots.
-pub(crate) fn options(clock: TestClock) -> StoreOptions {
-    StoreOptions {
-        segment_bytes: 64 << 10,
-        snapshot_after: 4 << 10,
-        ..StoreOptions::new(Arc::new(clock), Arc::new(SystemRng))
-    }
-}
-
-/// Polls until `is` returns true, and fails the test after [`WAIT`].
-pub(crate) async fn soon(what: &str, mut is: impl FnMut() -> bool) {
+/// Polls `is` until it returns true. Returns false if that takes longer than [`WAIT`].
+async fn poll_until(mut is: impl FnMut() -> bool) -> bool {
     let waiting = async {
         while !is() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let in_time = tokio::time::timeout(WAIT, waiting).await;
-    assert!(in_time.is_ok(), "{what} did not happen");
+    tokio::time::timeout(WAIT, waiting).await.is_ok()
+}
+
+/// Waits until `is` returns true, and fails the test after [`WAIT`].
+pub(crate) async fn soon(what: &str, is: impl FnMut() -> bool) {
+    assert!(poll_until(is).await, "{what} did not happen");
 }
 
 /// An in-memory network that connects the nodes' servers and can isolate replicas.
@@ -60,7 +51,7 @@ pub(crate) struct TestNetwork {
     mute: Arc<AtomicBool>,
     tasks: Tasks,
     /// The number of append streams opened so far.
-    ways: Arc<AtomicU64>,
+    streams: Arc<AtomicU64>,
     /// The number of appends sent over those streams.
     appends: Arc<AtomicU64>,
     /// A hook that modifies snapshot messages in transit.
@@ -93,9 +84,9 @@ impl TestNetwork {
     async fn carry(self, call: Call) -> Result<Bytes, TransportError> {
         let route = call.route;
         self.entries(call.kind)?;
-        let answer = self.raft(route)?.serve(call).await?;
+        let response = self.raft(route)?.serve(call).await?;
         self.raft(route)?;
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -109,21 +100,21 @@ impl Transport for TestNetwork {
         route: Route,
         mut bodies: mpsc::Receiver<Bytes>,
     ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
-        let (answers, to_caller) = mpsc::channel(8);
+        let (responses, to_caller) = mpsc::channel(8);
         let (to_raft, raft_bodies) = mpsc::channel(1);
-        let board = self.clone();
+        let network = self.clone();
         self.tasks.spawn(async move {
-            let server = match board.raft(route) {
+            let server = match network.raft(route) {
                 Ok(server) => server,
-                Err(error) => return drop(answers.send(Err(error)).await),
+                Err(error) => return drop(responses.send(Err(error)).await),
             };
             let carry = async {
                 while let Some(body) = bodies.recv().await {
-                    let body = match &mut *board.pieces.lock() {
+                    let body = match &mut *network.pieces.lock() {
                         Some(change) => change(body),
                         None => Some(body),
                     };
-                    let Some(body) = body.filter(|_| board.raft(route).is_ok()) else {
+                    let Some(body) = body.filter(|_| network.raft(route).is_ok()) else {
                         break;
                     };
                     if to_raft.send(body).await.is_err() {
@@ -132,7 +123,7 @@ impl Transport for TestNetwork {
                 }
                 drop(to_raft);
             };
-            tokio::join!(server.serve_snapshot(route, raft_bodies, answers), carry);
+            tokio::join!(server.serve_snapshot(route, raft_bodies, responses), carry);
         });
         to_caller
     }
@@ -142,25 +133,25 @@ impl Transport for TestNetwork {
         route: Route,
         mut bodies: mpsc::Receiver<Bytes>,
     ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
-        self.ways.fetch_add(1, Ordering::Relaxed);
-        let (answers, to_caller) = mpsc::channel(1);
+        self.streams.fetch_add(1, Ordering::Relaxed);
+        let (responses, to_caller) = mpsc::channel(1);
         let (to_raft, raft_bodies) = mpsc::channel(1);
-        let (raft_answers, mut from_raft) = mpsc::channel(1);
-        let board = self.clone();
+        let (raft_responses, mut from_raft) = mpsc::channel(1);
+        let network = self.clone();
         self.tasks.spawn(async move {
-            let server = match board.entries(Kind::Append).and_then(|()| board.raft(route)) {
+            let server = match network.entries(Kind::Append).and_then(|()| network.raft(route)) {
                 Ok(server) => server,
-                Err(error) => return drop(answers.send(Err(error)).await),
+                Err(error) => return drop(responses.send(Err(error)).await),
             };
             let mut to_raft = Some(to_raft);
-            let mut serving = pin!(server.serve_appends(route, raft_bodies, raft_answers));
+            let mut serving = pin!(server.serve_appends(route, raft_bodies, raft_responses));
             let mut served = false;
             loop {
                 tokio::select! {
                     biased;
-                    answer = from_raft.recv() => match answer {
-                        Some(answer) if board.raft(route).is_ok() => {
-                            if answers.send(answer).await.is_err() {
+                    response = from_raft.recv() => match response {
+                        Some(response) if network.raft(route).is_ok() => {
+                            if responses.send(response).await.is_err() {
                                 return;
                             }
                         }
@@ -169,9 +160,9 @@ impl Transport for TestNetwork {
                     () = &mut serving, if !served => served = true,
                     body = bodies.recv(), if to_raft.is_some() => match (body, &to_raft) {
                         (Some(body), Some(to))
-                            if board.raft(route).is_ok() && board.entries(Kind::Append).is_ok() =>
+                            if network.raft(route).is_ok() && network.entries(Kind::Append).is_ok() =>
                         {
-                            board.appends.fetch_add(1, Ordering::Relaxed);
+                            network.appends.fetch_add(1, Ordering::Relaxed);
                             if to.send(body).await.is_err() {
                                 return;
                             }
@@ -213,6 +204,14 @@ impl Member {
             .1
     }
 
+    /// Proposes `numbers` one after the other, and returns them.
+    pub(crate) async fn propose_each(&self, numbers: RangeInclusive<u64>) -> Vec<u64> {
+        for number in numbers.clone() {
+            self.propose(number).await;
+        }
+        numbers.collect()
+    }
+
     /// Proposes `numbers` without waiting between them, and returns their outcomes.
     pub(crate) async fn propose_all(&self, numbers: std::ops::Range<u64>) -> Vec<usize> {
         let term = self.group.role().borrow().term;
@@ -226,27 +225,14 @@ impl Member {
 
     /// Waits until the state machine contains `numbers`.
     pub(crate) async fn holds(&self, numbers: &[u64]) {
-        let mut metrics = self.group.role();
-        let same = async {
-            while self.counter.numbers() != numbers {
-                tokio::select! {
-                    _ = metrics.changed() => {}
-                    () = tokio::time::sleep(Duration::from_millis(5)) => {}
-                }
-            }
-        };
-        let found = tokio::time::timeout(WAIT, same).await;
-        assert!(
-            found.is_ok(),
-            "{:?} instead of {numbers:?}",
-            self.counter.numbers()
-        );
+        let held = poll_until(|| self.counter.numbers() == numbers).await;
+        assert!(held, "{:?} instead of {numbers:?}", self.counter.numbers());
     }
 }
 
 /// Nodes 1 to n, with one replica each. Their disks survive restarts.
 pub(crate) struct Cluster {
-    board: TestNetwork,
+    network: TestNetwork,
     disks: BTreeMap<ReplicaId, MemDisk>,
     stores: BTreeMap<ReplicaId, (Store, RaftServer, TestClock)>,
     powers: BTreeMap<ReplicaId, Power>,
@@ -257,27 +243,38 @@ pub(crate) struct Cluster {
     sizes: fn(&mut StoreOptions),
 }
 
+/// A new cluster, with its first leader and that leader's term.
+type Elected = (Cluster, ReplicaId, Term);
+
+impl Index<ReplicaId> for Cluster {
+    type Output = Member;
+
+    fn index(&self, id: ReplicaId) -> &Member {
+        &self.members[&id]
+    }
+}
+
 impl Cluster {
     /// Starts a group of `size` voters.
-    pub(crate) async fn of(size: u64) -> Self {
+    pub(crate) async fn of(size: u64) -> Elected {
         // This timeout is long enough that a busy machine does not cause an election.
         Self::with(size, Duration::from_secs(1), |_| {}).await
     }
 
     /// Starts a group whose store options are adjusted by `sizes`.
-    pub(crate) async fn sized(size: u64, sizes: fn(&mut StoreOptions)) -> Self {
+    pub(crate) async fn sized(size: u64, sizes: fn(&mut StoreOptions)) -> Elected {
         Self::with(size, Duration::from_secs(1), sizes).await
     }
 
     /// Starts a group whose election timeout is so long that its first leader lasts the whole test.
-    pub(crate) async fn with_stable_leader(size: u64) -> Self {
+    pub(crate) async fn with_stable_leader(size: u64) -> Elected {
         Self::with(size, WAIT / 3, |_| {}).await
     }
 
-    async fn with(size: u64, election: Duration, sizes: fn(&mut StoreOptions)) -> Self {
-        let board = TestNetwork::default();
+    async fn with(size: u64, election: Duration, sizes: fn(&mut StoreOptions)) -> Elected {
+        let network = TestNetwork::default();
         let mut cluster = Self {
-            board,
+            network,
             disks: BTreeMap::new(),
             stores: BTreeMap::new(),
             powers: BTreeMap::new(),
@@ -289,12 +286,10 @@ impl Cluster {
             cluster.start(ReplicaId(id)).await;
         }
         let voters: BTreeSet<ReplicaId> = cluster.members.keys().copied().collect();
-        cluster.member(1).group.initialize(voters).await.unwrap();
-        cluster
-    }
-
-    pub(crate) fn member(&self, id: u64) -> &Member {
-        &self.members[&ReplicaId(id)]
+        let first = &cluster[ReplicaId(1)].group;
+        first.initialize(voters).await.unwrap();
+        let (leader, term) = cluster.leader(Term(0)).await;
+        (cluster, leader, term)
     }
 
     /// Starts a replica on its existing disk, or on a new one.
@@ -316,7 +311,8 @@ impl Cluster {
         };
         let disk: Arc<dyn Disk> = Arc::new(disk);
         let clock = TestClock::new();
-        let mut options = options(clock.clone());
+        let mut options = options();
+        options.clock = Arc::new(clock.clone());
         (self.sizes)(&mut options);
         let poisoned = Arc::clone(&power.poisoned);
         let poison = Arc::new(move |_: &std::io::Error| poisoned.store(true, Ordering::SeqCst));
@@ -332,9 +328,9 @@ impl Cluster {
         GroupDeps {
             store,
             server,
-            wire: Arc::new(self.board.clone()),
+            wire: Arc::new(self.network.clone()),
             clock: Arc::new(clock),
-            tasks: self.board.tasks.clone(),
+            tasks: self.network.tasks.clone(),
             pace: Pace::default(),
         }
     }
@@ -348,7 +344,7 @@ impl Cluster {
             ..GroupConfig::new(GROUP, id).with_election_timeout(self.election)
         };
         let counter = Counter::default();
-        self.board.servers.lock().insert(id, deps.server.clone());
+        self.network.servers.lock().insert(id, deps.server.clone());
         let codec = Arc::new(Numbers);
         let group = Group::start(config, &deps, counter.clone(), codec)
             .await
@@ -375,15 +371,21 @@ impl Cluster {
         self.stop(id).await;
     }
 
+    /// Cuts a replica's power, starts it again, and waits until it has recovered `numbers`.
+    pub(crate) async fn recovers_from_crash(&mut self, id: ReplicaId, numbers: &[u64]) {
+        self.kill(id).await;
+        self.start(id).await;
+        self[id].holds(numbers).await;
+    }
+
     pub(crate) fn power(&self, id: ReplicaId) -> Power {
         self.powers[&id].clone()
     }
 
     /// Returns a copy of a stopped replica's disk.
     pub(crate) fn image(&self, id: ReplicaId) -> MemDisk {
-        let copy = MemDisk::new();
-        copy_all(&self.disks[&id], &copy, Path::new("/data"));
-        copy
+        let journal = &self.powers[&id].journal;
+        journal.cut(journal.calls()).disk(|| true)
     }
 
     /// Replaces a stopped replica's disk.
@@ -429,7 +431,7 @@ impl Cluster {
 
     /// Passes all later snapshot messages through `change`.
     pub(crate) fn pieces(&self, change: impl FnMut(Bytes) -> Option<Bytes> + Send + 'static) {
-        *self.board.pieces.lock() = Some(Box::new(change));
+        *self.network.pieces.lock() = Some(Box::new(change));
     }
 
     /// Returns a node's clock.
@@ -450,26 +452,26 @@ impl Cluster {
     }
 
     /// Returns the number of append streams opened so far.
-    pub(crate) fn ways(&self) -> u64 {
-        self.board.ways.load(Ordering::Relaxed)
+    pub(crate) fn streams(&self) -> u64 {
+        self.network.streams.load(Ordering::Relaxed)
     }
 
     /// Returns the number of appends sent over streams so far.
     pub(crate) fn appends(&self) -> u64 {
-        self.board.appends.load(Ordering::Relaxed)
+        self.network.appends.load(Ordering::Relaxed)
     }
 
     pub(crate) fn cut(&self, id: ReplicaId) {
-        self.board.cut.lock().insert(id);
+        self.network.cut.lock().insert(id);
     }
 
     pub(crate) fn heal(&self) {
-        self.board.cut.lock().clear();
+        self.network.cut.lock().clear();
     }
 
     /// Sets whether appends and heartbeats are dropped. Votes always get through.
     pub(crate) fn mute(&self, now: bool) {
-        self.board.mute.store(now, Ordering::SeqCst);
+        self.network.mute.store(now, Ordering::SeqCst);
     }
 
     /// Waits for a serving leader in a term above `after`, and returns it with its term.
@@ -481,15 +483,5 @@ impl Cluster {
         let (role, nth, _) = futures_util::future::select_all(serving).await;
         let id = *self.members.keys().nth(nth).unwrap();
         (id, role.term)
-    }
-}
-
-fn copy_all(from: &MemDisk, to: &MemDisk, dir: &Path) {
-    to.create_dir_all(dir).unwrap();
-    for path in from.list(dir).unwrap() {
-        match from.list(&path) {
-            Ok(_) => copy_all(from, to, &path),
-            Err(_) => put_file(to, &path, &bytes_of(from, &path)),
-        }
     }
 }

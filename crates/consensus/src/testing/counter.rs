@@ -44,7 +44,7 @@ impl StateMachine for Counter {
     fn apply(&mut self, at: LogPosition, command: Option<&u64>) -> Option<usize> {
         let mut state = self.0.lock();
         assert!(state.seen < Some(at), "{at:?} after {:?}", state.seen);
-        assert_ne!(command, Some(&PANIC), "as it was told");
+        assert_ne!(command, Some(&PANIC), "failure injected by a test");
         state.seen = Some(at);
         state.numbers.extend(command);
         command.map(|_| state.numbers.len())

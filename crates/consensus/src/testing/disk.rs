@@ -5,10 +5,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fanfare_core::id::Term;
-use fanfare_host::{Disk, MemDisk, Open, Operation, read_file};
+use fanfare_host::{Disk, MemDisk, Open, Operation, RealClock, SeededRng, SystemRng, read_file};
 
-use crate::wal::{Job, Record, Wal};
-use crate::{LogPosition, OnPoison, Store};
+use crate::context::StoreContext;
+use crate::snapshot::Snapshots;
+use crate::wal::{Job, Record, Wal, WalOptions};
+use crate::{LogPosition, OnPoison, OpenError, Store, StoreOptions};
+
+/// The directory of a test node's store, and that of its log.
+pub(crate) const DIR: &str = "/data";
+pub(crate) const LOG: &str = "/data/log";
 
 /// Every kind of call that changes a disk.
 pub(crate) const WRITES: [Operation; 6] = [
@@ -23,6 +29,44 @@ pub(crate) const WRITES: [Operation; 6] = [
 /// Returns a handler for fatal disk errors that fails the test.
 pub(crate) fn never() -> OnPoison {
     Arc::new(|error: &io::Error| panic!("{error}"))
+}
+
+/// Returns store options with small segments and frequent snapshots.
+pub(crate) fn options() -> StoreOptions {
+    StoreOptions {
+        segment_bytes: 64 << 10,
+        snapshot_after: 4 << 10,
+        ..StoreOptions::new(Arc::new(RealClock::new()), Arc::new(SystemRng))
+    }
+}
+
+pub(crate) fn open_store(disk: &(impl Disk + Clone)) -> Result<Store, OpenError> {
+    Store::open(Arc::new(disk.clone()), DIR, options(), never())
+}
+
+/// Opens the snapshots in [`DIR`].
+pub(crate) fn open_snapshots(disk: &(impl Disk + Clone)) -> io::Result<Snapshots> {
+    let context = StoreContext::new(Arc::new(disk.clone()), &options(), never());
+    Snapshots::open(context, DIR.into())
+}
+
+/// Returns the options of a log that always writes the same bytes, and has no threads.
+pub(crate) fn log_options(segment_bytes: u64) -> WalOptions {
+    WalOptions {
+        segment_bytes,
+        carry_bytes: 256,
+        ahead: false,
+        ..WalOptions::new(Arc::new(SeededRng::new(7)))
+    }
+}
+
+pub(crate) fn open_log(disk: impl Disk, options: WalOptions) -> Result<Wal, OpenError> {
+    Wal::open(Arc::new(disk), Path::new(LOG), options)
+}
+
+/// Returns an entry of term 1 with a payload of `size` bytes.
+pub(crate) fn sized_entry(index: u64, size: usize) -> Record {
+    Record::entry(1, index, 1, vec![7; size].into())
 }
 
 pub(crate) fn bytes_of(disk: &dyn Disk, path: &Path) -> Vec<u8> {

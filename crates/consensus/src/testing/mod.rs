@@ -9,8 +9,9 @@ mod power;
 
 pub(crate) use cases::{power_cut_outcomes, setting};
 pub(crate) use clock::{ManualClock, TestClock};
-pub(crate) use cluster::{Cluster, DIR, GROUP, TestNetwork, WAIT, options, soon};
+pub(crate) use cluster::{Cluster, GROUP, TestNetwork, WAIT, soon};
 pub(crate) use counter::{Counter, Numbers, PANIC};
 pub(crate) use disk::{
-    WRITES, append, at, bytes_of, commit, damaged, files_below, never, put_file,
+    DIR, LOG, WRITES, append, at, bytes_of, commit, damaged, files_below, log_options, never,
+    open_log, open_snapshots, open_store, options, put_file, sized_entry,
 };

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fanfare_host::{
-    Disk, Faults, FaultyDisk, MemDisk, Open, Operation, PowerLost, SeededRng, VolatileDisk,
+    Disk, Faults, FaultyDisk, MemDisk, Operation, PowerLost, SeededRng, VolatileDisk,
 };
 
 use super::record::{self, RecordKind};
-use super::testing::scripted::{DIR, ScriptedRun, assert_writable, open};
+use super::testing::scripted::{ScriptedRun, assert_writable, open};
 use super::{OpenError, Record, segment};
-use crate::testing::{WRITES, bytes_of, commit, power_cut_outcomes, setting};
+use crate::testing::{LOG, WRITES, bytes_of, commit, damaged, power_cut_outcomes, setting};
 
 /// The maximum number of outcomes tried for each failure.
 const MAX_OUTCOMES: usize = 8;
@@ -76,7 +76,7 @@ fn a_simulated_power_loss_is_not_reported_as_a_failing_disk() {
 
 /// Returns the last segment that has records, with its bytes and the offset of each record.
 fn last_records(disk: &MemDisk) -> (PathBuf, Vec<u8>, Vec<(usize, RecordKind)>) {
-    let paths = disk.list(Path::new(DIR)).unwrap();
+    let paths = disk.list(Path::new(LOG)).unwrap();
     let found = paths.into_iter().rev().map(|path| {
         let bytes = bytes_of(disk, &path);
         let salt = u32::from_le_bytes(bytes[12..16].try_into().unwrap());
@@ -99,11 +99,9 @@ fn a_cut_or_a_flipped_bit_in_the_last_records_is_torn_or_refused() {
     let first = setting("FANFARE_CRASH_FIRST", 8);
     for seed in first..first + setting("FANFARE_CRASH_SEEDS", 2) {
         let scripted_run = ScriptedRun::new(seed);
-        let all = scripted_run.story.says.len() - 1;
-        let whole = scripted_run
-            .disk
-            .cut(scripted_run.disk.calls())
-            .disk(|| true);
+        let all = scripted_run.script.states.len() - 1;
+        let whole = scripted_run.disk.cut(scripted_run.disk.calls());
+        let whole = whole.disk(|| true);
         let (path, good, records) = last_records(&whole);
         let end = records[records.len() - 1].0;
         let is_mark = |(_, kind): &&(usize, RecordKind)| *kind == RecordKind::Mark;
@@ -117,12 +115,7 @@ fn a_cut_or_a_flipped_bit_in_the_last_records_is_torn_or_refused() {
             let mut short = good.clone();
             short[at..].fill(0);
             for (bad, cut) in flips.chain([(short, true)]) {
-                let disk = scripted_run
-                    .disk
-                    .cut(scripted_run.disk.calls())
-                    .disk(|| true);
-                let file = disk.open(&path, Open::Write).unwrap();
-                file.write_all_at(&bad, 0).unwrap();
+                let disk = damaged(&whole, &path, |bytes| *bytes = bad);
                 let covered = at < *last_mark;
                 let when = format!("seed {seed}, byte {at} of {end}");
                 match open(disk.clone()) {

@@ -12,11 +12,10 @@ use std::thread;
 use std::time::Duration;
 
 use fanfare_core::readiness::Store as StoreState;
-use fanfare_host::{Clock, Disk, Operation, PowerLost, as_blocking_thread, run_blocking_for};
+use fanfare_host::{Disk, Operation, PowerLost, as_blocking_thread, run_blocking_for};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
-use super::Reserve;
 use super::index::{Extent, Index};
 use super::queue::{Job, Queue, Work};
 use super::read::{self, Found, Read, ReadPurpose};
@@ -24,6 +23,7 @@ use super::room::SpaceMonitor;
 use super::segment;
 use super::sync_time::SyncTime;
 use super::value::Wal;
+use crate::context::StoreContext;
 use crate::{LogPosition, Metrics, OnPoison};
 
 /// The state that all handles share. Dropping it stops the writer.
@@ -49,44 +49,32 @@ impl Drop for Shared {
 #[derive(Clone)]
 pub struct Log(Arc<Shared>);
 
-/// The dependencies and limits that a node passes to its log.
-pub(crate) struct LogParts {
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) dir: PathBuf,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) reserve: Reserve,
-    pub(crate) queue_bytes: usize,
-    pub(crate) on_poison: OnPoison,
-    pub(crate) metrics: Arc<Metrics>,
-}
-
 impl Log {
     /// Starts the writer.
-    pub(crate) fn start(wal: Wal, parts: LogParts) -> io::Result<Self> {
-        let lag = parts.disk.lag();
-        let sync_time = Arc::new(SyncTime::by(Arc::clone(&parts.clock)));
-        let room = Arc::new(SpaceMonitor::new(
-            Arc::clone(&parts.disk),
-            parts.dir,
-            parts.clock,
-            parts.reserve,
-            Arc::clone(&parts.metrics),
-        )?);
+    pub(crate) fn start(
+        wal: Wal,
+        context: &StoreContext,
+        dir: PathBuf,
+        queue_bytes: usize,
+    ) -> io::Result<Self> {
+        let lag = context.disk.lag();
+        let sync_time = Arc::new(SyncTime::by(Arc::clone(&context.clock)));
+        let room = Arc::new(SpaceMonitor::new(context.clone(), dir)?);
         let queue = Arc::new(Queue::new(lag.is_some()));
         let index = Arc::clone(wal.index());
         let largest_payload = wal.largest_payload();
-        let permit_limit = u32::try_from(parts.queue_bytes).unwrap_or(u32::MAX >> 3);
+        let permit_limit = u32::try_from(queue_bytes).unwrap_or(u32::MAX >> 3);
         let (end, ended) = watch::channel(false);
         let mut writer = Writer {
             wal,
             queue: Arc::clone(&queue),
-            on_poison: parts.on_poison,
-            metrics: Arc::clone(&parts.metrics),
+            on_poison: Arc::clone(&context.on_poison),
+            metrics: Arc::clone(&context.metrics),
             sync_time: Arc::clone(&sync_time),
         };
         writer.measure();
         if lag.is_some() {
-            start_task(writer, Arc::clone(&parts.disk), end);
+            start_task(writer, Arc::clone(&context.disk), end);
         } else {
             let watch = PanicGuard::over(&writer);
             let run = move || {
@@ -99,7 +87,7 @@ impl Log {
             };
             thread::Builder::new().name("log".to_owned()).spawn(run)?;
         }
-        let permits = parts.queue_bytes.min(Semaphore::MAX_PERMITS);
+        let permits = queue_bytes.min(Semaphore::MAX_PERMITS);
         Ok(Self(Arc::new(Shared {
             queue,
             index,
@@ -176,13 +164,13 @@ impl Log {
         let Some(first) = found.iter().find_map(Found::segment) else {
             return read::fetch_all(found);
         };
-        let SpaceMonitor { disk, dir, .. } = &*self.0.room;
+        let SpaceMonitor { context, dir, .. } = &*self.0.room;
         let path = segment::path(dir, first);
         let fetch = move || match limit {
             usize::MAX => read::fetch_all(found),
             _ => read::fetch_some(found),
         };
-        run_blocking_for(disk.as_ref(), Operation::Read, &path, fetch)
+        run_blocking_for(&*context.disk, Operation::Read, &path, fetch)
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))
     }
@@ -217,7 +205,7 @@ impl Log {
 
     /// Sleeps on the node's clock.
     pub(crate) async fn pause(&self, time: Duration) {
-        self.0.room.clock.sleep(time).await;
+        self.0.room.context.clock.sleep(time).await;
     }
 
     /// Returns the maximum size of a record's payload. A replica that writes a larger one stops.

@@ -26,7 +26,6 @@ use std::path::{Path, PathBuf};
 pub use corrupt_range::CorruptRange;
 pub use index::Extent;
 pub use log::Log;
-pub(crate) use log::LogParts;
 pub use queue::{Done, Job};
 pub use read::Read;
 pub(crate) use read::ReadPurpose;

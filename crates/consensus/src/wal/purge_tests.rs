@@ -1,13 +1,13 @@
 //! Tests what keeps log segments alive, and what a purge frees.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_host::{Disk, MemDisk, Open, SystemRng};
+use fanfare_host::{Disk, MemDisk, Open};
 
 use super::record::{HEAD, Record, RecordKind};
 use super::{Wal, WalOptions, segment};
+use crate::testing::{LOG, bytes_of, log_options, open_log, sized_entry as entry};
 
 const SEGMENT: u64 = 4_096;
 
@@ -18,13 +18,11 @@ fn open(budget: u64) -> Wal {
 fn open_on(disk: &MemDisk, budget: u64, cache_bytes: usize) -> Wal {
     let options = WalOptions {
         cache_bytes,
-        segment_bytes: SEGMENT,
         carry_bytes: SEGMENT / 64,
         budget,
-        ahead: false,
-        ..WalOptions::new(Arc::new(SystemRng))
+        ..log_options(SEGMENT)
     };
-    Wal::open(Arc::new(disk.clone()), Path::new("/log"), options).unwrap()
+    open_log(disk.clone(), options).unwrap()
 }
 
 fn commit(wal: &mut Wal, replica: u64, record: Record) {
@@ -32,14 +30,15 @@ fn commit(wal: &mut Wal, replica: u64, record: Record) {
     wal.reclaim().unwrap();
 }
 
-fn entry(index: u64, size: usize) -> Record {
-    Record::entry(1, index, 1, Bytes::from(vec![7; size]))
-}
-
 /// Has replica 9 write `size` bytes once, while replica 1 keeps writing and purging.
 fn with_an_idle_one(wal: &mut Wal, size: usize, segments: u64) {
     commit(wal, 9, entry(0, size));
-    for index in 0..segments * 8 {
+    write_and_purge(wal, segments * 8);
+}
+
+/// Has replica 1 write `count` entries, and purge each when the next is written.
+fn write_and_purge(wal: &mut Wal, count: u64) {
+    for index in 0..count {
         commit(wal, 1, entry(index, 400));
         if index > 0 {
             commit(wal, 1, Record::new(RecordKind::Purge, 1, index - 1));
@@ -75,21 +74,15 @@ fn a_corrupt_record_in_the_oldest_segment_stops_no_replica_and_is_purged() {
     let vote = || Record::vote(Bytes::from_static(b"vote"));
     commit(&mut wal, 8, vote());
     commit(&mut wal, 9, entry(0, 4));
-    let file = disk.open(&segment::path(Path::new("/log"), 1), Open::Write);
-    let file = file.unwrap();
-    let mut bytes = vec![0; usize::try_from(SEGMENT).unwrap()];
-    file.read_exact_at(&mut bytes, 0).unwrap();
+    let path = segment::path(Path::new(LOG), 1);
+    let file = disk.open(&path, Open::Write).unwrap();
+    let bytes = bytes_of(&disk, &path);
     for payload in [&b"vote"[..], &[7; 4]] {
         let mut windows = bytes.windows(payload.len()).skip(HEAD);
         let at = HEAD + windows.position(|bytes| bytes == payload).unwrap();
         file.write_all_at(b"x", at as u64).unwrap();
     }
-    for index in 0..80 {
-        commit(&mut wal, 1, entry(index, 400));
-        if index > 0 {
-            commit(&mut wal, 1, Record::new(RecordKind::Purge, 1, index - 1));
-        }
-    }
+    write_and_purge(&mut wal, 80);
     assert_eq!(wal.index().lock().last_bad(9), Some(0));
     assert_eq!(wal.index().lock().oldest_holder(), Some(9));
     commit(&mut wal, 9, Record::new(RecordKind::Purge, 1, 0));

@@ -140,7 +140,7 @@ fn scan(
     // A mark can end in zeros, so search a little past the last nonzero byte.
     let look = (rest.len() + HEAD).min(bytes.len() - at);
     let marks = record::marks(&bytes[at..at + look], segment.salt);
-    marks.for_each(|(_, said)| vouch(said));
+    marks.for_each(|(_, durable)| vouch(durable));
     Ok(Scanned {
         segment,
         end: at as u64,
@@ -203,14 +203,7 @@ pub(super) fn check_holes(dir: &Path, index: &Index) -> Result<(), OpenError> {
 fn refresh(last: &Scanned, buffer: &[u8]) -> io::Result<()> {
     let file = &last.segment.file;
     if last.dirty {
-        let zeros = vec![0; 1 << 20];
-        let mut at = last.end;
-        while at < last.segment.bytes {
-            let left = usize::try_from(last.segment.bytes - at).unwrap_or(usize::MAX);
-            let some = &zeros[..left.min(zeros.len())];
-            file.write_all_at(some, at)?;
-            at += some.len() as u64;
-        }
+        segment::write_zeros(&**file, last.end, last.segment.bytes)?;
     }
     file.write_all_at(buffer, last.end - buffer.len() as u64)?;
     file.sync()

@@ -7,24 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::readiness::Store;
-use fanfare_host::{Clock, Disk, HeldDir, Space, begin};
+use fanfare_host::{HeldDir, Space, begin};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::{Reserve, segment};
-use crate::Metrics;
+use super::segment;
+use crate::context::StoreContext;
 
 /// The interval between free space checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct SpaceMonitor {
-    pub(super) disk: Arc<dyn Disk>,
+    pub(super) context: StoreContext,
     pub(super) dir: PathBuf,
     /// A handle to the log's directory, unless the disk is private to this process.
     held: Option<HeldDir>,
-    pub(super) clock: Arc<dyn Clock>,
-    reserve: Reserve,
-    metrics: Arc<Metrics>,
     known: Mutex<Sample>,
 }
 
@@ -42,27 +39,18 @@ struct Sample {
 
 impl SpaceMonitor {
     /// Creates the monitor and runs the first check. This blocks.
-    pub(super) fn new(
-        disk: Arc<dyn Disk>,
-        dir: PathBuf,
-        clock: Arc<dyn Clock>,
-        reserve: Reserve,
-        metrics: Arc<Metrics>,
-    ) -> io::Result<Self> {
+    pub(super) fn new(context: StoreContext, dir: PathBuf) -> io::Result<Self> {
         let known = Mutex::new(Sample {
-            at: clock.now(),
+            at: context.clock.now(),
             checking: false,
             store: Store::Takes,
             failing: false,
             spare: 0,
         });
         let room = Self {
-            held: disk.hold(&dir)?,
-            disk,
+            held: context.disk.hold(&dir)?,
+            context,
             dir,
-            clock,
-            reserve,
-            metrics,
             known,
         };
         room.check();
@@ -78,7 +66,7 @@ impl SpaceMonitor {
     pub(super) fn check_elapsed(&self) -> Duration {
         let known = *self.known.lock();
         match known.checking {
-            true => self.clock.now().saturating_sub(known.at),
+            true => self.context.clock.now().saturating_sub(known.at),
             false => Duration::ZERO,
         }
     }
@@ -86,7 +74,7 @@ impl SpaceMonitor {
     /// Returns the result of the latest check, and starts a new one if that is a second old. A
     /// volume that does not report its free space counts as having room.
     pub(super) fn store(self: &Arc<Self>) -> Store {
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let before = {
             let mut known = self.known.lock();
             let before = *known;
@@ -102,14 +90,14 @@ impl SpaceMonitor {
             return self.known.lock().store;
         }
         let room = Arc::clone(self);
-        drop(begin(&*self.disk, move || room.check()));
+        drop(begin(&*self.context.disk, move || room.check()));
         before.store
     }
 
     fn check(&self) {
         let found = self.is_gone().and_then(|gone| match gone {
             true => Ok(None),
-            false => self.disk.space(&self.dir).map(Some),
+            false => self.context.disk.space(&self.dir).map(Some),
         });
         let mut known = self.known.lock();
         let (before, failing) = (known.store, found.is_err());
@@ -136,9 +124,10 @@ impl SpaceMonitor {
             }
         };
         self.log_transition(before, known.store);
-        (known.at, known.checking) = (self.clock.now(), false);
+        (known.at, known.checking) = (self.context.clock.now(), false);
         known.failing = failing;
-        self.metrics
+        self.context
+            .metrics
             .log_full
             .set(u64::from(known.store == Store::Full));
     }
@@ -152,7 +141,7 @@ impl SpaceMonitor {
         if !held.still_exists()? {
             return Ok(true);
         }
-        let files = self.disk.list(&self.dir)?;
+        let files = self.context.disk.list(&self.dir)?;
         Ok(!files.iter().any(|path| segment::number(path).is_some()))
     }
 
@@ -170,15 +159,15 @@ impl SpaceMonitor {
     }
 
     fn has_enough_space(&self, space: Space, before: bool) -> bool {
-        let (free, reserve) = (space.free, self.reserve.of(space.total));
+        let (free, reserve) = (space.free, self.context.reserve.of(space.total));
         // Require a little extra space before leaving the full state, so that it does not flap.
         let wanted = match before {
             true => reserve,
             false => reserve + reserve / 16,
         };
         let enough = free > wanted;
-        self.metrics.free_bytes.set(free);
-        self.metrics.reserve_bytes.set(reserve);
+        self.context.metrics.free_bytes.set(free);
+        self.context.metrics.reserve_bytes.set(reserve);
         match (before, enough) {
             (true, false) => tracing::error!(
                 free, reserve, dir = %self.dir.display(),
@@ -213,15 +202,21 @@ impl SpaceMonitor {
 mod tests {
     use std::path::Path;
 
-    use fanfare_host::{Open, RealDisk};
+    use fanfare_host::{Disk as _, Open, RealDisk};
 
     use super::*;
-    use crate::testing::ManualClock;
+    use crate::testing::{ManualClock, never, options};
 
-    const RESERVE: Reserve = Reserve {
-        bytes: 0,
-        percent: 0,
-    };
+    /// Returns a monitor with no reserve, and its clock.
+    fn monitor(dir: &Path) -> (Arc<SpaceMonitor>, Arc<ManualClock>) {
+        let clock = Arc::new(ManualClock::default());
+        let mut options = options();
+        options.clock = clock.clone();
+        (options.reserve.bytes, options.reserve.percent) = (0, 0);
+        let context = StoreContext::new(Arc::new(RealDisk), &options, never());
+        let monitor = SpaceMonitor::new(context, dir.to_path_buf());
+        (Arc::new(monitor.unwrap()), clock)
+    }
 
     /// Creates a log directory with one segment.
     fn make(dir: &Path) {
@@ -235,17 +230,9 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let (dir, aside) = (root.path().join("log"), root.path().join("aside"));
         make(&dir);
-        let (hand, metrics) = (Arc::new(ManualClock::default()), Arc::default());
-        let room = SpaceMonitor::new(
-            Arc::new(RealDisk),
-            dir.clone(),
-            hand.clone(),
-            RESERVE,
-            metrics,
-        );
-        let room = Arc::new(room.unwrap());
+        let (room, clock) = monitor(&dir);
         let check = || {
-            hand.pass(CHECK_INTERVAL);
+            clock.pass(CHECK_INTERVAL);
             room.store()
         };
         assert_eq!(check(), Store::Takes);
@@ -262,7 +249,7 @@ mod tests {
         // Only the files are removed, and the directory stays.
         RealDisk.remove(&segment::path(&dir, 7)).unwrap();
         assert_eq!(check(), Store::Gone);
-        assert_eq!(room.metrics.log_full.get(), 0, "it is not full");
+        assert_eq!(room.context.metrics.log_full.get(), 0, "it is not full");
     }
 
     #[test]
@@ -271,14 +258,11 @@ mod tests {
         let (data, aside) = (root.path().join("data"), root.path().join("aside"));
         let dir = data.join("log");
         make(&dir);
-        let hand = Arc::new(ManualClock::default());
-        let disk = Arc::new(RealDisk);
-        let room = SpaceMonitor::new(disk, dir, hand.clone(), RESERVE, Arc::default());
-        let room = Arc::new(room.unwrap());
+        let (room, clock) = monitor(&dir);
         // A symlink loop makes the check fail.
         RealDisk.rename(&data, &aside).unwrap();
         std::os::unix::fs::symlink(&data, &data).unwrap();
-        hand.pass(CHECK_INTERVAL);
+        clock.pass(CHECK_INTERVAL);
         assert_eq!(room.store(), Store::Takes);
         assert!(room.known.lock().failing);
     }

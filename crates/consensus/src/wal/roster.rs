@@ -151,30 +151,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_roster_round_trips_and_lists_the_recent_writers() {
+    fn a_roster_lists_the_recent_writers_and_keeps_its_encoding() {
         let mut roster = Roster::default();
-        roster.note(900, (1, 64), 40);
-        roster.note(3, (4, 70), 40);
-        roster.note(3, (4, 5 << 20), 40);
-        roster.note(u64::MAX, (4, 6 << 20), 40);
-        roster.written(40, (4, 6 << 20));
-        let mut bytes = Vec::new();
-        roster
-            .record((4, 6 << 20), 64 << 20)
-            .encode(0, 5, &mut bytes);
-        let stored = StoredRoster::read(&record::decode(&bytes, 5).unwrap(), 4).unwrap();
-        assert_eq!(stored.horizon, (4, 5 << 20));
-        let row = |count, offset| Row {
-            count,
-            last: (4, offset),
-        };
-        let rows = [(3, row(2, 5 << 20)), (u64::MAX, row(1, 6 << 20))];
-        assert_eq!(stored.rows, BTreeMap::from(rows));
-    }
-
-    #[test]
-    fn a_roster_from_an_earlier_release_is_readable() {
-        let mut roster = Roster::default();
+        roster.note(800, (1, 64), 40);
         roster.note(900, (4, 70), 40);
         roster.note(3, (4, 5 << 20), 40);
         roster.note(u64::MAX, (4, 6 << 20), 40);
@@ -187,8 +166,11 @@ mod tests {
         let old = fanfare_host::golden::values(std::path::Path::new(dir), &now);
         let found = record::decode(&old["roster"], 5).unwrap();
         let stored = StoredRoster::read(&found, 4).unwrap();
-        let ids: Vec<u64> = stored.rows.keys().copied().collect();
-        assert_eq!((stored.horizon, ids), ((4, 5 << 20), vec![3, u64::MAX]));
+        assert_eq!(old, now);
+        assert_eq!(stored.horizon, (4, 5 << 20));
+        let row = |last| Row { count: 1, last };
+        let rows = [(3, row((4, 5 << 20))), (u64::MAX, row((4, 6 << 20)))];
+        assert_eq!(stored.rows, BTreeMap::from(rows));
     }
 
     #[test]

@@ -66,41 +66,14 @@ pub(super) fn is_unfinished(path: &Path) -> bool {
     path.to_str().is_some_and(|name| name.ends_with(".wal.new"))
 }
 
-/// Creates segment `number`, and makes both its contents and its directory entry durable.
-pub(super) fn prepare(
-    disk: &dyn Disk,
-    dir: &Path,
-    number: u64,
-    salt: u32,
-    bytes: u64,
-) -> io::Result<Segment> {
-    let to = path(dir, number);
-    let from = to.with_extension("wal.new");
-    let file = create_replacing(disk, &from)?;
-    let zeros = vec![0; FILL.min(usize::try_from(bytes).unwrap_or(FILL))];
-    let mut at = 0;
-    while at < bytes {
-        let rest = usize::try_from(bytes - at).unwrap_or(FILL).min(zeros.len());
-        file.write_all_at(&zeros[..rest], at)?;
-        at += rest as u64;
+/// Fills the bytes in `from..to` with zeros.
+pub(super) fn write_zeros(file: &dyn File, from: u64, to: u64) -> io::Result<()> {
+    let length = |at: u64| usize::try_from(to - at).map_or(FILL, |rest| rest.min(FILL));
+    let zeros = vec![0; length(from)];
+    for at in (from..to).step_by(FILL) {
+        file.write_all_at(&zeros[..length(at)], at)?;
     }
-    let mut head = Vec::with_capacity(HEAD);
-    head.extend_from_slice(MAGIC);
-    head.extend_from_slice(&FORMAT.to_le_bytes());
-    head.extend_from_slice(&salt.to_le_bytes());
-    head.extend_from_slice(&number.to_le_bytes());
-    head.extend_from_slice(&bytes.to_le_bytes());
-    head.extend_from_slice(&crc32c::crc32c(&head).to_le_bytes());
-    file.write_all_at(&head, 0)?;
-    file.sync()?;
-    disk.rename(&from, &to)?;
-    disk.sync_dir(dir)?;
-    Ok(Segment {
-        number,
-        salt,
-        bytes,
-        file: Arc::from(file),
-    })
+    Ok(())
 }
 
 /// The full contents of a segment file, which may be damaged.
@@ -239,14 +212,6 @@ pub(super) fn open(disk: &dyn Disk, path: &Path, number: u64) -> Result<Segment,
     })
 }
 
-/// A source of new segments.
-pub(super) trait SegmentSource: Send {
-    /// Announces that segment `number` will be needed.
-    fn prepare_segment(&mut self, number: u64);
-    /// Returns segment `number`, whether or not it was announced.
-    fn take(&mut self, number: u64) -> io::Result<Segment>;
-}
-
 /// Creates segments.
 #[derive(Clone)]
 pub(super) struct SegmentFactory {
@@ -257,89 +222,83 @@ pub(super) struct SegmentFactory {
 }
 
 impl SegmentFactory {
+    /// Creates segment `number`, and makes both its contents and its directory entry durable.
     pub(super) fn make(&self, number: u64) -> io::Result<Segment> {
         let salt = u32::try_from(self.rng.next_u64() >> 32).unwrap_or(1);
-        prepare(self.disk.as_ref(), &self.dir, number, salt, self.bytes)
-    }
-}
-
-/// Creates each segment on demand.
-impl SegmentSource for SegmentFactory {
-    fn prepare_segment(&mut self, _number: u64) {}
-
-    fn take(&mut self, number: u64) -> io::Result<Segment> {
-        self.make(number)
+        let to = path(&self.dir, number);
+        let from = to.with_extension("wal.new");
+        let file = create_replacing(&*self.disk, &from)?;
+        write_zeros(&*file, 0, self.bytes)?;
+        let mut head = Vec::with_capacity(HEAD);
+        head.extend_from_slice(MAGIC);
+        head.extend_from_slice(&FORMAT.to_le_bytes());
+        head.extend_from_slice(&salt.to_le_bytes());
+        head.extend_from_slice(&number.to_le_bytes());
+        head.extend_from_slice(&self.bytes.to_le_bytes());
+        head.extend_from_slice(&crc32c::crc32c(&head).to_le_bytes());
+        file.write_all_at(&head, 0)?;
+        file.sync()?;
+        self.disk.rename(&from, &to)?;
+        self.disk.sync_dir(&self.dir)?;
+        Ok(Segment {
+            number,
+            salt,
+            bytes: self.bytes,
+            file: Arc::from(file),
+        })
     }
 }
 
 /// Creates the next segment in advance, on a thread that stops when this value is dropped.
 pub(super) struct Preallocator {
-    factory: SegmentFactory,
-    asks: Option<mpsc::SyncSender<u64>>,
-    made: mpsc::Receiver<(u64, io::Result<Segment>)>,
-    asked: Option<u64>,
+    requests: Option<mpsc::SyncSender<u64>>,
+    made: mpsc::Receiver<io::Result<Segment>>,
     thread: Option<thread::JoinHandle<()>>,
 }
 
 impl Preallocator {
     pub(super) fn spawn(factory: SegmentFactory) -> io::Result<Self> {
-        let (asks, asked) = mpsc::sync_channel(1);
+        let (requests, requested) = mpsc::sync_channel(1);
         let (make, made) = mpsc::sync_channel(1);
-        let own = factory.clone();
         let thread = thread::Builder::new()
             .name("log-fill".to_owned())
             .spawn(move || {
-                for number in asked {
-                    if make.send((number, factory.make(number))).is_err() {
+                for number in requested {
+                    if make.send(factory.make(number)).is_err() {
                         return;
                     }
                 }
             })?;
         Ok(Self {
-            factory: own,
-            asks: Some(asks),
+            requests: Some(requests),
             made,
-            asked: None,
             thread: Some(thread),
         })
+    }
+
+    /// Starts creating segment `number`. Each request must be followed by one `take`.
+    pub(super) fn request(&self, number: u64) {
+        if let Some(requests) = &self.requests {
+            // If the thread has ended, `take` reports it.
+            requests.try_send(number).ok();
+        }
+    }
+
+    /// Waits for the requested segment.
+    pub(super) fn take(&self) -> io::Result<Segment> {
+        let made = self.made.recv();
+        made.map_err(|_| io::Error::other("the thread that creates segments ended"))?
     }
 }
 
 /// Joins the thread, so that no segment is still being created when the log is reopened.
 impl Drop for Preallocator {
     fn drop(&mut self) {
-        self.asks = None;
+        self.requests = None;
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
             tracing::error!("the thread that creates segments panicked");
-        }
-    }
-}
-
-impl SegmentSource for Preallocator {
-    fn prepare_segment(&mut self, number: u64) {
-        if self.asked.is_none()
-            && let Some(asks) = &self.asks
-            && asks.try_send(number).is_ok()
-        {
-            self.asked = Some(number);
-        }
-    }
-
-    fn take(&mut self, number: u64) -> io::Result<Segment> {
-        let gone = || io::Error::other("the thread that creates segments ended");
-        if self.asked.is_none() {
-            let asks = self.asks.as_ref().ok_or_else(gone)?;
-            asks.send(number).map_err(|_| gone())?;
-        }
-        self.asked = None;
-        let (made, segment) = self.made.recv().map_err(|_| gone())?;
-        debug_assert_eq!(made, number);
-        match segment {
-            // Space may have been freed since the background attempt.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => self.factory.make(number),
-            made => made,
         }
     }
 }

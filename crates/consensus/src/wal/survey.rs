@@ -80,10 +80,10 @@ fn walk<'a>(bytes: &'a [u8], salt: u32, mut see: impl FnMut(Step<'a>) -> bool) {
 /// then the next durability mark. The salt stops a payload from looking like a record.
 fn resume(bytes: &[u8], salt: u32) -> Option<usize> {
     let end = used(bytes);
-    let told = usize::try_from(segment::u32_at(bytes, 4)?).ok()?;
-    let told = told.checked_add(HEAD)?;
-    if told < end && record::decode(&bytes[told..], salt).is_some() {
-        return Some(told);
+    let next = usize::try_from(segment::u32_at(bytes, 4)?).ok()?;
+    let next = next.checked_add(HEAD)?;
+    if next < end && record::decode(&bytes[next..], salt).is_some() {
+        return Some(next);
     }
     let near = (1..RESYNC_WINDOW.min(end)).find(|at| record::decode(&bytes[*at..], salt).is_some());
     if near.is_some() {
@@ -123,11 +123,11 @@ impl CorruptionScan {
         self.open.get_or_insert(at);
     }
 
-    fn roster(&mut self, told: &StoredRoster) {
+    fn roster(&mut self, roster: &StoredRoster) {
         if let Some(open) = self.open.take() {
             // A roster that does not reach back to the corruption may omit affected replicas.
-            self.unknown |= told.horizon > open;
-            for (replica, row) in told.rows.iter().filter(|(_, row)| row.last >= open) {
+            self.unknown |= roster.horizon > open;
+            for (replica, row) in roster.rows.iter().filter(|(_, row)| row.last >= open) {
                 let none = self.complete.then_some(&0);
                 let found = self.counts.get(replica).or(none);
                 if found != Some(&row.count) {
@@ -136,8 +136,8 @@ impl CorruptionScan {
             }
         }
         self.counts
-            .extend(told.rows.iter().map(|(id, row)| (*id, row.count)));
-        self.complete |= told.horizon.0 == 0;
+            .extend(roster.rows.iter().map(|(id, row)| (*id, row.count)));
+        self.complete |= roster.horizon.0 == 0;
     }
 
     fn end(self) -> Option<BTreeSet<u64>> {
@@ -276,7 +276,7 @@ fn take(
         RecordKind::Mark => {}
         RecordKind::Roster => {
             match StoredRoster::read(found, at.0) {
-                Some(told) => scan.roster(&told),
+                Some(roster) => scan.roster(&roster),
                 // This is filler, so records were lost here earlier.
                 None => scan.bad(at),
             }

@@ -6,53 +6,43 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk, Operation, SeededRng};
+use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk};
 
 use super::*;
-use crate::testing::{self, bytes_of, damaged};
+use crate::testing::{self, LOG, bytes_of, damaged, log_options, open_log, sized_entry as entry};
 use crate::wal::quarantine::set_aside;
 
-const DIR: &str = "/data/log";
 const QUARANTINE_DIR: &str = "/data/quarantine";
 const SEGMENT: u64 = 64 << 10;
 
-fn options(lost: BTreeSet<u64>) -> WalOptions {
-    WalOptions {
-        segment_bytes: SEGMENT,
-        carry_bytes: 256,
-        ahead: false,
-        lost,
-        ..WalOptions::new(Arc::new(SeededRng::new(7)))
-    }
-}
-
 fn open(disk: &MemDisk, lost: &BTreeSet<u64>) -> Result<Wal, OpenError> {
-    let options = options(lost.clone());
-    Wal::open(Arc::new(disk.clone()), Path::new(DIR), options)
+    let mut options = log_options(SEGMENT);
+    options.lost.clone_from(lost);
+    open_log(disk.clone(), options)
 }
 
 fn commit(wal: &mut Wal, replica: u64, record: Record) {
     testing::commit(wal, replica, vec![record]).unwrap();
 }
 
-fn entry(index: u64, bytes: usize) -> Record {
-    Record::entry(1, index, 1, Bytes::from(vec![7; bytes]))
+fn segment_path(number: u64) -> PathBuf {
+    segment::path(Path::new(LOG), number)
 }
 
-fn segment_path(number: u64) -> PathBuf {
-    segment::path(Path::new(DIR), number)
+fn scan(disk: &MemDisk) -> Survey {
+    survey(disk, Path::new(LOG), &BTreeSet::new()).unwrap()
+}
+
+fn quarantine(disk: &dyn Disk, found: &Survey) -> std::io::Result<Vec<PathBuf>> {
+    set_aside(disk, Path::new(LOG), Path::new(QUARANTINE_DIR), &found.bad)
 }
 
 /// Scans the log, quarantines its corrupt segments, and returns the affected replicas.
 fn salvage(disk: &MemDisk) -> BTreeSet<u64> {
-    let survey = survey(disk, Path::new(DIR), &BTreeSet::new()).unwrap();
+    let survey = scan(disk);
     assert!(!survey.bad.is_empty());
-    let suspects = survey
-        .suspects
-        .expect("the survey identifies the affected replicas");
-    let aside = set_aside(disk, Path::new(DIR), Path::new(QUARANTINE_DIR), &survey.bad).unwrap();
-    assert!(!aside.is_empty());
-    suspects
+    assert!(!quarantine(disk, &survey).unwrap().is_empty());
+    survey.suspects.expect("the affected replicas are known")
 }
 
 /// Creates a log in which replicas 1 to 5 each have a vote and a contiguous run of entries. Returns
@@ -78,7 +68,7 @@ fn log_of_five() -> (MemDisk, Vec<(u64, Extent)>) {
 fn a_corrupt_byte_affects_only_the_replica_of_its_record() {
     let (disk, extents) = log_of_five();
     let good = bytes_of(&disk, &segment_path(1));
-    let clean = survey(&disk, Path::new(DIR), &BTreeSet::new()).unwrap();
+    let clean = scan(&disk);
     assert_eq!(
         (clean.bad.len(), clean.suspects),
         (0, Some(BTreeSet::new()))
@@ -145,7 +135,7 @@ fn a_corrupt_header_or_trailing_garbage_loses_nothing_but_truncation_does() {
     wal.mark_durable().unwrap();
     let read = |wal: &Wal, id| wal.read(id, 0, u64::MAX, usize::MAX).unwrap().len();
     let before: Vec<usize> = (1..=3).map(|id| read(&wal, id)).collect();
-    assert!(disk.list(Path::new(DIR)).unwrap().len() > 2);
+    assert!(disk.list(Path::new(LOG)).unwrap().len() > 2);
     for byte in 0..36 {
         let bad = damaged(&disk, &segment_path(2), |bytes| bytes[byte] ^= 0x80);
         assert!(open(&bad, &BTreeSet::new()).is_err(), "byte {byte}");
@@ -167,9 +157,7 @@ fn a_corrupt_header_or_trailing_garbage_loses_nothing_but_truncation_does() {
 
 /// Opens a log whose segments fit large records.
 fn open_long(disk: &MemDisk) -> Wal {
-    let mut options = options(BTreeSet::new());
-    options.segment_bytes = 8 << 20;
-    Wal::open(Arc::new(disk.clone()), Path::new(DIR), options).unwrap()
+    open_log(disk.clone(), log_options(8 << 20)).unwrap()
 }
 
 /// Commits many entries in one job, as a replica does when it catches up.
@@ -180,7 +168,7 @@ fn commit_all(wal: &mut Wal, replica: u64, count: u64) {
 
 fn suspects_of(disk: &MemDisk, damage: impl FnOnce(&mut Vec<u8>)) -> Option<BTreeSet<u64>> {
     let bad = damaged(disk, &segment_path(1), damage);
-    let found = survey(&bad, Path::new(DIR), &BTreeSet::new()).unwrap();
+    let found = scan(&bad);
     assert!(!found.bad.is_empty());
     found.suspects
 }
@@ -224,7 +212,7 @@ fn affected_replicas_are_unknown_without_a_roster() {
     }
     let assert_unknown = |damage: fn(&mut Vec<u8>)| {
         let bad = damaged(&disk, &segment_path(1), damage);
-        let found = survey(&bad, Path::new(DIR), &BTreeSet::new()).unwrap();
+        let found = scan(&bad);
         assert_eq!((found.bad.len(), found.suspects), (1, None));
     };
     // The log never became idle and is too short, so no roster follows these records.
@@ -237,25 +225,14 @@ fn affected_replicas_are_unknown_without_a_roster() {
 #[test]
 fn an_interrupted_quarantine_completes_on_restart() {
     let (disk, _) = log_of_five();
-    for operation in [
-        Operation::Create,
-        Operation::Write,
-        Operation::Sync,
-        Operation::Rename,
-        Operation::SyncDir,
-    ] {
+    for operation in testing::WRITES {
         for nth in 1..=4 {
             let bad = damaged(&disk, &segment_path(1), |bytes| bytes[700] ^= 1);
-            let found = survey(&bad, Path::new(DIR), &BTreeSet::new()).unwrap();
+            let found = scan(&bad);
             let faults = Faults::default();
             let faulty = FaultyDisk::new(Arc::new(bad.clone()), faults.clone());
             faults.fail(operation, nth, std::io::ErrorKind::StorageFull);
-            let done = set_aside(
-                &faulty,
-                Path::new(DIR),
-                Path::new(QUARANTINE_DIR),
-                &found.bad,
-            );
+            let done = quarantine(&faulty, &found);
             let suspects = found.suspects.unwrap();
             if done.is_err() && open(&bad, &suspects).is_err() {
                 // The log is unchanged, so the next start quarantines the segment.

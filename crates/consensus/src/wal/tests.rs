@@ -1,31 +1,35 @@
-//! Tests the log on a disk that fails and loses unsynced data. Committed records survive a restart,
-//! other records are either complete or gone, and corruption before a durability mark is an error.
+//! Tests reading, recovery and reclaiming. A torn tail is cut, and corruption before a durability
+//! mark is an error.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk, Operation, SeededRng, VolatileDisk};
+use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk, Operation};
 
 use super::*;
-use crate::testing::{at, bytes_of, commit, damaged};
+use crate::testing::{LOG, at, bytes_of, commit, damaged, log_options, open_log};
 
-const DIR: &str = "/data/wal";
 const SEGMENT: u64 = 4096;
 
-fn options() -> WalOptions {
-    let rng = Arc::new(SeededRng::new(7));
-    WalOptions {
-        segment_bytes: SEGMENT,
-        carry_bytes: 256,
-        ahead: false,
-        ..WalOptions::new(rng)
-    }
+fn open(disk: impl Disk) -> Result<Wal, OpenError> {
+    open_log(disk, log_options(SEGMENT))
 }
 
-fn open(disk: impl Disk) -> Result<Wal, OpenError> {
-    Wal::open(Arc::new(disk), Path::new(DIR), options())
+/// Opens a new log that reads all written entries from its disk.
+fn open_uncached() -> Wal {
+    let mut options = log_options(SEGMENT);
+    options.cache_bytes = 0;
+    open_log(MemDisk::new(), options).unwrap()
+}
+
+/// Opens a new log with the entries `0..count` of replica 1, and returns it with its disk.
+fn with_entries(count: u64) -> (Wal, MemDisk) {
+    let disk = MemDisk::new();
+    let mut wal = open(disk.clone()).unwrap();
+    commit(&mut wal, 1, entries(1, 0..count)).unwrap();
+    (wal, disk)
 }
 
 fn entry(term: u64, index: u64) -> Record {
@@ -64,56 +68,13 @@ fn last_mark(bytes: &[u8]) -> usize {
     record::marks(bytes, salt).last().unwrap().0
 }
 
-/// Opens a log on a disk that can fail and lose power. Returns it with the durable disk below.
-fn open_fragile() -> (Wal, Faults, VolatileDisk, MemDisk) {
-    let (below, faults) = (MemDisk::new(), Faults::default());
-    let volatile = VolatileDisk::new(Arc::new(below.clone()));
-    let disk = FaultyDisk::new(Arc::new(volatile.clone()), faults.clone());
-    (open(disk).unwrap(), faults, volatile, below)
-}
-
 fn first() -> PathBuf {
-    segment::path(Path::new(DIR), 1)
-}
-
-#[test]
-fn all_that_was_committed_is_there_after_a_restart() {
-    let disk = MemDisk::new();
-    let mut wal = open(disk.clone()).unwrap();
-    commit(&mut wal, 1, entries(1, 0..10)).unwrap();
-    commit(
-        &mut wal,
-        2,
-        vec![Record::vote(Bytes::from_static(b"vote")), entry(3, 0)],
-    )
-    .unwrap();
-    commit(
-        &mut wal,
-        1,
-        vec![Record::new(RecordKind::Truncation, 0, 7), entry(2, 7)],
-    )
-    .unwrap();
-    commit(&mut wal, 1, vec![Record::new(RecordKind::Purge, 1, 2)]).unwrap();
-    commit(&mut wal, 1, vec![Record::committed(Some(at(1, 5)))]).unwrap();
-    for _ in 0..2 {
-        let wal = open(disk.clone()).unwrap();
-        assert_eq!(read(&wal, 1), vec![(3, 1), (4, 1), (5, 1), (6, 1), (7, 2)]);
-        assert_eq!(read(&wal, 2), vec![(0, 3)]);
-        let one = wal.extent(1);
-        assert_eq!((one.purged, one.last), (Some(at(1, 2)), Some(at(2, 7))));
-        assert_eq!(one.committed, Some(at(1, 5)));
-        assert_eq!(wal.extent(2).vote.as_deref(), Some(&b"vote"[..]));
-    }
+    segment::path(Path::new(LOG), 1)
 }
 
 #[test]
 fn staged_entries_are_read_before_they_are_written_and_from_disk_when_not_cached() {
-    let disk = MemDisk::new();
-    let small = WalOptions {
-        cache_bytes: 0,
-        ..options()
-    };
-    let mut wal = Wal::open(Arc::new(disk), Path::new(DIR), small).unwrap();
+    let mut wal = open_uncached();
     let mut job = Job::new(1, entries(1, 0..200));
     wal.stage(&mut job);
     assert_eq!(read(&wal, 1).len(), 200);
@@ -135,23 +96,15 @@ fn several_groups_share_one_sync() {
             job
         })
         .collect();
-    let before = (
-        faults.count(Operation::Sync),
-        faults.count(Operation::Write),
-    );
+    let calls = || [Operation::Sync, Operation::Write].map(|call| faults.count(call));
+    let before = calls();
     wal.commit(&jobs).unwrap();
-    let after = (
-        faults.count(Operation::Sync),
-        faults.count(Operation::Write),
-    );
-    assert_eq!((after.0 - before.0, after.1 - before.1), (1, 1));
+    assert_eq!(calls(), before.map(|count| count + 1));
 }
 
 #[test]
 fn a_torn_tail_is_cut_at_any_byte() {
-    let disk = MemDisk::new();
-    let mut wal = open(disk.clone()).unwrap();
-    commit(&mut wal, 1, entries(1, 0..5)).unwrap();
+    let (mut wal, disk) = with_entries(5);
     let before = bytes_of(&disk, &first());
     commit(&mut wal, 1, entries(1, 5..8)).unwrap();
     let after = bytes_of(&disk, &first());
@@ -189,9 +142,7 @@ fn a_torn_tail_is_cut_at_any_byte() {
 
 #[test]
 fn intact_records_after_a_torn_one_are_not_recovered() {
-    let disk = MemDisk::new();
-    let mut wal = open(disk.clone()).unwrap();
-    commit(&mut wal, 1, entries(1, 0..5)).unwrap();
+    let (mut wal, disk) = with_entries(5);
     commit(&mut wal, 1, entries(1, 5..9)).unwrap();
     // The first of the last commit's four entries is corrupt, and the others are intact.
     let mut torn = bytes_of(&disk, &first());
@@ -216,9 +167,7 @@ fn intact_records_after_a_torn_one_are_not_recovered() {
 
 #[test]
 fn a_flipped_bit_before_a_mark_is_refused_and_reported() {
-    let disk = MemDisk::new();
-    let mut wal = open(disk.clone()).unwrap();
-    commit(&mut wal, 1, entries(1, 0..3)).unwrap();
+    let (mut wal, disk) = with_entries(3);
     wal.mark_durable().unwrap();
     let good = bytes_of(&disk, &first());
     let end = good.iter().rposition(|byte| *byte != 0).unwrap();
@@ -257,83 +206,20 @@ fn a_segment_that_is_missing_or_whose_head_is_bad_is_refused() {
     for index in 0..200 {
         commit(&mut wal, 1, vec![entry(1, index)]).unwrap();
     }
-    let second = segment::path(Path::new(DIR), 2);
-    let mut bad = bytes_of(&disk, &second);
-    bad[9] ^= 4;
-    let refused = open(copy_with(&disk, &second, &bad));
-    assert!(matches!(refused, Err(OpenError::Corrupt { path, .. }) if path == second));
-    // Flip a bit in the body of a full segment.
-    let mut bad = bytes_of(&disk, &second);
-    bad[2000] ^= 4;
-    let refused = open(copy_with(&disk, &second, &bad));
-    assert!(matches!(refused, Err(OpenError::Corrupt { path, .. }) if path == second));
+    let second = segment::path(Path::new(LOG), 2);
+    // Flip a bit in the header, and in the body of a full segment.
+    for byte in [9, 2_000] {
+        let refused = open(damaged(&disk, &second, |bytes| bytes[byte] ^= 4));
+        assert!(matches!(refused, Err(OpenError::Corrupt { path, .. }) if path == second));
+    }
+
     disk.remove(&second).unwrap();
     assert!(matches!(open(disk), Err(OpenError::Corrupt { .. })));
 }
 
 #[test]
-fn after_any_failed_write_or_sync_nothing_is_accepted_and_a_restart_is_consistent() {
-    for operation in [
-        Operation::Write,
-        Operation::Sync,
-        Operation::Rename,
-        Operation::Create,
-    ] {
-        let mut failures = 0;
-        for nth in 1..60 {
-            let (mut wal, faults, volatile, below) = open_fragile();
-            faults.fail(operation, nth, io::ErrorKind::StorageFull);
-            let mut acked = 0;
-            for index in 0..200 {
-                if commit(&mut wal, 1, vec![entry(1, index)]).is_err() {
-                    failures += 1;
-                    assert!(commit(&mut wal, 1, vec![entry(1, index + 1)]).is_err());
-                    break;
-                }
-                acked = index + 1;
-            }
-            volatile.kill();
-            let kept = read(&open(below).unwrap(), 1).len() as u64;
-            assert!(
-                kept >= acked && kept <= acked + 1,
-                "{operation:?} {nth}: {kept} of {acked}"
-            );
-        }
-        assert!(failures > 0, "{operation:?} never failed");
-    }
-}
-
-#[test]
-fn a_power_cut_with_blocks_in_any_order_keeps_what_was_acked() {
-    for seed in 0..200_u64 {
-        let (mut wal, faults, volatile, below) = open_fragile();
-        let mut acked = 0;
-        faults.fail(Operation::Sync, 2 + seed % 13, io::ErrorKind::Other);
-        for batch in 0..40 {
-            let from = batch * 20;
-            if commit(&mut wal, 1, entries(1, from..from + 20)).is_err() {
-                break;
-            }
-            acked = from + 20;
-        }
-        let rng = SeededRng::new(seed);
-        volatile
-            .kill_keeping(|| fanfare_host::Rng::below(&rng, 2) == 0)
-            .unwrap();
-        let kept = read(&open(below).unwrap(), 1);
-        assert!(
-            kept.len() as u64 >= acked,
-            "seed {seed}: {} of {acked}",
-            kept.len()
-        );
-    }
-}
-
-#[test]
 fn recovery_rewrites_the_bytes_that_it_verified_without_rereading_them() {
-    let below = MemDisk::new();
-    let mut wal = open(below.clone()).unwrap();
-    commit(&mut wal, 1, entries(1, 0..5)).unwrap();
+    let (_, below) = with_entries(5);
     let faults = Faults::default();
     // Recovery reads the segment's header and then the whole segment, and must not read again.
     faults.fail(Operation::Read, 3, io::ErrorKind::Other);
@@ -362,7 +248,7 @@ fn unneeded_segments_are_deleted_and_idle_replicas_do_not_retain_them() {
         }
         wal.reclaim().unwrap();
     }
-    let segments = disk.list(Path::new(DIR)).unwrap().len();
+    let segments = disk.list(Path::new(LOG)).unwrap().len();
     assert!(segments <= 3, "{segments} segments are left");
     for wal in [wal, open(disk.clone()).unwrap()] {
         assert_eq!(read(&wal, 1).first(), Some(&(971, 1)));
@@ -378,11 +264,7 @@ fn unneeded_segments_are_deleted_and_idle_replicas_do_not_retain_them() {
 
 #[test]
 fn a_segment_is_kept_while_its_purge_is_not_durable() {
-    let disk = MemDisk::new();
-    let mut wal = open(disk.clone()).unwrap();
-    for index in 0..200 {
-        commit(&mut wal, 1, vec![entry(1, index)]).unwrap();
-    }
+    let (mut wal, disk) = with_entries(200);
     let mut purge = Job::new(1, vec![Record::new(RecordKind::Purge, 1, 190)]);
     wal.stage(&mut purge);
     wal.reclaim().unwrap();
@@ -394,11 +276,7 @@ fn a_segment_is_kept_while_its_purge_is_not_durable() {
 
 #[test]
 fn an_entry_is_not_read_from_the_location_of_another() {
-    let options = WalOptions {
-        cache_bytes: 0,
-        ..options()
-    };
-    let mut wal = Wal::open(Arc::new(MemDisk::new()), Path::new(DIR), options).unwrap();
+    let mut wal = open_uncached();
     commit(&mut wal, 1, entries(1, 0..2)).unwrap();
     {
         let mut index = wal.index().lock();

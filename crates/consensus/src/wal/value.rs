@@ -17,7 +17,7 @@ use super::index::{Extent, Index};
 use super::read::{self, Read, ReadPurpose};
 use super::record::{self, HEAD, Record, RecordKind};
 use super::roster::Roster;
-use super::segment::{self, BODY, Place, Preallocator, Segment, SegmentFactory, SegmentSource};
+use super::segment::{self, BODY, Place, Preallocator, Segment, SegmentFactory};
 use super::{Job, OpenError, recovery};
 use crate::lost::is_bad_data;
 
@@ -61,11 +61,10 @@ impl WalOptions {
 
 /// An open log.
 pub struct Wal {
-    disk: Arc<dyn Disk>,
-    dir: PathBuf,
     options: WalOptions,
     index: Arc<Mutex<Index>>,
-    supply: Box<dyn SegmentSource>,
+    factory: SegmentFactory,
+    preallocator: Option<Preallocator>,
     current: Segment,
     /// The offset of the next write in the current segment.
     at: u64,
@@ -91,7 +90,7 @@ impl Wal {
         let mut roster = Roster::default();
         let found = recovery::recover(disk.as_ref(), dir, &mut index, &mut roster)?;
         let factory = SegmentFactory {
-            disk: Arc::clone(&disk),
+            disk,
             dir: dir.to_path_buf(),
             rng: Arc::clone(&options.rng),
             bytes: options.segment_bytes,
@@ -104,19 +103,14 @@ impl Wal {
                 (first, BODY)
             }
         };
-        let mut supply: Box<dyn SegmentSource> = if options.ahead {
-            Box::new(Preallocator::spawn(factory).map_err(failed)?)
-        } else {
-            Box::new(factory)
-        };
-        supply.prepare_segment(current.number + 1);
+        let preallocator = options.ahead.then(|| Preallocator::spawn(factory.clone()));
+        let preallocator = preallocator.transpose().map_err(failed)?;
         let durable = (current.number, at);
         let mut wal = Self {
-            disk,
-            dir: dir.to_path_buf(),
             options,
             index: Arc::new(Mutex::new(index)),
-            supply,
+            factory,
+            preallocator,
             current,
             at,
             durable,
@@ -126,6 +120,7 @@ impl Wal {
             failed: false,
             stuck: None,
         };
+        wal.request_next_segment();
         wal.mark_durable().map_err(failed)?;
         Ok(wal)
     }
@@ -136,7 +131,7 @@ impl Wal {
 
     /// Returns the path of the current segment.
     pub(super) fn path(&self) -> PathBuf {
-        segment::path(&self.dir, self.current.number)
+        segment::path(&self.factory.dir, self.current.number)
     }
 
     /// Returns the maximum size of a record's payload.
@@ -204,8 +199,10 @@ impl Wal {
                 // after it, corruption there would look like a torn write, and both copies would be
                 // lost.
                 self.mark_durable()?;
-                self.disk.remove(&segment::path(&self.dir, oldest))?;
-                self.disk.sync_dir(&self.dir)?;
+                self.factory
+                    .disk
+                    .remove(&segment::path(&self.factory.dir, oldest))?;
+                self.factory.disk.sync_dir(&self.factory.dir)?;
                 self.index.lock().forget(oldest);
             } else if live <= little
                 && oldest + 1 < self.current.number
@@ -342,7 +339,7 @@ impl Wal {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let (dir, number) = (&self.dir, self.current.number);
+        let (dir, number) = (&self.factory.dir, self.current.number);
         let named = |doing| name_segment(doing, dir, number);
         // Injected bug: a buffer is only synced when the next one is written, long after it was
         // acknowledged.
@@ -372,13 +369,28 @@ impl Wal {
             self.current.file.sync()?;
         }
         let number = self.current.number + 1;
-        let named = name_segment("creating", &self.dir, number);
-        let next = self.supply.take(number).map_err(named)?;
-        self.supply.prepare_segment(next.number + 1);
+        let named = name_segment("creating", &self.factory.dir, number);
+        let next = match self.preallocator.as_ref().map(Preallocator::take) {
+            // Space may have been freed since the background attempt.
+            Some(Err(error)) if error.kind() == io::ErrorKind::StorageFull => {
+                self.factory.make(number)
+            }
+            Some(made) => made,
+            None => self.factory.make(number),
+        };
+        let next = next.map_err(named)?;
+        debug_assert_eq!(next.number, number);
         self.index.lock().begin(next.clone());
         self.current = next;
         self.at = BODY;
+        self.request_next_segment();
         Ok(())
+    }
+
+    fn request_next_segment(&self) {
+        if let Some(preallocator) = &self.preallocator {
+            preallocator.request(self.current.number + 1);
+        }
     }
 
     /// Returns the bounds of a replica's log, with its commit position and vote.

@@ -19,9 +19,7 @@ fn at(name: &str) -> PathBuf {
 }
 
 fn read(disk: &dyn Disk, name: &str) -> Option<String> {
-    let file = disk.open(&at(name), Open::Read).ok()?;
-    let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-    file.read_exact_at(&mut bytes, 0).unwrap();
+    let bytes = read_file(disk, &at(name), u64::MAX).ok()?;
     Some(String::from_utf8(bytes).unwrap())
 }
 

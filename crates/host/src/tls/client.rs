@@ -17,18 +17,11 @@ use crate::net::{Connector, Stream};
 #[derive(Clone)]
 pub struct TlsConnector {
     inner: Arc<dyn Connector>,
-    roots: Roots,
+    /// The trusted CAs. Unless they were given, the system's trust store is loaded on first use.
+    roots: Arc<OnceLock<Result<Arc<RootCertStore>, String>>>,
     /// The configurations for HTTP/1.1 and HTTP/2. They are cached so that a reconnect can resume
     /// its TLS session.
     configs: Arc<[OnceLock<Arc<ClientConfig>>; 2]>,
-}
-
-/// The trusted CAs.
-#[derive(Clone)]
-enum Roots {
-    /// The system's trust store, loaded on first use.
-    System(Arc<OnceLock<Result<Arc<RootCertStore>, String>>>),
-    Given(Arc<RootCertStore>),
 }
 
 #[derive(Clone, Copy)]
@@ -40,32 +33,20 @@ pub(super) enum Protocol {
 impl TlsConnector {
     /// Creates a connector that uses the system's trust store.
     pub fn new(inner: Arc<dyn Connector>) -> Self {
-        let roots = Roots::System(Arc::default());
-        Self::of(inner, roots)
-    }
-
-    fn of(inner: Arc<dyn Connector>, roots: Roots) -> Self {
         Self {
             inner,
-            roots,
+            roots: Arc::default(),
             configs: Arc::default(),
         }
     }
 
     /// Creates a connector that trusts only the CA certificates in `pem`.
     pub fn trusting(inner: Arc<dyn Connector>, pem: &str) -> Result<Self, BadCertificate> {
-        let roots = Roots::Given(Arc::new(roots(pem)?));
-        Ok(Self::of(inner, roots))
-    }
-
-    fn roots(&self) -> io::Result<Arc<RootCertStore>> {
-        match &self.roots {
-            Roots::Given(roots) => Ok(Arc::clone(roots)),
-            Roots::System(known) => known
-                .get_or_init(system_roots)
-                .clone()
-                .map_err(io::Error::other),
-        }
+        let roots = Arc::new(OnceLock::from(Ok(Arc::new(roots(pem)?))));
+        Ok(Self {
+            roots,
+            ..Self::new(inner)
+        })
     }
 
     pub(super) fn config(&self, protocol: Protocol) -> io::Result<Arc<ClientConfig>> {
@@ -73,12 +54,14 @@ impl TlsConnector {
         if let Some(config) = known.get() {
             return Ok(Arc::clone(config));
         }
+        let roots = self.roots.get_or_init(system_roots).clone();
+        let verifier = ServerVerifier::new(roots.map_err(io::Error::other)?)?;
         let builder = ClientConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions();
         let mut config = builder
             .map_err(io::Error::other)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(self.roots()?)?))
+            .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth();
         config.alpn_protocols = match protocol {
             Protocol::Http1 => vec![b"http/1.1".to_vec()],

@@ -19,8 +19,8 @@ fn other() -> Certificate {
     Certificate::read(include_str!("../../testdata/other.pem"), key).unwrap()
 }
 
-fn connector() -> TlsConnector {
-    TlsConnector::trusting(Arc::new(TcpConnector), CA).unwrap()
+fn trusting(pem: &str) -> TlsConnector {
+    TlsConnector::trusting(Arc::new(TcpConnector), pem).unwrap()
 }
 
 /// Starts an echo server.
@@ -57,7 +57,7 @@ async fn echoed(stream: &mut Stream, text: &[u8]) -> Vec<u8> {
 async fn data_of_any_size_round_trips() {
     let address = echo(Arc::new(TlsAcceptor::new(&certificate(), None).unwrap())).await;
     for scheme in ["https", "h2s"] {
-        let stream = connector().connect(&format!("{scheme}://{address}")).await;
+        let stream = trusting(CA).connect(&format!("{scheme}://{address}")).await;
         let mut stream = stream.unwrap();
         assert_eq!(echoed(&mut stream, b"ping").await, b"ping");
         // This exceeds every buffer on the path, so the writer has to wait. No byte may be sent
@@ -86,7 +86,7 @@ async fn a_port_may_accept_both_and_counts_plaintext_connections() {
     let mut plain = TcpConnector.connect(&address).await.unwrap();
     assert_eq!(echoed(&mut plain, b"ping").await, b"ping");
     assert_eq!(count.open.get(), 1);
-    let secure = connector().connect(&format!("https://{address}")).await;
+    let secure = trusting(CA).connect(&format!("https://{address}")).await;
     assert_eq!(echoed(&mut secure.unwrap(), b"ping").await, b"ping");
     assert_eq!(count.open.get(), 1);
 }
@@ -122,14 +122,8 @@ async fn a_protocol_mismatch_is_reported() {
     assert!(words.ends_with(b"write https://"));
 
     // This client does not trust the test CA.
-    let untrusting = TlsConnector::trusting(
-        Arc::new(TcpConnector),
-        include_str!("../../testdata/other.pem"),
-    );
-    let refused = untrusting
-        .unwrap()
-        .connect(&format!("https://{address}"))
-        .await;
+    let untrusting = trusting(include_str!("../../testdata/other.pem"));
+    let refused = untrusting.connect(&format!("https://{address}")).await;
     let why = refused.map(drop).unwrap_err().to_string();
     assert!(why.contains("--ca"), "{why}");
 }
@@ -139,16 +133,16 @@ async fn a_self_signed_certificate_is_trusted_for_its_names() {
     let pem = include_str!("../../testdata/alone.pem");
     let alone = Certificate::read(pem, include_str!("../../testdata/alone.key.pem")).unwrap();
     let address = echo(Arc::new(TlsAcceptor::new(&alone, None).unwrap())).await;
-    let trusting = TlsConnector::trusting(Arc::new(TcpConnector), pem).unwrap();
-    let stream = trusting.connect(&format!("https://{address}")).await;
+    let own = trusting(pem);
+    let stream = own.connect(&format!("https://{address}")).await;
     assert_eq!(echoed(&mut stream.unwrap(), b"ping").await, b"ping");
 
     let below = TcpConnector.connect(&address).await.unwrap();
-    let config = trusting.config(client::Protocol::Http1).unwrap();
+    let config = own.config(client::Protocol::Http1).unwrap();
     let name = "push.example".try_into().unwrap();
     let why = client::begin(&below, config, name).await.map(drop);
     assert!(why.unwrap_err().to_string().contains("not valid for name"));
-    let why = connector().connect(&format!("https://{address}")).await;
+    let why = trusting(CA).connect(&format!("https://{address}")).await;
     let why = why.map(drop).unwrap_err().to_string();
     assert!(why.contains("--ca"), "{why}");
 }
@@ -157,9 +151,9 @@ async fn a_self_signed_certificate_is_trusted_for_its_names() {
 async fn a_certificate_is_replaced_while_connections_live() {
     let secured = Arc::new(TlsAcceptor::new(&certificate(), None).unwrap());
     let address = format!("https://{}", echo(Arc::clone(&secured)).await);
-    let mut old = connector().connect(&address).await.unwrap();
+    let mut old = trusting(CA).connect(&address).await.unwrap();
     secured.replace(&other());
-    let mut new = connector().connect(&address).await.unwrap();
+    let mut new = trusting(CA).connect(&address).await.unwrap();
     assert_eq!(echoed(&mut old, b"old").await, b"old");
     assert_eq!(echoed(&mut new, b"new").await, b"new");
     assert!(!certificate().is_same(&other()));

@@ -1,7 +1,7 @@
 //! Tests that a power cut keeps exactly what was synced, over both the in-memory and the real disk.
 
 use super::*;
-use crate::{Faults, FaultyDisk, MemDisk, Operation, RealDisk};
+use crate::{Faults, FaultyDisk, MemDisk, Operation, RealDisk, read_file};
 
 fn write(disk: &dyn Disk, path: &Path, text: &str) -> Box<dyn File> {
     let file = disk.open(path, Open::Create).unwrap();
@@ -10,9 +10,7 @@ fn write(disk: &dyn Disk, path: &Path, text: &str) -> Box<dyn File> {
 }
 
 fn read(disk: &dyn Disk, path: &Path) -> Option<String> {
-    let file = disk.open(path, Open::Read).ok()?;
-    let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-    file.read_exact_at(&mut bytes, 0).unwrap();
+    let bytes = read_file(disk, path, u64::MAX).ok()?;
     Some(String::from_utf8(bytes).unwrap())
 }
 

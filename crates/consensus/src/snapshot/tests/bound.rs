@@ -6,15 +6,14 @@ const BUDGET: u64 = 512 << 10;
 
 #[tokio::test]
 async fn an_unresponsive_follower_retains_the_log_for_a_while_and_then_gets_a_snapshot() {
-    let cluster = Cluster::sized(3, |options| {
+    let (cluster, leader, _) = Cluster::sized(3, |options| {
         options.log_budget = BUDGET;
         options.snapshot_after = u64::MAX;
-    });
-    let cluster = cluster.await;
-    let (leader, _) = cluster.leader(FIRST).await;
+    })
+    .await;
     let slow = ReplicaId(leader.0 % 3 + 1);
     let stalled = cluster.power(slow).of_log.hold(Operation::Sync);
-    let member = &cluster.members[&leader];
+    let member = &cluster[leader];
     let (mut count, mut peak) = (0, 0);
     while count < 60_000 {
         propose(&cluster, leader, count..count + 2_000).await;
@@ -31,5 +30,5 @@ async fn an_unresponsive_follower_retains_the_log_for_a_while_and_then_gets_a_sn
     }
     assert!(peak < 3 * BUDGET, "{peak} bytes");
     drop(stalled);
-    cluster.members[&slow].holds(&numbers(count)).await;
+    cluster[slow].holds(&numbers(count)).await;
 }

@@ -1,34 +1,32 @@
 //! Tests the ordering of snapshot and log writes: a replica must start from any state that a power
 //! cut leaves.
 
-use std::sync::Arc;
+use fanfare_core::id::Term;
 
 use super::*;
-use crate::Store;
-use crate::testing::{DIR, TestClock, append, never, options};
+use crate::testing::{append, open_store};
 use crate::wal::Record;
 
 /// Sets up an isolated follower whose last entries no other replica has, and a leader with
 /// different entries at those indexes. Returns the cluster, the leader and that follower.
 async fn follower_with_divergent_tail() -> (Cluster, ReplicaId, ReplicaId) {
-    let mut cluster = Cluster::of(3).await;
-    let (old, term) = cluster.leader(FIRST).await;
+    let (mut cluster, old, term) = Cluster::of(3).await;
     propose(&cluster, old, 0..10).await;
     let (other, away) = (ReplicaId(old.0 % 3 + 1), ReplicaId((old.0 + 1) % 3 + 1));
     for id in [other, away] {
-        cluster.members[&id].holds(&numbers(10)).await;
+        cluster[id].holds(&numbers(10)).await;
     }
     // The old leader sends entries to one follower, but never syncs them to its own disk.
     cluster.cut(other);
     let power = cluster.power(old);
     let stalled = power.of_log.hold(Operation::Sync);
-    let group = cluster.members[&old].group.clone();
+    let group = cluster[old].group.clone();
     let tail = group.last_entry().unwrap().index + 10;
     for number in 100..110 {
         drop(group.submit(term, number).await.unwrap());
     }
     cluster.logged(away, tail).await;
-    let log = cluster.members[&away].store.log();
+    let log = cluster[away].store.log();
     log.settled(away.0).await.unwrap();
     cluster.cut(away);
     power.cut();
@@ -46,12 +44,12 @@ async fn a_snapshot_waits_for_the_log_entries_that_it_covers() {
     let (mut cluster, leader, away) = follower_with_divergent_tail().await;
     propose(&cluster, leader, 10..15).await;
     cluster.heal();
-    cluster.members[&away].holds(&numbers(15)).await;
+    cluster[away].holds(&numbers(15)).await;
     let power = cluster.power(away);
     let stalled = power.of_log.hold(Operation::Sync);
-    let (leader, _) = cluster.leader(FIRST).await;
+    let (leader, _) = cluster.leader(Term(0)).await;
     propose(&cluster, leader, 15..20).await;
-    let member = &cluster.members[&away];
+    let member = &cluster[away];
     // The follower applies committed entries before its own disk has them.
     soon("news", || member.counter.numbers().len() > 15).await;
     let group = member.group.clone();
@@ -60,18 +58,15 @@ async fn a_snapshot_waits_for_the_log_entries_that_it_covers() {
     assert_eq!(cluster.files(away), Vec::<String>::new());
     power.cut();
     drop(stalled);
-    cluster.kill(away).await;
-    cluster.start(away).await;
-    cluster.members[&away].holds(&numbers(20)).await;
+    cluster.recovers_from_crash(away, &numbers(20)).await;
 }
 
 #[tokio::test]
 async fn a_replica_starts_on_a_snapshot_that_contradicts_its_log() {
-    let mut cluster = Cluster::of(3).await;
-    let (old, term) = cluster.leader(FIRST).await;
+    let (mut cluster, old, term) = Cluster::of(3).await;
     propose(&cluster, old, 0..10).await;
     let away = ReplicaId(old.0 % 3 + 1);
-    cluster.members[&away].holds(&numbers(10)).await;
+    cluster[away].holds(&numbers(10)).await;
     cluster.stop(away).await;
     // Force an election, so that a leader writes in a new term.
     cluster.stop(old).await;
@@ -82,8 +77,7 @@ async fn a_replica_starts_on_a_snapshot_that_contradicts_its_log() {
     let snapshot = snapshot_of(&cluster, leader);
 
     let disk = cluster.image(away);
-    let options = options(TestClock::new());
-    let store = Store::open(Arc::new(disk.clone()), DIR, options, never()).unwrap();
+    let store = open_store(&disk).unwrap();
     let next = store.last_entry(away).unwrap().index + 1;
     let tail = (next..next + 30).map(|index| Record::entry(term.0, index, 0, Bytes::new()));
     assert!(append(&store, away.0, tail.collect()).await);
@@ -93,38 +87,32 @@ async fn a_replica_starts_on_a_snapshot_that_contradicts_its_log() {
 
     cluster.put_disk(away, disk);
     cluster.start(away).await;
-    cluster.members[&away].holds(&numbers(15)).await;
+    cluster[away].holds(&numbers(15)).await;
     propose(&cluster, leader, 15..16).await;
-    cluster.members[&away].holds(&numbers(16)).await;
+    cluster[away].holds(&numbers(16)).await;
 }
 
 #[tokio::test]
 async fn a_follower_acknowledges_only_what_is_on_its_disk_and_is_not_reported_as_rolled_back() {
-    let mut cluster = Cluster::with_stable_leader(3).await;
-    let (leader, _) = cluster.leader(FIRST).await;
+    let (mut cluster, leader, _) = Cluster::with_stable_leader(3).await;
     propose(&cluster, leader, 0..10).await;
     let away = ReplicaId(leader.0 % 3 + 1);
-    cluster.members[&away].holds(&numbers(10)).await;
+    cluster[away].holds(&numbers(10)).await;
     let power = cluster.power(away);
     let stalled = power.of_log.hold(Operation::Sync);
     propose(&cluster, leader, 10..600).await;
-    cluster.members[&away].holds(&numbers(600)).await;
+    cluster[away].holds(&numbers(600)).await;
     // Its responses are delayed, and the leader continues without it.
     cluster.cut(away);
     compact(&cluster, leader, 500).await;
     cluster.heal();
-    let group = cluster.members[&leader].group.clone();
-    let answered = async {
-        while group.snapshots().share().metrics.snapshots_sent.get() == 0 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let answered = tokio::time::timeout(Duration::from_secs(2), answered).await;
-    assert!(answered.is_err(), "its disk has nothing of it");
+    let group = cluster[leader].group.clone();
+    let metrics = &group.snapshots().share().metrics;
+    let sent = soon("the transfer", || metrics.snapshots_sent.get() > 0);
+    let sent = tokio::time::timeout(Duration::from_secs(2), sent).await;
+    assert!(sent.is_err(), "its disk has nothing of it");
     power.cut();
     drop(stalled);
-    cluster.kill(away).await;
-    cluster.start(away).await;
-    cluster.members[&away].holds(&numbers(600)).await;
+    cluster.recovers_from_crash(away, &numbers(600)).await;
     assert_eq!(group.regressed(), []);
 }

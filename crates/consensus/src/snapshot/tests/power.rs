@@ -3,17 +3,13 @@
 //! acknowledged.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use fanfare_host::{JournalDisk, MemDisk, SeededRng};
 use openraft::EntryPayload;
 
 use super::*;
 use crate::storage::LogStore;
-use crate::testing::{
-    Counter, DIR, Numbers, TestClock, never, options, power_cut_outcomes, setting,
-};
-use crate::{StateMachine as _, Store};
+use crate::testing::{Counter, Numbers, open_store, power_cut_outcomes, setting};
 
 /// The maximum number of outcomes tried for each power cut.
 const MAX_OUTCOMES: usize = 6;
@@ -21,8 +17,7 @@ const MAX_OUTCOMES: usize = 6;
 /// Returns the numbers that a replica recovers from this disk, from its snapshot and the log after
 /// it.
 async fn begins_with(disk: MemDisk, id: ReplicaId) -> Vec<u64> {
-    let options = options(TestClock::new());
-    let store = Store::open(Arc::new(disk), DIR, options, never()).expect("a store that opens");
+    let store = open_store(&disk).expect("a store that opens");
     assert_eq!(store.lost(), []);
     let mut numbers = Vec::new();
     if store.holds(GROUP, id).unwrap() {
@@ -30,8 +25,7 @@ async fn begins_with(disk: MemDisk, id: ReplicaId) -> Vec<u64> {
         let mut from = 0;
         if let Some(file) = snapshots.current() {
             let mut counter = Counter::default();
-            let mut blocks = file.blocks().unwrap().map(Result::unwrap);
-            counter.restore(&mut blocks).unwrap();
+            file.restore(&mut counter).unwrap();
             numbers = counter.numbers();
             from = file.meta.last_log_id.unwrap().index + 1;
         }
@@ -85,8 +79,7 @@ async fn cut_everywhere(
 
 #[tokio::test]
 async fn the_power_may_go_off_at_any_call_of_bootstrap_and_snapshots() {
-    let cluster = Cluster::of(1).await;
-    let (id, _) = cluster.leader(FIRST).await;
+    let (cluster, id, _) = Cluster::of(1).await;
     let disk = cluster.power(id).journal;
     // Each round records the call counts before its proposals and after their acknowledgements, and
     // the count of numbers.
@@ -117,11 +110,11 @@ async fn the_power_may_go_off_at_any_call_of_bootstrap_and_snapshots() {
 async fn the_power_may_go_off_at_any_call_of_installing_a_snapshot() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.start(away).await;
-    cluster.members[&away].holds(&numbers(count)).await;
+    cluster[away].holds(&numbers(count)).await;
     let disk = cluster.power(away).journal;
     let installed = disk.calls();
     propose(&cluster, leader, count..count + 20).await;
-    cluster.members[&away].holds(&numbers(count + 20)).await;
+    cluster[away].holds(&numbers(count + 20)).await;
     let had = |call| (if call < installed { 10 } else { count }, count + 20);
     cut_everywhere(&disk, away, 0..=disk.calls(), had).await;
 }

@@ -83,7 +83,7 @@ pub(in crate::wal) type Step = Vec<(u64, Vec<Record>)>;
 pub(in crate::wal) struct WriteScript {
     pub(in crate::wal) steps: Vec<Step>,
     /// The expected contents, starting with the empty log.
-    pub(in crate::wal) says: Vec<LogModel>,
+    pub(in crate::wal) states: Vec<LogModel>,
 }
 
 impl WriteScript {
@@ -93,15 +93,15 @@ impl WriteScript {
         let rng = SeededRng::new(seed);
         let mut ids = [1, 2, 3];
         let mut next = 4;
-        let mut story = Self {
+        let mut script = Self {
             steps: Vec::new(),
-            says: vec![LogModel::default()],
+            states: vec![LogModel::default()],
         };
         for _ in 0..steps {
             let step = (0..=rng.below(2)).map(|_| {
                 let which = usize::try_from(rng.below(3)).unwrap();
                 let id = ids[which];
-                let mut now = story.says.last().unwrap().clone();
+                let mut now = script.states.last().unwrap().clone();
                 let records = write(&rng, now.0.get(&id));
                 if records
                     .iter()
@@ -111,14 +111,14 @@ impl WriteScript {
                 }
                 for record in &records {
                     now.take(id, record);
-                    story.says.push(now.clone());
+                    script.states.push(now.clone());
                 }
                 (id, records)
             });
             let step = step.collect();
-            story.steps.push(step);
+            script.steps.push(step);
         }
-        story
+        script
     }
 }
 

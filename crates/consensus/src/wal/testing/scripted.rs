@@ -10,22 +10,19 @@ use bytes::Bytes;
 use fanfare_host::{Disk, JournalDisk, MemDisk, Rng as _, SeededRng};
 
 use super::plain::{LogModel, WriteScript};
-use crate::testing::commit;
+use crate::testing::{commit, log_options, open_log};
 use crate::wal::{Job, OpenError, Record, Wal, WalOptions};
 
-pub(in crate::wal) const DIR: &str = "/data/log";
 const SEGMENT: u64 = 2_048;
 
 /// Opens a log with small segments.
 pub(in crate::wal) fn open(disk: impl Disk) -> Result<Wal, OpenError> {
     let options = WalOptions {
-        segment_bytes: SEGMENT,
         carry_bytes: SEGMENT / 4,
         budget: 8 * SEGMENT,
-        ahead: false,
-        ..WalOptions::new(Arc::new(SeededRng::new(7)))
+        ..log_options(SEGMENT)
     };
-    Wal::open(Arc::new(disk), Path::new(DIR), options)
+    open_log(disk, options)
 }
 
 /// Asserts that a new write survives a restart, and that no discarded record reappears after it.
@@ -50,7 +47,7 @@ struct Step {
 
 /// The result of running a workload.
 pub(in crate::wal) struct ScriptedRun {
-    pub(in crate::wal) story: WriteScript,
+    pub(in crate::wal) script: WriteScript,
     pub(in crate::wal) disk: JournalDisk,
     steps: Vec<Step>,
     /// The first error, after which the log made no more calls.
@@ -69,23 +66,25 @@ impl ScriptedRun {
     pub(in crate::wal) fn on(disk: impl Disk, seed: u64) -> Self {
         let disk = JournalDisk::new(Arc::new(disk), Path::new("/")).unwrap();
         let mut scripted_run = Self {
-            story: WriteScript::new(seed, 40),
+            script: WriteScript::new(seed, 40),
             disk: disk.clone(),
             steps: Vec::new(),
             failed: None,
         };
         scripted_run.failed = match open(disk) {
-            Ok(mut wal) => scripted_run.tell(&mut wal, &SeededRng::new(seed)).err(),
+            Ok(mut wal) => scripted_run
+                .write_all(&mut wal, &SeededRng::new(seed))
+                .err(),
             Err(error) => Some(io::Error::other(error)),
         };
         scripted_run
     }
 
-    fn tell(&mut self, wal: &mut Wal, rng: &SeededRng) -> io::Result<()> {
+    fn write_all(&mut self, wal: &mut Wal, rng: &SeededRng) -> io::Result<()> {
         let mut records = 0;
-        for nth in 0..self.story.steps.len() {
+        for nth in 0..self.script.steps.len() {
             let mut jobs = Vec::new();
-            for (replica, written) in &self.story.steps[nth] {
+            for (replica, written) in &self.script.steps[nth] {
                 records += written.len();
                 let mut job = Job::new(*replica, written.clone());
                 wal.stage(&mut job);
@@ -115,7 +114,7 @@ impl ScriptedRun {
             }
             wal.reclaim()?;
         }
-        assert_eq!(Some(&LogModel::of(wal)), self.story.says.last());
+        assert_eq!(Some(&LogModel::of(wal)), self.script.states.last());
         Ok(())
     }
 
@@ -143,9 +142,9 @@ impl ScriptedRun {
     ) -> (Wal, usize) {
         let wal = open(disk).unwrap_or_else(|error| panic!("{when}: {error}"));
         let found = LogModel::of(&wal);
-        let mut fits = wanted.clone().filter(|at| self.story.says[*at] == found);
+        let mut fits = wanted.clone().filter(|at| self.script.states[*at] == found);
         let Some(at) = fits.next_back() else {
-            let last = &self.story.says[*wanted.end()];
+            let last = &self.script.states[*wanted.end()];
             panic!("{when}: after records {wanted:?}, at last {last:#?}, the log says {found:#?}");
         };
         (wal, at)

@@ -48,7 +48,8 @@ impl Authority {
 }
 
 /// Starts a server that replies to each accepted client with its authenticated name.
-async fn start_name_server(secured: TlsAcceptor) -> String {
+async fn start_name_server(own: &Credentials, cleartext: Option<Arc<Cleartext>>) -> String {
+    let secured = TlsAcceptor::mutual(own, cleartext).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let tasks = tokio_util::task::TaskTracker::new();
@@ -56,8 +57,8 @@ async fn start_name_server(secured: TlsAcceptor) -> String {
         loop {
             let (stream, from) = listener.accept().await.unwrap();
             let mut stream = secured.over(&stream, from);
-            let mut asked = [0];
-            if stream.read_exact(&mut asked).await.is_ok() {
+            let mut request = [0];
+            if stream.read_exact(&mut request).await.is_ok() {
                 let shown = stream.socket().shown();
                 let is = shown.is_some_and(|shown| shown.is_for("n1.prod.example"));
                 stream.write_all(&[u8::from(is)]).await.ok();
@@ -65,6 +66,10 @@ async fn start_name_server(secured: TlsAcceptor) -> String {
         }
     });
     address
+}
+
+fn connector(own: &Credentials, cleartext: bool) -> MutualConnector {
+    MutualConnector::new(Arc::new(TcpConnector), own, cleartext).unwrap()
 }
 
 async fn greeted(stream: io::Result<Stream>) -> io::Result<u8> {
@@ -75,34 +80,24 @@ async fn greeted(stream: io::Result<Stream>) -> io::Result<u8> {
 
 #[tokio::test]
 async fn a_certificate_from_the_ca_with_the_common_name_is_accepted() {
-    let peer_verifier = Authority::new();
-    let address = start_name_server(
-        TlsAcceptor::mutual(&peer_verifier.credentials("n2.prod.example"), None).unwrap(),
-    )
-    .await;
+    let ca = Authority::new();
+    let address = start_name_server(&ca.credentials("n2.prod.example"), None).await;
     for (own, is) in [("n1.prod.example", 1), ("n2.prod.example", 0)] {
-        let connector = MutualConnector::new(
-            Arc::new(TcpConnector),
-            &peer_verifier.credentials(own),
-            false,
-        );
-        let stream = connector.unwrap().connect(&address).await;
+        let connector = connector(&ca.credentials(own), false);
+        let stream = connector.connect(&address).await;
         assert_eq!(greeted(stream).await.unwrap(), is, "{own}");
     }
 }
 
 #[tokio::test]
 async fn other_certificates_are_rejected() {
-    let peer_verifier = Authority::new();
-    let address = start_name_server(
-        TlsAcceptor::mutual(&peer_verifier.credentials("n1.prod.example"), None).unwrap(),
-    )
-    .await;
+    let ca = Authority::new();
+    let address = start_name_server(&ca.credentials("n1.prod.example"), None).await;
     let names = [ALL, "n1.prod.example"];
     let shown = async |certificate: Option<Certificate>| {
         let builder = ClientConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().unwrap();
-        let builder = builder.with_root_certificates(roots(&peer_verifier.pem).unwrap());
+        let builder = builder.with_root_certificates(roots(&ca.pem).unwrap());
         let config = match certificate {
             Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own.0))),
             None => builder.with_no_client_auth(),
@@ -111,29 +106,21 @@ async fn other_certificates_are_rejected() {
         let name = ServerName::try_from(ALL).unwrap();
         greeted(begin(&stream, Arc::new(config), name).await).await
     };
-    assert_eq!(
-        shown(Some(peer_verifier.sign(&names, &BOTH, 3000)))
-            .await
-            .unwrap(),
-        1
-    );
+    assert_eq!(shown(Some(ca.sign(&names, &BOTH, 3000))).await.unwrap(), 1);
     let refused = [
         ("none", None),
         (
             "a stranger's",
             Some(Authority::new().sign(&names, &BOTH, 3000)),
         ),
-        (
-            "an expired one",
-            Some(peer_verifier.sign(&names, &BOTH, 2020)),
-        ),
+        ("an expired one", Some(ca.sign(&names, &BOTH, 2020))),
         (
             "one for servers alone",
-            Some(peer_verifier.sign(&names, &[Usage::ServerAuth], 3000)),
+            Some(ca.sign(&names, &[Usage::ServerAuth], 3000)),
         ),
         (
             "of another cluster",
-            Some(peer_verifier.sign(&["staging.example"], &BOTH, 3000)),
+            Some(ca.sign(&["staging.example"], &BOTH, 3000)),
         ),
     ];
     for (what, certificate) in refused {
@@ -141,15 +128,15 @@ async fn other_certificates_are_rejected() {
         assert!(greeted.is_err(), "{what}: {greeted:?}");
     }
     let plain = greeted(TcpConnector.connect(&address).await).await;
-    // The client receives the HTTP error that asks for TLS.
+    // The client receives the HTTP error that client for TLS.
     assert_eq!(plain.unwrap(), b'H');
 }
 
 #[tokio::test]
 async fn tls_and_plaintext_are_both_accepted_during_a_migration() {
-    let peer_verifier = Authority::new();
-    let own = peer_verifier.credentials("n1.prod.example");
-    let connector = MutualConnector::new(Arc::new(TcpConnector), &own, true).unwrap();
+    let ca = Authority::new();
+    let own = ca.credentials("n1.prod.example");
+    let connector = connector(&own, true);
     // This server stands in for an older version without TLS.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let old = listener.local_addr().unwrap().to_string();
@@ -161,10 +148,10 @@ async fn tls_and_plaintext_are_both_accepted_during_a_migration() {
             }
         }
     };
-    let asks = async { greeted(connector.connect(&old).await).await.unwrap() };
-    assert_eq!(tokio::join!(asks, older).0, b'!');
+    let client = async { greeted(connector.connect(&old).await).await.unwrap() };
+    assert_eq!(tokio::join!(client, older).0, b'!');
     let count = Arc::new(Cleartext::default());
-    let address = start_name_server(TlsAcceptor::mutual(&own, Some(count)).unwrap()).await;
+    let address = start_name_server(&own, Some(count)).await;
     let proven = greeted(connector.connect(&address).await).await;
     assert_eq!(proven.unwrap(), 1);
     let unproven = greeted(TcpConnector.connect(&address).await).await;
@@ -173,21 +160,21 @@ async fn tls_and_plaintext_are_both_accepted_during_a_migration() {
 
 #[test]
 fn credentials_that_peers_would_refuse_are_refused_locally() {
-    let peer_verifier = Authority::new();
+    let ca = Authority::new();
     let why = |certificate, pem: &str| {
         let made = Credentials::new(certificate, pem, (ALL, "n1.prod.example"), clock());
         made.unwrap_err().to_string()
     };
     let names = [ALL, "n1.prod.example"];
     for certificate in [
-        peer_verifier.sign(&[ALL, "n2.prod.example"], &BOTH, 3000),
-        peer_verifier.sign(&names, &[Usage::ServerAuth], 3000),
-        peer_verifier.sign(&names, &BOTH, 2020),
+        ca.sign(&[ALL, "n2.prod.example"], &BOTH, 3000),
+        ca.sign(&names, &[Usage::ServerAuth], 3000),
+        ca.sign(&names, &BOTH, 2020),
     ] {
-        assert!(why(certificate, &peer_verifier.pem).contains("other nodes would refuse it"));
+        assert!(why(certificate, &ca.pem).contains("other nodes would refuse it"));
     }
     let other = Authority::new().pem;
-    assert!(why(peer_verifier.sign(&names, &BOTH, 3000), &other).contains("refuse"));
+    assert!(why(ca.sign(&names, &BOTH, 3000), &other).contains("refuse"));
 }
 
 /// A clock that the test sets manually.
@@ -209,22 +196,22 @@ impl Clock for ManualClock {
 
 #[tokio::test]
 async fn certificate_expiry_uses_the_clock_of_the_verifier() {
-    let peer_verifier = Authority::new();
+    let ca = Authority::new();
     let names = [ALL, "n1.prod.example"];
-    let certificate = peer_verifier.sign(&names, &BOTH, 2040);
+    let certificate = ca.sign(&names, &BOTH, 2040);
     let ends = certificate.shown().unwrap().ends().unwrap();
     // 2040-01-01.
     assert_eq!(ends, Duration::from_secs(2_208_988_800));
     let clock = Arc::new(ManualClock((ends.as_secs() - 1).into()));
     let own = Credentials::new(
         certificate,
-        &peer_verifier.pem,
+        &ca.pem,
         (ALL, names[1]),
         Arc::clone(&clock) as _,
     );
     let own = own.unwrap();
-    let address = start_name_server(TlsAcceptor::mutual(&own, None).unwrap()).await;
-    let connector = MutualConnector::new(Arc::new(TcpConnector), &own, false).unwrap();
+    let address = start_name_server(&own, None).await;
+    let connector = connector(&own, false);
     assert_eq!(greeted(connector.connect(&address).await).await.unwrap(), 1);
     clock
         .0
