@@ -10,6 +10,7 @@ use prost::Message as _;
 use tokio::sync::watch;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap};
 
+use crate::convert::wire::{Wire as _, wire_names};
 use crate::convert::{id_bytes, id128};
 use crate::pb::peer as pb;
 
@@ -198,6 +199,13 @@ pub(crate) fn put_header(metadata: &mut MetadataMap, header: BinaryMetadataValue
     metadata.insert_bin(HEADER, header);
 }
 
+wire_names! {
+    Reason = pb::misdirected::Reason {
+        NoIdentity, BadHeader, SenderUnknown, SenderOld, Protocol;
+        OtherCluster = Cluster, OtherNode = Node, OtherGeneration = Generation
+    }
+}
+
 impl Misdirected {
     fn status(&self) -> tonic::Status {
         let Self {
@@ -207,18 +215,8 @@ impl Misdirected {
             generation,
             view,
         } = *self;
-        let reason = match reason {
-            Reason::NoIdentity => pb::misdirected::Reason::NoIdentity,
-            Reason::BadHeader => pb::misdirected::Reason::BadHeader,
-            Reason::OtherCluster => pb::misdirected::Reason::Cluster,
-            Reason::OtherNode => pb::misdirected::Reason::Node,
-            Reason::OtherGeneration => pb::misdirected::Reason::Generation,
-            Reason::SenderUnknown => pb::misdirected::Reason::SenderUnknown,
-            Reason::SenderOld => pb::misdirected::Reason::SenderOld,
-            Reason::Protocol => pb::misdirected::Reason::Protocol,
-        };
         let message = pb::Misdirected {
-            reason: reason.into(),
+            reason: reason.to_wire(),
             cluster: id_bytes(cluster.0),
             node: node.0,
             generation: generation.0,
@@ -244,17 +242,9 @@ impl Misdirected {
             protocol_max: _,
             view,
         } = pb::Misdirected::decode(raw).ok()?;
-        let reason = match pb::misdirected::Reason::try_from(reason).ok()? {
-            pb::misdirected::Reason::Unspecified | pb::misdirected::Reason::BadHeader => {
-                Reason::BadHeader
-            }
-            pb::misdirected::Reason::NoIdentity => Reason::NoIdentity,
-            pb::misdirected::Reason::Cluster => Reason::OtherCluster,
-            pb::misdirected::Reason::Node => Reason::OtherNode,
-            pb::misdirected::Reason::Generation => Reason::OtherGeneration,
-            pb::misdirected::Reason::SenderUnknown => Reason::SenderUnknown,
-            pb::misdirected::Reason::SenderOld => Reason::SenderOld,
-            pb::misdirected::Reason::Protocol => Reason::Protocol,
+        let reason = match reason {
+            0 => Reason::BadHeader,
+            given => Reason::from_wire(given).ok()?,
         };
         Some(Self {
             reason,

@@ -1,11 +1,14 @@
-//! Helpers shared by the client and server tests: a loopback server and a cluster view.
+//! Helpers shared by this crate's tests: a loopback server, a cluster view and sample values.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId};
+use fanfare_core::checksums::StateChecksums;
+use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
+use fanfare_core::position::Position;
 use fanfare_core::testing::node;
-use fanfare_core::view::View;
+use fanfare_core::view::{Addresses, NodeState, StoreState, View};
 use fanfare_host::{Listener as _, TcpListener};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
@@ -14,6 +17,8 @@ use tokio::sync::watch;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::identity::{Identity, Local};
+use crate::members::{HandOver, Heartbeat, Known, NodeInfo, ReplicaStatus, Stage};
+use crate::roster::{SessionRow, SessionTopic};
 use crate::server::Routes;
 
 /// A server that runs until it is dropped.
@@ -49,8 +54,7 @@ pub(crate) async fn serve(routes: Routes) -> Served {
 
 /// Returns an address on which nothing listens.
 pub(crate) async fn nowhere() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    listener.local_addr().unwrap().to_string()
+    silent().await.1
 }
 
 pub(crate) fn identity(node: u64) -> Identity {
@@ -95,5 +99,94 @@ pub(crate) fn local_state(node: u64, view: View) -> LocalState {
         },
         identity,
         view,
+    }
+}
+
+/// Returns a session of node 2 with every field set.
+pub(crate) fn session_row() -> SessionRow {
+    SessionRow {
+        session: "s-2-1f".to_owned(),
+        node: NodeId(2),
+        transport: "ws".to_owned(),
+        subject: Some("alice".to_owned()),
+        topics: vec![SessionTopic {
+            topic: "news".parse().unwrap(),
+            position: Position::new(7, 42),
+            lag: Some(3),
+        }],
+        topic_count: 1,
+        lag: 3,
+        waiting_bytes: 10,
+        delivered: 42,
+        age: Duration::from_secs(5),
+    }
+}
+
+/// Returns a listener that accepts connections but never reads from them, and its address.
+pub(crate) async fn silent() -> (TcpListener, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    (listener, address)
+}
+
+// The golden files hold the next three values, so they must not change.
+
+pub(crate) fn addresses() -> Addresses {
+    Addresses {
+        edge: "10.0.0.2:8080".to_owned(),
+        grpc: "10.0.0.2:9090".to_owned(),
+        peer: "10.0.0.2:7070".to_owned(),
+        ops: String::new(),
+    }
+}
+
+pub(crate) fn node_info(member: bool) -> NodeInfo {
+    let stage = Stage::Member {
+        cluster: ClusterId(7 << 100),
+        node: NodeId(2),
+        generation: Generation(3),
+        view: 41,
+    };
+    let known = Known {
+        node: NodeId(2),
+        generation: Generation(3),
+        disk: DiskId(4 << 90),
+        store: StoreState::DataLoss,
+        state: NodeState::Draining,
+        alive: true,
+        renewals: 0,
+    };
+    NodeInfo {
+        cluster_name: String::new(),
+        name: "n2".to_owned(),
+        addresses: addresses(),
+        level: 2,
+        stage: if member { stage } else { Stage::Empty },
+        you: member.then_some(known),
+    }
+}
+
+pub(crate) fn heartbeat() -> Heartbeat {
+    Heartbeat {
+        generation: Generation(8),
+        view: 9,
+        leader: Some(NodeId(10)),
+        replicas: vec![ReplicaStatus {
+            shard: ShardId(1),
+            replica: ReplicaId(2),
+            term: Term(3),
+            leads: true,
+            applied: 4,
+            behind: vec![(ReplicaId(5), 6), (ReplicaId(7), 0)],
+            checksums: StateChecksums::default(),
+            voters: None,
+        }],
+        full: true,
+        hand_over: Some(HandOver {
+            shard: ShardId(11),
+            term: Term(12),
+            successor: ReplicaId(13),
+        }),
+        ..Heartbeat::default()
     }
 }

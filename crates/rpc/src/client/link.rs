@@ -7,7 +7,7 @@ use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PublishAnswer, PublishRequest, Redirect, Verdict,
 };
 use fanfare_core::presence::link::{ClaimRequest, Report};
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -37,32 +37,18 @@ pub(super) async fn publish(
         Err(failure) => Err(failure),
     };
     match opened {
-        Err(failure) => tracing::debug!(node = %remote.node(), %failure, "publish link refused"),
+        Err(failure) => tracing::debug!(node = %remote.node, %failure, "publish link refused"),
         Ok(verdicts) => {
             let sending = forward_drafts(&mut drafts, &mut taken, uplink);
-            let receiving = forward_verdicts(verdicts, &answers);
-            tokio::select! { biased;
-                () = exchange(sending, receiving) => {}
-                // The receiver of the verdicts is gone, and the other node may never close the
-                // link.
-                () = answers.closed() => {}
-            }
+            let receiving = forward("publish", verdicts, |batch| batch.verdicts, &answers);
+            exchange(sending, receiving).await;
         }
     }
     drafts.close();
-    while let Some(unsent) = match taken.pop_front() {
-        Some(unsent) => Some(unsent),
-        None => drafts.recv().await,
-    } {
+    let mut unsent = stream::iter(taken).chain(ReceiverStream::new(drafts));
+    while let Some(PublishRequest { seq, .. }) = unsent.next().await {
         let verdict = Verdict::Reroute(Redirect::default());
-        if answers
-            .send(PublishAnswer {
-                seq: unsent.seq,
-                verdict,
-            })
-            .await
-            .is_err()
-        {
+        if answers.send(PublishAnswer { seq, verdict }).await.is_err() {
             break;
         }
     }
@@ -102,27 +88,34 @@ async fn forward_drafts(
     }
 }
 
-async fn forward_verdicts(
-    mut verdicts: tonic::Streaming<pb::Verdicts>,
-    answers: &mpsc::Sender<PublishAnswer>,
+/// Decodes the values of each incoming batch and passes them on, until either side closes the link.
+async fn forward<Batch, Raw, T: TryFrom<Raw, Error = Malformed>>(
+    link: &'static str,
+    mut incoming: tonic::Streaming<Batch>,
+    values: fn(Batch) -> Vec<Raw>,
+    into: &mpsc::Sender<T>,
 ) {
     loop {
-        let pb::Verdicts { verdicts: batch } = match verdicts.message().await {
+        let batch = tokio::select! { biased;
+            // The receiver is gone, and the other node may never close the link.
+            () = into.closed() => return,
+            batch = incoming.message() => batch,
+        };
+        let batch = match batch {
             Ok(Some(batch)) => batch,
             Ok(None) => return,
             Err(status) => {
-                tracing::debug!(code = %status.code(), why = status.message(), "publish link broke");
+                tracing::debug!(code = %status.code(), why = status.message(), "{link} link broke");
                 return;
             }
         };
-        for verdict in batch {
-            match PublishAnswer::try_from(verdict) {
-                Ok(answer) => {
-                    if answers.send(answer).await.is_err() {
-                        return;
-                    }
-                }
-                Err(bad) => return malformed("publish", &bad),
+        for raw in values(batch) {
+            let value = match T::try_from(raw) {
+                Ok(value) => value,
+                Err(bad) => return malformed(link, &bad),
+            };
+            if into.send(value).await.is_err() {
+                return;
             }
         }
     }
@@ -145,35 +138,9 @@ pub(super) async fn deliver(
         Ok(call) => remote.open(remote.links().deliver(call)).await,
         Err(failure) => Err(failure),
     };
-    let mut incoming = match opened {
-        Ok(incoming) => incoming,
-        Err(failure) => {
-            tracing::debug!(node = %remote.node(), %failure, "delivery link refused");
-            return;
-        }
-    };
-    loop {
-        let pb::LeaderSays { words } = tokio::select! { biased;
-            () = to_edge.closed() => return,
-            batch = incoming.message() => match batch {
-                Ok(Some(batch)) => batch,
-                Ok(None) => return,
-                Err(status) => {
-                    tracing::debug!(code = %status.code(), why = status.message(), "delivery link broke");
-                    return;
-                }
-            },
-        };
-        for word in words {
-            match LeaderMessage::try_from(word) {
-                Ok(word) => {
-                    if to_edge.send(word).await.is_err() {
-                        return;
-                    }
-                }
-                Err(bad) => return malformed("delivery", &bad),
-            }
-        }
+    match opened {
+        Ok(incoming) => forward("delivery", incoming, |batch| batch.words, &to_edge).await,
+        Err(failure) => tracing::debug!(node = %remote.node, %failure, "delivery link refused"),
     }
 }
 
@@ -194,7 +161,7 @@ pub(super) async fn presence(
     tokio::select! { biased;
         () = questions.closed() => {}
         done = carry => if let Err(failure) = done {
-            tracing::debug!(node = %remote.node(), %failure, "presence link refused");
+            tracing::debug!(node = %remote.node, %failure, "presence link refused");
         }
     }
 }

@@ -28,6 +28,8 @@ const GRACE: Duration = Duration::from_millis(500);
 /// The timeout for a join, which covers a proposal and the node's adoption.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
+type Client = MembersClient<Connection>;
+
 impl Dial for PeerClients {
     fn members(&self, address: &str) -> Arc<dyn Members> {
         Arc::new(RemoteMembers {
@@ -51,9 +53,27 @@ impl RemoteMembers {
         let no_address = || CallError::Unreachable(format!("`{}` is not HOST:PORT", self.address));
         Ok(self.lane.as_ref().ok_or_else(no_address)?.connection())
     }
+
+    /// Makes a call with `send`, and waits at most `within` for its response.
+    fn call<Body: Send + 'static, Raw, T, E: MemberError, Sent>(
+        &self,
+        body: Body,
+        within: Duration,
+        send: impl FnOnce(Client, tonic::Request<Body>) -> Sent + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, E>>
+    where
+        Sent: Future<Output = Result<tonic::Response<Raw>, tonic::Status>> + Send,
+        Result<T, E>: TryFrom<Raw, Error = Malformed>,
+    {
+        let to = self.clone();
+        Box::pin(async move {
+            let via = to.connection()?;
+            decode_response(&via, within, send(client(&via), request(body, within))).await
+        })
+    }
 }
 
-fn client(connection: &Connection) -> MembersClient<Connection> {
+fn client(connection: &Connection) -> Client {
     MembersClient::new(connection.clone())
         .max_decoding_message_size(MAX_MESSAGE)
         .max_encoding_message_size(MAX_MESSAGE)
@@ -167,24 +187,15 @@ impl Members for RemoteMembers {
     }
 
     fn adopt(&self, adopt: Adopt) -> BoxFuture<'static, Result<(), AdoptError>> {
-        let (to, within) = (self.clone(), self.settings.long_timeout);
-        async move {
-            let call = request(adopt.into(), within);
-            let via = to.connection()?;
-            decode_response(&via, within, client(&via).adopt(call)).await
-        }
-        .boxed()
+        let within = self.settings.long_timeout;
+        let send = async |mut client: Client, call| client.adopt(call).await;
+        self.call(adopt.into(), within, send)
     }
 
     fn join(&self, info: NodeInfo) -> BoxFuture<'static, Result<NodeId, JoinError>> {
-        let to = self.clone();
-        async move {
-            let card = Some(info.into());
-            let call = request(pb::JoinRequest { card }, JOIN_TIMEOUT);
-            let via = to.connection()?;
-            decode_response(&via, JOIN_TIMEOUT, client(&via).join(call)).await
-        }
-        .boxed()
+        let card = Some(info.into());
+        let send = async |mut client: Client, call| client.join(call).await;
+        self.call(pb::JoinRequest { card }, JOIN_TIMEOUT, send)
     }
 
     fn propose(
@@ -193,15 +204,9 @@ impl Members for RemoteMembers {
         command: Command,
         within: Duration,
     ) -> BoxFuture<'static, Result<Outcome, ProposeError>> {
-        let to = self.clone();
-        async move {
-            let call = propose_to_pb(envelope, &command, within);
-            let within = within + GRACE;
-            let call = request(call, within);
-            let via = to.connection()?;
-            decode_response(&via, within, client(&via).propose(call)).await
-        }
-        .boxed()
+        let body = propose_to_pb(envelope, &command, within);
+        let send = async |mut client: Client, call| client.propose(call).await;
+        self.call(body, within + GRACE, send)
     }
 
     fn heartbeat(
@@ -209,38 +214,23 @@ impl Members for RemoteMembers {
         envelope: Envelope,
         heartbeat: Heartbeat,
     ) -> BoxFuture<'static, Result<Heartbeat, CallError>> {
-        let (to, within) = (self.clone(), self.settings.short_timeout);
-        async move {
-            let call = pb::HeartbeatRequest {
-                envelope: Some(envelope.into()),
-                beat: Some(heartbeat.into()),
-            };
-            let call = request(call, within);
-            let via = to.connection()?;
-            decode_response(&via, within, client(&via).heartbeat(call)).await
-        }
-        .boxed()
+        let body = pb::HeartbeatRequest {
+            envelope: Some(envelope.into()),
+            beat: Some(heartbeat.into()),
+        };
+        let send = async |mut client: Client, call| client.heartbeat(call).await;
+        self.call(body, self.settings.short_timeout, send)
     }
 
     fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Vec<Copy>, CallError>> {
-        let (to, within) = (self.clone(), self.settings.short_timeout);
-        async move {
-            let envelope = Some(envelope.into());
-            let call = request(pb::CopiesRequest { envelope }, within);
-            let via = to.connection()?;
-            decode_response(&via, within, client(&via).copies(call)).await
-        }
-        .boxed()
+        let (envelope, within) = (Some(envelope.into()), self.settings.short_timeout);
+        let send = async |mut client: Client, call| client.copies(call).await;
+        self.call(pb::CopiesRequest { envelope }, within, send)
     }
 
     fn view(&self, envelope: Envelope) -> BoxFuture<'static, Result<Arc<View>, CallError>> {
-        let (to, within) = (self.clone(), self.settings.long_timeout);
-        async move {
-            let envelope = Some(envelope.into());
-            let call = request(pb::ViewRequest { envelope }, within);
-            let via = to.connection()?;
-            decode_response(&via, within, client(&via).view(call)).await
-        }
-        .boxed()
+        let (envelope, within) = (Some(envelope.into()), self.settings.long_timeout);
+        let send = async |mut client: Client, call| client.view(call).await;
+        self.call(pb::ViewRequest { envelope }, within, send)
     }
 }

@@ -15,6 +15,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::{RuleChange, Toll};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc;
+use tonic::{Request, Response, Status};
 
 use crate::convert::Malformed;
 use crate::convert::shard_topics::weigh_to_pb;
@@ -27,22 +28,40 @@ use super::link::{self, LINK_QUEUE};
 use super::remote::Remote;
 
 impl Remote {
-    /// Awaits and decodes the response to a read. A transport failure becomes a redirect, because
+    /// Makes a unary call with `send`, and waits at most `within` for its response.
+    async fn call<Body, Raw, Sent>(
+        &self,
+        body: Body,
+        within: Duration,
+        send: impl FnOnce(Self, Request<Body>) -> Sent,
+    ) -> Result<Raw, Failure>
+    where
+        Sent: Future<Output = Result<Response<Raw>, Status>>,
+    {
+        let request = self.request_with_timeout(body, within)?;
+        self.answer(within, send(self.clone(), request)).await
+    }
+
+    /// Sends a read and decodes its response. A transport failure becomes a redirect, because
     /// another node may be able to serve the read.
-    async fn read<Raw, T>(
+    fn read<Body: Send + 'static, Raw, T, Sent>(
         &self,
         what: &'static str,
-        call_result: impl Future<Output = Result<Raw, Failure>>,
-    ) -> Result<T, ReadError>
+        body: Body,
+        send: impl FnOnce(Self, Request<Body>) -> Sent + Send + 'static,
+    ) -> Read<T>
     where
+        Sent: Future<Output = Result<Response<Raw>, Status>> + Send,
         Result<T, ReadError>: TryFrom<Raw, Error = Malformed>,
     {
-        let response = call_result
-            .await
-            .and_then(|raw| Ok(<Result<T, ReadError>>::try_from(raw)?));
-        response.unwrap_or_else(|failure| {
-            self.log(what, &failure);
-            Err(no_known_leader())
+        let (remote, within) = (self.clone(), self.dialer.settings.long_timeout);
+        Box::pin(async move {
+            let raw = remote.call(body, within, send).await;
+            let response = raw.and_then(|raw| Ok(raw.try_into()?));
+            response.unwrap_or_else(|failure| {
+                remote.log(what, &failure);
+                Err(no_known_leader())
+            })
         })
     }
 
@@ -65,9 +84,9 @@ impl Peer for Remote {
         _edge: NodeId,
         messages: mpsc::Receiver<EdgeMessage>,
     ) -> mpsc::Receiver<LeaderMessage> {
-        let (heard, rx) = mpsc::channel(LINK_QUEUE);
+        let (to_edge, rx) = mpsc::channel(LINK_QUEUE);
         let tasks = self.dialer.tasks.without_panic_handler();
-        tasks.spawn(link::deliver(self.clone(), messages, heard));
+        tasks.spawn(link::deliver(self.clone(), messages, to_edge));
         rx
     }
 
@@ -83,17 +102,8 @@ impl Peer for Remote {
     }
 
     fn members(&self, shard: ShardId, query: MemberQuery) -> Read<MemberList> {
-        let (remote, within) = (self.clone(), self.dialer.settings.long_timeout);
-        async move {
-            let call_result = async {
-                let call = remote.request_with_timeout((shard, query).into(), within)?;
-                remote
-                    .answer(within, remote.links().list_members(call))
-                    .await
-            };
-            remote.read("members", call_result).await
-        }
-        .boxed()
+        let send = async |to: Self, call| to.links().list_members(call).await;
+        self.read("members", pb::MembersRequest::from((shard, query)), send)
     }
 
     fn resume_from(
@@ -135,26 +145,17 @@ impl Peer for Remote {
     }
 
     fn page(&self, request: PageRequest) -> Read<Page> {
-        let (remote, within) = (self.clone(), self.dialer.settings.long_timeout);
-        async move {
-            let call_result = async {
-                let call = remote.request_with_timeout(request.into(), within)?;
-                remote.answer(within, remote.bulk().page(call)).await
-            };
-            remote.read("page", call_result).await
-        }
-        .boxed()
+        let send = async |to: Self, call| to.bulk().page(call).await;
+        self.read("page", pb::PageRequest::from(request), send)
     }
 
     fn leader(&self, ShardId(shard): ShardId) -> BoxFuture<'static, Redirect> {
         let (remote, within) = (self.clone(), self.dialer.settings.short_timeout);
         async move {
-            let call_result = async {
-                let call = remote.request_with_timeout(pb::LeaderRequest { shard }, within)?;
-                let response = remote.answer(within, remote.links().leader(call)).await?;
-                Ok(Redirect::try_from(response)?)
-            };
-            call_result.await.unwrap_or_else(|failure: Failure| {
+            let send = async |to: Self, call| to.links().leader(call).await;
+            let raw = remote.call(pb::LeaderRequest { shard }, within, send).await;
+            let response = raw.and_then(|raw| Ok(raw.try_into()?));
+            response.unwrap_or_else(|failure| {
                 remote.log("leader", &failure);
                 Redirect::default()
             })
@@ -171,12 +172,10 @@ impl Peer for Remote {
             TopicCommand::Get { .. } | TopicCommand::List { .. } => false,
         };
         async move {
-            let call_result = async {
-                let call = remote.request_with_timeout((shard, command).into(), within)?;
-                let response = remote.answer(within, remote.links().topics(call)).await?;
-                Ok(response.try_into()?)
-            };
-            call_result.await.unwrap_or_else(|failure: Failure| {
+            let send = async |to: Self, call| to.links().topics(call).await;
+            let raw = remote.call((shard, command).into(), within, send).await;
+            let response = raw.and_then(|raw| Ok(raw.try_into()?));
+            response.unwrap_or_else(|failure| {
                 remote.log("topics", &failure);
                 Err(match changes && !failure.is_definite() {
                     true => ReadError::Refused(Refusal {
@@ -191,15 +190,8 @@ impl Peer for Remote {
     }
 
     fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll> {
-        let (remote, within) = (self.clone(), self.dialer.settings.long_timeout);
-        async move {
-            let call_result = async {
-                let call = remote.request_with_timeout(weigh_to_pb(shard, &change), within)?;
-                remote.answer(within, remote.links().weigh(call)).await
-            };
-            remote.read("weigh", call_result).await
-        }
-        .boxed()
+        let send = async |to: Self, call| to.links().weigh(call).await;
+        self.read("weigh", weigh_to_pb(shard, &change), send)
     }
 }
 

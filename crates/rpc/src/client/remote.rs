@@ -26,10 +26,6 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    pub(super) fn node(&self) -> NodeId {
-        self.node
-    }
-
     /// Builds a request with this node's identity header.
     pub(super) fn request<T>(&self, body: T) -> Result<tonic::Request<T>, Failure> {
         let header = self

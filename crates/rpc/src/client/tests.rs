@@ -18,7 +18,7 @@ use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::Copy;
 use fanfare_core::shard::{RuleChange, Toll};
 use fanfare_core::testing::{self, draft, publish_request};
-use fanfare_core::view::{Addresses, Command, NodeState, Outcome, StoreState, View};
+use fanfare_core::view::{Command, NodeState, Outcome, View};
 use fanfare_host::{Connector, TcpConnector};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
@@ -29,13 +29,15 @@ use tokio_util::task::TaskTracker;
 use super::{At, ClientSettings, PeerClients};
 use crate::identity::{Identity, Reason};
 use crate::members::{
-    Adopt, AdoptError, CallError, Dial as _, Envelope, Heartbeat, JoinError, Known, Members,
-    NodeInfo, ProposeError, Stage,
+    Adopt, AdoptError, CallError, Dial as _, Envelope, Heartbeat, JoinError, Members, NodeInfo,
+    ProposeError,
 };
 use crate::peer::{Peer, Peers as _, Read};
 use crate::raft::{RaftCall, RaftError, RaftHandler, RaftRoute};
 use crate::server::{PeerServices, peer_routes};
-use crate::testing::{LocalState, Served, identity, local_state, nowhere, serve, view};
+use crate::testing::{
+    LocalState, Served, identity, local_state, node_info, nowhere, serve, silent, view,
+};
 use crate::topics::{TopicCommand, TopicRow};
 
 mod heartbeats;
@@ -65,6 +67,11 @@ fn resumed(head: u64) -> Resumed {
     testing::resumed(fanfare_core::gap::Answer::Latest, Position::new(7, head))
 }
 
+fn redirect(leader: u64) -> Redirect {
+    let (leader, term) = (Some(NodeId(leader)), Term(5));
+    Redirect { leader, term }
+}
+
 impl Peer for Script {
     fn publish(&self, mut drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
         let (answers, rx) = mpsc::channel(4);
@@ -79,10 +86,7 @@ impl Peer for Script {
                 }
                 offset += 1;
                 let verdict = match shard {
-                    ShardId(1) => Verdict::Reroute(Redirect {
-                        leader: Some(NodeId(3)),
-                        term: Term(5),
-                    }),
+                    ShardId(1) => Verdict::Reroute(redirect(3)),
                     ShardId(2) => {
                         Verdict::Refused(Refusal::for_publish(Code::StorageFull, "no room"))
                     }
@@ -153,11 +157,7 @@ impl Peer for Script {
     }
 
     fn leader(&self, shard: ShardId) -> BoxFuture<'static, Redirect> {
-        let redirect = Redirect {
-            leader: Some(NodeId(shard.0.into())),
-            term: Term(5),
-        };
-        std::future::ready(redirect).boxed()
+        std::future::ready(redirect(shard.0.into())).boxed()
     }
 
     fn topics(&self, shard: ShardId, _command: TopicCommand) -> Read<Vec<TopicRow>> {
@@ -174,13 +174,7 @@ impl Peer for Script {
     }
 
     fn weigh(&self, _shard: ShardId, _change: RuleChange) -> Read<Toll> {
-        let toll = Toll {
-            topics: 3,
-            others: 1,
-            losing: 2,
-            messages: 2_000,
-        };
-        std::future::ready(Ok(toll)).boxed()
+        std::future::ready(Ok(Toll::default())).boxed()
     }
 }
 
@@ -224,31 +218,11 @@ impl RaftHandler for Script {
     }
 }
 
+/// Returns the description of node 2, which advertises the address `n2:7070`.
 fn info() -> NodeInfo {
-    NodeInfo {
-        cluster_name: String::new(),
-        name: "n2".to_owned(),
-        addresses: Addresses {
-            peer: "n2:7070".to_owned(),
-            ..Addresses::default()
-        },
-        level: 1,
-        stage: Stage::Member {
-            cluster: identity(2).cluster,
-            node: NodeId(2),
-            generation: Generation(3),
-            view: 5,
-        },
-        you: Some(Known {
-            node: NodeId(1),
-            generation: Generation(2),
-            disk: identity(1).disk,
-            store: StoreState::ReadWrite,
-            state: NodeState::Active,
-            alive: false,
-            renewals: 0,
-        }),
-    }
+    let mut info = node_info(true);
+    info.addresses.peer = "n2:7070".to_owned();
+    info
 }
 
 impl Members for Script {
@@ -350,6 +324,10 @@ impl Pair {
         self.clients.peer(NodeId(node)).unwrap()
     }
 
+    fn members(&self) -> Arc<dyn Members> {
+        self.clients.members(&self.served.address.to_string())
+    }
+
     /// Opens a publish link to node 2.
     fn publish(&self) -> (mpsc::Sender<PublishRequest>, mpsc::Receiver<PublishAnswer>) {
         let (drafts, rx) = mpsc::channel(16);
@@ -418,4 +396,27 @@ fn request(seq: u64, shard: u32) -> PublishRequest {
         shard: ShardId(shard),
         ..publish_request(seq, draft("news", seq.to_string()))
     }
+}
+
+fn route(to: u64) -> RaftRoute {
+    RaftRoute {
+        shard: Some(1),
+        from: 5,
+        to,
+        kind: 2,
+    }
+}
+
+/// Opens a publish link to `peer` with `count` drafts queued, and checks that none is sent.
+async fn assert_drafts_are_rerouted(peer: &dyn Peer, count: u64) {
+    let (drafts, rx) = mpsc::channel(16);
+    for seq in 0..count {
+        drafts.send(request(seq, 0)).await.unwrap();
+    }
+    let mut answers = peer.publish(rx);
+    for seq in 0..count {
+        let verdict = Verdict::Reroute(Redirect::default());
+        assert_eq!(answers.recv().await, Some(PublishAnswer { seq, verdict }));
+    }
+    assert_eq!(answers.recv().await, None);
 }

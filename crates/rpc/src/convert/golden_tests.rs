@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::checksums::StateChecksums;
 use fanfare_core::code::Code;
 use fanfare_core::gap::Policy;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
@@ -20,19 +19,15 @@ use fanfare_core::placement;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::rule::{Class, Rules};
-use fanfare_core::view::{
-    Addresses, Bootstrap, Command, NewNode, NodeState, Outcome, Replica, StoreState, View,
-};
+use fanfare_core::view::{Bootstrap, Command, NewNode, Outcome, Replica, View};
 use fanfare_host::golden::{self, Values};
 use prost::Message as _;
 
 use super::testing::round_trip;
 use super::{link, membership};
-use crate::members::{
-    Adopt, AdoptError, Envelope, HandOver, Heartbeat, JoinError, Known, NodeInfo, ProposeError,
-    ReplicaStatus, Stage,
-};
+use crate::members::{Adopt, AdoptError, Envelope, JoinError, ProposeError};
 use crate::pb::peer as pb;
+use crate::testing::{addresses, heartbeat, node_info};
 
 fn values(file: &str, now: &Values) -> Values {
     let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1");
@@ -49,69 +44,6 @@ fn all(rows: Vec<(&str, Vec<u8>)>) -> Values {
 /// Decodes a message that an earlier release encoded.
 fn decode_old<T: prost::Message + Default>(old: &Values, name: &str) -> T {
     T::decode(old[name].as_slice()).unwrap()
-}
-
-fn addresses() -> Addresses {
-    Addresses {
-        edge: "10.0.0.2:8080".to_owned(),
-        grpc: "10.0.0.2:9090".to_owned(),
-        peer: "10.0.0.2:7070".to_owned(),
-        ops: String::new(),
-    }
-}
-
-fn info(member: bool) -> NodeInfo {
-    let stage = Stage::Member {
-        cluster: ClusterId(7 << 100),
-        node: NodeId(2),
-        generation: Generation(3),
-        view: 41,
-    };
-    let known = Known {
-        node: NodeId(2),
-        generation: Generation(3),
-        disk: DiskId(4 << 90),
-        store: StoreState::DataLoss,
-        state: NodeState::Draining,
-        alive: true,
-        renewals: 0,
-    };
-    NodeInfo {
-        cluster_name: String::new(),
-        name: "n2".to_owned(),
-        addresses: addresses(),
-        level: 2,
-        stage: if member { stage } else { Stage::Empty },
-        you: member.then_some(known),
-    }
-}
-
-fn heartbeat() -> Heartbeat {
-    Heartbeat {
-        generation: Generation(8),
-        view: 9,
-        leader: Some(NodeId(10)),
-        replicas: vec![ReplicaStatus {
-            shard: ShardId(1),
-            replica: ReplicaId(2),
-            term: Term(3),
-            leads: true,
-            applied: 4,
-            behind: vec![(ReplicaId(5), 6), (ReplicaId(7), 0)],
-            checksums: StateChecksums::default(),
-            voters: None,
-        }],
-        full: true,
-        hand_over: Some(HandOver {
-            shard: ShardId(11),
-            term: Term(12),
-            successor: ReplicaId(13),
-        }),
-        sync: None,
-        reach: None,
-        rules: 0,
-        ..Heartbeat::default()
-    }
 }
 
 fn envelope() -> Envelope {
@@ -171,8 +103,8 @@ fn membership_messages_keep_their_encoding() {
         ("adopt", round_trip::<pb::AdoptRequest, _>(adopt())),
         ("adopt_refused", round_trip::<pb::AdoptAnswer, _>(member)),
         ("beat", round_trip::<pb::Beat, _>(heartbeat())),
-        ("card_empty", round_trip::<pb::Card, _>(info(false))),
-        ("card_member", round_trip::<pb::Card, _>(info(true))),
+        ("card_empty", round_trip::<pb::Card, _>(node_info(false))),
+        ("card_member", round_trip::<pb::Card, _>(node_info(true))),
         ("envelope", round_trip::<pb::Envelope, _>(envelope())),
         ("join_closed", joined(Err(JoinError::Closed))),
         ("join_taken", joined(Ok(NodeId(4)))),
@@ -182,8 +114,8 @@ fn membership_messages_keep_their_encoding() {
     ]);
     let old = values("members.txt", &now);
     assert_eq!(old, now);
-    let asked = membership::propose(decode_old(&old, "propose"));
-    assert_eq!(asked, Ok((envelope(), proposed(), WITHIN)));
+    let decoded = membership::propose(decode_old(&old, "propose"));
+    assert_eq!(decoded, Ok((envelope(), proposed(), WITHIN)));
 }
 
 fn content() -> Content {
@@ -296,14 +228,14 @@ fn leader_message() -> Vec<(&'static str, LeaderMessage)> {
 #[test]
 fn link_messages_keep_their_encoding() {
     let mut now = vec![("draft", link::request_to_pb(&request()).encode_to_vec())];
-    for (name, said) in verdicts() {
-        now.push((name, round_trip::<pb::Verdict, _>(said)));
+    for (name, message) in verdicts() {
+        now.push((name, round_trip::<pb::Verdict, _>(message)));
     }
-    for (name, said) in edge_message() {
-        now.push((name, round_trip::<pb::EdgeWord, _>(said)));
+    for (name, message) in edge_message() {
+        now.push((name, round_trip::<pb::EdgeWord, _>(message)));
     }
-    for (name, said) in leader_message() {
-        now.push((name, round_trip::<pb::LeaderWord, _>(said)));
+    for (name, message) in leader_message() {
+        now.push((name, round_trip::<pb::LeaderWord, _>(message)));
     }
     let now = all(now);
     let old = values("links.txt", &now);

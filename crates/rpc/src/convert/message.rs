@@ -12,7 +12,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::receipt::Receipt;
 
-use super::wire::Wire;
+use super::wire::{Wire, wire};
 use super::{Malformed, required, topic};
 use crate::pb::v1 as pb;
 
@@ -140,49 +140,38 @@ fn tag_map(tags: &Tags) -> BTreeMap<String, String> {
         .collect()
 }
 
-impl From<Receipt> for pb::Receipt {
-    fn from(receipt: Receipt) -> Self {
-        let Receipt {
-            topic,
-            position,
-            class,
-            reached,
-            duplicate,
-            dedup_remaining_ms,
-        } = receipt;
-        Self {
-            topic: topic.as_str().to_owned(),
-            position: position.map(Into::into),
-            class: Some(class).to_wire(),
-            reached: Some(reached).to_wire(),
-            duplicate,
-            dedup: dedup_remaining_ms.map(|remaining_ms| pb::Dedup { remaining_ms }),
-        }
+wire! {
+    Receipt as { topic, position, class, reached, duplicate, dedup_remaining_ms: dedup }
+        = pb::Receipt { topic, position in InStream, class in Specified, reached in Specified, duplicate, dedup }
+    u64 as remaining_ms = pb::Dedup { remaining_ms }
+}
+
+/// The wire form of an optional position that must belong to a stream.
+struct InStream(Option<pb::Position>);
+
+impl Wire<InStream> for Option<Position> {
+    fn to_wire(&self) -> InStream {
+        InStream(self.map(Into::into))
+    }
+
+    fn from_wire(InStream(raw): InStream) -> Result<Self, Malformed> {
+        raw.map(|raw| stream_position(raw, "")).transpose()
     }
 }
 
-impl TryFrom<pb::Receipt> for Receipt {
-    type Error = Malformed;
+/// The wire form of a public enum that must not be `UNSPECIFIED`.
+struct Specified(i32);
 
-    fn try_from(receipt: pb::Receipt) -> Result<Self, Malformed> {
-        let pb::Receipt {
-            topic: name,
-            position,
-            class: of,
-            reached,
-            duplicate,
-            dedup,
-        } = receipt;
-        Ok(Self {
-            topic: topic(&name, "topic")?,
-            position: position
-                .map(|p| stream_position(p, "position"))
-                .transpose()?,
-            class: required(Wire::from_field(of, "class")?, "class")?,
-            reached: required(Wire::from_field(reached, "reached")?, "reached")?,
-            duplicate,
-            dedup_remaining_ms: dedup.map(|pb::Dedup { remaining_ms }| remaining_ms),
-        })
+impl<T: Copy> Wire<Specified> for T
+where
+    Option<T>: Wire<i32>,
+{
+    fn to_wire(&self) -> Specified {
+        Specified(Some(*self).to_wire())
+    }
+
+    fn from_wire(Specified(raw): Specified) -> Result<Self, Malformed> {
+        required(Wire::from_wire(raw)?, "")
     }
 }
 
@@ -258,19 +247,12 @@ pub(crate) fn gap_to_pb(topic: &TopicName, gap: &Gap) -> pb::Gap {
         to,
         missed,
     } = *gap;
-    let by = match reason {
-        GapReason::Trimmed(by) => Some(by),
-        GapReason::DataLoss
-        | GapReason::EpochChanged
-        | GapReason::PositionAhead
-        | GapReason::Conflated => None,
-    };
-    let reason = match reason {
-        GapReason::DataLoss => pb::GapReason::DataLoss,
-        GapReason::EpochChanged => pb::GapReason::EpochChanged,
-        GapReason::PositionAhead => pb::GapReason::PositionAhead,
-        GapReason::Trimmed(_) => pb::GapReason::Trimmed,
-        GapReason::Conflated => pb::GapReason::Conflated,
+    let (reason, by) = match reason {
+        GapReason::DataLoss => (pb::GapReason::DataLoss, None),
+        GapReason::EpochChanged => (pb::GapReason::EpochChanged, None),
+        GapReason::PositionAhead => (pb::GapReason::PositionAhead, None),
+        GapReason::Trimmed(by) => (pb::GapReason::Trimmed, Some(by)),
+        GapReason::Conflated => (pb::GapReason::Conflated, None),
     };
     pb::Gap {
         topic: topic.as_str().to_owned(),

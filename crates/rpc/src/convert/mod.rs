@@ -27,7 +27,7 @@ pub mod stored;
 mod testing;
 pub(crate) mod topics;
 mod view_refusal;
-mod wire;
+pub(crate) mod wire;
 
 use std::borrow::Cow;
 

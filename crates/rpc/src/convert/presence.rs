@@ -3,12 +3,12 @@
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
 use fanfare_core::name::TopicName;
-use fanfare_core::presence::link::{Claim, ClaimRequest, Claimant, Claims, MemberClaim, Report};
+use fanfare_core::presence::link::{Claim, ClaimRequest, Claims, MemberClaim, Report};
 use fanfare_core::presence::{
     BadMember, Counts, Join, Member, MemberData, MemberId, MemberList, MemberQuery,
 };
 
-use super::wire::{Required, Wire, wire, wire_oneof};
+use super::wire::{Required, Wire, texts, wire, wire_oneof};
 use super::{Malformed, required, topic};
 use crate::pb::peer::{claim, member_list, members_answer, presence_question, presence_report};
 use crate::pb::{peer as pb, v1};
@@ -32,27 +32,12 @@ wire! {
 
 wire_oneof! {
     Report = presence_report::Word { values { Claims = Claims } flags { Heartbeat } }
+    ClaimRequest = presence_question::Word {
+        values { Stop = Stop }
+        flags { Heartbeat }
+        rows { ask: Ask(shard, claimant) = Ask(presence_question::Ask { shard, claimant }) [shard, claimant] }
+    }
     Result<MemberList, ReadError> = members_answer::Result { values { Ok = List, Err = None } }
-}
-
-impl Wire<presence_question::Word> for ClaimRequest {
-    fn to_wire(&self) -> presence_question::Word {
-        use presence_question::{Ask, Word};
-        match *self {
-            Self::Ask(ShardId(shard), Claimant(claimant)) => Word::Ask(Ask { shard, claimant }),
-            Self::Stop(ShardId(shard)) => Word::Stop(shard),
-            Self::Heartbeat => Word::Heartbeat(true),
-        }
-    }
-
-    fn from_wire(raw: presence_question::Word) -> Result<Self, Malformed> {
-        use presence_question::{Ask, Word};
-        Ok(match raw {
-            Word::Ask(Ask { shard, claimant }) => Self::Ask(ShardId(shard), Claimant(claimant)),
-            Word::Stop(shard) => Self::Stop(ShardId(shard)),
-            Word::Heartbeat(_) => Self::Heartbeat,
-        })
-    }
 }
 
 impl Wire<pb::Claim> for Claim {
@@ -90,28 +75,10 @@ impl Wire<String> for MemberId {
     }
 }
 
-impl Wire<String> for Option<MemberId> {
-    fn to_wire(&self) -> String {
-        self.as_ref().map_or_else(String::new, ToString::to_string)
-    }
-
-    fn from_wire(raw: String) -> Result<Self, Malformed> {
-        (!raw.is_empty())
-            .then(|| raw.parse().map_err(bad))
-            .transpose()
-    }
-}
-
-/// Use this only for data from nodes, which have already checked that it is JSON.
-impl Wire<String> for Option<MemberData> {
-    fn to_wire(&self) -> String {
-        self.as_ref().map_or_else(String::new, ToString::to_string)
-    }
-
-    fn from_wire(raw: String) -> Result<Self, Malformed> {
-        let data = (!raw.is_empty()).then(|| MemberData::of_compact(&raw));
-        data.transpose().map_err(bad)
-    }
+texts! {
+    MemberId: |id| id.parse().map_err(bad);
+    // Use this only for data from nodes, which have already checked that it is JSON.
+    MemberData: |data| MemberData::of_compact(data).map_err(bad);
 }
 
 impl TryFrom<v1::ListMembersRequest> for MemberQuery {

@@ -3,8 +3,7 @@
 use fanfare_core::gap::{Answer, Gap, GapReason, Page, Resumed, Since, TrimmedBy};
 use fanfare_core::link::{PageRequest, ReadError, ResumeRequest};
 
-use super::Malformed;
-use super::wire::{Required, Wire, wire, wire_inner, wire_oneof};
+use super::wire::{Required, wire, wire_inner, wire_names, wire_oneof};
 use crate::pb::peer as pb;
 use crate::pb::peer::{no_read, page_answer, since, stand_result, standing};
 
@@ -31,34 +30,12 @@ wire_oneof! {
 
 wire_inner! { required: Since = pb::Since }
 
-impl Wire<i32> for GapReason {
-    fn to_wire(&self) -> i32 {
-        use pb::gap::Reason;
-        let reason = match self {
-            Self::DataLoss => Reason::DataLoss,
-            Self::EpochChanged => Reason::EpochChanged,
-            Self::PositionAhead => Reason::PositionAhead,
-            Self::Conflated => Reason::Conflated,
-            Self::Trimmed(TrimmedBy::Age) => Reason::TrimmedAge,
-            Self::Trimmed(TrimmedBy::Count) => Reason::TrimmedCount,
-            Self::Trimmed(TrimmedBy::Bytes) => Reason::TrimmedBytes,
-            Self::Trimmed(TrimmedBy::Budget) => Reason::TrimmedBudget,
-        };
-        reason.into()
-    }
-
-    fn from_wire(raw: i32) -> Result<Self, Malformed> {
-        use pb::gap::Reason;
-        Ok(match Reason::try_from(raw) {
-            Ok(Reason::DataLoss) => Self::DataLoss,
-            Ok(Reason::EpochChanged) => Self::EpochChanged,
-            Ok(Reason::PositionAhead) => Self::PositionAhead,
-            Ok(Reason::Conflated) => Self::Conflated,
-            Ok(Reason::TrimmedAge) => Self::Trimmed(TrimmedBy::Age),
-            Ok(Reason::TrimmedCount) => Self::Trimmed(TrimmedBy::Count),
-            Ok(Reason::TrimmedBytes) => Self::Trimmed(TrimmedBy::Bytes),
-            Ok(Reason::TrimmedBudget) => Self::Trimmed(TrimmedBy::Budget),
-            Ok(Reason::Unspecified) | Err(_) => return Err(Malformed::unknown("")),
-        })
+wire_names! {
+    GapReason = pb::gap::Reason {
+        DataLoss, EpochChanged, PositionAhead, Conflated;
+        Trimmed(TrimmedBy::Age) = TrimmedAge,
+        Trimmed(TrimmedBy::Count) = TrimmedCount,
+        Trimmed(TrimmedBy::Bytes) = TrimmedBytes,
+        Trimmed(TrimmedBy::Budget) = TrimmedBudget,
     }
 }

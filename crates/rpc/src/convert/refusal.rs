@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use fanfare_core::code::{Code, Grpc, Outcome};
+use fanfare_core::code::{Code, Outcome};
 use fanfare_core::receipt::Refusal;
 use prost::Message as _;
 use tonic_types::{ErrorDetails, StatusExt as _};
@@ -16,20 +16,7 @@ pub(crate) const DOMAIN: &str = "fanfare";
 
 /// Returns the canonical gRPC code.
 pub(crate) fn grpc_code(code: Code) -> tonic::Code {
-    match code.grpc() {
-        Grpc::Unknown => tonic::Code::Unknown,
-        Grpc::InvalidArgument => tonic::Code::InvalidArgument,
-        Grpc::DeadlineExceeded => tonic::Code::DeadlineExceeded,
-        Grpc::NotFound => tonic::Code::NotFound,
-        Grpc::AlreadyExists => tonic::Code::AlreadyExists,
-        Grpc::PermissionDenied => tonic::Code::PermissionDenied,
-        Grpc::ResourceExhausted => tonic::Code::ResourceExhausted,
-        Grpc::FailedPrecondition => tonic::Code::FailedPrecondition,
-        Grpc::Unimplemented => tonic::Code::Unimplemented,
-        Grpc::Internal => tonic::Code::Internal,
-        Grpc::Unavailable => tonic::Code::Unavailable,
-        Grpc::Unauthenticated => tonic::Code::Unauthenticated,
-    }
+    tonic::Code::from(code.grpc() as i32)
 }
 
 fn details(refusal: &Refusal, request_id: &str) -> ErrorDetails {
@@ -172,14 +159,5 @@ mod tests {
         assert_eq!(info.metadata["advice"], "retry_later");
         let violations = &details.bad_request().unwrap().field_violations;
         assert_eq!(violations[0].field, "draft.key");
-    }
-
-    #[test]
-    fn a_foreign_status_leaves_the_outcome_unknown() {
-        let status = tonic::Status::unavailable("connection reset");
-        assert_eq!(
-            parse_refusal(&status.get_error_details(), status.message()),
-            None
-        );
     }
 }

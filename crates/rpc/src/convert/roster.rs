@@ -174,30 +174,13 @@ pub(crate) fn clients_request_to_pb(order: ClientOrder, limit: usize) -> pb::Lis
 mod tests {
     use std::time::Duration;
 
-    use fanfare_core::id::NodeId;
-    use fanfare_core::position::Position;
-
     use super::*;
+    use crate::convert::testing::round_trip;
+    use crate::testing::session_row;
 
     #[test]
     fn a_page_of_sessions_round_trips() {
-        let row = SessionRow {
-            session: "s-2-1f".to_owned(),
-            node: NodeId(2),
-            transport: "ws".to_owned(),
-            subject: Some("alice".to_owned()),
-            topics: vec![SessionTopic {
-                topic: "news".parse().unwrap(),
-                position: Position::new(7, 42),
-                lag: Some(3),
-            }],
-            topic_count: 1,
-            lag: 3,
-            waiting_bytes: 10,
-            delivered: 42,
-            age: Duration::from_secs(5),
-        };
-        let mut info = SessionInfo::from(row);
+        let mut info = SessionInfo::from(session_row());
         info.address = Some("192.0.2.7".parse().unwrap());
         info.agent = Some("curl/8.5.0".to_owned());
         info.name = Some("shop".to_owned());
@@ -207,8 +190,7 @@ mod tests {
             sessions: vec![info],
             next: Some(31),
         };
-        let sent = pb::ListSessionsResponse::from(page.clone());
-        assert_eq!(SessionsPage::try_from(sent).unwrap(), page);
+        round_trip::<pb::ListSessionsResponse, _>(page);
     }
 
     #[test]
@@ -227,8 +209,7 @@ mod tests {
             Target::All(alice),
             Target::All(shop),
         ] {
-            let sent = pb::DisconnectRequest::from(target.clone());
-            assert_eq!(Target::try_from(sent).unwrap(), target);
+            round_trip::<pb::DisconnectRequest, _>(target);
         }
         use pb::disconnect_request::Whom as Raw;
         let everybody = Some(Raw::All(pb::SessionFilter::default()));
@@ -262,8 +243,7 @@ mod tests {
         };
         let page = ClientsPage::first(vec![ClientRow::default(), row], ClientOrder::Bytes, 1);
         assert_eq!((page.total, page.clients[0].sessions), (2, 3));
-        let sent = pb::ListClientsResponse::from(page.clone());
-        assert_eq!(ClientsPage::try_from(sent), Ok(page));
+        round_trip::<pb::ListClientsResponse, _>(page);
         for order in [
             ClientOrder::Published,
             ClientOrder::Bytes,

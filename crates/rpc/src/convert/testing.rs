@@ -51,16 +51,18 @@ macro_rules! made {
     };
 }
 
+pub(crate) use made;
+
 mod stored;
 
 pub(crate) use stored::{block, entry, view, view_command};
 
 /// Generates a newtype around an arbitrary number or byte array.
-fn id<N: Arbitrary, T: Debug>(of: fn(N) -> T) -> impl Strategy<Value = T> {
+pub(crate) fn id<N: Arbitrary, T: Debug>(of: fn(N) -> T) -> impl Strategy<Value = T> {
     any::<N>().prop_map(of)
 }
 
-fn number() -> impl Strategy<Value = u64> {
+pub(crate) fn number() -> impl Strategy<Value = u64> {
     any::<u64>()
 }
 
@@ -236,7 +238,7 @@ pub(crate) fn page() -> impl Strategy<Value = Page> {
     })
 }
 
-fn age() -> impl Strategy<Value = Option<Duration>> {
+pub(crate) fn age() -> impl Strategy<Value = Option<Duration>> {
     let age = (0..3_000_000_u64, 0..1_000_000_000_u32);
     option::of(age.prop_map(|(secs, ns)| Duration::new(secs, ns)))
 }

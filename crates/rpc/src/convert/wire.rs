@@ -243,6 +243,8 @@ macro_rules! texts {
     )* };
 }
 
+pub(crate) use texts;
+
 texts! {
     String: |text| Ok(text.to_owned());
     TopicName: |name| topic(name, "");

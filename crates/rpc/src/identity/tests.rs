@@ -21,13 +21,11 @@ fn view() -> View {
 
 /// Returns the metadata of a call to node `to`, which the caller believes to be in `generation`.
 fn call(from: Identity, to: u64, generation: u64) -> MetadataMap {
-    let (_tx, identity) = watch::channel(Some(from));
-    let (_tx, view) = watch::channel(Arc::new(view()));
+    let caller = local_state(from.node.0, view());
+    caller.identity.send_replace(Some(from));
+    let header = caller.local.header(NodeId(to), Generation(generation));
     let mut metadata = MetadataMap::new();
-    let header = Local { identity, view }
-        .header(NodeId(to), Generation(generation))
-        .unwrap();
-    put_header(&mut metadata, header);
+    put_header(&mut metadata, header.unwrap());
     metadata
 }
 

@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 
 use crate::convert::Malformed;
 use crate::convert::refusal::status;
-use crate::public::{Caller, Gate, Purpose, Remote, Reply};
+use crate::public::{Caller, Gate, Purpose, Remote};
 
 /// The timeout of a call that has no deadline.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
@@ -28,7 +28,18 @@ pub(super) struct CallContext {
     pub(super) purpose: Purpose,
 }
 
+/// The gRPC service for an implementation `S` of one of the public traits.
+pub(super) struct Handler<S: ?Sized> {
+    pub(super) service: Arc<S>,
+    pub(super) calls: CallContext,
+}
+
 impl CallContext {
+    pub(super) fn serve<S: ?Sized>(self, service: Arc<S>) -> Handler<S> {
+        let calls = self;
+        Handler { service, calls }
+    }
+
     /// Splits a request into its caller and its message.
     pub(super) fn take<T>(&self, request: Request<T>) -> (Caller, T) {
         let mut credentials = request.metadata().get_all("authorization").iter();
@@ -51,7 +62,7 @@ impl CallContext {
     }
 
     /// Returns the status for a malformed request. A credential error takes precedence.
-    pub(super) fn malformed(&self, bad: Malformed, caller: &Caller) -> Status {
+    fn malformed(&self, bad: Malformed, caller: &Caller) -> Status {
         let denied = (self.gate)(caller, self.purpose).err();
         let refusal = denied.unwrap_or_else(|| bad.into());
         let refusal = match self.purpose {
@@ -62,12 +73,15 @@ impl CallContext {
     }
 
     /// Decodes a request with `read`, passes it to the handler, and converts any error to a status.
-    pub(super) async fn decode_and_handle<Raw, Decoded, Output>(
+    pub(super) async fn decode_and_handle<Raw, Decoded, Output, Handled>(
         &self,
         request: Request<Raw>,
         read: impl FnOnce(Raw) -> Result<Decoded, Malformed>,
-        handler: impl FnOnce(Caller, Decoded) -> Reply<Output>,
-    ) -> Result<Output, Status> {
+        handler: impl FnOnce(Caller, Decoded) -> Handled,
+    ) -> Result<Output, Status>
+    where
+        Handled: Future<Output = Result<Output, Refusal>>,
+    {
         let (caller, raw) = self.take(request);
         let id = caller.request_id.clone();
         let decoded = read(raw).map_err(|bad| self.malformed(bad, &caller))?;
@@ -75,12 +89,15 @@ impl CallContext {
     }
 
     /// Like [`Self::decode_and_handle`], but also converts the result to a gRPC response.
-    pub(super) async fn answer<Raw, Decoded, Output, Answer: From<Output>>(
+    pub(super) async fn answer<Raw, Decoded, Output, Handled, Answer: From<Output>>(
         &self,
         request: Request<Raw>,
         read: impl FnOnce(Raw) -> Result<Decoded, Malformed>,
-        handler: impl FnOnce(Caller, Decoded) -> Reply<Output>,
-    ) -> Rpc<Answer> {
+        handler: impl FnOnce(Caller, Decoded) -> Handled,
+    ) -> Rpc<Answer>
+    where
+        Handled: Future<Output = Result<Output, Refusal>>,
+    {
         let output = self.decode_and_handle(request, read, handler).await?;
         Ok(Response::new(output.into()))
     }

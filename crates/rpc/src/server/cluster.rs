@@ -1,7 +1,5 @@
 //! The `fanfare.v1.ClusterAdmin` service.
 
-use std::sync::Arc;
-
 use fanfare_core::id::ShardId;
 use fanfare_core::name::TopicName;
 use futures_util::StreamExt as _;
@@ -16,20 +14,15 @@ use crate::convert::{Malformed, topic};
 use crate::keys::NewKey;
 use crate::pb::v1 as pb;
 use crate::pb::v1::cluster_admin_server::ClusterAdmin as Service;
-use crate::public::{ClusterAdmin, ClusterChange, RepairRequest};
+use crate::public::{Caller, ClusterAdmin, ClusterChange, RepairRequest};
 use crate::roster::{SessionsAsked, Target};
 
-use super::call::{CallContext, Rpc, refused};
+use super::call::{Handler, Rpc, refused};
 
 /// The maximum number of topics per `Sample` call.
 const MAX_SAMPLES: usize = 10_000;
 
-pub(super) struct ClusterAdminService {
-    pub(super) service: Arc<dyn ClusterAdmin>,
-    pub(super) calls: CallContext,
-}
-
-impl ClusterAdminService {
+impl Handler<dyn ClusterAdmin> {
     async fn change<Raw>(
         &self,
         request: Request<Raw>,
@@ -75,7 +68,7 @@ fn sampled(pb::SampleRequest { topics }: pb::SampleRequest) -> Result<Vec<TopicN
 }
 
 #[tonic::async_trait]
-impl Service for ClusterAdminService {
+impl Service for Handler<dyn ClusterAdmin> {
     async fn get_view(&self, request: Request<pb::GetViewRequest>) -> Rpc<pb::ClusterView> {
         let view = |caller, pb::GetViewRequest {}| self.service.view(caller);
         self.calls.answer(request, Ok, view).await
@@ -87,16 +80,13 @@ impl Service for ClusterAdminService {
         &self,
         request: Request<pb::WatchViewRequest>,
     ) -> Rpc<Self::WatchViewStream> {
-        let (caller, pb::WatchViewRequest {}) = self.calls.take(request);
-        let id = caller.request_id.clone();
-        let statuses = self
-            .service
-            .watch_view(caller)
-            .await
-            .map_err(refused(&id))?;
-        let views = ReceiverStream::new(statuses)
-            .map(move |status| status.map(Into::into).map_err(refused(&id)));
-        Ok(Response::new(views.boxed()))
+        let watch = |caller: Caller, pb::WatchViewRequest {}| async move {
+            let id = caller.request_id.clone();
+            let statuses = ReceiverStream::new(self.service.watch_view(caller).await?);
+            let views = statuses.map(move |status| status.map(Into::into).map_err(refused(&id)));
+            Ok(views.boxed())
+        };
+        self.calls.answer(request, Ok, watch).await
     }
 
     async fn sample(&self, request: Request<pb::SampleRequest>) -> Rpc<pb::SampleResponse> {
@@ -136,12 +126,12 @@ impl Service for ClusterAdminService {
         &self,
         request: Request<pb::RepairShardRequest>,
     ) -> Rpc<pb::RepairResponse> {
-        let read = |asked| {
+        let read = |wanted| {
             let pb::RepairShardRequest {
                 shard,
                 accept_data_loss,
                 lost,
-            } = asked;
+            } = wanted;
             repair_request(Some(shard), accept_data_loss, lost)
         };
         self.repair(request, read).await
@@ -151,11 +141,11 @@ impl Service for ClusterAdminService {
         &self,
         request: Request<pb::RepairMetadataRequest>,
     ) -> Rpc<pb::RepairResponse> {
-        let read = |asked| {
+        let read = |wanted| {
             let pb::RepairMetadataRequest {
                 accept_data_loss,
                 lost,
-            } = asked;
+            } = wanted;
             repair_request(None, accept_data_loss, lost)
         };
         self.repair(request, read).await
@@ -173,7 +163,7 @@ impl Service for ClusterAdminService {
         &self,
         request: Request<pb::ListSessionsRequest>,
     ) -> Rpc<pb::ListSessionsResponse> {
-        let sessions = |caller, asked| self.service.sessions(caller, asked);
+        let sessions = |caller, wanted| self.service.sessions(caller, wanted);
         self.calls
             .answer(request, SessionsAsked::try_from, sessions)
             .await

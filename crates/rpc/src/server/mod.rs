@@ -4,12 +4,11 @@
 mod call;
 mod cluster;
 mod heartbeats;
-mod history;
 mod members;
 mod peer;
-mod presence;
 mod publisher;
 mod raft;
+mod reads;
 mod subscriber;
 mod topics;
 mod window;
@@ -127,26 +126,11 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
         gate: Arc::clone(&gate),
         purpose,
     };
-    let subscriber = subscriber::SubscriberService {
-        service: subscriber,
-        calls: calls(Purpose::Read),
-    };
-    let history = history::HistoryService {
-        service: history,
-        calls: calls(Purpose::Read),
-    };
-    let presence = presence::PresenceService {
-        service: presence,
-        calls: calls(Purpose::Read),
-    };
-    let topics = topics::TopicAdminService {
-        service: topics,
-        calls: calls(Purpose::Administer),
-    };
-    let cluster = cluster::ClusterAdminService {
-        service: cluster,
-        calls: calls(Purpose::Administer),
-    };
+    let subscriber = calls(Purpose::Read).serve(subscriber);
+    let history = calls(Purpose::Read).serve(history);
+    let presence = calls(Purpose::Read).serve(presence);
+    let topics = calls(Purpose::Administer).serve(topics);
+    let cluster = calls(Purpose::Administer).serve(cluster);
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(pb::PUBLIC)

@@ -45,14 +45,14 @@ impl PeerService {
         Ok((checked.map_err(|refused| *refused)?, call.into_inner()))
     }
 
-    /// Forwards incoming values until the stream ends. The returned token is cancelled if the
-    /// stream ends without a half-close or a value cannot be decoded, which must close the whole
-    /// link.
-    fn feed<T: Send + 'static>(
+    /// Runs a link: forwards incoming values to `into`, and responds with `outgoing`. The whole link
+    /// closes if `incoming` ends without a half-close or a value cannot be decoded.
+    fn link<T: Send + 'static, Out: 'static>(
         &self,
         incoming: impl Stream<Item = Result<Vec<T>, Status>> + Send + 'static,
         into: mpsc::Sender<T>,
-    ) -> CancellationToken {
+        outgoing: impl Stream<Item = Out> + Send + 'static,
+    ) -> Response<BoxStream<'static, Result<Out, Status>>> {
         let broken = CancellationToken::new();
         let token = broken.clone();
         self.tasks.spawn(async move {
@@ -73,7 +73,8 @@ impl PeerService {
                 }
             }
         });
-        broken
+        let outgoing = outgoing.take_until(broken.cancelled_owned());
+        Response::new(outgoing.map(Ok).boxed())
     }
 }
 
@@ -93,15 +94,10 @@ impl Links for PeerService {
         });
         let (drafts, rx) = mpsc::channel(LINK_QUEUE);
         let answers = self.peer.publish(rx);
-        let broken = self.feed(incoming, drafts);
-        let out = batches(answers, |_| MESSAGE_OVERHEAD).map(|batch| {
-            Ok(pb::Verdicts {
-                verdicts: batch.into_iter().map(Into::into).collect(),
-            })
+        let out = batches(answers, |_| MESSAGE_OVERHEAD).map(|batch| pb::Verdicts {
+            verdicts: batch.into_iter().map(Into::into).collect(),
         });
-        Ok(Response::new(
-            out.take_until(broken.cancelled_owned()).boxed(),
-        ))
+        Ok(self.link(incoming, drafts, out))
     }
 
     type DeliverStream = BoxStream<'static, Result<pb::LeaderSays, Status>>;
@@ -115,15 +111,10 @@ impl Links for PeerService {
         });
         let (messages, rx) = mpsc::channel(LINK_QUEUE);
         let words = self.peer.deliver(edge, rx);
-        let broken = self.feed(incoming, messages);
-        let out = batches(words, cost).map(|batch| {
-            Ok(pb::LeaderSays {
-                words: batch.into_iter().map(Into::into).collect(),
-            })
+        let out = batches(words, cost).map(|batch| pb::LeaderSays {
+            words: batch.into_iter().map(Into::into).collect(),
         });
-        Ok(Response::new(
-            out.take_until(broken.cancelled_owned()).boxed(),
-        ))
+        Ok(self.link(incoming, messages, out))
     }
 
     type PresenceStream = BoxStream<'static, Result<pb::PresenceQuestion, Status>>;
@@ -137,11 +128,7 @@ impl Links for PeerService {
         // Each report is already a batch.
         let (reports, rx) = mpsc::channel(1);
         let questions = ReceiverStream::new(self.peer.presence(edge, rx));
-        let broken = self.feed(incoming, reports);
-        let out = questions.map(|question| Ok(question.into()));
-        Ok(Response::new(
-            out.take_until(broken.cancelled_owned()).boxed(),
-        ))
+        Ok(self.link(incoming, reports, questions.map(Into::into)))
     }
 
     async fn list_members(&self, call: Request<pb::MembersRequest>) -> Rpc<pb::MembersAnswer> {

@@ -40,18 +40,11 @@ pub(super) struct PublisherService {
 impl Service for PublisherService {
     async fn publish(&self, request: Request<pb::PublishRequest>) -> Rpc<pb::PublishResponse> {
         let within = deadline(request.metadata());
-        let (caller, pb::PublishRequest { draft: raw }) = self.calls.take(request);
-        let id = caller.request_id.clone();
-        let draft = read_draft(raw, self.service.payload_limit())
-            .map_err(|bad| self.calls.malformed(bad, &caller))?;
-        let receipt = self
-            .service
-            .publish(caller, draft, within)
-            .await
-            .map_err(refused(&id))?;
-        Ok(Response::new(pb::PublishResponse {
-            receipt: Some(receipt.into()),
-        }))
+        let read = |pb::PublishRequest { draft }| read_draft(draft, self.service.payload_limit());
+        let publish = |caller, draft| self.service.publish(caller, draft, within);
+        let receipt = self.calls.decode_and_handle(request, read, publish).await?;
+        let receipt = Some(receipt.into());
+        Ok(Response::new(pb::PublishResponse { receipt }))
     }
 
     type PublishStreamStream = BoxStream<'static, Result<pb::PublishStreamResponse, Status>>;
@@ -260,45 +253,15 @@ async fn reserve(
 #[cfg(test)]
 mod tests {
     use fanfare_core::code::Code;
-    use fanfare_core::message::Draft;
-    use fanfare_core::receipt::Receipt;
-    use futures_util::FutureExt as _;
-    use futures_util::future::BoxFuture;
 
     use super::*;
-    use crate::public::Caller;
-
-    /// An edge that never responds.
-    struct Silent;
-
-    impl Publisher for Silent {
-        fn payload_limit(&self) -> u64 {
-            1 << 10
-        }
-
-        fn publish(
-            &self,
-            _caller: Caller,
-            _draft: Draft,
-            _within: Duration,
-        ) -> BoxFuture<'static, Result<Receipt, Refusal>> {
-            std::future::pending().boxed()
-        }
-
-        fn publish_stream(
-            &self,
-            _caller: Caller,
-            _drafts: mpsc::Receiver<StreamDraft>,
-        ) -> BoxFuture<'static, Result<StreamAnswers, Refusal>> {
-            std::future::pending().boxed()
-        }
-    }
+    use crate::server::tests::Script;
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_reads_no_response_for_a_minute_is_dropped() {
         let (out, mut body) = mpsc::channel(1);
         let stream = PublishStream {
-            service: Arc::new(Silent),
+            service: Arc::new(Arc::<Script>::default()),
             id: "r-1".to_owned(),
             drafts: None,
             window: Window::default(),
@@ -307,8 +270,8 @@ mod tests {
         };
         let send_results = |seconds| {
             let refusal = Refusal::for_publish(Code::Overloaded, "no room");
-            let told = stream.send_results([(1, Err(refusal))]);
-            tokio::time::timeout(Duration::from_secs(seconds), told)
+            let sent = stream.send_results([(1, Err(refusal))]);
+            tokio::time::timeout(Duration::from_secs(seconds), sent)
         };
         assert!(matches!(send_results(1).await, Ok(Ok(()))));
         assert!(send_results(59).await.is_err(), "it is waited for");

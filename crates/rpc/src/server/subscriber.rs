@@ -1,45 +1,35 @@
 //! The `fanfare.v1.Subscriber` service, which streams the events of a session.
 
-use std::sync::Arc;
-
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use crate::codec::EncodedResponse;
 use crate::convert::refusal::status;
 use crate::pb::subscriber::subscriber_server::Subscriber as Service;
 use crate::pb::v1 as pb;
-use crate::public::{Disconnect, Event, SubscribeRequest, Subscriber};
+use crate::public::{Caller, Disconnect, Event, SubscribeRequest, Subscriber};
 
-use super::call::{CallContext, Rpc, refused};
-
-pub(super) struct SubscriberService {
-    pub(super) service: Arc<dyn Subscriber>,
-    pub(super) calls: CallContext,
-}
+use super::call::{Handler, Rpc};
 
 #[tonic::async_trait]
-impl Service for SubscriberService {
+impl Service for Handler<dyn Subscriber> {
     type SubscribeStream = BoxStream<'static, Result<EncodedResponse, Status>>;
 
     async fn subscribe(
         &self,
         request: Request<pb::SubscribeRequest>,
     ) -> Rpc<Self::SubscribeStream> {
-        let (caller, raw) = self.calls.take(request);
-        let id = caller.request_id.clone();
-        let request =
-            SubscribeRequest::try_from(raw).map_err(|bad| self.calls.malformed(bad, &caller))?;
-        let events = self
-            .service
-            .subscribe(caller, request)
+        let subscribe = |caller: Caller, request: SubscribeRequest| async move {
+            let id = caller.request_id.clone();
+            Ok(session(self.service.subscribe(caller, request).await?, id))
+        };
+        self.calls
+            .answer(request, TryFrom::try_from, subscribe)
             .await
-            .map_err(refused(&id))?;
-        Ok(Response::new(session(events, id)))
     }
 }
 

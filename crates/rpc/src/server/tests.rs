@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::code::{Advice, Code};
+use fanfare_core::code::{Advice, Code, Outcome};
 use fanfare_core::gap::{Answer, Gap, Page, TrimmedBy};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::link::Run;
@@ -54,7 +54,7 @@ const LIMIT: u64 = 1_000;
 /// Scripted services. A publish to `full` is refused, one to `slow` waits for `go`, and one to
 /// `hoard` waits until the window is full. All others succeed immediately.
 #[derive(Default)]
-struct Script {
+pub(super) struct Script {
     callers: Mutex<Vec<Caller>>,
     withins: Mutex<Vec<Duration>>,
     rules: Mutex<Vec<(TopicPattern, PatternRules)>>,
@@ -403,4 +403,25 @@ fn refusal_in(status: &tonic::Status) -> Refusal {
     let details = status.get_error_details();
     assert_eq!(details.request_info().unwrap().request_id, "r-7");
     parse_refusal(&details, status.message()).unwrap()
+}
+
+/// Awaits a call that must succeed, and returns its response.
+async fn ok<T>(call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>) -> T {
+    call.await.unwrap().into_inner()
+}
+
+/// Awaits a call that must be refused, and returns the field that the refusal names.
+async fn bad_field<T>(call: impl Future<Output = Result<T, tonic::Status>>) -> String {
+    let status = call.await.map(drop).unwrap_err();
+    refusal_in(&status).field.unwrap()
+}
+
+/// Checks that a status reports an invalid `field`, with this code and outcome.
+fn assert_invalid(status: &tonic::Status, field: &str, expected: (Code, Outcome)) {
+    assert_eq!(status.code(), tonic::Code::InvalidArgument, "{field}");
+    let refusal = refusal_in(status);
+    assert_eq!((refusal.code, refusal.outcome), expected, "{field}");
+    assert_eq!(refusal.field.as_deref(), Some(field));
+    let violations = status.get_error_details().bad_request().unwrap().clone();
+    assert_eq!(violations.field_violations[0].field, field);
 }

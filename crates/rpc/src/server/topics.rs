@@ -1,7 +1,5 @@
 //! The `fanfare.v1.TopicAdmin` service.
 
-use std::sync::Arc;
-
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Epoch;
 use fanfare_core::rule::{PatternRules, RuleLayer};
@@ -14,12 +12,7 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::topic_admin_server::TopicAdmin as Service;
 use crate::public::{ListTopics, TopicAdmin};
 
-use super::call::{CallContext, Rpc, refused};
-
-pub(super) struct TopicAdminService {
-    pub(super) service: Arc<dyn TopicAdmin>,
-    pub(super) calls: CallContext,
-}
+use super::call::{Handler, Rpc};
 
 /// Decodes a topic's own rules.
 fn layer(rules: Option<pb::Rules>) -> Result<RuleLayer, Malformed> {
@@ -60,7 +53,7 @@ fn change(raw: pb::WeighRulesRequest) -> Result<RuleChange, Malformed> {
 }
 
 #[tonic::async_trait]
-impl Service for TopicAdminService {
+impl Service for Handler<dyn TopicAdmin> {
     async fn create(&self, request: Request<pb::CreateTopicRequest>) -> Rpc<pb::Topic> {
         let read =
             |pb::CreateTopicRequest { name, rules }| Ok((topic(&name, "name")?, layer(rules)?));
@@ -76,16 +69,11 @@ impl Service for TopicAdminService {
     }
 
     async fn list(&self, request: Request<pb::ListTopicsRequest>) -> Rpc<pb::ListTopicsResponse> {
-        let (caller, raw) = self.calls.take(request);
-        let id = caller.request_id.clone();
-        let request =
-            ListTopics::try_from(raw).map_err(|bad| self.calls.malformed(bad, &caller))?;
-        let limit = request.limit;
-        let topics = self.service.list(caller, request).await;
-        Ok(Response::new(list_to_pb(
-            limit,
-            topics.map_err(refused(&id))?,
-        )))
+        let list = |caller, request: ListTopics| async move {
+            let limit = request.limit;
+            Ok(list_to_pb(limit, self.service.list(caller, request).await?))
+        };
+        self.calls.answer(request, ListTopics::try_from, list).await
     }
 
     async fn delete(
@@ -100,11 +88,11 @@ impl Service for TopicAdminService {
     }
 
     async fn put_rule(&self, request: Request<pb::PutRuleRequest>) -> Rpc<pb::PutRuleResponse> {
-        let read = |asked| {
+        let read = |raw| {
             let pb::PutRuleRequest {
                 pattern: which,
                 rules,
-            } = asked;
+            } = raw;
             Ok((pattern(&which, "pattern")?, pattern_rules(rules)?))
         };
         let put = |caller, (pattern, rules)| self.service.put_rule(caller, pattern, rules);

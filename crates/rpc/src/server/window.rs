@@ -108,12 +108,9 @@ impl Window {
 #[cfg(test)]
 mod tests {
     use fanfare_core::code::Code;
+    use fanfare_core::testing::topic;
 
     use super::*;
-
-    fn topic(name: &str) -> TopicName {
-        name.parse().unwrap()
-    }
 
     fn refusal(detail: &str) -> Refusal {
         Refusal::for_publish(Code::InvalidArgument, detail)

@@ -118,10 +118,6 @@ fn delete(name: &str, epoch: Option<Epoch>) -> Command {
     }
 }
 
-fn named(name: &str, bytes: &[u8]) -> (String, Vec<u8>) {
-    (name.to_owned(), bytes.to_vec())
-}
-
 #[test]
 fn a_shards_log_gives_the_same_entries_chains_and_snapshot() {
     assert_log_matches_golden("v1", log());
@@ -219,36 +215,26 @@ fn commands() -> Vec<(&'static str, view::Command)> {
 }
 
 #[test]
-fn commands_of_the_metadata() {
-    let now: Values = commands()
-        .iter()
-        .map(|(name, command)| named(name, &stored::encode_view_command(command)))
-        .collect();
-    let old = values("v1", "view_commands.txt", &now);
-    assert_eq!(old.len(), commands().len());
-    for (name, command) in commands() {
-        let bytes = Bytes::from(old[name].clone());
-        let read = stored::decode_view_command(&bytes).unwrap();
-        assert_eq!(read, command, "{name}");
-    }
-}
-
-#[test]
-fn the_view_after_the_same_commands() {
-    let mut view = View::empty();
-    let mut now = Values::new();
-    let mut views = Vec::new();
+fn metadata_commands_and_the_views_after_them_stay_readable() {
+    let (mut view, mut views) = (View::empty(), Vec::new());
+    let (mut of_commands, mut of_views) = (Values::new(), Values::new());
     for (n, (name, command)) in (0_u32..).zip(commands()) {
         view.apply(&command);
-        now.extend([named(
-            &format!("{n:02}_{name}"),
-            &stored::encode_view(&view),
-        )]);
+        of_commands.insert(
+            name.to_owned(),
+            stored::encode_view_command(&command).into(),
+        );
+        of_views.insert(format!("{n:02}_{name}"), stored::encode_view(&view).into());
         views.push(view.clone());
     }
-    let old = values("v1", "view.txt", &now);
-    for ((name, bytes), view) in old.into_iter().zip(views) {
-        let read = stored::decode_view(&Bytes::from(bytes)).unwrap();
-        assert_eq!(read, view, "{name}");
+
+    let old = values("v1", "view_commands.txt", &of_commands);
+    assert_eq!(old.len(), commands().len());
+    for (name, command) in commands() {
+        let read = stored::decode_view_command(&old[name].clone().into());
+        assert_eq!(read, Ok(command), "{name}");
+    }
+    for ((name, bytes), view) in values("v1", "view.txt", &of_views).into_iter().zip(views) {
+        assert_eq!(stored::decode_view(&bytes.into()), Ok(view), "{name}");
     }
 }

@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use fanfare_host::{Listener as _, TcpListener};
 use futures_util::future::join_all;
 use futures_util::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use tokio_stream::wrappers::ReceiverStream;
@@ -47,10 +46,10 @@ impl Raft for Scripted {
         call: tonic::Request<Streaming<pb::RaftCalls>>,
     ) -> Result<Response<Self::HeartbeatsStream>, Status> {
         let (reply, answers) = mpsc::channel(16);
-        let (tell, mut incoming) = (self.0.clone(), call.into_inner());
+        let (to_test, mut incoming) = (self.0.clone(), call.into_inner());
         TaskTracker::new().spawn(async move {
             while let Ok(Some(calls)) = incoming.message().await {
-                if tell.send((calls, reply.clone())).await.is_err() {
+                if to_test.send((calls, reply.clone())).await.is_err() {
                     return;
                 }
             }
@@ -77,19 +76,10 @@ fn connected_with_timeout(address: String, short_timeout: Duration) -> (PeerClie
 }
 
 async fn scripted() -> (PeerClients, At, Sent, Served) {
-    let (tell, sent) = mpsc::channel(16);
-    let served = serve(Routes::new(RaftServer::new(Scripted(tell)))).await;
+    let (to_test, sent) = mpsc::channel(16);
+    let served = serve(Routes::new(RaftServer::new(Scripted(to_test)))).await;
     let (clients, at) = connected(served.address.to_string());
     (clients, at, sent, served)
-}
-
-fn to(replica: u64) -> RaftRoute {
-    RaftRoute {
-        shard: Some(1),
-        from: 5,
-        to: replica,
-        kind: 1,
-    }
 }
 
 fn heartbeat(
@@ -97,7 +87,12 @@ fn heartbeat(
     at: &At,
     replica: u64,
 ) -> BoxFuture<'static, Result<Bytes, RaftError>> {
-    clients.raft_heartbeat(at, to(replica), Bytes::from(vec![replica as u8]), TIMEOUT)
+    clients.raft_heartbeat(
+        at,
+        route(replica),
+        Bytes::from(vec![replica as u8]),
+        TIMEOUT,
+    )
 }
 
 fn replica_of(numbered: &pb::raft_calls::Numbered) -> u64 {
@@ -185,9 +180,8 @@ async fn an_unanswered_heartbeat_blocks_no_other() {
 
 #[tokio::test]
 async fn beyond_the_bound_a_heartbeat_is_refused_at_once() {
-    // This listener accepts connections but never reads from them.
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (clients, at) = connected(listener.local_addr().unwrap().to_string());
+    let (_listener, address) = silent().await;
+    let (clients, at) = connected(address);
     let mut heartbeats: FuturesUnordered<_> = (0..2_049)
         .map(|replica| heartbeat(&clients, &at, replica))
         .collect();
@@ -234,17 +228,15 @@ async fn a_silent_stream_is_replaced() {
     let (clients, at) =
         connected_with_timeout(served.address.to_string(), Duration::from_millis(100));
     let first = heartbeat(&clients, &at, 1);
-    let hearing = async { sent.recv().await.unwrap() };
-    let (answer, _open) = tokio::join!(first, hearing);
+    let receiving = async { sent.recv().await.unwrap() };
+    let (answer, _open) = tokio::join!(first, receiving);
     assert_eq!(answer, Err(RaftError::Timeout));
     assert_next_is_answered(&clients, &at, &mut sent).await;
 }
 
 #[tokio::test]
 async fn a_stream_that_never_opens_fails_and_is_retried() {
-    // This listener accepts connections but never reads from them.
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
+    let (_listener, address) = silent().await;
     let (clients, at) = connected_with_timeout(address, Duration::from_millis(100));
     for _ in 0..2 {
         assert_eq!(heartbeat(&clients, &at, 1).await, Err(RaftError::Timeout));
@@ -255,8 +247,8 @@ async fn a_stream_that_never_opens_fails_and_is_retried() {
 async fn a_node_without_the_stream_is_probed_once_and_then_gets_single_calls() {
     let script = Arc::new(Script::default());
     let services = services(&script, &local_state(2, view(&[])));
-    let asked = Arc::new(AtomicUsize::new(0));
-    let count = Arc::clone(&asked);
+    let probes = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&probes);
     let older = tower::service_fn(move |_| {
         count.fetch_add(1, Ordering::SeqCst);
         let refused: http::Response<String> = Status::unimplemented("").into_http();
@@ -273,7 +265,7 @@ async fn a_node_without_the_stream_is_probed_once_and_then_gets_single_calls() {
             assert_eq!(answer, Ok(Bytes::from(vec![1, nth as u8 + 1])));
         }
     }
-    assert_eq!(asked.load(Ordering::SeqCst), 1);
+    assert_eq!(probes.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! Tests for links and reads between nodes.
 
 use fanfare_core::testing::resume_request;
-use fanfare_host::{Listener as _, TcpListener};
 
 use super::*;
 
@@ -18,14 +17,8 @@ async fn a_publish_link_keeps_its_order_and_responds_after_the_half_close() {
     let receiving = async {
         for seq in 0..2_000 {
             let answer = answers.recv().await.unwrap();
-            let placed = Verdict::Placed(receipt(&request(seq, 0).draft, seq + 1));
-            assert_eq!(
-                answer,
-                PublishAnswer {
-                    seq,
-                    verdict: placed
-                }
-            );
+            let verdict = Verdict::Placed(receipt(&request(seq, 0).draft, seq + 1));
+            assert_eq!(answer, PublishAnswer { seq, verdict });
         }
         assert_eq!(answers.recv().await, None);
     };
@@ -36,36 +29,20 @@ async fn a_publish_link_keeps_its_order_and_responds_after_the_half_close() {
 async fn redirects_and_refusals_arrive_unchanged() {
     let pair = pair().await;
     let (drafts, mut answers) = pair.publish();
-    drafts.send(request(1, 1)).await.unwrap();
-    let redirect = Redirect {
-        leader: Some(NodeId(3)),
-        term: Term(5),
-    };
-    assert_eq!(
-        answers.recv().await.unwrap().verdict,
-        Verdict::Reroute(redirect)
-    );
-    drafts.send(request(2, 2)).await.unwrap();
     let refusal = Refusal::for_publish(Code::StorageFull, "no room");
-    assert_eq!(
-        answers.recv().await.unwrap().verdict,
-        Verdict::Refused(refusal)
-    );
+    for (shard, verdict) in [
+        (1, Verdict::Reroute(redirect(3))),
+        (2, Verdict::Refused(refusal)),
+    ] {
+        drafts.send(request(1, shard)).await.unwrap();
+        assert_eq!(answers.recv().await.unwrap().verdict, verdict);
+    }
 }
 
 #[tokio::test]
 async fn unsent_drafts_are_reported_as_not_placed() {
     let pair = pair().await;
-    let (drafts, rx) = mpsc::channel(16);
-    for seq in 0..3 {
-        drafts.send(request(seq, 0)).await.unwrap();
-    }
-    let mut answers = pair.peer(3).publish(rx);
-    for seq in 0..3 {
-        let verdict = Verdict::Reroute(Redirect::default());
-        assert_eq!(answers.recv().await, Some(PublishAnswer { seq, verdict }));
-    }
-    assert_eq!(answers.recv().await, None);
+    assert_drafts_are_rerouted(&*pair.peer(3), 3).await;
 }
 
 #[tokio::test]
@@ -99,8 +76,8 @@ async fn a_delivery_link_carries_runs_and_names_the_edge() {
             after: Position::new(7, 0),
             messages: (1..=3).map(message).collect(),
         };
-        let said = LeaderMessage::Run(AttachId(id), run, Duration::from_micros(id));
-        assert_eq!(words.recv().await, Some(said));
+        let expected = LeaderMessage::Run(AttachId(id), run, Duration::from_micros(id));
+        assert_eq!(words.recv().await, Some(expected));
     }
     assert_eq!(*pair.script.edges.lock(), BTreeSet::from([NodeId(1)]));
     drop(messages);
@@ -170,24 +147,15 @@ async fn the_local_peer_needs_no_connection_and_removed_nodes_have_no_peer() {
 
 #[tokio::test]
 async fn a_link_that_a_node_never_opens_ends_and_no_draft_was_taken() {
-    // This listener accepts connections but never reads from them.
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (_listener, address) = silent().await;
     let pair = pair().await;
-    let address = listener.local_addr().unwrap().to_string();
     let there = view(&[(1, nowhere().await), (2, address)]);
     pair.caller.view.send(Arc::new(there)).unwrap();
     let peer = pair.peer(2);
-    let (drafts, rx) = mpsc::channel(16);
-    drafts.send(request(1, 0)).await.unwrap();
-    let mut answers = peer.publish(rx);
-    let (_says, rx) = mpsc::channel(16);
+    let (_messages, rx) = mpsc::channel(16);
     let mut words = peer.deliver(NodeId(1), rx);
-    let verdict = Verdict::Reroute(Redirect::default());
-    assert_eq!(
-        answers.recv().await,
-        Some(PublishAnswer { seq: 1, verdict })
-    );
-    assert_eq!((answers.recv().await, words.recv().await), (None, None));
+    assert_drafts_are_rerouted(&*peer, 1).await;
+    assert_eq!(words.recv().await, None);
 }
 
 #[tokio::test]

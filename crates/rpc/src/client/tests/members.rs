@@ -5,7 +5,7 @@ use super::*;
 #[tokio::test]
 async fn remote_members_respond_like_local_ones() {
     let pair = pair().await;
-    let members = pair.clients.members(&pair.served.address.to_string());
+    let members = pair.members();
     assert_eq!(members.identify("n1".to_owned()).await, Ok(info()));
     let adopt = |node| Adopt {
         cluster: identity(1).cluster,
@@ -32,14 +32,7 @@ async fn remote_members_respond_like_local_ones() {
     ] {
         assert_eq!(members.join(named(name)).await, answer);
     }
-    let heartbeat = Heartbeat {
-        generation: Generation(3),
-        view: 8,
-        leader: Some(NodeId(1)),
-        full: true,
-        rules: 14,
-        ..Heartbeat::default()
-    };
+    let heartbeat = crate::testing::heartbeat();
     assert_eq!(
         members.heartbeat(envelope(2), heartbeat.clone()).await,
         Ok(heartbeat.clone())
@@ -77,7 +70,7 @@ async fn a_proposal_is_unknown_only_if_it_was_sent() {
     let pair = pair().await;
     let remove = Command::RemoveNode { node: NodeId(4) };
     let within = Duration::from_millis(50);
-    let members = pair.clients.members(&pair.served.address.to_string());
+    let members = pair.members();
     assert_eq!(
         members.propose(envelope(2), remove.clone(), within).await,
         Err(ProposeError::Unknown)
@@ -100,12 +93,7 @@ async fn a_proposal_is_unknown_only_if_it_was_sent() {
 #[tokio::test]
 async fn a_node_reports_its_copies() {
     let pair = pair().await;
-    let copies = pair
-        .clients
-        .members(&pair.served.address.to_string())
-        .copies(envelope(2))
-        .await
-        .unwrap();
+    let copies = pair.members().copies(envelope(2)).await.unwrap();
     assert_eq!(copies.len(), 2);
     assert_eq!((copies[0].shard, copies[0].last), (None, None));
     assert_eq!(copies[1].last.unwrap().index, 8);

@@ -4,7 +4,6 @@ use std::io;
 
 use fanfare_host::Stream;
 
-use super::raft::route;
 use super::*;
 
 const NAME: &str = "n2:7070";

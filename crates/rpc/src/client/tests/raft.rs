@@ -1,7 +1,5 @@
 //! Tests for Raft calls and their identity checks.
 
-use fanfare_host::{Listener as _, TcpListener};
-
 use super::*;
 
 /// Makes a Raft call with the body `v` to a replica on a node.
@@ -29,14 +27,7 @@ async fn a_call_for_another_start_of_the_node_is_refused_before_anything_is_sent
         ..identity(2)
     };
     pair.callee.identity.send(Some(again)).unwrap();
-    let (drafts, rx) = mpsc::channel(16);
-    drafts.send(request(1, 0)).await.unwrap();
-    let mut answers = pair.peer(2).publish(rx);
-    let verdict = Verdict::Reroute(Redirect::default());
-    assert_eq!(
-        answers.recv().await,
-        Some(PublishAnswer { seq: 1, verdict })
-    );
+    assert_drafts_are_rerouted(&*pair.peer(2), 1).await;
     // Raft calls are allowed, because they are how a node learns that its peers have restarted.
     assert_eq!(call(&pair, 2, 7).await.unwrap(), "\x01v");
 }
@@ -64,11 +55,10 @@ async fn a_generation_newer_than_the_view_is_called_once_the_node_reports_it() {
 
 #[tokio::test]
 async fn an_abandoned_pipeline_is_not_opened() {
-    // This listener accepts connections but never reads from them.
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (_listener, address) = silent().await;
     let pair = pair().await;
     let at = At {
-        address: listener.local_addr().unwrap().to_string(),
+        address,
         ..pair.at(2)
     };
     let (bodies, rx) = mpsc::channel(4);
@@ -92,15 +82,6 @@ async fn another_node_at_the_address_is_refused_and_named() {
         (refused.reason, refused.node),
         (Reason::OtherNode, NodeId(2))
     );
-}
-
-pub(super) fn route(to: u64) -> RaftRoute {
-    RaftRoute {
-        shard: Some(1),
-        from: 5,
-        to,
-        kind: 2,
-    }
 }
 
 #[tokio::test]

@@ -2,35 +2,28 @@
 
 use fanfare_core::id::Term;
 use fanfare_core::link::{ReadError, ResumeRequest};
-use fanfare_core::position::Position;
+use fanfare_core::position::{Epoch, Position};
+use fanfare_core::rule::Rules;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
 use super::*;
-use crate::convert::testing::{self as any_of, over_the_wire, round_trip};
+use crate::convert::testing::{self as any_of, id, made, number, over_the_wire, round_trip};
 use crate::topics::{TopicCommand, TopicInfo, TopicRow};
 use std::time::Duration;
 
 fn attached() -> impl Strategy<Value = Attached> {
     let live = option::of(any_of::run()).prop_map(|run| run.map_or(Live::No, Live::Yes));
-    let heads = (any_of::position(), any_of::position());
-    (
-        any::<[u64; 2]>(),
-        heads,
-        any::<bool>(),
-        any_of::policy(),
-        live,
-    )
-        .prop_map(|(n, (head, start), exists, policy, live)| Attached {
-            id: AttachId(n[0]),
-            term: Term(n[1]),
-            head,
-            start,
-            exists,
-            policy,
-            live,
-        })
+    made!(Attached {
+        id: id(AttachId),
+        term: id(Term),
+        head: any_of::position(),
+        start: any_of::position(),
+        exists: any::<bool>(),
+        policy: any_of::policy(),
+        live: live
+    })
 }
 
 fn leader_message() -> impl Strategy<Value = LeaderMessage> {
@@ -47,29 +40,21 @@ fn leader_message() -> impl Strategy<Value = LeaderMessage> {
             LeaderMessage::Run(AttachId(id), run, Duration::from_micros(us))
         }),
         (any::<u64>(), ended).prop_map(|(id, why)| LeaderMessage::Ended(AttachId(id), why)),
-        (any::<u32>(), any::<u64>(), any::<u64>()).prop_map(|(shard, count, sum)| {
-            LeaderMessage::Digest {
-                shard: ShardId(shard),
-                count,
-                sum,
-            }
+        made!(LeaderMessage::Digest {
+            shard: id(ShardId),
+            count: number(),
+            sum: number()
         }),
     ]
 }
 
 fn edge_message() -> impl Strategy<Value = EdgeMessage> {
-    let attach = (
-        any::<u64>(),
-        any::<u32>(),
-        any_of::topic(),
-        option::of(any_of::position()),
-    )
-        .prop_map(|(id, shard, topic, after)| Attach {
-            id: AttachId(id),
-            shard: ShardId(shard),
-            topic,
-            after,
-        });
+    let attach = made!(Attach {
+        id: id(AttachId),
+        shard: id(ShardId),
+        topic: any_of::topic(),
+        after: option::of(any_of::position())
+    });
     prop_oneof![
         vec(attach, 0..4).prop_map(EdgeMessage::Attach),
         vec(any::<u64>().prop_map(AttachId), 0..4).prop_map(EdgeMessage::Detach),
@@ -85,12 +70,7 @@ fn read_error() -> impl Strategy<Value = ReadError> {
 }
 
 fn topic_command() -> impl Strategy<Value = TopicCommand> {
-    let epoch = option::of(any::<u64>().prop_map(fanfare_core::position::Epoch));
-    let list = (
-        option::of(any_of::pattern()),
-        option::of(any_of::topic()),
-        any::<u32>(),
-    );
+    let epoch = option::of(id(Epoch));
     prop_oneof![
         (any_of::topic(), any_of::layer())
             .prop_map(|(name, rules)| TopicCommand::Create { name, rules }),
@@ -98,38 +78,30 @@ fn topic_command() -> impl Strategy<Value = TopicCommand> {
         (any_of::topic(), any_of::layer(), any::<bool>())
             .prop_map(|(name, rules, whole)| TopicCommand::SetOwn { name, rules, whole }),
         any_of::topic().prop_map(|name| TopicCommand::Get { name }),
-        list.prop_map(|(pattern, after, limit)| TopicCommand::List {
-            pattern,
-            after,
-            limit
+        made!(TopicCommand::List {
+            pattern: option::of(any_of::pattern()),
+            after: option::of(any_of::topic()),
+            limit: any::<u32>()
         }),
     ]
 }
 
 fn topic_info() -> impl Strategy<Value = TopicRow> {
-    let heads = (any_of::position(), any_of::position());
-    (
-        any_of::topic(),
-        any_of::class(),
-        any::<[u64; 2]>(),
-        heads,
-        any_of::pattern_rules(),
-    )
-        .prop_map(|(name, class, n, (start, head), said)| {
-            let mut row = TopicRow::from(TopicInfo {
-                name,
-                class,
-                epoch: fanfare_core::position::Epoch(n[0]),
-                start,
-                head,
-                bytes: n[1],
-                rules: said.rules.over(&fanfare_core::rule::Rules::default()),
-            });
-            row.forget_after = said.forget_after;
-            row.forgotten = said.forget_after;
-            row.own = said.rules;
-            row
-        })
+    let info = made!(TopicInfo {
+        name: any_of::topic(),
+        class: any_of::class(),
+        epoch: id(Epoch),
+        start: any_of::position(),
+        head: any_of::position(),
+        bytes: number(),
+        rules: any_of::layer().prop_map(|layer| layer.over(&Rules::default()))
+    });
+    made!(TopicRow {
+        info: info,
+        forget_after: any_of::age(),
+        own: any_of::layer(),
+        forgotten: any_of::age()
+    })
 }
 
 proptest! {

@@ -1,7 +1,7 @@
 //! Round-trip tests for membership messages, including every kind of refusal.
 
 use fanfare_core::checksums::{Mark, StateChecksums};
-use fanfare_core::id::{ClusterId, DiskId, ReplicaId, ShardId, Term};
+use fanfare_core::id::{ClusterId, DiskId, ReplicaId, ShardId};
 use fanfare_core::readiness::Reach;
 use fanfare_core::rule::BadRule;
 use fanfare_core::view::{Refusal, View};
@@ -9,7 +9,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::convert::testing::{self as any_of, over_the_wire, round_trip};
-use crate::members::{HandOver, Heartbeat, ReplicaStatus};
+use crate::members::{Heartbeat, ReplicaStatus};
+use crate::testing::{heartbeat, node_info};
 
 fn refusals() -> Vec<Refusal> {
     let (node, shard) = (NodeId(3), ShardId(0));
@@ -122,44 +123,16 @@ fn adoption_and_call_outcomes_round_trip() {
 }
 
 #[test]
-fn cards_of_empty_nodes_and_members_round_trip() {
-    let known = Known {
-        node: NodeId(2),
-        generation: Generation(3),
-        disk: DiskId(4),
-        store: fanfare_core::view::StoreState::DataLoss,
-        state: fanfare_core::view::NodeState::Draining,
-        alive: true,
-        renewals: 5,
-    };
-    let member = Stage::Member {
-        cluster: ClusterId(1),
-        node: NodeId(2),
-        generation: Generation(3),
-        view: 0,
-    };
-    for (stage, you) in [(Stage::Empty, None), (member, Some(known))] {
-        let sent = NodeInfo {
-            cluster_name: "prod".to_owned(),
-            name: "n2".to_owned(),
-            addresses: fanfare_core::view::Addresses::default(),
-            level: 1,
-            stage,
-            you,
-        };
-        round_trip::<pb::Card, _>(sent);
-    }
+fn cards_carry_the_fields_that_were_added_later() {
+    let mut sent = node_info(true);
+    sent.cluster_name = "prod".to_owned();
+    sent.you.as_mut().unwrap().renewals = 5;
+    round_trip::<pb::Card, _>(sent);
 }
 
 #[test]
 fn heartbeats_carry_every_replica_field_and_are_bounded() {
     let status = ReplicaStatus {
-        shard: ShardId(1),
-        replica: ReplicaId(2),
-        term: Term(3),
-        leads: true,
-        applied: 4,
-        behind: vec![(ReplicaId(5), 6), (ReplicaId(7), 0)],
         checksums: StateChecksums {
             marks: vec![Mark {
                 index: 64,
@@ -168,18 +141,10 @@ fn heartbeats_carry_every_replica_field_and_are_bounded() {
             unlike: vec![ReplicaId(5)],
         },
         voters: Some(vec![ReplicaId(2), ReplicaId(5)]),
+        ..heartbeat().replicas.remove(0)
     };
-    let heartbeat = |count| Heartbeat {
-        generation: Generation(8),
-        view: 9,
-        leader: Some(NodeId(10)),
+    let with_replicas = |count| Heartbeat {
         replicas: vec![status.clone(); count],
-        full: true,
-        hand_over: Some(HandOver {
-            shard: ShardId(11),
-            term: Term(12),
-            successor: ReplicaId(13),
-        }),
         sync: Some(Duration::from_micros(1_500)),
         reach: Some(Reach {
             led: 14,
@@ -192,9 +157,10 @@ fn heartbeats_carry_every_replica_field_and_are_bounded() {
         renewals: 15,
         access: 7,
         view_hash: Some(crate::members::ViewHash { version: 8, crc: 9 }),
+        ..heartbeat()
     };
-    round_trip::<pb::Beat, _>(heartbeat(2));
-    let raw: pb::Beat = heartbeat(Heartbeat::MAX_REPLICAS + 1).into();
+    round_trip::<pb::Beat, _>(with_replicas(2));
+    let raw: pb::Beat = with_replicas(Heartbeat::MAX_REPLICAS + 1).into();
     assert_eq!(Heartbeat::try_from(raw).unwrap_err().field, "replicas");
 }
 

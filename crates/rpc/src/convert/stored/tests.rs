@@ -79,18 +79,6 @@ fn another_version_is_refused_by_its_number() {
     assert_eq!(decode_view(&Bytes::new()).unwrap_err().field, "version");
 }
 
-/// These are the bytes of an entry as release 1 wrote it. Stored data must stay readable forever.
-#[test]
-fn the_format_of_a_tick_is_pinned() {
-    let entry = Entry {
-        running_ms: 300,
-        command: Command::Tick,
-    };
-    let stored = Bytes::from_static(&[1, 0x08, 0xac, 0x02, 0x52, 0x00]);
-    assert_eq!(encode_entry(&entry), stored);
-    assert_eq!(decode_entry(&stored), Ok(entry));
-}
-
 /// A replica must stop at an entry that it cannot apply correctly.
 #[test]
 fn what_only_a_newer_binary_knows_is_refused_as_such() {

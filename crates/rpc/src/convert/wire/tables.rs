@@ -128,20 +128,27 @@ macro_rules! wire_oneof {
     )* };
 }
 
-/// Generates conversions from rows of `Core = pb::Enum { Name, … }`, matching variants by name. The
-/// value 0 is rejected.
+/// Generates conversions from rows of `Core = pb::Enum { Name, … }`, matching variants by name.
+/// Those whose names differ follow a semicolon, as `Variant = Name`. The value 0 is rejected.
 macro_rules! wire_names {
-    ($($core:ty = $raw:ty { $($name:ident),* $(,)? })*) => { $(
+    ($($core:ty = $raw:ty {
+        $($name:ident),* $(; $($variant:ident $(($inner:path))? = $other:ident),* $(,)?)?
+    })*) => { $(
         impl $crate::convert::wire::Wire<i32> for $core {
             fn to_wire(&self) -> i32 {
                 type Raw = $raw;
-                match self { $(Self::$name => Raw::$name),* }.into()
+                match self {
+                    $(Self::$name => Raw::$name,)*
+                    $($(Self::$variant $(($inner))? => Raw::$other,)*)?
+                }
+                .into()
             }
 
             fn from_wire(raw: i32) -> Result<Self, $crate::convert::Malformed> {
                 type Raw = $raw;
                 match Raw::try_from(raw) {
                     $(Ok(Raw::$name) => Ok(Self::$name),)*
+                    $($(Ok(Raw::$other) => Ok(Self::$variant $(($inner))?),)*)?
                     Ok(Raw::Unspecified) | Err(_) => Err($crate::convert::Malformed::unknown("")),
                 }
             }

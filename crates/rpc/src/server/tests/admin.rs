@@ -9,16 +9,17 @@ use tonic_reflection::pb::{v1, v1alpha};
 
 use super::*;
 
+fn seconds(seconds: i64) -> Option<prost_types::Duration> {
+    Some(prost_types::Duration { seconds, nanos: 0 })
+}
+
 #[tokio::test]
 async fn topics_are_created_described_listed_and_deleted() {
     let public = public().await;
     let mut admin = TopicAdminClient::new(public.channel.clone());
     let rules = pb::Rules {
         retain_count: Some(5),
-        retain_age: Some(prost_types::Duration {
-            seconds: 60,
-            nanos: 0,
-        }),
+        retain_age: seconds(60),
         slow: pb::Slow::Conflate.into(),
         ..Default::default()
     };
@@ -26,7 +27,7 @@ async fn topics_are_created_described_listed_and_deleted() {
         name: "news".to_owned(),
         rules: Some(rules),
     };
-    let made = admin.create(create).await.unwrap().into_inner();
+    let made = ok(admin.create(create)).await;
     let rules = made.rules.unwrap();
     assert_eq!(
         (rules.retain_count, rules.slow()),
@@ -52,22 +53,17 @@ async fn topics_are_created_described_listed_and_deleted() {
         page_token: page_token.to_owned(),
         ..Default::default()
     };
-    let first = admin.list(list("")).await.unwrap().into_inner();
+    let first = ok(admin.list(list(""))).await;
     assert_eq!(
         (first.topics.len(), first.next_page_token.as_str()),
         (2, "b")
     );
-    let rest = admin
-        .list(list(&first.next_page_token))
-        .await
-        .unwrap()
-        .into_inner();
+    let rest = ok(admin.list(list(&first.next_page_token))).await;
     assert_eq!(
         (rest.topics[0].name.as_str(), rest.next_page_token.as_str()),
         ("c", "")
     );
-    let status = admin.list(list("a..b")).await.unwrap_err();
-    assert_eq!(refusal_in(&status).field.as_deref(), Some("page_token"));
+    assert_eq!(bad_field(admin.list(list("a..b"))).await, "page_token");
 
     let delete = pb::DeleteTopicRequest {
         name: "news".to_owned(),
@@ -84,21 +80,13 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
         pattern: "chat.>".to_owned(),
         rules: Some(rules),
     };
-    let week = prost_types::Duration {
-        seconds: 604_800,
-        nanos: 0,
-    };
     let html = pb::Rules {
         html: pb::Html::Verbatim.into(),
-        forget_after: Some(week),
+        forget_after: seconds(604_800),
         ..Default::default()
     };
     admin.put_rule(put(html)).await.unwrap();
-    let listed = admin
-        .list_rules(pb::ListRulesRequest {})
-        .await
-        .unwrap()
-        .into_inner();
+    let listed = ok(admin.list_rules(pb::ListRulesRequest {})).await;
     assert_eq!(
         listed.rules,
         [pb::Rule {
@@ -111,62 +99,26 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
         name: "chat.7".to_owned(),
         rules: Some(html),
     };
-    let status = admin.create(create).await.unwrap_err();
-    assert_eq!(
-        refusal_in(&status).field.as_deref(),
-        Some("rules.forget_after")
-    );
-    let age = prost_types::Duration {
-        seconds: -1,
-        nanos: 0,
+    assert_eq!(bad_field(admin.create(create)).await, "rules.forget_after");
+    let (mut negative, mut unknown) = (pb::Rules::default(), pb::Rules::default());
+    (negative.dedup_age, unknown.class) = (seconds(-1), 9);
+    for (bad, field) in [(negative, "rules.dedup_age"), (unknown, "rules.class")] {
+        assert_eq!(bad_field(admin.put_rule(put(bad))).await, field);
+    }
+    let delete = |pattern: &str| pb::DeleteRuleRequest {
+        pattern: pattern.to_owned(),
     };
-    let bad = pb::Rules {
-        dedup_age: Some(age),
-        ..Default::default()
-    };
-    let status = admin.put_rule(put(bad)).await.unwrap_err();
-    assert_eq!(
-        refusal_in(&status).field.as_deref(),
-        Some("rules.dedup_age")
-    );
-    let status = admin
-        .put_rule(put(pb::Rules {
-            class: 9,
-            ..Default::default()
-        }))
-        .await
-        .unwrap_err();
-    assert_eq!(refusal_in(&status).field.as_deref(), Some("rules.class"));
-    let forget = pb::DeleteRuleRequest {
-        pattern: "chat.>".to_owned(),
-    };
-    admin.delete_rule(forget).await.unwrap();
-    let listed = admin
-        .list_rules(pb::ListRulesRequest {})
-        .await
-        .unwrap()
-        .into_inner();
+    admin.delete_rule(delete("chat.>")).await.unwrap();
+    let listed = ok(admin.list_rules(pb::ListRulesRequest {})).await;
     assert_eq!(listed.rules, []);
-    let status = admin
-        .delete_rule(pb::DeleteRuleRequest {
-            pattern: "a*".to_owned(),
-        })
-        .await;
-    assert_eq!(
-        refusal_in(&status.unwrap_err()).field.as_deref(),
-        Some("pattern")
-    );
+    assert_eq!(bad_field(admin.delete_rule(delete("a*"))).await, "pattern");
 }
 
 #[tokio::test]
 async fn the_view_reports_leaders_and_lagging_replicas() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
-    let view = admin
-        .get_view(pb::GetViewRequest {})
-        .await
-        .unwrap()
-        .into_inner();
+    let view = ok(admin.get_view(pb::GetViewRequest {})).await;
     assert_eq!(
         (view.version, view.nodes[0].state()),
         (1, pb::NodeState::Active)
@@ -179,23 +131,14 @@ async fn the_view_reports_leaders_and_lagging_replicas() {
         (None, Some(3))
     );
     assert_eq!((view.shards[1].leader, view.shards.len()), (None, 2));
-    let mut views = admin
-        .watch_view(pb::WatchViewRequest {})
-        .await
-        .unwrap()
-        .into_inner();
+    let mut views = ok(admin.watch_view(pb::WatchViewRequest {})).await;
     for _ in 0..2 {
         assert_eq!(views.message().await.unwrap(), Some(view.clone()));
     }
     let over = views.message().await.unwrap_err();
     assert_eq!(over.code(), tonic::Code::Unauthenticated);
     let topics = vec!["news".to_owned()];
-    let samples = admin
-        .sample(pb::SampleRequest { topics })
-        .await
-        .unwrap()
-        .into_inner()
-        .samples;
+    let samples = ok(admin.sample(pb::SampleRequest { topics })).await.samples;
     assert_eq!(samples[0].head, at(12));
 }
 
@@ -204,10 +147,7 @@ async fn node_changes_reach_the_service_intact() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
     let node = || "n2".to_owned();
-    let drained = admin
-        .drain_node(pb::DrainNodeRequest { node: node() })
-        .await;
-    let drained = drained.unwrap().into_inner();
+    let drained = ok(admin.drain_node(pb::DrainNodeRequest { node: node() })).await;
     assert_eq!((drained.node, drained.version), (2, 9));
     for (fewer_replicas, stay) in [(false, false), (true, false), (false, true)] {
         let request = pb::RemoveNodeRequest {
@@ -227,7 +167,7 @@ async fn node_changes_reach_the_service_intact() {
         node: node(),
     };
     admin.transfer_shard(request).await.unwrap();
-    let meant = [
+    let expected = [
         ClusterChange::Drain { node: node() },
         ClusterChange::Remove { node: node() },
         ClusterChange::RemoveNow { node: node() },
@@ -241,18 +181,14 @@ async fn node_changes_reach_the_service_intact() {
             node: node(),
         },
     ];
-    assert_eq!(*public.script.changes.lock(), meant);
+    assert_eq!(*public.script.changes.lock(), expected);
 }
 
 #[tokio::test]
 async fn a_dump_has_every_topic_and_every_row() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
-    let mut dump = admin
-        .dump_shard(pb::DumpShardRequest { shard: 1 })
-        .await
-        .unwrap()
-        .into_inner();
+    let mut dump = ok(admin.dump_shard(pb::DumpShardRequest { shard: 1 })).await;
     let empty = dump.message().await.unwrap().unwrap();
     assert_eq!((empty.topic.as_str(), empty.rows.len()), ("empty", 0));
     assert_eq!(empty.chain, 5_u128.to_be_bytes().as_slice());
@@ -277,30 +213,16 @@ async fn reflection_lists_the_services_in_both_versions() {
     let mut client =
         v1::server_reflection_client::ServerReflectionClient::new(public.channel.clone());
     let calls = futures_util::stream::iter([call]);
-    let mut answers = client
-        .server_reflection_info(calls)
-        .await
-        .unwrap()
-        .into_inner();
-    let answer = answers.message().await.unwrap().unwrap().message_response;
+    let mut responses = ok(client.server_reflection_info(calls)).await;
+    let response = responses.message().await.unwrap().unwrap().message_response;
     let Some(v1::server_reflection_response::MessageResponse::ListServicesResponse(listed)) =
-        answer
+        response
     else {
         panic!("no list");
     };
-    let names: Vec<_> = listed
-        .service
-        .into_iter()
-        .map(|service| service.name)
-        .collect();
-    for service in Health::SERVICES
-        .into_iter()
-        .chain(["grpc.health.v1.Health"])
-    {
-        assert!(
-            names.iter().any(|name| name == service),
-            "{service} is not in {names:?}"
-        );
+    let names: Vec<_> = listed.service.iter().map(|one| one.name.as_str()).collect();
+    for service in [&Health::SERVICES[..], &["grpc.health.v1.Health"]].concat() {
+        assert!(names.contains(&service), "{service} is not in {names:?}");
     }
 
     let call = v1alpha::ServerReflectionRequest {
@@ -314,14 +236,10 @@ async fn reflection_lists_the_services_in_both_versions() {
     let mut client =
         v1alpha::server_reflection_client::ServerReflectionClient::new(public.channel.clone());
     let calls = futures_util::stream::iter([call]);
-    let mut answers = client
-        .server_reflection_info(calls)
-        .await
-        .unwrap()
-        .into_inner();
-    let answer = answers.message().await.unwrap().unwrap().message_response;
+    let mut responses = ok(client.server_reflection_info(calls)).await;
+    let response = responses.message().await.unwrap().unwrap().message_response;
     assert!(matches!(
-        answer,
+        response,
         Some(v1alpha::server_reflection_response::MessageResponse::FileDescriptorResponse(_))
     ));
 }
@@ -334,8 +252,10 @@ async fn health_reports_the_node_status() {
         let request = HealthCheckRequest {
             service: service.to_owned(),
         };
-        client.check(request).await.unwrap().into_inner().status
+        ok(client.check(request)).await.status
     };
+    let at_first = check("fanfare.v1.Publisher").await;
+    assert_eq!(at_first, ServingStatus::NotServing as i32);
     for serving in [false, true, false] {
         public.health.set(serving).await;
         let status = match serving {
@@ -349,25 +269,14 @@ async fn health_reports_the_node_status() {
 }
 
 #[tokio::test]
-async fn a_node_is_not_serving_until_it_reports_ready() {
-    let public = public().await;
-    let mut client = HealthClient::new(public.channel.clone());
-    let request = HealthCheckRequest {
-        service: "fanfare.v1.Publisher".to_owned(),
-    };
-    let answer = client.check(request).await.unwrap().into_inner();
-    assert_eq!(answer.status, ServingStatus::NotServing as i32);
-}
-
-#[tokio::test]
 async fn a_repair_reports_its_findings_and_result() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
-    let asked = pb::RepairShardRequest {
+    let request = pb::RepairShardRequest {
         shard: 4,
         ..Default::default()
     };
-    let response = admin.repair_shard(asked).await.unwrap().into_inner();
+    let response = ok(admin.repair_shard(request)).await;
     assert_eq!(response.verdict(), pb::RepairVerdict::MayComeBack);
     assert_eq!((response.silent.as_slice(), response.voters), (&[2][..], 3));
     assert_eq!((response.copies[0].term, response.copies[0].index), (3, 80));
@@ -378,8 +287,7 @@ async fn a_repair_reports_its_findings_and_result() {
 async fn an_upgrade_reports_the_new_level() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
-    let asked = admin.upgrade_cluster(pb::UpgradeClusterRequest {}).await;
-    let response = asked.unwrap().into_inner();
+    let response = ok(admin.upgrade_cluster(pb::UpgradeClusterRequest {})).await;
     assert_eq!(
         (response.level, response.known, response.raised),
         (2, 3, true)
@@ -412,15 +320,11 @@ async fn a_rule_change_preview_reaches_the_service_intact() {
     ];
     for (topics, change) in (1..).zip(changes) {
         let change = Some(change);
-        let asked = admin.weigh_rules(pb::WeighRulesRequest { change }).await;
-        let toll = asked.unwrap().into_inner();
+        let toll = ok(admin.weigh_rules(pb::WeighRulesRequest { change })).await;
         assert_eq!((toll.topics, toll.losing, toll.messages), (topics, 5, 6));
     }
-    let none = admin.weigh_rules(pb::WeighRulesRequest::default()).await;
-    assert_eq!(
-        refusal_in(&none.unwrap_err()).field.as_deref(),
-        Some("change")
-    );
-    let changed = admin.set_rules(set).await.unwrap().into_inner();
+    let none = admin.weigh_rules(pb::WeighRulesRequest::default());
+    assert_eq!(bad_field(none).await, "change");
+    let changed = ok(admin.set_rules(set)).await;
     assert_eq!(changed.own, Some(rules));
 }

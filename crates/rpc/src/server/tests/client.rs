@@ -1,6 +1,5 @@
 //! Tests the public services through this crate's own client.
 
-use fanfare_core::code::Outcome;
 use fanfare_core::testing::{keyed, retain};
 
 use super::*;
@@ -65,28 +64,18 @@ async fn a_stream_answers_many_drafts_and_then_ends_in_order() {
     let client = public.client();
     let (drafts, rx) = mpsc::channel(8);
     let mut answers = client.publish_stream(rx).await.unwrap();
-    for (seq, to) in [(3, "news"), (4, "full"), (9, "news")] {
+    let rows = [(3, "news"), (4, "full"), (9, "news")];
+    for (seq, to) in rows {
         drafts.send(sent(seq, to)).await.unwrap();
     }
     drop(drafts);
     let mut got = Vec::new();
     while let Some((seq, result)) = answers.next().await.unwrap() {
-        let outcome = result
-            .map(|receipt| receipt.position)
-            .map_err(|error| match error {
-                CallError::Refused(refusal) => refusal.outcome,
-                CallError::Other(_) | CallError::NotSent(_) | CallError::NoAnswer(_) => {
-                    Outcome::Unknown
-                }
-            });
-        got.push((seq, outcome));
+        got.push((seq, result));
     }
-    let placed = Ok(Some(Position::new(7, 44)));
     got.sort_by_key(|row| row.0);
-    assert_eq!(
-        got,
-        [(3, placed), (4, Err(Outcome::NotPlaced)), (9, placed)]
-    );
+    let expected = |(seq, to)| (seq, place(&draft(to)).map_err(CallError::Refused));
+    assert_eq!(got, rows.map(expected));
 }
 
 #[tokio::test]
@@ -107,16 +96,18 @@ async fn a_session_delivers_its_events_in_order() {
         .subscribe(request("news"), Some(String::new()))
         .await
         .unwrap();
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     while let Ok(Some(event)) = events.next().await {
-        heard.push(event);
+        received.push(event);
     }
-    assert!(matches!(&heard[0], GrpcEvent::Subscribed(s)
+    assert!(matches!(&received[0], GrpcEvent::Subscribed(s)
         if s.answer == Some(GrpcAnswer::Gap) && s.cursor.as_deref() == Some("C2")));
-    assert!(matches!(&heard[1], GrpcEvent::Items { items, cursor: None }
+    assert!(
+        matches!(&received[1], GrpcEvent::Items { items, cursor: None }
         if matches!(&items[0], GrpcItem::Gap(response)
-            if response.reason == GrpcReason::Known(gap().reason) && response.to == gap().to)));
-    let GrpcEvent::Items { items, cursor } = &heard[3] else {
+            if response.reason == GrpcReason::Known(gap().reason) && response.to == gap().to))
+    );
+    let GrpcEvent::Items { items, cursor } = &received[3] else {
         panic!("no items")
     };
     assert_eq!(
@@ -124,8 +115,8 @@ async fn a_session_delivers_its_events_in_order() {
         GrpcItem::Message(topic("news"), (*message(10)).clone())
     );
     assert_eq!((items.len(), cursor.as_deref()), (3, Some("C12")));
-    assert_eq!(heard[4], GrpcEvent::Heartbeat);
-    assert!(matches!(&heard[5], GrpcEvent::Disconnect(end)
+    assert_eq!(received[4], GrpcEvent::Heartbeat);
+    assert!(matches!(&received[5], GrpcEvent::Disconnect(end)
         if end.known() == Some(Code::Draining) && end.retry_after_ms == Some(400)));
     let refused = client.subscribe(request("vault"), None).await.unwrap_err();
     assert!(matches!(refused, CallError::Refused(r) if r.code == Code::Forbidden));

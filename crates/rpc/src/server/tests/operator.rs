@@ -6,8 +6,9 @@ use super::*;
 use crate::public::Statuses;
 use crate::roster::{
     ClientOrder, ClientRow, ClientsPage, DisconnectWish, NodeCounts, SessionInfo, SessionRow,
-    SessionTopic, SessionsAsked, SessionsPage, SessionsWish, Target,
+    SessionsAsked, SessionsPage, SessionsWish, Target,
 };
+use crate::testing::session_row;
 
 impl ClusterAdmin for Arc<Script> {
     fn view(&self, _caller: Caller) -> Reply<ClusterStatus> {
@@ -39,13 +40,17 @@ impl ClusterAdmin for Arc<Script> {
         std::future::ready(Ok(Changed { node, version })).boxed()
     }
 
-    fn sessions(&self, _caller: Caller, asked: SessionsAsked) -> Reply<SessionsPage<SessionInfo>> {
-        std::future::ready(Ok(sessions(&asked))).boxed()
+    fn sessions(
+        &self,
+        _caller: Caller,
+        request: SessionsAsked,
+    ) -> Reply<SessionsPage<SessionInfo>> {
+        std::future::ready(Ok(sessions(&request))).boxed()
     }
 
     fn disconnect(&self, _caller: Caller, target: Target) -> Reply<u64> {
-        let told = u64::from(target == alice());
-        std::future::ready(Ok(told)).boxed()
+        let count = u64::from(target == alice());
+        std::future::ready(Ok(count)).boxed()
     }
 
     fn clients(&self, _caller: Caller, order: ClientOrder, limit: usize) -> Reply<ClientsPage> {
@@ -122,28 +127,17 @@ fn clients() -> Vec<ClientRow> {
 }
 
 /// Lists the sessions of node 2, which are numbers 31 and 47.
-fn sessions(asked: &SessionsAsked) -> SessionsPage<SessionInfo> {
+fn sessions(request: &SessionsAsked) -> SessionsPage<SessionInfo> {
     let row = |number: u64| SessionRow {
         session: format!("s-2-{number:x}"),
-        node: NodeId(2),
-        transport: "ws".to_owned(),
-        subject: asked.whom.subject.clone(),
-        topics: vec![SessionTopic {
-            topic: topic("news"),
-            position: Position::new(7, 42),
-            lag: Some(3),
-        }],
-        topic_count: 1,
-        lag: 3,
-        waiting_bytes: 0,
-        delivered: 42,
-        age: Duration::from_secs(5),
+        subject: request.whom.subject.clone(),
+        ..session_row()
     };
-    let after = asked.after.unwrap_or(0);
+    let after = request.after.unwrap_or(0);
     let numbers = [31, 47].into_iter().filter(|number| *number > after);
     let mut left: Vec<u64> = numbers.collect();
-    let more = left.len() > asked.limit;
-    left.truncate(asked.limit);
+    let more = left.len() > request.limit;
+    left.truncate(request.limit);
     SessionsPage {
         next: left.last().copied().filter(|_| more),
         sessions: left.into_iter().map(|number| row(number).into()).collect(),

@@ -1,6 +1,5 @@
 //! Tests for the `Publisher` service.
 
-use fanfare_core::code::Outcome;
 use pb::publisher_client::PublisherClient;
 
 use super::*;
@@ -16,10 +15,10 @@ fn draft(name: &str) -> pb::Draft {
 
 async fn publish(public: &Public, draft: pb::Draft) -> Result<pb::Receipt, tonic::Status> {
     let mut client = PublisherClient::new(public.channel.clone());
-    let answer = client
+    let response = client
         .publish(pb::PublishRequest { draft: Some(draft) })
         .await?;
-    Ok(answer.into_inner().receipt.unwrap())
+    Ok(response.into_inner().receipt.unwrap())
 }
 
 #[tokio::test]
@@ -61,7 +60,7 @@ async fn the_service_receives_the_caller_and_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_refusal_has_its_code_outcome_advice_and_retry_delay() {
+async fn a_refusal_has_its_code_outcome_and_retry_delay() {
     let public = public().await;
     let status = publish(&public, draft("full")).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::ResourceExhausted);
@@ -69,12 +68,6 @@ async fn a_refusal_has_its_code_outcome_advice_and_retry_delay() {
     assert_eq!(
         refusal_in(&status),
         refusal.topic(topic("full")).retry_after(1_500)
-    );
-    let details = status.get_error_details();
-    assert_eq!(details.error_info().unwrap().reason, "STORAGE_FULL");
-    assert_eq!(
-        details.error_info().unwrap().metadata["advice"],
-        "retry_later"
     );
 }
 
@@ -129,23 +122,11 @@ async fn bad_drafts_are_refused_by_their_field() {
     ];
     for (draft, code, field) in cases {
         let status = publish(&public, draft).await.unwrap_err();
-        assert_eq!(status.code(), tonic::Code::InvalidArgument, "{field}");
-        let refusal = refusal_in(&status);
-        assert_eq!(
-            (refusal.code, refusal.outcome),
-            (code, Outcome::NotPlaced),
-            "{field}"
-        );
-        assert_eq!(refusal.field.as_deref(), Some(field));
-        let violations = status.get_error_details().bad_request().unwrap().clone();
-        assert_eq!(violations.field_violations[0].field, field);
+        assert_invalid(&status, field, (code, Outcome::NotPlaced));
     }
     let mut client = PublisherClient::new(public.channel.clone());
-    let empty = client
-        .publish(pb::PublishRequest { draft: None })
-        .await
-        .unwrap_err();
-    assert_eq!(refusal_in(&empty).field.as_deref(), Some("draft"));
+    let empty = client.publish(pb::PublishRequest { draft: None });
+    assert_eq!(bad_field(empty).await, "draft");
 }
 
 #[tokio::test]
@@ -172,45 +153,54 @@ fn sent(id: u64, draft: pb::Draft) -> pb::PublishStreamRequest {
     }
 }
 
-async fn open(
-    public: &Public,
-    drafts: mpsc::Receiver<pb::PublishStreamRequest>,
-) -> Result<tonic::Streaming<pb::PublishStreamResponse>, tonic::Status> {
+/// Opens a publish stream to a new server.
+async fn open() -> (
+    Public,
+    mpsc::Sender<pb::PublishStreamRequest>,
+    tonic::Streaming<pb::PublishStreamResponse>,
+) {
+    let (public, (drafts, rx)) = (public().await, mpsc::channel(16));
     let mut client = PublisherClient::new(public.channel.clone());
-    let answer = client.publish_stream(ReceiverStream::new(drafts)).await?;
-    Ok(answer.into_inner())
+    let responses = ok(client.publish_stream(ReceiverStream::new(rx))).await;
+    (public, drafts, responses)
 }
 
 #[tokio::test]
 async fn a_stream_responds_in_order_and_after_the_half_close() {
-    let public = public().await;
-    let (drafts, rx) = mpsc::channel(4);
-    let mut answers = open(&public, rx).await.unwrap();
+    assert_all_are_placed("news", 3_000).await;
+}
+
+#[tokio::test]
+async fn reading_stops_while_too_much_is_unanswered() {
+    assert_all_are_placed("hoard", 2 * MAX_STREAM_DRAFTS as u64).await;
+}
+
+/// Sends `count` drafts on one stream and half-closes it, and expects their receipts in order.
+async fn assert_all_are_placed(name: &str, count: u64) {
+    let (_public, drafts, mut responses) = open().await;
     let sending = async {
-        for id in 0..3_000 {
-            drafts.send(sent(id, draft("news"))).await.unwrap();
+        for id in 0..count {
+            drafts.send(sent(id, draft(name))).await.unwrap();
         }
         drop(drafts);
     };
     let receiving = async {
-        for id in 0..3_000 {
-            let answer = answers.message().await.unwrap().unwrap();
-            assert_eq!(answer.id, id);
+        for id in 0..count {
+            let response = responses.message().await.unwrap().unwrap();
+            assert_eq!(response.id, id);
             assert!(matches!(
-                answer.result,
+                response.result,
                 Some(pb::publish_stream_response::Result::Receipt(_))
             ));
         }
-        assert_eq!(answers.message().await.unwrap(), None);
+        assert_eq!(responses.message().await.unwrap(), None);
     };
     tokio::join!(sending, receiving);
 }
 
 #[tokio::test]
 async fn an_invalid_draft_fails_alone_and_is_answered_in_order() {
-    let public = public().await;
-    let (drafts, rx) = mpsc::channel(8);
-    let mut answers = open(&public, rx).await.unwrap();
+    let (public, drafts, mut responses) = open().await;
     let bad = |name: &str| pb::Draft {
         event: "open".to_owned(),
         ..draft(name)
@@ -219,11 +209,11 @@ async fn an_invalid_draft_fails_alone_and_is_answered_in_order() {
     drafts.send(sent(2, bad("slow"))).await.unwrap();
     drafts.send(sent(3, bad("other"))).await.unwrap();
     // This draft is for another topic, so it does not wait.
-    assert_eq!(answers.message().await.unwrap().unwrap().id, 3);
+    assert_eq!(responses.message().await.unwrap().unwrap().id, 3);
     public.script.go.notify_one();
-    let first = answers.message().await.unwrap().unwrap();
+    let first = responses.message().await.unwrap().unwrap();
     assert_eq!(first.id, 1);
-    let second = answers.message().await.unwrap().unwrap();
+    let second = responses.message().await.unwrap().unwrap();
     assert_eq!(second.id, 2);
     let Some(pb::publish_stream_response::Result::Error(error)) = second.result else {
         panic!("a bad draft was placed");
@@ -237,38 +227,16 @@ async fn an_invalid_draft_fails_alone_and_is_answered_in_order() {
     };
     drafts.send(late).await.unwrap();
     assert!(matches!(
-        answers.message().await.unwrap().unwrap().result,
+        responses.message().await.unwrap().unwrap().result,
         Some(pb::publish_stream_response::Result::Error(_))
     ));
 }
 
 #[tokio::test]
-async fn reading_stops_while_too_much_is_unanswered() {
-    let public = public().await;
-    let (drafts, rx) = mpsc::channel(16);
-    let mut answers = open(&public, rx).await.unwrap();
-    let sending = async {
-        for id in 0..2 * MAX_STREAM_DRAFTS as u64 {
-            drafts.send(sent(id, draft("hoard"))).await.unwrap();
-        }
-        drop(drafts);
-    };
-    let receiving = async {
-        for id in 0..2 * MAX_STREAM_DRAFTS as u64 {
-            assert_eq!(answers.message().await.unwrap().unwrap().id, id);
-        }
-        assert_eq!(answers.message().await.unwrap(), None);
-    };
-    tokio::join!(sending, receiving);
-}
-
-#[tokio::test]
 async fn a_stream_that_the_edge_ends_leaves_the_rest_unknown() {
-    let public = public().await;
-    let (drafts, rx) = mpsc::channel(8);
-    let mut answers = open(&public, rx).await.unwrap();
+    let (_public, drafts, mut responses) = open().await;
     drafts.send(sent(1, draft("crash"))).await.unwrap();
-    let status = answers.message().await.unwrap_err();
+    let status = responses.message().await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::Unavailable);
     assert_eq!(
         parse_refusal(&status.get_error_details(), status.message()),

@@ -1,6 +1,5 @@
 //! Tests for the `Subscriber` and `History` services.
 
-use fanfare_core::code::Outcome;
 use pb::history_client::HistoryClient;
 use pb::start::At::{After, Last, Latest};
 use pb::subscribe_response::Event;
@@ -11,6 +10,13 @@ use super::*;
 fn start(name: &str) -> pb::Start {
     pb::Start {
         topic: name.to_owned(),
+        ..Default::default()
+    }
+}
+
+fn of(topics: Vec<pb::Start>) -> pb::SubscribeRequest {
+    pb::SubscribeRequest {
+        topics,
         ..Default::default()
     }
 }
@@ -41,10 +47,7 @@ fn offsets(items: &pb::Items) -> Vec<u64> {
 #[tokio::test]
 async fn a_session_receives_subscribed_items_and_disconnect() {
     let public = public().await;
-    let request = pb::SubscribeRequest {
-        topics: vec![start("news")],
-        ..Default::default()
-    };
+    let request = of(vec![start("news")]);
     let mut events = subscribe(&public, request).await.unwrap();
     let mut next = async || events.message().await.map(|answer| answer.unwrap().event);
     let Some(Event::Subscribed(subscribed)) = next().await.unwrap() else {
@@ -104,10 +107,6 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
 #[tokio::test]
 async fn invalid_requests_are_refused_with_their_field() {
     let public = public().await;
-    let of = |topics: Vec<pb::Start>| pb::SubscribeRequest {
-        topics,
-        ..Default::default()
-    };
     let since = |at| {
         of(vec![pb::Start {
             at: Some(at),
@@ -141,24 +140,14 @@ async fn invalid_requests_are_refused_with_their_field() {
     ];
     for (request, code, field) in cases {
         let status = subscribe(&public, request).await.unwrap_err();
-        assert_eq!(status.code(), tonic::Code::InvalidArgument, "{field}");
-        let refusal = refusal_in(&status);
-        assert_eq!(
-            (refusal.code, refusal.outcome),
-            (code, Outcome::None),
-            "{field}"
-        );
-        assert_eq!(refusal.field.as_deref(), Some(field));
+        assert_invalid(&status, field, (code, Outcome::None));
     }
 }
 
 #[tokio::test]
 async fn a_refused_session_says_which_topic() {
     let public = public().await;
-    let request = pb::SubscribeRequest {
-        topics: vec![start("vault")],
-        ..Default::default()
-    };
+    let request = of(vec![start("vault")]);
     let status = subscribe(&public, request).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::PermissionDenied);
     assert_eq!(refusal_in(&status).topic, Some(topic("vault")));
@@ -190,7 +179,6 @@ async fn a_page_has_its_gap_first_and_a_cursor_to_continue_from() {
         (with(|bad| bad.wait_ms = 50_001), "wait_ms"),
         (with(|bad| bad.topic.clear()), "topic"),
     ] {
-        let status = client.page(bad).await.unwrap_err();
-        assert_eq!(refusal_in(&status).field.as_deref(), Some(field));
+        assert_eq!(bad_field(client.page(bad)).await, field);
     }
 }

@@ -1,0 +1,35 @@
+//! The `fanfare.v1.History` and `fanfare.v1.Presence` services.
+
+use fanfare_core::presence::MemberQuery;
+use tonic::Request;
+
+use crate::convert::history::page_to_pb;
+use crate::convert::presence::list_to_pb;
+use crate::pb::v1 as pb;
+use crate::public::{History, HistoryRequest, Presence};
+
+use super::call::{Handler, Rpc};
+
+#[tonic::async_trait]
+impl pb::history_server::History for Handler<dyn History> {
+    async fn page(&self, request: Request<pb::PageRequest>) -> Rpc<pb::PageResponse> {
+        let page = |caller, request: HistoryRequest| async move {
+            let topic = request.topic.clone();
+            let page = self.service.page(caller, request).await?;
+            Ok(page_to_pb(&topic, &page))
+        };
+        self.calls.answer(request, TryFrom::try_from, page).await
+    }
+}
+
+#[tonic::async_trait]
+impl pb::presence_server::Presence for Handler<dyn Presence> {
+    async fn list(&self, request: Request<pb::ListMembersRequest>) -> Rpc<pb::ListMembersResponse> {
+        let list = |caller, query: MemberQuery| async move {
+            let topic = query.topic.clone();
+            let list = self.service.list(caller, query).await?;
+            Ok(list_to_pb(&topic, &list))
+        };
+        self.calls.answer(request, TryFrom::try_from, list).await
+    }
+}
