@@ -2,17 +2,17 @@
 //! `fanfare restore`.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_client::{
-    Admin, AdminError, Clock, PatternRules, Received, RuleLayer, TopicPattern, TopicRow,
+    Admin, AdminError, PatternRules, Received, RuleLayer, TopicPattern, TopicRow,
 };
 use fanfare_core::rule::RuleTable;
 use serde_json::json;
 
 use crate::args::Backup;
 use crate::ask::count;
+use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, or_usage_error};
 use crate::topic::rules_json;
 use crate::{connection, output};
@@ -25,6 +25,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
         let client = RetryingAdmin {
             admin,
             clock: machine.clock,
+            limit: RETRY_TIMEOUT,
         };
         let mut export = Export {
             table: client.call(table).await?,
@@ -63,21 +64,6 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
 
 /// How long a request is retried during an outage.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// An admin client that retries requests during an outage.
-struct RetryingAdmin {
-    admin: Admin,
-    clock: Arc<dyn Clock>,
-}
-
-impl RetryingAdmin {
-    async fn call<T>(
-        &self,
-        call: impl AsyncFn(&Admin) -> Result<T, AdminError>,
-    ) -> Result<T, AdminError> {
-        connection::retry_transient(&*self.clock, &self.admin, RETRY_TIMEOUT, call).await
-    }
-}
 
 /// Fetches the cluster's pattern rules.
 pub async fn table(admin: &Admin) -> Result<RuleTable, AdminError> {

@@ -24,10 +24,7 @@ pub fn run(args: &Bench) -> Result<(), Failure> {
         builder.worker_threads(usize::from(threads));
     }
     let outcome = runtime::run(&mut builder, execute(args, plan))??;
-    match args.json {
-        true => output::line(&outcome.json().to_string())?,
-        false => output::line(outcome.to_string().trim_end())?,
-    }
+    output::result(args.json, outcome.json(), outcome.to_string().trim_end())?;
     verdict(&outcome)
 }
 
@@ -173,15 +170,11 @@ mod tests {
     use fanfare_client::Transport;
 
     use super::*;
-    use crate::args::{Args, Command};
+    use crate::args::Args;
     use crate::failure::usage_error;
 
     fn planned(line: &[&str]) -> Result<Plan, Failure> {
-        let line = ["fanfare", "bench"].iter().chain(line);
-        let Command::Bench(args) = Args::try_parse_from(line).unwrap().command else {
-            panic!("another command")
-        };
-        plan(&args)
+        plan(&crate::testing::args(line))
     }
 
     #[test]

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::args::{ClientPart, Clients, ClientsBy};
 use crate::ask::count;
 use crate::failure::Failure;
-use crate::table::{bytes, optional};
+use crate::table::{bytes, optional, or_dash};
 use crate::{connection, output};
 
 /// Number of clients requested from each node. It is high enough to include clients whose load is
@@ -87,21 +87,13 @@ impl ClientTotals {
     }
 
     fn print(self, order: ClientOrder, limit: usize, json: bool) -> Result<(), Failure> {
-        let Self {
-            rows,
-            node_errors,
-            more,
-        } = self;
-        let page = ClientsPage::first(rows, order, limit);
-        if json {
-            for row in &page.clients {
-                output::line(&as_json(row).to_string())?;
-            }
-        } else {
-            print_table(&page, more)?;
+        let page = ClientsPage::first(self.rows, order, limit);
+        match json {
+            true => output::lines(page.clients.iter().map(as_json))?,
+            false => print_table(&page, self.more)?,
         }
-        node_errors.iter().for_each(|error| output::note(error));
-        connection::require_complete("clients", node_errors.len())
+        self.node_errors.iter().for_each(|why| output::note(why));
+        connection::require_complete("clients", self.node_errors.len())
     }
 }
 
@@ -119,10 +111,9 @@ fn print_table(page: &ClientsPage, more: bool) -> Result<(), Failure> {
 }
 
 fn cells(row: &ClientRow) -> [String; 9] {
-    let none = || "-".to_owned();
     let (messages, sent) = row.published.per_second();
     [
-        row.address.map_or_else(none, |address| address.to_string()),
+        or_dash(row.address),
         optional(row.subject.as_deref(), 32),
         optional(row.agent.as_deref(), 40),
         row.sessions.to_string(),
@@ -191,18 +182,8 @@ mod tests {
             (2, 1, false)
         );
         let page = ClientsPage::first(found.rows, ClientOrder::Published, 1);
-        let wanted = [
-            "192.0.2.1",
-            "-",
-            r"shop/1\u001b[2J",
-            "2",
-            "0",
-            "0 B",
-            "15.0",
-            "1500 B",
-            "checkout",
-        ];
-        assert_eq!(cells(&page.clients[0]), wanted);
+        let wanted = r"192.0.2.1|-|shop/1\u001b[2J|2|0|0 B|15.0|1500 B|checkout";
+        assert_eq!(cells(&page.clients[0]).join("|"), wanted);
         assert_eq!(as_json(&page.clients[0])["published_per_second"], 15.0);
         let found = ClientTotals::sum(responses, Some(ClientPart::Subject));
         assert_eq!((found.rows.len(), found.rows[0].sessions), (1, 3));

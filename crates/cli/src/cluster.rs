@@ -89,13 +89,8 @@ fn init(args: &Init) -> Result<(), Failure> {
 }
 
 fn print_created(made: &Made, json: bool) -> Result<(), Failure> {
-    if json {
-        return output::line(&made.answer);
-    }
-    output::line(&format!(
-        "cluster {} with {} shards",
-        made.cluster, made.shards
-    ))
+    let text = format!("cluster {} with {} shards", made.cluster, made.shards);
+    output::result(json, &made.answer, text)
 }
 
 /// With `--json`, reports a cluster that already existed.
@@ -108,8 +103,8 @@ fn print_existing(cluster: &str, json: bool) -> Result<(), Failure> {
 
 fn init_failure(error: AdminError, ops: &str) -> Failure {
     match error {
-        AdminError::Refused(told) => {
-            health::refusal(&told.problem.detail).unwrap_or_else(|| connection::refused(&told))
+        AdminError::Refused(error) => {
+            health::refusal(&error.problem.detail).unwrap_or_else(|| connection::refused(&error))
         }
         AdminError::Unreachable(why) => connection::unreachable("--ops", &[ops.to_owned()], &why),
         AdminError::NoAnswer(why) => Failure::Unreachable(format!(
@@ -130,7 +125,9 @@ fn status(args: &Status) -> Result<(), Failure> {
         }
         let survey = match no_retry.survey().await {
             // Retry if the node is only starting. A node without a cluster may never become ready.
-            Err(AdminError::Refused(told)) if told.problem.field.as_deref() != Some("cluster") => {
+            Err(AdminError::Refused(error))
+                if error.problem.field.as_deref() != Some("cluster") =>
+            {
                 admin.survey().await
             }
             survey => survey,
@@ -167,8 +164,6 @@ async fn follow(admin: &Admin, args: &Status) -> Result<(), Failure> {
 }
 
 fn show(survey: &Survey, args: &Status) -> Result<(), Failure> {
-    output::line(&match args.json {
-        true => status_json(survey).to_string(),
-        false => status_text(survey, args.all),
-    })
+    let text = status_text(survey, args.all);
+    output::result(args.json, status_json(survey), text)
 }

@@ -3,15 +3,13 @@
 
 use std::time::Duration;
 
-use fanfare_client::{
-    Admin, AdminError, Advice, Machine, NodeOverview, Overview, ShardOverview, Survey,
-};
+use fanfare_client::{Admin, AdminError, Machine, NodeOverview, Overview, ShardOverview, Survey};
 use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::view::{NodeState, StoreState};
 
 use crate::failure::Failure;
-use crate::node::{name_of, reports_draining};
+use crate::node::{current_nodes, name_of, reports_draining};
 use crate::{connection, output};
 
 /// Interval between checks.
@@ -41,10 +39,8 @@ pub async fn wait(machine: &Machine, admin: &Admin, limit: Duration) -> Result<S
                 }
                 Some(why) => why,
             },
-            Err(AdminError::Refused(told))
-                if matches!(told.advice(), Advice::GiveUp | Advice::Reauthenticate) =>
-            {
-                return Err(connection::refused(&told));
+            Err(AdminError::Refused(error)) if connection::is_final(error.advice()) => {
+                return Err(connection::refused(&error));
             }
             Err(error) => error.to_string(),
         };
@@ -86,11 +82,6 @@ fn first_problem(survey: &Survey) -> Option<String> {
             let mut shards = overview.shards.iter().enumerate();
             shards.find_map(|(id, shard)| shard_problem(overview, id, shard, wanted))
         })
-}
-
-fn current_nodes(overview: &Overview) -> impl Iterator<Item = &NodeOverview> {
-    let nodes = overview.nodes.iter();
-    nodes.filter(|node| node.state != Some(NodeState::Gone))
 }
 
 fn node_problem(survey: &Survey, node: &NodeOverview) -> Option<String> {

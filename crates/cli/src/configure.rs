@@ -193,31 +193,24 @@ fn print(args: &ConfigPrint) -> Result<(), Failure> {
     let layers = layers(file, !args.no_env, &args.flags)?;
     let mut settings = layers.settings();
     settings.retain(|setting| !args.set || setting.source != Source::Default);
-    let rows: Vec<(String, String)> = settings
-        .iter()
-        .map(|setting| (setting.key.clone(), shown(setting)))
-        .collect();
-    let width = |cell: fn(&(String, String)) -> &String| {
-        let widths = rows.iter().map(|row| cell(row).chars().count());
+    let width = |cell: fn(&Setting) -> String| {
+        let widths = settings.iter().map(|setting| cell(setting).chars().count());
         widths.max().unwrap_or(0).min(40)
     };
-    let (keys, values) = (width(|row| &row.0), width(|row| &row.1));
+    let (keys, values) = (width(|setting| setting.key.clone()), width(shown));
     let paint = Painter::stdout();
-    for (setting, (key, value)) in settings.iter().zip(&rows) {
-        output::line(&match args.json {
-            true => as_json(setting),
-            false => {
-                let source = setting.source.to_string();
-                let style = match setting.source {
-                    Source::Default => Style::Faint,
-                    Source::File { .. } | Source::Environment(_) | Source::Flag => Style::Good,
-                };
-                format!(
-                    "{key:<keys$} = {value:<values$}  {}",
-                    paint.style(style, &format!("# {source}"))
-                )
-            }
-        })?;
+    for setting in &settings {
+        let style = match setting.source {
+            Source::Default => Style::Faint,
+            Source::File { .. } | Source::Environment(_) | Source::Flag => Style::Good,
+        };
+        let source = paint.style(style, &format!("# {}", setting.source));
+        let text = format!(
+            "{:<keys$} = {:<values$}  {source}",
+            setting.key,
+            shown(setting)
+        );
+        output::result(args.json, as_json(setting), text)?;
     }
     layers.resolve()?;
     Ok(())

@@ -14,7 +14,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Builder;
 
 use crate::args::{ConnectionArgs, Token, Trust};
-use crate::failure::Failure;
+use crate::failure::{Failure, or_usage_error};
 use crate::port::Port;
 use crate::token_file::{TokenFile, secret};
 use crate::{ask, output, runtime, text};
@@ -53,7 +53,7 @@ async fn responsive_first(machine: &Machine, mut addresses: Vec<Address>) -> Vec
     let mut next = clock.now();
     let first = loop {
         tokio::select! { biased;
-            Some((at, answer)) = probes.next() => match answer {
+            Some((at, response)) = probes.next() => match response {
                 Err(AdminError::Unreachable(_)) => next = clock.now(),
                 // Any response, even an error, shows that the node is alive.
                 _ => break at,
@@ -89,22 +89,16 @@ pub fn run_authenticated(
 
 /// Adds a hint on how to set a token, if the request failed because it had none. For an invalid
 /// token, the node's own message explains the problem.
-pub fn with_token_hint(token: &Token, failure: Failure) -> Failure {
-    match failure {
-        Failure::Refused { code, detail }
-            if code == Code::Unauthenticated.as_str() && matches!(tokens(token), Ok(None)) =>
-        {
-            let advice = "Set a token with FANFARE_TOKEN or --token-file; `fanfare token issue --help` shows how to \
-                          create one";
-            let detail = format!("{detail}\n{advice}");
-            Failure::Refused { code, detail }
-        }
-        failure @ (Failure::Unsuccessful(_)
-        | Failure::Usage(_)
-        | Failure::Unreachable(_)
-        | Failure::Refused { .. }
-        | Failure::Interrupted) => failure,
+pub fn with_token_hint(token: &Token, mut failure: Failure) -> Failure {
+    if let Failure::Refused { code, detail } = &mut failure
+        && code == Code::Unauthenticated.as_str()
+        && matches!(tokens(token), Ok(None))
+    {
+        let advice = "Set a token with FANFARE_TOKEN or --token-file; `fanfare token issue --help` shows how to \
+                      create one";
+        *detail = format!("{detail}\n{advice}");
     }
+    failure
 }
 
 /// Returns a `Machine` with the configured credentials and CAs.
@@ -131,10 +125,6 @@ fn none() -> Arc<dyn Tokens> {
 }
 
 /// Returns the credentials from `--token-file` or `FANFARE_TOKEN`, if there are any.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a flag would expose the token to other users of the machine"
-)]
 fn tokens(token: &Token) -> Result<Option<Arc<dyn Tokens>>, Failure> {
     if let Some(path) = &token.token_file {
         // Report an invalid file now, not at the first rejected request.
@@ -143,14 +133,11 @@ fn tokens(token: &Token) -> Result<Option<Arc<dyn Tokens>>, Failure> {
             .map_err(|why| Failure::Usage(format!("--token-file {}: {why}", path.display())))?;
         return Ok(Some(Arc::new(TokenFile::new(path.clone(), first))));
     }
-    match std::env::var("FANFARE_TOKEN") {
-        Ok(text) if !text.trim().is_empty() => {
-            let token =
-                secret(&text).map_err(|why| Failure::Usage(format!("FANFARE_TOKEN: {why}")))?;
-            Ok(Some(Arc::new(FixedToken(Some(token)))))
-        }
-        Ok(_) | Err(_) => Ok(None),
-    }
+    let Some(text) = text::variable("FANFARE_TOKEN") else {
+        return Ok(None);
+    };
+    let token = or_usage_error("FANFARE_TOKEN", secret(&text))?;
+    Ok(Some(Arc::new(FixedToken(Some(token)))))
 }
 
 /// Runs a command until it finishes or is interrupted. Remaining tasks are abandoned.
@@ -199,11 +186,9 @@ fn run_boxed_admin<'a>(
     run_authenticated(&connection.token, async |machine| {
         let machine = crate::environment::or_node_secret(machine, &endpoints);
         let admin = admin_client(machine.clone(), &endpoints);
-        let Err(failure) = command(machine.clone(), admin).await else {
-            return Ok(());
-        };
-        let failure = with_addresses(connection)(failure);
-        Err(Port::Grpc.explain(&machine, &endpoints.grpc, failure).await)
+        let done = command(machine.clone(), admin).await;
+        let done = done.map_err(with_addresses(connection));
+        Port::Grpc.explain(&machine, &endpoints.grpc, done).await
     })
 }
 
@@ -223,35 +208,45 @@ pub fn admin_client(machine: Machine, endpoints: &Endpoints) -> Admin {
 /// Interval between retries during an outage.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Retries `call` for up to `limit` while it fails with transient errors, and prints each error.
-pub async fn retry_transient<T>(
-    clock: &dyn Clock,
-    admin: &Admin,
-    limit: Duration,
-    call: impl AsyncFn(&Admin) -> Result<T, AdminError>,
-) -> Result<T, AdminError> {
-    let end = clock.now().saturating_add(limit);
-    loop {
-        let error = match call(admin).await {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
-        };
-        let ends = match &error {
-            AdminError::Refused(server_error) => {
+/// An admin client that retries requests during an outage.
+pub struct RetryingAdmin {
+    pub admin: Admin,
+    pub clock: Arc<dyn Clock>,
+    /// How long a request is retried.
+    pub limit: Duration,
+}
+
+impl RetryingAdmin {
+    /// Retries `call` while it fails with transient errors, and prints each error.
+    pub async fn call<T>(
+        &self,
+        call: impl AsyncFn(&Admin) -> Result<T, AdminError>,
+    ) -> Result<T, AdminError> {
+        let end = self.clock.now().saturating_add(self.limit);
+        loop {
+            let error = match call(&self.admin).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            let ends = match &error {
                 // An unknown error code is not treated as an outage.
-                matches!(
-                    server_error.advice(),
-                    Advice::GiveUp | Advice::Reauthenticate
-                ) || server_error.problem.code.known().is_none()
+                AdminError::Refused(error) => {
+                    is_final(error.advice()) || error.problem.code.known().is_none()
+                }
+                AdminError::Unreachable(_) | AdminError::NoAnswer(_) => false,
+            };
+            if ends || self.clock.now() >= end {
+                return Err(error);
             }
-            AdminError::Unreachable(_) | AdminError::NoAnswer(_) => false,
-        };
-        if ends || clock.now() >= end {
-            return Err(error);
+            output::note(&format!("waiting: {error}"));
+            self.clock.sleep(RETRY_INTERVAL).await;
         }
-        output::note(&format!("waiting: {error}"));
-        clock.sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Returns true if repeating a request that got this advice cannot succeed.
+pub fn is_final(advice: Advice) -> bool {
+    matches!(advice, Advice::GiveUp | Advice::Reauthenticate)
 }
 
 /// Converts a node's error response into a failure with its code and explanation.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use fanfare_client::{Address, Admin, AdminError, Code, Endpoints, Machine, Secret, Tokens};
+use fanfare_client::{Address, Admin, Code, Endpoints, Machine, Secret, Tokens};
 use fanfare_core::grant::Grants;
 use fanfare_host::RealDisk;
 use fanfare_server::keys;
@@ -13,6 +13,7 @@ use fanfare_server::token::Claims;
 use futures_util::future::{BoxFuture, FutureExt as _};
 
 use crate::configure::auth_or_dev;
+use crate::failure::is_refusal;
 use crate::output;
 
 /// The subject that the audit log shows for a command that signed its own token.
@@ -117,11 +118,7 @@ impl Fallback {
         let anonymous = Admin::new(self.machine.clone(), &self.endpoints);
         let is_refused = match anonymous.keys().await {
             Ok(_) => false,
-            Err(AdminError::Refused(told))
-                if told.problem.code.known() == Some(Code::Unauthenticated) =>
-            {
-                true
-            }
+            Err(error) if is_refusal(&error, Code::Unauthenticated) => true,
             // The node may be starting, so check again before the next request.
             Err(_) => return false,
         };

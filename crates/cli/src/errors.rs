@@ -7,6 +7,7 @@ use crate::args::Errors;
 use crate::failure::Failure;
 use crate::output;
 use crate::paint::{Painter, Style, wrap};
+use crate::table::or_dash;
 
 /// The column at which text is wrapped.
 const WIDTH: usize = 88;
@@ -32,9 +33,7 @@ pub fn run(args: &Errors) -> Result<(), Failure> {
 
 fn all(json: bool) -> Result<(), Failure> {
     if json {
-        return Code::ALL
-            .iter()
-            .try_for_each(|code| output::line(&as_json(*code).to_string()));
+        return output::lines(Code::ALL.iter().copied().map(as_json));
     }
     let paint = Painter::stdout();
     let head = format!(
@@ -47,16 +46,12 @@ fn all(json: bool) -> Result<(), Failure> {
         let name = paint.style(Style::Strong, &format!("{:<21}", code.as_str()));
         output::line(&format!(
             "{name} {:>4}  {:>4}  {advice:<15} {}",
-            number(code.http()),
-            number(code.ws()),
+            or_dash(code.http()),
+            or_dash(code.ws()),
             code.title()
         ))?;
     }
     output::line("\nMore about one of them: fanfare errors CODE")
-}
-
-fn number(number: Option<u16>) -> String {
-    number.map_or_else(|| "-".to_owned(), |number| number.to_string())
 }
 
 /// Returns the error codes that match a name or a number.

@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::process::ExitCode;
 
+use fanfare_client::{AdminError, Code};
+
 /// The reason why a command failed.
 #[derive(Debug)]
 pub enum Failure {
@@ -45,6 +47,11 @@ impl Failure {
 /// Converts the error from parsing an argument into a usage error that names `flag`.
 pub fn or_usage_error<T>(flag: &str, read: Result<T, impl Display>) -> Result<T, Failure> {
     read.map_err(|why| Failure::Usage(format!("{flag}: {why}")))
+}
+
+/// Returns true if a node refused an admin call with this code.
+pub fn is_refusal(error: &AdminError, code: Code) -> bool {
+    matches!(error, AdminError::Refused(refusal) if refusal.problem.code.known() == Some(code))
 }
 
 /// A local I/O error (from a file or the runtime) counts as a usage error, because no node was

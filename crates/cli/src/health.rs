@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_client::{
-    Address, AdminError, Advice, Code, FixedToken, Machine, OpsResponse, Outcome, Secret, ask_ops,
+    Address, AdminError, Code, FixedToken, Machine, OpsResponse, Outcome, Secret, ask_ops,
 };
 use serde_json::json;
 
 use crate::args::Health;
 use crate::failure::Failure;
 use crate::port::Port;
-use crate::{connection, output};
+use crate::{connection, output, text};
 
 /// Timeout of one request. It is shorter than the timeout of a container health check.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -42,15 +42,10 @@ pub fn run(args: &Health) -> Result<(), Failure> {
 }
 
 /// Replaces the credentials of `machine` with the admin port's token, from `FANFARE_OPS_TOKEN`.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a flag would expose the token to other users of the machine"
-)]
 pub fn with_ops_token(machine: Machine) -> Machine {
-    let token = std::env::var("FANFARE_OPS_TOKEN").unwrap_or_default();
-    let token = Some(token.trim().to_owned()).filter(|token| !token.is_empty());
+    let token = text::variable("FANFARE_OPS_TOKEN");
     Machine {
-        tokens: Arc::new(FixedToken(token.map(Secret::new))),
+        tokens: Arc::new(FixedToken(token.map(|token| Secret::new(token.trim())))),
         ..machine
     }
 }
@@ -63,7 +58,7 @@ pub fn address(ops: &str) -> Result<Address, Failure> {
 /// Requests `path` once, and returns the response body if the check passes.
 pub async fn probe(machine: &Machine, ops: &Address, path: &str) -> Result<String, Failure> {
     match ask_ops(machine, ops, path, REQUEST_TIMEOUT).await {
-        Ok(answer) => read(answer, ops),
+        Ok(response) => read(response, ops),
         Err(AdminError::Refused(server_error)) => Err(connection::refused(&server_error)),
         Err(AdminError::Unreachable(why) | AdminError::NoAnswer(why)) => {
             Err(connection::unreachable("--ops", &[ops.url()], &why))
@@ -71,14 +66,14 @@ pub async fn probe(machine: &Machine, ops: &Address, path: &str) -> Result<Strin
     }
 }
 
-fn read(answer: OpsResponse, ops: &Address) -> Result<String, Failure> {
-    match Port::identify(answer.status, &answer.text) {
+fn read(response: OpsResponse, ops: &Address) -> Result<String, Failure> {
+    match Port::identify(response.status, &response.text) {
         Some(found @ (Port::Http | Port::Grpc)) => Err(Failure::Unreachable(
             Port::Admin.instead_of(found, &ops.url()),
         )),
-        Some(Port::Admin) | None if answer.status == 200 => Ok(answer.text),
+        Some(Port::Admin) | None if response.status == 200 => Ok(response.text),
         Some(Port::Admin) | None => {
-            Err(refusal(&answer.text).unwrap_or(Failure::Unsuccessful(answer.text)))
+            Err(refusal(&response.text).unwrap_or(Failure::Unsuccessful(response.text)))
         }
     }
 }
@@ -96,10 +91,7 @@ fn is_final(failure: &Failure) -> bool {
     match failure {
         Failure::Usage(_) | Failure::Interrupted => true,
         Failure::Refused { code, .. } => match Code::by_name(code) {
-            Some(code) => {
-                let advice = code.advice(Outcome::None);
-                matches!(advice, Advice::GiveUp | Advice::Reauthenticate)
-            }
+            Some(code) => connection::is_final(code.advice(Outcome::None)),
             // An unknown code comes from a proxy, which only returns a status.
             None => matches!(code.as_str(), "http_401" | "http_403"),
         },
@@ -139,11 +131,11 @@ mod tests {
     use super::*;
 
     /// Returns the number of attempts and the result when a node sends these responses.
-    async fn waited(answers: &[(u16, &str)]) -> (usize, Result<String, Failure>) {
+    async fn waited(responses: &[(u16, &str)]) -> (usize, Result<String, Failure>) {
         let ops = Address::read("http://n1:9100").unwrap();
         let (machine, mut tried) = (Machine::real(), 0);
         let done = retry(&machine, Duration::from_secs(60), async || {
-            let (status, text) = answers[tried];
+            let (status, text) = responses[tried];
             tried += 1;
             let text = text.to_owned();
             read(OpsResponse { status, text }, &ops)

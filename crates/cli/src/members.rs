@@ -43,10 +43,7 @@ pub fn run(args: &Members) -> Result<(), Failure> {
                 Err(error) => Err(failed(error)),
             },
         };
-        match done {
-            Ok(()) => Ok(()),
-            Err(failure) => Err(port.explain(&machine, &addresses, failure).await),
-        }
+        port.explain(&machine, &addresses, done).await
     })
 }
 
@@ -158,7 +155,7 @@ async fn follow(
             (None, false) => show::lines("here", members.here()),
             (Some(change), false) => show::change_lines(change),
         };
-        lines.iter().try_for_each(|line| output::line(line))?;
+        output::lines(lines)?;
         if !json && (last_heading.replace(heading) != Some(heading) || change.is_none()) {
             let sample = match heading.partial {
                 true => "; partial: too many to name all who come and go",

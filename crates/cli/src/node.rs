@@ -5,6 +5,12 @@ use fanfare_core::id::NodeId;
 use fanfare_core::readiness::Reason;
 use fanfare_core::view::{NodeState, StoreState};
 
+/// Returns the nodes that have not been removed.
+pub fn current_nodes(overview: &Overview) -> impl Iterator<Item = &NodeOverview> {
+    let nodes = overview.nodes.iter();
+    nodes.filter(|node| node.state != Some(NodeState::Gone))
+}
+
 /// Returns the node's name, or its ID if it has none.
 pub fn name_of(overview: &Overview, id: NodeId) -> String {
     let node = overview.nodes.iter().find(|node| node.id == id);

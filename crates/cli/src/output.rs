@@ -1,6 +1,7 @@
 //! Command output: results go to stdout, and notes and errors to stderr. A closed pipe ends the
 //! command silently.
 
+use std::fmt::Display;
 use std::io::{self, Write as _};
 
 use fanfare_server::telemetry;
@@ -13,6 +14,20 @@ use crate::table;
 /// Writes a line of [`printable`] text to stdout and flushes it.
 pub fn line(text: &str) -> Result<(), Failure> {
     self::text(&format!("{}\n", printable(text)))
+}
+
+/// Writes each item as a [`line()`].
+pub fn lines(items: impl IntoIterator<Item: Display>) -> Result<(), Failure> {
+    let mut items = items.into_iter();
+    items.try_for_each(|item| line(&item.to_string()))
+}
+
+/// Writes a command's result as `json` if `is_json` is set, and otherwise as `text`.
+pub fn result(is_json: bool, json: impl Display, text: impl Display) -> Result<(), Failure> {
+    line(&match is_json {
+        true => json.to_string(),
+        false => text.to_string(),
+    })
 }
 
 /// Escapes control characters with [`escape_for_terminal`](table::escape_for_terminal), except for
@@ -47,7 +62,7 @@ pub fn text(text: &str) -> Result<(), Failure> {
 pub fn table<const N: usize>(head: &str, rows: &[[String; N]]) -> Result<(), Failure> {
     let mut lines = table::table(head, rows);
     lines[0] = Painter::stdout().style(Style::Faint, &lines[0]);
-    lines.iter().try_for_each(|row| line(row))
+    self::lines(lines)
 }
 
 /// Writes a line to stderr, through the logger if the process has one. Write errors are ignored,
@@ -74,15 +89,9 @@ pub fn error(failure: &Failure) {
 /// Runs `fanfare version`.
 pub fn version(args: &Version) -> Result<(), Failure> {
     let (version, level) = (fanfare_server::VERSION, fanfare_core::level::KNOWN);
-    if args.json {
-        let object =
-            serde_json::json!({ "version": version, "protocol": "fanfare.v1", "level": level });
-        line(&object.to_string())
-    } else {
-        line(&format!(
-            "fanfare {version} (protocol fanfare.v1, feature level {level})"
-        ))
-    }
+    let json = serde_json::json!({ "version": version, "protocol": "fanfare.v1", "level": level });
+    let text = format!("fanfare {version} (protocol fanfare.v1, feature level {level})");
+    result(args.json, json, text)
 }
 
 #[cfg(test)]

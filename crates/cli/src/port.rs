@@ -59,10 +59,10 @@ impl Port {
     /// Returns an error if one of the addresses is a different port of a node than this one.
     pub async fn wrong_port(self, machine: &Machine, addresses: &[Address]) -> Option<Failure> {
         let probes = addresses.iter().map(|address| async move {
-            let answer = ask_ops(machine, address, "/healthz", PROBE_TIMEOUT)
+            let response = ask_ops(machine, address, "/healthz", PROBE_TIMEOUT)
                 .await
                 .ok()?;
-            let found = Self::identify(answer.status, &answer.text)?;
+            let found = Self::identify(response.status, &response.text)?;
             (found != self).then(|| self.instead_of(found, &address.url()))
         });
         let wrong_port = join_all(probes).await.into_iter().flatten().next();
@@ -77,23 +77,26 @@ impl Port {
         )
     }
 
-    /// Returns a wrong-port error if that explains `failure`, and otherwise `failure` itself.
+    /// Returns the result of a command, with a wrong-port error if that explains its failure.
     pub async fn explain(
         self,
         machine: &Machine,
         addresses: &[Address],
-        failure: Failure,
-    ) -> Failure {
-        let may_be = match &failure {
-            Failure::Unreachable(_) => true,
-            Failure::Refused { code, .. } => {
+        result: Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let may_be = match &result {
+            Err(Failure::Unreachable(_)) => true,
+            Err(Failure::Refused { code, .. }) => {
                 code.starts_with("http_") || code == "no_route" || code == "unsupported"
             }
-            Failure::Unsuccessful(_) | Failure::Usage(_) | Failure::Interrupted => false,
+            Ok(()) | Err(_) => false,
         };
         match may_be {
-            true => self.wrong_port(machine, addresses).await.unwrap_or(failure),
-            false => failure,
+            true => self
+                .wrong_port(machine, addresses)
+                .await
+                .map_or(result, Err),
+            false => result,
         }
     }
 }

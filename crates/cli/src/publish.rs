@@ -64,11 +64,10 @@ pub fn run(args: Publish) -> Result<(), Failure> {
             port,
             addresses: addresses.clone(),
         };
-        let run = Run::new(&args, template, to);
-        match run.publish(source, &publisher).await {
-            Ok(()) => Ok(()),
-            Err(failure) => Err(port.explain(&machine, &addresses, failure).await),
-        }
+        let done = Run::new(&args, template, to)
+            .publish(source, &publisher)
+            .await;
+        port.explain(&machine, &addresses, done).await
     })
 }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_client::{
-    Admin, AdminError, Clock, Code, ContentType, Draft, Pending, Position, PublishOptions,
-    Publisher, Received, ReceivedMessage, RuleChange, RuleLayer, TopicName, TopicPattern,
+    AdminError, Code, ContentType, Draft, Pending, Position, PublishOptions, Publisher, Received,
+    ReceivedMessage, RuleChange, RuleLayer, TopicName, TopicPattern,
 };
 use fanfare_core::rule::RuleTable;
 use serde_json::{Value, json};
@@ -19,7 +19,8 @@ use tokio::io::AsyncRead;
 
 use crate::args::Restore;
 use crate::ask::count;
-use crate::failure::{Failure, or_usage_error};
+use crate::connection::RetryingAdmin;
+use crate::failure::{Failure, is_refusal, or_usage_error};
 use crate::text::Lines;
 use crate::{backup, connection, output, token, topic};
 use topic_state::{Decision, TopicState};
@@ -41,15 +42,19 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         let publisher = Publisher::start(machine, endpoints.clone(), PublishOptions::default());
         // Retry through any outage.
         publisher.insist(true);
+        let limit = Duration::MAX;
         let by = by.as_ref().and_then(|token| token::subject(token.expose()));
         let mut run = Run {
             table: backup::table(&admin).await?,
             args,
             only,
             by,
-            admin,
+            client: RetryingAdmin {
+                admin,
+                clock,
+                limit,
+            },
             publisher,
-            clock,
             topics: BTreeMap::new(),
             pending: VecDeque::new(),
         };
@@ -102,9 +107,8 @@ struct Run<'a> {
     only: Vec<TopicPattern>,
     /// The subject of this command's token, which becomes the author of the messages.
     by: Option<Arc<str>>,
-    admin: Admin,
+    client: RetryingAdmin,
     publisher: Publisher,
-    clock: Arc<dyn Clock>,
     table: RuleTable,
     topics: BTreeMap<TopicName, Row>,
     pending: VecDeque<(TopicName, Pending)>,
@@ -149,14 +153,6 @@ impl Run<'_> {
         }
     }
 
-    /// Retries an admin call through any outage, as the publisher does.
-    async fn call_admin<T>(
-        &self,
-        call: impl AsyncFn(&Admin) -> Result<T, AdminError>,
-    ) -> Result<T, AdminError> {
-        connection::retry_transient(&*self.clock, &self.admin, Duration::MAX, call).await
-    }
-
     /// Restores the rules on a `rules` or `topic` line, unless that would drop existing messages.
     /// Existing rules are kept, because they may have been changed on purpose.
     async fn rules(&mut self, kind: &str, line: &Value) -> Result<(), Failure> {
@@ -178,7 +174,9 @@ impl Run<'_> {
                 }
                 drop(existing);
                 let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
-                let impact = self.call_admin(async |admin| admin.weigh_rules(&change).await);
+                let impact = self
+                    .client
+                    .call(async |admin| admin.weigh_rules(&change).await);
                 let impact = match impact.await {
                     Ok(impact) => Some(impact),
                     // Older nodes do not support this call.
@@ -196,7 +194,9 @@ impl Run<'_> {
                     ));
                     return Ok(());
                 }
-                let put = self.call_admin(async |admin| admin.put_pattern(&pattern, &rules).await);
+                let put = self
+                    .client
+                    .call(async |admin| admin.put_pattern(&pattern, &rules).await);
                 put.await?;
                 let _fits = self.table.put(pattern, rules);
             }
@@ -206,13 +206,13 @@ impl Run<'_> {
                     return Ok(());
                 }
                 let own = topic::rules_of(&line["own"]).rules;
-                let made = self.call_admin(async |admin| admin.create(&name, &own).await);
+                let made = self
+                    .client
+                    .call(async |admin| admin.create(&name, &own).await);
                 match made.await {
                     Ok(_) => {}
-                    Err(AdminError::Refused(server_error))
-                        if server_error.problem.code.known() == Some(Code::TopicExists) =>
-                    {
-                        output::note(&format!("{name}: keeps its current rules: {server_error}"));
+                    Err(error) if is_refusal(&error, Code::TopicExists) => {
+                        output::note(&format!("{name}: keeps its current rules: {error}"));
                     }
                     // Under different rules, the topic might not retain the same messages.
                     Err(AdminError::Refused(server_error)) => {
@@ -281,7 +281,7 @@ impl Run<'_> {
         let outcome = loop {
             tokio::select! { biased;
                 outcome = pending.outcome() => break outcome,
-                () = self.clock.sleep(STALL_NOTE_INTERVAL) => {
+                () = self.client.clock.sleep(STALL_NOTE_INTERVAL) => {
                     quiet += STALL_NOTE_INTERVAL.as_secs();
                     let why = self.publisher.trouble();
                     let why = why.unwrap_or_else(|| "no node has responded yet".to_owned());
@@ -308,7 +308,9 @@ impl Run<'_> {
 
     /// Reads the state of a topic before anything is restored to it.
     async fn read_state(&self, name: &TopicName) -> Result<TopicState, AdminError> {
-        let row = self.call_admin(async |admin| topic::optional(admin.topic_row(name).await));
+        let row = self
+            .client
+            .call(async |admin| topic::optional(admin.topic_row(name).await));
         let Some(row) = row.await? else {
             let rules = self.table.resolve(name, &RuleLayer::default());
             return Ok(TopicState::empty(&rules));
@@ -326,8 +328,9 @@ impl Run<'_> {
             .saturating_sub(COMPARED_MESSAGES.into())
             .max(first.offset.0);
         for after in [first, last] {
-            let read =
-                self.call_admin(async |admin| admin.read(name, after, COMPARED_MESSAGES).await);
+            let read = self
+                .client
+                .call(async |admin| admin.read(name, after, COMPARED_MESSAGES).await);
             let (items, _) = read.await?;
             for item in items {
                 if let Received::Message(message) = item {
@@ -389,21 +392,13 @@ impl Run<'_> {
             return Err(Failure::Unsuccessful(why));
         }
         let failed = self.topics.values().filter(|row| row.failed.is_some());
-        match (left, failed.count(), mixed) {
-            (0, 0, 0) => Ok(()),
-            (0, 0, mixed) => Err(Failure::Unsuccessful(format!(
-                "{} out of order",
-                count(mixed, "topic")
-            ))),
-            (0, failed, _) => Err(Failure::Unsuccessful(format!(
-                "{} skipped",
-                count(failed as u64, "topic")
-            ))),
-            (left, _, _) => Err(Failure::Unsuccessful(format!(
-                "{} skipped",
-                count(left, "message")
-            ))),
-        }
+        let why = match (left, failed.count(), mixed) {
+            (0, 0, 0) => return Ok(()),
+            (0, 0, mixed) => format!("{} out of order", count(mixed, "topic")),
+            (0, failed, _) => format!("{} skipped", count(failed as u64, "topic")),
+            (left, _, _) => format!("{} skipped", count(left, "message")),
+        };
+        Err(Failure::Unsuccessful(why))
     }
 }
 

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::args::{self, Disconnect, Sessions};
 use crate::failure::Failure;
 use crate::node::name_of;
-use crate::table::{age, bytes, optional, sanitize};
+use crate::table::{age, bytes, millis, optional, or_dash, sanitize};
 use crate::{ask, connection, output};
 
 /// Refresh interval of `--watch`.
@@ -168,9 +168,7 @@ async fn collect(
 impl SessionList {
     fn print(&self, args: &Sessions, max_rows: usize) -> Result<(), Failure> {
         if args.json {
-            for row in &self.rows {
-                output::line(&self.as_json(row).to_string())?;
-            }
+            output::lines(self.rows.iter().map(|row| self.as_json(row)))?;
         } else {
             self.print_table(max_rows)?;
         }
@@ -199,17 +197,16 @@ impl SessionList {
 
     fn cells(&self, row: &SessionInfo) -> [String; 13] {
         let topics = row.topics.iter().map(|topic| &topic.topic);
-        let none = || "-".to_owned();
         [
             sanitize(&row.session, 40),
             name_of(&self.overview, row.node),
             sanitize(&row.transport, 10),
-            row.address.map_or_else(none, |address| address.to_string()),
+            or_dash(row.address),
             optional(row.subject.as_deref(), 32),
             row.lag.to_string(),
             bytes(row.waiting_bytes),
             row.delivered.to_string(),
-            row.quiet.map_or_else(none, age),
+            or_dash(row.quiet.map(age)),
             age(row.age),
             first_of(topics, row.topic_count as usize),
             first_of(row.joins.iter(), row.joins.len()),
@@ -225,7 +222,6 @@ impl SessionList {
                 "lag": topic.lag,
             })
         });
-        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         json!({
             "session": row.session,
             "node": name_of(&self.overview, row.node),
@@ -380,15 +376,11 @@ mod tests {
         row.quiet = Some(Duration::from_secs(45));
         row.name = Some("shop\u{202e}".to_owned());
         row.joins = vec!["room.1".parse().unwrap()];
-        let overview = Overview {
-            nodes: vec![crate::testing::node(2)],
-            ..Overview::default()
-        };
         let found = SessionList {
             rows: vec![row.clone()],
             more: false,
             silent: Vec::new(),
-            overview,
+            overview: crate::testing::overview(&[2], &[]),
         };
         (found, row)
     }
@@ -396,23 +388,8 @@ mod tests {
     #[test]
     fn a_client_name_cannot_break_its_session_row() {
         let (found, row) = sample_sessions();
-        let cells = found.cells(&row);
-        let wanted = [
-            "s-2-1f",
-            "n2",
-            "ws",
-            "192.0.2.7",
-            r"alice\u001b[2J",
-            "36",
-            "20 KiB",
-            "42",
-            "45s",
-            "10m",
-            "a b c +9",
-            "room.1",
-            r"shop\u202e",
-        ];
-        assert_eq!(cells, wanted);
+        let wanted = r"s-2-1f|n2|ws|192.0.2.7|alice\u001b[2J|36|20 KiB|42|45s|10m|a b c +9|room.1|shop\u202e";
+        assert_eq!(found.cells(&row).join("|"), wanted);
     }
 
     #[test]

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 
 use fanfare_client::{
-    AnswerKind, Attached, Client, Code, Event, Progress, Reason, Received, ReceivedGap,
-    ReceivedMessage, Spelled as _, Stopped, SubscribeOptions, Subscriber, TopicEnd, Transport,
+    AnswerKind, Attached, Client, Code, Event, Item, Progress, Received, ReceivedMessage, Stopped,
+    SubscribeOptions, Subscriber, TopicEnd, Transport,
 };
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
@@ -55,10 +55,8 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
         };
         // Save the position of what was printed, however the command ended.
         let saved = cursor_file.save(subscriber.progress()).await;
-        match printed {
-            Ok(()) => saved,
-            Err(failure) => Err(port.explain(&machine, &addresses, failure).await),
-        }
+        port.explain(&machine, &addresses, printed).await?;
+        saved
     })
 }
 
@@ -317,24 +315,7 @@ fn line(item: &Received, json: bool) -> String {
             let payload = payload(&message.content);
             format!("{} {topic} {payload}", message.position)
         }
-        Received::Gap(ReceivedGap {
-            topic,
-            reason,
-            from,
-            to,
-            missed,
-        }) => {
-            let by = if let Reason::Trimmed(Some(by)) = reason {
-                format!(" by {}", by.spelling())
-            } else {
-                String::new()
-            };
-            let missed = match missed {
-                Some(missed) => format!("{missed} messages"),
-                None => "an unknown number of messages".to_owned(),
-            };
-            format!("-- gap {topic} after {from} up to {to}: {reason}{by}, {missed} left out")
-        }
+        Received::Gap(gap) => Item::Gap(gap.clone()).to_string(),
         Received::Other(kind) => format!("-- {kind}"),
     }
 }

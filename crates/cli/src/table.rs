@@ -22,12 +22,10 @@ pub fn table<const N: usize>(head: &str, rows: &[[String; N]]) -> Vec<String> {
         let mut out = String::new();
         for ((cell, width), right) in row.into_iter().zip(widths).zip(right) {
             let pad = " ".repeat(width.saturating_sub(cell.chars().count()));
-            let (before, after) = if right {
-                (pad.as_str(), "")
-            } else {
-                ("", pad.as_str())
-            };
-            out.push_str(&format!("{before}{cell}{after}  "));
+            out.push_str(&match right {
+                true => format!("{pad}{cell}  "),
+                false => format!("{cell}{pad}  "),
+            });
         }
         out.trim_end().to_owned()
     };
@@ -45,6 +43,16 @@ pub fn age(time: Duration) -> String {
         s if s < 172_800 => format!("{}h", s / 3_600),
         s => format!("{}d", s / 86_400),
     }
+}
+
+/// Returns a duration in whole milliseconds, for JSON output.
+pub fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Formats a value, or `-` if there is none.
+pub fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
 /// Formats a size in a single unit.

@@ -1,8 +1,23 @@
-//! Parts of a cluster overview, for tests.
+//! Command lines and parts of a cluster overview, for tests.
 
-use fanfare_client::{NodeOverview, ReplicaOverview, ShardOverview};
+use fanfare_client::{NodeOverview, Overview, ReplicaOverview, ShardOverview};
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::view::{NodeState, StoreState};
+
+/// Parses the arguments of one command.
+pub fn args<T: clap::Args>(line: &[&str]) -> T {
+    let command = T::augment_args(clap::Command::new("fanfare").no_binary_name(true));
+    T::from_arg_matches(&command.try_get_matches_from(line).unwrap()).unwrap()
+}
+
+/// Returns an overview of the healthy nodes with these IDs, and of these shards.
+pub fn overview(nodes: &[u64], shards: &[ShardOverview]) -> Overview {
+    Overview {
+        version: 7,
+        nodes: nodes.iter().copied().map(node).collect(),
+        shards: shards.to_vec(),
+    }
+}
 
 /// Returns a healthy node whose name is `n` and its ID.
 pub fn node(id: u64) -> NodeOverview {

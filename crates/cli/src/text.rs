@@ -23,6 +23,16 @@ pub fn file(path: &Path) -> Result<String, String> {
     read(&bytes).map_err(|why| why.to_string())
 }
 
+/// Returns the value of an environment variable, unless it is missing or blank.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a flag would expose a token to other users of the machine"
+)]
+pub fn variable(name: &str) -> Option<String> {
+    let value = std::env::var(name).ok();
+    value.filter(|value| !value.trim().is_empty())
+}
+
 /// Converts a payload that starts with a byte order mark to UTF-8 without the mark. Other payloads
 /// are unchanged.
 pub fn payload(bytes: Vec<u8>) -> Bytes {

@@ -81,20 +81,16 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
             })?;
             let token = claims.sign(&secrets, &auth.claim);
             let token = token.map_err(|why| Failure::Usage(why.to_string()))?;
-            output::line(&match json {
-                false => token,
-                true => {
-                    let end = claims.issued_ms / 1_000 + claims.lifetime.as_secs();
-                    json!({ "token": token, "expires_ms": end * 1_000 }).to_string()
-                }
-            })
+            let end = claims.issued_ms / 1_000 + claims.lifetime.as_secs();
+            let object = json!({ "token": token, "expires_ms": end * 1_000 });
+            output::result(json, object, token)
         }
         TokenCommand::Inspect {
             token,
             config,
             json,
         } => {
-            let token = match token.or_else(given) {
+            let token = match token.or_else(|| text::variable("FANFARE_TOKEN")) {
                 Some(token) if token != "-" => token,
                 Some(_) | None => from_stdin()?,
             };
@@ -167,16 +163,6 @@ fn auth(config: Option<&Path>, not_for_dev: Option<String>) -> Result<Auth, Fail
         );
     }
     Ok(auth)
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "commands read their token from the environment"
-)]
-fn given() -> Option<String> {
-    std::env::var("FANFARE_TOKEN")
-        .ok()
-        .filter(|token| !token.trim().is_empty())
 }
 
 fn from_stdin() -> Result<String, Failure> {

@@ -8,14 +8,13 @@ use std::time::Duration;
 use fanfare_client::{Admin, NodeCounts, NodeOverview, Overview, ShardOverview};
 use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::id::NodeId;
-use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
 use crate::args::Top;
 use crate::failure::Failure;
-use crate::node::{name_of, state};
+use crate::node::{current_nodes, name_of, state};
 use crate::paint::{Painter, Style};
-use crate::table::{bytes, sanitize, table};
+use crate::table::{bytes, or_dash, sanitize, table};
 use crate::{connection, output};
 
 pub fn run(args: &Top) -> Result<(), Failure> {
@@ -119,7 +118,7 @@ struct Frame {
 impl Frame {
     fn between(before: &Sample, now: &Sample) -> Self {
         let overview = &now.overview;
-        let line = |node: &fanfare_client::NodeOverview| {
+        let line = |node: &NodeOverview| {
             let led = overview.shards.iter().filter(|s| s.leader == Some(node.id));
             Line {
                 name: name_of(overview, node.id),
@@ -137,7 +136,7 @@ impl Frame {
             version: overview.version,
             shards: overview.shards.len(),
             led: led.count(),
-            lines: overview.nodes.iter().filter(is_current).map(line).collect(),
+            lines: current_nodes(overview).map(line).collect(),
         }
     }
 
@@ -295,7 +294,7 @@ fn took(time: Option<Duration>) -> String {
 }
 
 fn cells(line: &Line) -> [String; 15] {
-    let number = |shown: fn(Totals) -> String| line.totals.map_or_else(|| "-".to_owned(), shown);
+    let number = |shown: fn(Totals) -> String| or_dash(line.totals.map(shown));
     [
         sanitize(&line.name, 24),
         line.state.to_owned(),
@@ -315,16 +314,8 @@ fn cells(line: &Line) -> [String; 15] {
     ]
 }
 
-/// Returns false for a removed node.
-fn is_current(node: &&NodeOverview) -> bool {
-    node.state != Some(NodeState::Gone)
-}
-
 #[cfg(test)]
 mod tests {
-    use fanfare_client::ReplicaOverview;
-    use fanfare_core::id::ReplicaId;
-
     use super::*;
 
     fn counts(at: u64, delivered: u64) -> NodeCounts {
@@ -370,17 +361,11 @@ mod tests {
 
     #[test]
     fn replicas_that_differ_do_not_count_as_lag() {
-        let replica = |behind| ReplicaOverview {
-            id: ReplicaId(1),
-            node: NodeId(1),
-            behind,
-            votes: None,
-        };
+        let mut shard = crate::testing::shard(None, &[1, 2, 3, 4], &[]);
         let behind = [Some(DIVERGED_LAG), Some(7), None, Some(DIVERGED_LAG)];
-        let shard = ShardOverview {
-            replicas: behind.map(replica).into(),
-            ..ShardOverview::default()
-        };
+        for (replica, behind) in shard.replicas.iter_mut().zip(behind) {
+            replica.behind = behind;
+        }
         assert_eq!(lag([shard].iter()), 7);
     }
 
@@ -407,30 +392,11 @@ mod tests {
             lines: vec![line("n1", Some(some)), line("n2", None)],
         };
         let text = frame.text(Painter::plain());
-        let rows: Vec<Vec<&str>> = text
-            .lines()
-            .map(|l| l.split_whitespace().collect())
-            .collect();
-        assert_eq!(
-            rows[2],
-            [
-                "n1", "active", "2", "3", "7", "0", "200", "0", "0", "0", "2.5ms", "-", ">60s",
-                "0%", "0", "B"
-            ]
-        );
-        assert_eq!(
-            rows[3],
-            [
-                "n2", "active", "2", "3", "-", "-", "-", "-", "-", "-", "-", "-", "-", "-", "-"
-            ]
-        );
-        assert_eq!(
-            rows[4],
-            [
-                "all", "4", "6", "7", "0", "200", "0", "0", "0", "2.5ms", "-", ">60s", "0%", "0",
-                "B"
-            ]
-        );
+        let words = |row: &str| row.split_whitespace().collect::<Vec<_>>().join(" ");
+        let rows: Vec<String> = text.lines().map(words).collect();
+        assert_eq!(rows[2], "n1 active 2 3 7 0 200 0 0 0 2.5ms - >60s 0% 0 B");
+        assert_eq!(rows[3], "n2 active 2 3 - - - - - - - - - - -");
+        assert_eq!(rows[4], "all 4 6 7 0 200 0 0 0 2.5ms - >60s 0% 0 B");
         let json = frame.as_json();
         assert_eq!(json["nodes"][1]["counts"], Value::Null);
         assert_eq!(json["nodes"][0]["counts"]["delivered_per_s"], 200.0);

@@ -6,14 +6,15 @@ mod retention;
 
 use std::time::Duration;
 
-use fanfare_client::{Admin, AdminError, Code, PatternRules, Spelled as _, TopicInfo, TopicRow};
+use fanfare_client::{Admin, Code, PatternRules, Spelled as _, TopicInfo, TopicRow};
 use fanfare_core::name::{BadTopicName, TopicName, TopicPattern};
 use fanfare_core::rule::{Class, Html, RuleLayer, Slow};
 use serde_json::{Value, json};
 
 use crate::args::{Rules, TopicCommand};
 use crate::ask::count;
-use crate::failure::{Failure, or_usage_error};
+use crate::failure::{Failure, is_refusal, or_usage_error};
+use crate::table::millis;
 use crate::{connection, output};
 pub use change::{describe_dropped, optional};
 
@@ -35,10 +36,7 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
             let name = name(&topic)?;
             connection::run_admin(&common.connection, async |_, admin| {
                 let row = admin.topic_row(&name).await?;
-                output::line(&match common.json {
-                    true => info_json(&row).to_string(),
-                    false => info_text(&row),
-                })
+                output::result(common.json, info_json(&row), info_text(&row))
             })
         }
         TopicCommand::Create {
@@ -52,9 +50,7 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
                 // so check first.
                 let there = admin.topic(&name).await.is_ok();
                 let made = admin.create(&name, &layer(&rules)).await;
-                if let Err(AdminError::Refused(server_error)) = &made
-                    && server_error.problem.code.known() == Some(Code::TopicExists)
-                {
+                if matches!(&made, Err(error) if is_refusal(error, Code::TopicExists)) {
                     output::note(&format!("to change its rules: fanfare topic set {name} …"));
                 }
                 let made = made?;
@@ -142,43 +138,48 @@ pub fn layer(rules: &Rules) -> RuleLayer {
     }
 }
 
+/// Calls `visit` with each topic that matches the pattern, in the order of their names.
+async fn for_each_topic(
+    admin: &Admin,
+    pattern: Option<&TopicPattern>,
+    mut visit: impl FnMut(TopicRow) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut token = Some(String::new());
+    while let Some(page) = token {
+        let (topics, next) = admin.topic_rows(pattern, &page).await?;
+        topics.into_iter().try_for_each(&mut visit)?;
+        token = next;
+    }
+    Ok(())
+}
+
 async fn list(admin: &Admin, pattern: Option<&TopicPattern>, json: bool) -> Result<(), Failure> {
     let row = |class: &str, start: &str, head: &str, bytes: &str, topic: &str| {
         format!("{class:<10} {start:>18} {head:>18} {bytes:>10}  {topic}")
     };
-    let mut token = Some(String::new());
     let mut headed = json;
-    while let Some(page) = token {
-        let (topics, next) = admin.topic_rows(pattern, &page).await?;
-        for topic in topics {
-            if !std::mem::replace(&mut headed, true) {
-                output::line(&row("CLASS", "START", "HEAD", "BYTES", "TOPIC"))?;
-            }
-            let info = &topic.info;
-            output::line(&match json {
-                true => info_json(&topic).to_string(),
-                false => row(
-                    info.class.spelling(),
-                    &info.start.to_string(),
-                    &info.head.to_string(),
-                    &info.bytes.to_string(),
-                    info.name.as_str(),
-                ),
-            })?;
+    let print = |topic: TopicRow| {
+        if !std::mem::replace(&mut headed, true) {
+            output::line(&row("CLASS", "START", "HEAD", "BYTES", "TOPIC"))?;
         }
-        token = next;
-    }
-    Ok(())
+        let info = &topic.info;
+        let text = row(
+            info.class.spelling(),
+            &info.start.to_string(),
+            &info.head.to_string(),
+            &info.bytes.to_string(),
+            info.name.as_str(),
+        );
+        output::result(json, info_json(&topic), text)
+    };
+    for_each_topic(admin, pattern, print).await
 }
 
 fn print_rules(rules: &[(TopicPattern, PatternRules)], json: bool) -> Result<(), Failure> {
     if rules.is_empty() && !json {
         return output::line("no rules: all topics use the defaults");
     }
-    for (pattern, rules) in rules {
-        output::line(&rule(pattern, rules, json))?;
-    }
-    Ok(())
+    output::lines(rules.iter().map(|(of, rules)| rule(of, rules, json)))
 }
 
 /// Formats the rules of a pattern on one line.
@@ -269,31 +270,27 @@ fn info_json(row: &TopicRow) -> Value {
         "bytes": info.bytes,
         "rules": rules_json(&effective_rules(row)),
         "own": rules_json(&PatternRules::from(row.own.clone())),
-        "forgotten_ms": row.forgotten.as_ref().map(millis),
+        "forgotten_ms": row.forgotten.map(millis),
     })
 }
 
-fn millis(age: &Duration) -> Value {
-    json!(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
-}
-
 /// Converts rules to a JSON object.
-pub fn rules_json(said: &PatternRules) -> Value {
-    let rules = &said.rules;
+pub fn rules_json(pattern: &PatternRules) -> Value {
+    let rules = &pattern.rules;
     let mut all = json!({
         "class": rules.class.map(Class::spelling),
         "retain_count": rules.retain_count,
         "retain_bytes": rules.retain_bytes,
-        "retain_age_ms": rules.retain_age.as_ref().map(millis),
+        "retain_age_ms": rules.retain_age.map(millis),
         "slow": rules.slow.as_ref().and_then(|slow| to_keyword(slow, SLOW)),
         "slow_lag": rules.slow_lag,
-        "dedup_age_ms": rules.dedup_age.as_ref().map(millis),
+        "dedup_age_ms": rules.dedup_age.map(millis),
         "html": rules.html.as_ref().and_then(|html| to_keyword(html, HTML)),
-        "forget_after_ms": said.forget_after.as_ref().map(millis),
+        "forget_after_ms": pattern.forget_after.map(millis),
     });
-    let said = all.as_object_mut();
-    said.into_iter()
-        .for_each(|said| said.retain(|_, value| !value.is_null()));
+    if let Some(members) = all.as_object_mut() {
+        members.retain(|_, value| !value.is_null());
+    }
     all
 }
 
@@ -328,9 +325,9 @@ mod tests {
             html: Some("verbatim".to_owned()),
             ..Rules::default()
         };
-        let said = PatternRules::new(layer(&typed), Some(Duration::from_secs(604_800)));
+        let rules = PatternRules::new(layer(&typed), Some(Duration::from_secs(604_800)));
         assert_eq!(
-            rules_json(&said).to_string(),
+            rules_json(&rules).to_string(),
             r#"{"class":"ephemeral","forget_after_ms":604800000,"html":"verbatim","retain_age_ms":86400000,"slow":"conflate"}"#
         );
     }

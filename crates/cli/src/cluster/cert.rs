@@ -102,11 +102,9 @@ pub fn run(args: &Cert) -> Result<(), Failure> {
         }
         replace(&at, &cert)?;
         let key = file(args, &format!("{node}.key"));
-        output::line(&match args.json {
-            true => json!({ "node": node, "cert": at, "key": key, "ca": file(args, "ca.pem") })
-                .to_string(),
-            false => format!("{node}: {}, {}", at.display(), key.display()),
-        })?;
+        let json = json!({ "node": node, "cert": at, "key": key, "ca": file(args, "ca.pem") });
+        let text = format!("{node}: {}, {}", at.display(), key.display());
+        output::result(args.json, json, text)?;
     }
     output::note(&format!(
         "copy to each node its two files and {}; keep {} secret, and off the nodes",

@@ -7,13 +7,12 @@ use std::time::Duration;
 use fanfare_client::{AdminError, Advice, ClusterChange, Overview, ShardOverview};
 use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::view::NodeState;
 use serde_json::json;
 
 use super::show::{shards_json, shards_text};
 use crate::args::{Drain, Remove, Replace, Shards, Transfer, Wait};
-use crate::failure::Failure;
-use crate::node::name_of;
+use crate::failure::{Failure, is_refusal};
+use crate::node::{current_nodes, name_of};
 use crate::{ask, connection, output};
 
 /// Interval between polls of the cluster state.
@@ -29,10 +28,8 @@ pub fn shards(args: &Shards) -> Result<(), Failure> {
         let node = args.node.as_ref().map(|name| find(&overview, name));
         let node = node.transpose()?;
         let wanted = |row: &ShardOverview| node.is_none_or(|node| has_replica(row, node));
-        output::line(&match args.common.json {
-            true => shards_json(&overview, wanted).to_string(),
-            false => shards_text(&overview, wanted),
-        })
+        let json = shards_json(&overview, wanted);
+        output::result(args.common.json, json, shards_text(&overview, wanted))
     })
 }
 
@@ -40,16 +37,16 @@ pub fn drain(args: &Drain) -> Result<(), Failure> {
     let name = &args.node;
     let request = ClusterChange::Drain { node: name.clone() };
     apply_and_wait(&args.wait, &request, None, |view, node| {
-        let led = count_led_or_leaderless(view, node);
-        Progress {
-            left: led,
-            text: format!("{name} leads {led} shards"),
-            done: led == 0,
-            result: format!(
+        let left = count_led_or_leaderless(view, node);
+        let done = left == 0;
+        let text = match done {
+            true => format!(
                 "{name} leads no shards and takes no new clients, its remaining clients are \
                  moving: it can be stopped"
             ),
-        }
+            false => format!("{name} leads {left} shards"),
+        };
+        Progress { left, done, text }
     })
 }
 
@@ -75,9 +72,8 @@ pub fn remove(args: &Remove) -> Result<(), Failure> {
         |view, node| match args.stay {
             true => Progress {
                 left: 0,
-                text: String::new(),
                 done: true,
-                result: format!("{name} stays; restart it to serve clients again"),
+                text: format!("{name} stays; restart it to serve clients again"),
             },
             false => leaving(view, node, name),
         },
@@ -103,8 +99,9 @@ pub fn replace(args: &Replace) -> Result<(), Failure> {
         if progress.done && non_voting > 0 {
             progress.done = false;
             progress.text = format!("{new} cannot vote yet in {non_voting} shards");
+        } else if progress.done {
+            progress.text = format!("{old} is removed for good, {new} has taken over");
         }
-        progress.result = format!("{old} is removed for good, {new} has taken over");
         progress
     })
 }
@@ -153,11 +150,7 @@ fn describe_node(view: &Overview, name: &str) -> Result<String, Failure> {
     let node = find(view, name)?;
     let rows = view.shards.iter();
     let leads = rows.filter(|row| row.leader == Some(node)).count();
-    let held = view
-        .shards
-        .iter()
-        .filter(|row| has_replica(row, node))
-        .count();
+    let held = count_replicas(view, node);
     Ok(format!(
         "{name} leads {leads} shards and has replicas of {held}"
     ))
@@ -166,11 +159,9 @@ fn describe_node(view: &Overview, name: &str) -> Result<String, Failure> {
 /// The progress of a cluster change.
 struct Progress {
     left: usize,
-    /// The message to show while the change is in progress.
-    text: String,
     done: bool,
-    /// The message to show when the change is done.
-    result: String,
+    /// The current state, or the result once the change is done.
+    text: String,
 }
 
 /// Requests a change and shows its progress. For an irreversible change, `confirmation` holds the
@@ -194,13 +185,12 @@ fn apply_and_wait(
         let accepted = loop {
             let accepted = admin.change(change).await;
             // After a repair, a shard has no majority for a short time.
-            if let (ClusterChange::Replace { .. }, Err(AdminError::Refused(server_error))) =
-                (change, &accepted)
-                && server_error.problem.code.known() == Some(Code::NoQuorum)
+            if let (ClusterChange::Replace { .. }, Err(error)) = (change, &accepted)
+                && is_refusal(error, Code::NoQuorum)
                 && machine.clock.now().saturating_sub(began) < QUORUM_TIMEOUT.min(wait.timeout)
             {
                 if !std::mem::replace(&mut wait_announced, true) {
-                    output::note(&format!("waiting up to {QUORUM_TIMEOUT:?}: {server_error}"));
+                    output::note(&format!("waiting up to {QUORUM_TIMEOUT:?}: {error}"));
                 }
                 machine.clock.sleep(POLL_INTERVAL).await;
                 continue;
@@ -217,7 +207,7 @@ fn apply_and_wait(
                 Ok(view) if view.version >= accepted.version => {
                     let current = progress(&view, accepted.node);
                     if current.done || wait.no_wait {
-                        return print_result(wait, accepted.node, &current);
+                        return print_progress(wait, accepted.node, &current);
                     }
                     if current.text != last {
                         print_progress(wait, accepted.node, &current)?;
@@ -252,50 +242,40 @@ fn apply_and_wait(
 }
 
 fn print_progress(wait: &Wait, node: NodeId, progress: &Progress) -> Result<(), Failure> {
+    let Progress { left, done, text } = progress;
     if wait.json {
-        let line =
-            json!({ "node": node.0, "done": false, "left": progress.left, "text": progress.text });
+        let line = json!({ "node": node.0, "done": done, "left": left, "text": text });
         return output::line(&line.to_string());
     }
+    if *done {
+        return output::line(text);
+    }
+    if wait.no_wait {
+        return output::line(&format!("started: {text}"));
+    }
     if std::io::stderr().is_terminal() {
-        output::note(&progress.text);
+        output::note(text);
     }
     Ok(())
 }
 
-fn print_result(wait: &Wait, node: NodeId, progress: &Progress) -> Result<(), Failure> {
-    output::line(&match (wait.json, progress.done) {
-        (true, done) => {
-            let text = if done {
-                &progress.result
-            } else {
-                &progress.text
-            };
-            json!({ "node": node.0, "done": done, "left": progress.left, "text": text }).to_string()
-        }
-        (false, true) => progress.result.clone(),
-        (false, false) => format!("started: {}", progress.text),
-    })
-}
-
 fn leaving(view: &Overview, node: NodeId, name: &str) -> Progress {
-    let left = view
-        .shards
-        .iter()
-        .filter(|row| has_replica(row, node))
-        .count();
+    let left = count_replicas(view, node);
     let moving = view.shards.iter().filter(|row| !row.leaving.is_empty());
-    let row = view.nodes.iter().find(|row| row.id == node);
-    let gone = row.is_none_or(|row| row.state == Some(NodeState::Gone));
-    Progress {
-        left,
-        text: format!(
+    let done = left == 0 && current_nodes(view).all(|row| row.id != node);
+    let text = match done {
+        true => format!("{name} is removed for good"),
+        false => format!(
             "{name} has replicas of {left} shards; {} are moving",
             moving.count()
         ),
-        done: gone && left == 0,
-        result: format!("{name} is removed for good"),
-    }
+    };
+    Progress { left, done, text }
+}
+
+fn count_replicas(view: &Overview, node: NodeId) -> usize {
+    let rows = view.shards.iter();
+    rows.filter(|row| has_replica(row, node)).count()
 }
 
 /// Counts the shards in which the node (given by name or ID) has a replica that cannot vote yet.
@@ -324,16 +304,11 @@ fn count_led_or_leaderless(view: &Overview, node: NodeId) -> usize {
 
 /// Looks up a node by name or ID.
 fn find(view: &Overview, name: &str) -> Result<NodeId, Failure> {
-    let current_nodes = || {
-        view.nodes
-            .iter()
-            .filter(|node| node.state != Some(NodeState::Gone))
-    };
-    let named = current_nodes().find(|node| node.name == name);
+    let named = current_nodes(view).find(|node| node.name == name);
     let id = name.parse().ok().map(NodeId);
-    let node = named.or_else(|| current_nodes().find(|node| Some(node.id) == id));
+    let node = named.or_else(|| current_nodes(view).find(|node| Some(node.id) == id));
     node.map(|node| node.id).ok_or_else(|| {
-        let names: Vec<&str> = current_nodes().map(|node| node.name.as_str()).collect();
+        let names: Vec<&str> = current_nodes(view).map(|node| node.name.as_str()).collect();
         Failure::Usage(format!(
             "no node is named {name}: the nodes are {}",
             names.join(", ")
@@ -343,38 +318,22 @@ fn find(view: &Overview, name: &str) -> Result<NodeId, Failure> {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
-    use crate::testing::{node, shard};
+    use crate::testing::{overview, shard};
 
     #[test]
     fn a_drain_waits_for_led_and_leaderless_shards() {
-        let view = |shards| Overview {
-            shards,
-            ..Overview::default()
-        };
-        let node = NodeId(1);
-        assert_eq!(
-            count_led_or_leaderless(&view(vec![shard(Some(1), &[1, 2], &[])]), node),
-            1
-        );
-        let nobody = shard(None, &[1, 2], &[]);
-        assert_eq!(
-            count_led_or_leaderless(&view(vec![nobody]), node),
-            1,
-            "it may lead again"
-        );
-        let others = vec![shard(Some(2), &[1, 2], &[]), shard(None, &[2, 3], &[])];
-        assert_eq!(count_led_or_leaderless(&view(others), node), 0);
+        let count = |shards: &[_]| count_led_or_leaderless(&overview(&[], shards), NodeId(1));
+        assert_eq!(count(&[shard(Some(1), &[1, 2], &[])]), 1);
+        assert_eq!(count(&[shard(None, &[1, 2], &[])]), 1, "it may lead again");
+        let others = [shard(Some(2), &[1, 2], &[]), shard(None, &[2, 3], &[])];
+        assert_eq!(count(&others), 0);
     }
 
     #[test]
     fn replicas_that_cannot_vote_are_counted() {
-        let mut view = Overview {
-            nodes: vec![node(5)],
-            shards: vec![shard(Some(2), &[2, 5], &[]), shard(Some(2), &[2, 3], &[])],
-            ..Overview::default()
-        };
+        let shards = [shard(Some(2), &[2, 5], &[]), shard(Some(2), &[2, 3], &[])];
+        let mut view = overview(&[5], &shards);
         assert_eq!(
             non_voting_replicas(&view, "n5"),
             0,
@@ -386,10 +345,7 @@ mod tests {
 
     #[test]
     fn a_node_is_gone_when_it_has_no_replica_and_the_view_marks_it_removed() {
-        let mut view = Overview {
-            shards: vec![shard(Some(2), &[2, 3], &[1])],
-            ..Overview::default()
-        };
+        let mut view = overview(&[], &[shard(Some(2), &[2, 3], &[1])]);
         assert!(!leaving(&view, NodeId(1), "n1").done);
         view.shards[0].leaving.clear();
         let now = leaving(&view, NodeId(1), "n1");

@@ -1,7 +1,6 @@
 //! `fanfare cluster repair`: shows the surviving replicas of a shard, or of the metadata, that has
 //! lost its majority. If the data loss is accepted, restarts the group from the best replica.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fanfare_client::{
@@ -20,8 +19,8 @@ use crate::{connection, health, output};
 /// printed, and the shards that this command has already repaired.
 #[derive(Default)]
 struct RepairState {
-    printed: RefCell<BTreeMap<Option<ShardId>, String>>,
-    repaired: RefCell<BTreeSet<ShardId>>,
+    printed: BTreeMap<Option<ShardId>, String>,
+    repaired: BTreeSet<ShardId>,
 }
 
 pub fn run(args: &Repair) -> Result<(), Failure> {
@@ -29,9 +28,9 @@ pub fn run(args: &Repair) -> Result<(), Failure> {
     connection::run_authenticated(&args.connection.token, async |machine| {
         let machine = crate::environment::or_node_secret(machine, &endpoints);
         let admin = connection::admin_client(machine.clone(), &endpoints);
-        let state = RepairState::default();
+        let mut state = RepairState::default();
         let at = connection::with_addresses(&args.connection);
-        let attempt = async || attempt(&admin, args, &state).await.map_err(&at);
+        let mut attempt = async || attempt(&admin, args, &mut state).await.map_err(&at);
         match args.wait {
             None => attempt().await,
             Some(limit) => health::retry(&machine, limit, attempt).await,
@@ -40,7 +39,7 @@ pub fn run(args: &Repair) -> Result<(), Failure> {
 }
 
 /// Inspects the groups once, and repairs those that can be repaired.
-async fn attempt(admin: &Admin, args: &Repair, state: &RepairState) -> Result<(), Failure> {
+async fn attempt(admin: &Admin, args: &Repair, state: &mut RepairState) -> Result<(), Failure> {
     let overview = admin.overview().await?;
     let mut groups: Vec<Option<ShardId>> = match args.target {
         RepairTarget::Metadata => vec![None],
@@ -53,7 +52,7 @@ async fn attempt(admin: &Admin, args: &Repair, state: &RepairState) -> Result<()
     // Skip shards that were just repaired: until the new replica has loaded its data, no node
     // appears to have a copy.
     let unavailable = groups.len();
-    groups.retain(|shard| shard.is_none_or(|shard| !state.repaired.borrow().contains(&shard)));
+    groups.retain(|shard| shard.is_none_or(|shard| !state.repaired.contains(&shard)));
     let (mut left, mut repaired) = (0, unavailable - groups.len());
     for shard in groups {
         let request = RepairRequest {
@@ -76,15 +75,12 @@ async fn attempt(admin: &Admin, args: &Repair, state: &RepairState) -> Result<()
         let healthy = matches!(report.findings.verdict, Verdict::Serves { .. });
         left += usize::from(!report.done && !healthy);
         repaired += usize::from(report.done);
-        state
-            .repaired
-            .borrow_mut()
-            .extend(shard.filter(|_| report.done));
+        state.repaired.extend(shard.filter(|_| report.done));
         let text = match args.json {
             true => report_json(&report, shard).to_string(),
             false => report_text(&overview, &report, shard),
         };
-        let before = state.printed.borrow_mut().insert(shard, text.clone());
+        let before = state.printed.insert(shard, text.clone());
         if before.as_ref() != Some(&text) {
             output::line(&text)?;
         }
@@ -211,13 +207,12 @@ fn report_json(report: &Report, shard: Option<ShardId>) -> Value {
 
 #[cfg(test)]
 mod tests {
-
     use fanfare_core::id::{ReplicaId, Term};
     use fanfare_core::repair::Findings;
     use fanfare_core::shard::At;
 
     use super::*;
-    use crate::testing::{node, shard};
+    use crate::testing::{overview, shard};
 
     fn report(verdict: Verdict, silent: &[u64], done: bool) -> Report {
         let copy = Copy {
@@ -248,11 +243,7 @@ mod tests {
 
     #[test]
     fn a_shard_whose_leader_is_lost_is_unavailable() {
-        let mut overview = Overview {
-            nodes: (1..=3).map(node).collect(),
-            shards: vec![shard(Some(2), &[1, 2, 3], &[])],
-            ..Overview::default()
-        };
+        let mut overview = overview(&[1, 2, 3], &[shard(Some(2), &[1, 2, 3], &[])]);
         let lost = ["n2".to_owned(), "3".to_owned()];
         assert_eq!(unavailable(&overview, &[]), []);
         assert_eq!(unavailable(&overview, &lost[..1]), []);

@@ -10,7 +10,7 @@ use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
 use crate::node::{name_of, reports_draining, state};
-use crate::table::{age, table};
+use crate::table::{age, or_dash, table};
 
 /// Returns the node's state, taking its own readiness report into account.
 fn state_in(survey: &Survey, node: &NodeOverview) -> &'static str {
@@ -108,9 +108,7 @@ pub(super) fn shards_text(overview: &Overview, wanted: impl Fn(&ShardOverview) -
         if !wanted(shard) {
             continue;
         }
-        let leader = shard
-            .leader
-            .map_or_else(|| "-".to_owned(), |id| name_of(overview, id));
+        let leader = or_dash(shard.leader.map(|id| name_of(overview, id)));
         let replica = |replica: &ReplicaOverview| {
             let name = name_of(overview, replica.node);
             match replica.behind {

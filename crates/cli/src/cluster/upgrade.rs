@@ -15,13 +15,9 @@ pub fn run(args: &Upgrade) -> Result<(), Failure> {
             "this raises the feature level: older releases will no longer start in this cluster";
         ask::confirm(act, args.yes).await?;
         let upgraded = admin.upgrade().await?;
-        output::line(&match args.common.json {
-            true => {
-                let (level, known, raised) = (upgraded.level, upgraded.known, upgraded.raised);
-                json!({ "level": level, "known": known, "raised": raised }).to_string()
-            }
-            false => text(upgraded),
-        })?;
+        let (level, known, raised) = (upgraded.level, upgraded.known, upgraded.raised);
+        let json = json!({ "level": level, "known": known, "raised": raised });
+        output::result(args.common.json, json, text(upgraded))?;
         // A response from a node of an older release means that the command was run too early.
         match upgraded.known < KNOWN {
             true => Err(Failure::Unsuccessful(format!(

@@ -1,30 +1,20 @@
 //! Tests for the conditions that make a cluster unhealthy.
 
-use fanfare_client::{Metadata, ReplicaOverview};
-use fanfare_core::id::{NodeId, ReplicaId, Term};
+use fanfare_client::Metadata;
+use fanfare_core::id::NodeId;
 
 use super::*;
-use crate::testing::node;
+use crate::testing;
 
 /// Returns a healthy survey of three nodes that serve one shard.
 fn healthy() -> Survey {
-    let replica = |node| ReplicaOverview {
-        id: ReplicaId(node),
-        node: NodeId(node),
-        behind: (node > 1).then_some(9),
-        votes: Some(true),
-    };
+    let mut shard = testing::shard(Some(1), &[1, 2, 3], &[]);
+    for replica in &mut shard.replicas {
+        replica.behind = (replica.node != NodeId(1)).then_some(9);
+        replica.votes = Some(true);
+    }
     let mut survey = Survey::default();
-    survey.overview = Overview {
-        version: 7,
-        nodes: [1, 2, 3].map(node).to_vec(),
-        shards: vec![ShardOverview {
-            leader: Some(NodeId(1)),
-            term: Term(1),
-            replicas: [1, 2, 3].map(replica).to_vec(),
-            leaving: Vec::new(),
-        }],
-    };
+    survey.overview = testing::overview(&[1, 2, 3], &[shard]);
     survey.views = [1, 2, 3].map(|id| (NodeId(id), 7)).into();
     survey.readiness = [1, 2, 3].map(|id| (NodeId(id), None)).into();
     survey.metadata = Some(Metadata {

@@ -11,6 +11,7 @@ use crate::args::Doctor;
 use crate::ask::count;
 use crate::failure::Failure;
 use crate::output;
+use crate::table::or_dash;
 
 pub(super) fn run(args: &Doctor) -> Result<(), Failure> {
     let (disk, dir) = (RealDisk, Path::new(&args.target));
@@ -35,10 +36,7 @@ pub(super) fn run(args: &Doctor) -> Result<(), Failure> {
     })?;
     let report = inspect(&disk, dir).map_err(anyhow::Error::from);
     let report = report.map_err(|error| Failure::Usage(format!("{error:#}")))?;
-    output::line(&match args.json {
-        true => as_json(dir, &report).to_string(),
-        false => text(dir, &report),
-    })?;
+    output::result(args.json, as_json(dir, &report), text(dir, &report))?;
     match report.faults.len() {
         0 => Ok(()),
         faults => Err(Failure::Unsuccessful(format!(
@@ -56,7 +54,7 @@ fn group(group: GroupId) -> String {
 }
 
 fn at(position: Option<LogPosition>) -> String {
-    position.map_or_else(|| "-".to_owned(), |at| format!("{}@{}", at.index, at.term))
+    or_dash(position.map(|at| format!("{}@{}", at.index, at.term)))
 }
 
 fn replica(facts: &ReplicaReport) -> String {
@@ -64,9 +62,7 @@ fn replica(facts: &ReplicaReport) -> String {
         || "no vote".to_owned(),
         |(term, voted, _)| format!("term {term}, voted for {voted}"),
     );
-    let first = facts
-        .first
-        .map_or_else(|| "-".to_owned(), |at| at.to_string());
+    let first = or_dash(facts.first);
     let snapshot = facts.snapshot.map_or_else(
         || "no snapshot".to_owned(),
         |(last, bytes)| format!("snapshot to {} of {bytes} B, intact", at(last)),

@@ -21,6 +21,7 @@ use crate::paint::{Painter, Progress};
 use crate::port::Port;
 use crate::{connection, output};
 
+const FLOWS: [Flow; 3] = [Flow::Ws, Flow::Sse, Flow::Tail];
 /// The advice for a plaintext request to a TLS port.
 const WRITE_HTTPS: &str = "this port expects TLS: write https://";
 
@@ -41,10 +42,7 @@ pub(super) fn run(args: &Doctor) -> Result<(), Failure> {
         let probe = context.probe.clone();
         let mut report = run_checks(args, machine, context, grpc).await;
         report.set_direct(probe.is_direct(args.within + Duration::from_secs(10)).await);
-        output::line(&match args.json {
-            true => report.as_json().to_string(),
-            false => report.text(Painter::stdout()),
-        })?;
+        output::result(args.json, report.as_json(), report.text(Painter::stdout()))?;
         verdict(&report)
     })
 }
@@ -86,7 +84,7 @@ async fn run_checks(
         .iter()
         .all(|f| f.fault == Fault::SlowFirstByte);
     report.proxy = proxy;
-    report.sections.push((EDGE, section));
+    report.sections.push(section);
     if !reached {
         let secure = args.target.starts_with("https://");
         let not_secured =
@@ -97,29 +95,26 @@ async fn run_checks(
     }
     progress.show("publishing");
     let (section, mark) = publish(&mut context).await;
-    report.sections.push(("publish", section));
+    report.sections.push(section);
     progress.show("short polls");
     for (name, path, kind) in [
         ("poll", "", "\"items\""),
         ("poll html", "&format=html", "fanfare-"),
     ] {
         let section = short_poll(&context, name, path, kind, mark.as_deref()).await;
-        report.sections.push((name, section));
+        report.sections.push(section);
     }
     progress.show("a long poll");
     let long = long_poll(&context).await;
     progress.show("streams: first bytes, a message, a heartbeat");
-    let flows = [Flow::Ws, Flow::Sse, Flow::Tail];
-    let tried = join_all(flows.map(|flow| streams::check(context.clone(), flow)));
+    let tried = join_all(FLOWS.map(|flow| streams::check(context.clone(), flow)));
     let (tried, grpc_section) = tokio::join!(tried, check_grpc(&context, machine, grpc));
-    for (flow, (section, proxy)) in flows.iter().zip(tried) {
+    for (section, proxy) in tried {
         report.proxy = report.proxy.take().or(proxy);
-        report.sections.push((flow.name(), section));
+        report.sections.push(section);
     }
-    report.sections.push(("longpoll", long));
-    report
-        .sections
-        .extend(grpc_section.map(|section| ("grpc", section)));
+    report.sections.push(long);
+    report.sections.extend(grpc_section);
     if let Some(limit) = args.patience {
         progress.show(&format!("watching streams for {}", shown(limit)));
         check_idle_timeouts(&context, limit, &mut report).await;
@@ -129,27 +124,20 @@ async fn run_checks(
 
 /// Runs the idle timeout checks on the streams that passed the first check.
 async fn check_idle_timeouts(context: &CheckContext, limit: Duration, report: &mut Report) {
-    let sound = |report: &Report, name: &str| {
-        let found = report.sections.iter().find(|section| section.0 == name);
-        found.is_some_and(|(_, section)| section.findings.is_empty())
+    let passed = |flow: &Flow| {
+        let mut sections = report.sections.iter();
+        sections.any(|section| section.name == flow.name() && section.findings.is_empty())
     };
-    let flows = [Flow::Ws, Flow::Sse, Flow::Tail];
-    let flows: Vec<Flow> = flows
-        .into_iter()
-        .filter(|f| sound(report, f.name()))
-        .collect();
+    let flows = FLOWS.into_iter().filter(passed);
     // Nothing is published to this topic.
     let idle = format!("{}-idle", with_topic("", &context.topic));
-    let watched = flows
-        .iter()
-        .map(|flow| idle_timeout::watch(context.clone(), *flow, limit));
+    let watched = flows.map(|flow| idle_timeout::watch(context.clone(), flow, limit));
     let (watched, poll) = tokio::join!(
         join_all(watched),
         idle_timeout::poll(context.clone(), idle, limit)
     );
-    let watched = flows.iter().map(|flow| flow.name()).zip(watched);
-    for (name, more) in watched.chain([("longpoll", poll)]) {
-        if let Some((_, section)) = report.sections.iter_mut().find(|row| row.0 == name) {
+    for more in watched.into_iter().chain([poll]) {
+        if let Some(section) = report.sections.iter_mut().find(|one| one.name == more.name) {
             section.times.extend(more.times);
             section.findings.extend(more.findings);
             section.notes.extend(more.notes);
@@ -160,11 +148,11 @@ async fn check_idle_timeouts(context: &CheckContext, limit: Duration, report: &m
 
 /// Checks that a node responds at the URL. Also returns the proxy's name, if it sent one.
 async fn edge(context: &CheckContext) -> (Section, Option<String>) {
-    let mut section = Section::default();
+    let mut section = Section::new(EDGE);
     let limit = context.limit();
     match context.probe.get("/v1/errors/internal", limit).await {
         Err(silence) => {
-            section.find(Fault::Unreachable, EDGE, silence.to_string());
+            section.find(Fault::Unreachable, silence.to_string());
             (section, None)
         }
         Ok(response) => {
@@ -195,18 +183,18 @@ fn check_edge_response(response: &Answered, within: Duration, section: &mut Sect
             section.time("answer", response.whole);
             if response.head > within {
                 let what = format!("the first byte of a response took {}", shown(response.head));
-                section.find(Fault::SlowFirstByte, EDGE, what);
+                section.find(Fault::SlowFirstByte, what);
             }
         }
         (true, Some((code, detail))) => {
-            section.find(Fault::Refused, EDGE, format!("{code}: {detail}"));
+            section.find(Fault::Refused, format!("{code}: {detail}"));
         }
         (false, _) if matches!(status, 502..=504) => {
             let what = format!("a proxy returns {status}: it cannot reach the node");
-            section.find(Fault::Unreachable, EDGE, what);
+            section.find(Fault::Unreachable, what);
         }
         (_, _) if asks_for_tls(response) => {
-            section.find(Fault::Unreachable, EDGE, WRITE_HTTPS.to_owned());
+            section.find(Fault::Unreachable, WRITE_HTTPS.to_owned());
         }
         (_, _) => {
             let what = match Port::identify(status, &String::from_utf8_lossy(&response.body)) {
@@ -217,7 +205,7 @@ fn check_edge_response(response: &Answered, within: Duration, section: &mut Sect
                     format!("a server responds, but it is not fanfare (HTTP {status})")
                 }
             };
-            section.find(Fault::Unreachable, EDGE, what);
+            section.find(Fault::Unreachable, what);
         }
     }
 }
@@ -231,7 +219,7 @@ fn asks_for_tls(response: &Answered) -> bool {
 
 /// Publishes the first test message and returns its payload. If that fails, records why.
 async fn publish(context: &mut CheckContext) -> (Section, Option<String>) {
-    let mut section = Section::default();
+    let mut section = Section::new("publish");
     let mark = context.mark();
     match context.publish(&mark).await {
         Ok(took) => {
@@ -244,7 +232,7 @@ async fn publish(context: &mut CheckContext) -> (Section, Option<String>) {
                  with --topic, or a token with --token-file",
                 context.topic
             );
-            section.skipped_checks.push(text);
+            section.skip(text);
             context.publish_error = Some(why);
             (section, None)
         }
@@ -258,7 +246,7 @@ async fn short_poll(
     kind: &str,
     mark: Option<&str>,
 ) -> Section {
-    let mut section = Section::default();
+    let mut section = Section::new(name);
     let path = format!(
         "/v1/poll?topic={}&from=last:20{format}",
         with_topic("", &context.topic)
@@ -267,7 +255,7 @@ async fn short_poll(
     let response = match context.probe.get(&path, limit).await {
         Ok(response) => response,
         Err(silence) => {
-            section.find(Fault::Unreachable, name, silence.to_string());
+            section.find(Fault::Unreachable, silence.to_string());
             return section;
         }
     };
@@ -279,34 +267,29 @@ async fn short_poll(
             if !text.contains(wanted) && (mark.is_some() || !text.is_empty()) {
                 let what = "the response lacks the message that was just acknowledged: does a \
                             cache hold a stale response?";
-                section.find(Fault::Buffering, name, what);
+                section.find(Fault::Buffering, what);
             }
         }
         (_, Some((code, detail))) => {
-            section.find(Fault::Refused, name, format!("{code}: {detail}"));
+            section.find(Fault::Refused, format!("{code}: {detail}"));
         }
         // An HTML error response has no error code.
         (status @ (401 | 403), None) => {
             let what =
                 format!("responded with HTTP {status}: set a token (FANFARE_TOKEN, --token-file)");
-            section.find(Fault::Refused, name, what);
+            section.find(Fault::Refused, what);
         }
-        (status, None) => section.find(
-            Fault::Unreachable,
-            name,
-            format!("responded with HTTP {status}"),
-        ),
+        (status, None) => section.find(Fault::Unreachable, format!("responded with HTTP {status}")),
     }
     section
 }
 
 /// Checks that a waiting long poll receives a message promptly.
 async fn long_poll(context: &CheckContext) -> Section {
-    let mut section = Section::default();
-    let name = "longpoll";
+    let mut section = Section::new("longpoll");
     if let Some(why) = &context.publish_error {
         let text = format!("whether it responds at once, because publishing is refused ({why})");
-        section.skipped_checks.push(text);
+        section.skip(text);
         return section;
     }
     let topic = with_topic("", &context.topic);
@@ -320,27 +303,21 @@ async fn long_poll(context: &CheckContext) -> Section {
         Some(json["cursor"].as_str()?.to_owned())
     });
     let Some(cursor) = cursor else {
-        section.find(
-            Fault::Unreachable,
-            name,
-            "the response to a poll has no cursor",
-        );
+        section.find(Fault::Unreachable, "the response to a poll has no cursor");
         return section;
     };
     let mark = context.mark();
     let path = format!("/v1/poll?topic={topic}&cursor={cursor}&wait=20");
-    let asked = context.probe.get(&path, Duration::from_secs(20) + limit);
-    let said = async {
+    let polled = context.probe.get(&path, Duration::from_secs(20) + limit);
+    let published = async {
         // Give the poll time to reach the node. If it arrives later, it still gets the message.
         context.clock.sleep(Duration::from_millis(200)).await;
         context.publish(&mark).await.map(|_| context.clock.now())
     };
     let began = context.clock.now();
-    let (response, acked) = tokio::join!(asked, said);
+    let (response, acked) = tokio::join!(polled, published);
     match (response, acked) {
-        (_, Err(why)) => section
-            .skipped_checks
-            .push(format!("whether it responds at once ({why})")),
+        (_, Err(why)) => section.skip(format!("whether it responds at once ({why})")),
         (Ok(response), Ok(acked)) if response.status == 200 => {
             let came = began.saturating_add(response.whole);
             let late = came.saturating_sub(acked);
@@ -350,28 +327,27 @@ async fn long_poll(context: &CheckContext) -> Section {
                     "the response came {} after the message was acknowledged",
                     shown(late)
                 );
-                section.find(Fault::Buffering, name, what);
+                section.find(Fault::Buffering, what);
             }
         }
         (Ok(response), Ok(_)) => match response.refusal() {
-            Some((code, detail)) => section.find(Fault::Refused, name, format!("{code}: {detail}")),
+            Some((code, detail)) => section.find(Fault::Refused, format!("{code}: {detail}")),
             None => {
                 let what = format!(
                     "responded with HTTP {} after {}",
                     response.status,
                     shown(response.whole)
                 );
-                section.find(Fault::IdleCut, name, what);
+                section.find(Fault::IdleCut, what);
             }
         },
         (Err(Silence::Late), Ok(_)) => {
             section.find(
                 Fault::Buffering,
-                name,
                 "no response arrived, although a message was acknowledged",
             );
         }
-        (Err(silence), Ok(_)) => section.find(Fault::IdleCut, name, silence.to_string()),
+        (Err(silence), Ok(_)) => section.find(Fault::IdleCut, silence.to_string()),
     }
     section
 }
@@ -383,8 +359,7 @@ async fn check_grpc(
     grpc: Option<Address>,
 ) -> Option<Section> {
     let address = grpc?;
-    let name = "grpc";
-    let mut section = Section::default();
+    let mut section = Section::new("grpc");
     let certificate = certificate_of(&machine, &address, context.within).await;
     note_expiry(certificate, context, &mut section);
     let options = SubscribeOptions {
@@ -402,7 +377,7 @@ async fn check_grpc(
     let attached = tokio::select! { biased;
         event = subscriber.next() => event,
         () = context.clock.sleep(context.within * 3) => {
-            section.find(Fault::Buffering, name, "the connection stays silent");
+            section.find(Fault::Buffering, "the connection stays silent");
             return Some(section);
         }
     };
@@ -411,7 +386,7 @@ async fn check_grpc(
             section.time("first bytes", context.clock.now().saturating_sub(began));
         }
         Ok(Event::Resuming { why, .. }) => {
-            section.find(Fault::Unreachable, name, why.to_string());
+            section.find(Fault::Unreachable, why.to_string());
             return Some(section);
         }
         Err(stopped) => {
@@ -421,16 +396,14 @@ async fn check_grpc(
                     Fault::Unreachable
                 }
             };
-            section.find(fault, name, stopped.to_string());
+            section.find(fault, stopped.to_string());
             return Some(section);
         }
         Ok(Event::Message(_) | Event::Gap(_) | Event::TopicEnded(_)) => {}
     }
     let mark = context.mark();
     if let Err(why) = context.publish(&mark).await {
-        section
-            .skipped_checks
-            .push(format!("whether a message arrives at once ({why})"));
+        section.skip(format!("whether a message arrives at once ({why})"));
         return Some(section);
     }
     let acked = context.clock.now();
@@ -449,11 +422,11 @@ async fn check_grpc(
     tokio::select! { biased;
         received = received => match received {
             Ok(()) => section.time("message", context.clock.now().saturating_sub(acked)),
-            Err(why) => section.find(Fault::IdleCut, name, why),
+            Err(why) => section.find(Fault::IdleCut, why),
         },
         () = context.clock.sleep(context.within) => {
             let what = format!("no message arrived within {} of its acknowledgement", shown(context.within));
-            section.find(Fault::Buffering, name, what);
+            section.find(Fault::Buffering, what);
         }
     }
     Some(section)

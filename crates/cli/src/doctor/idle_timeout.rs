@@ -21,7 +21,7 @@ pub(super) async fn watch(context: CheckContext, flow: Flow, duration: Duration)
     let usual = hold_open(&context, flow, DEFAULT_HEARTBEAT, duration);
     let longest = hold_open(&context, flow, MAX_HEARTBEAT, duration);
     let (usual, longest) = tokio::join!(usual, longest);
-    let mut section = Section::default();
+    let mut section = Section::new(flow.name());
     let kept = usual.is_ok();
     match usual {
         Ok(()) => section.time("stayed open", duration),
@@ -32,7 +32,7 @@ pub(super) async fn watch(context: CheckContext, flow: Flow, duration: Duration)
                 shown(DEFAULT_HEARTBEAT),
                 cut.how
             );
-            section.find(cut.fault, flow.name(), what);
+            section.find(cut.fault, what);
         }
     }
     match longest {
@@ -115,7 +115,7 @@ fn check_close(shut: Shut) -> Result<(), String> {
 
 /// Checks that an idle long poll is not cut off by a request timeout.
 pub(super) async fn poll(context: CheckContext, topic: String, duration: Duration) -> Section {
-    let mut section = Section::default();
+    let mut section = Section::new("longpoll");
     let wait = LONG_POLL_WAIT.min(duration).as_secs().max(1);
     let path = format!("/v1/poll?topic={topic}&from=latest&wait={wait}");
     let limit = Duration::from_secs(wait) + context.within + Duration::from_secs(10);
@@ -125,9 +125,7 @@ pub(super) async fn poll(context: CheckContext, topic: String, duration: Duratio
         }
         Ok(response) if response.ours => {
             let (code, detail) = response.refusal().unwrap_or_default();
-            section
-                .skipped_checks
-                .push(format!("a long poll of {wait} s ({code}: {detail})"));
+            section.skip(format!("a long poll of {wait} s ({code}: {detail})"));
         }
         Ok(response) => {
             let what = format!(
@@ -135,11 +133,11 @@ pub(super) async fn poll(context: CheckContext, topic: String, duration: Duratio
                 response.status,
                 shown(response.whole)
             );
-            section.find(Fault::IdleCut, "longpoll", what);
+            section.find(Fault::IdleCut, what);
         }
         Err(silence) => {
             let what = format!("a poll with wait={wait} failed: {silence}");
-            section.find(Fault::IdleCut, "longpoll", what);
+            section.find(Fault::IdleCut, what);
         }
     }
     section

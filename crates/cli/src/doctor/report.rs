@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::advice::Fault;
 use crate::paint::{Painter, Style, wrap};
+use crate::table::millis;
 
 const WIDTH: usize = 96;
 /// The name of the section about the node itself. If it is unreachable, no other check runs.
@@ -16,7 +17,7 @@ pub(super) const EDGE: &str = "edge";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) fault: Fault,
-    /// The section: a transport such as `ws` or `sse`, `publish`, or `edge`.
+    /// The name of its section.
     pub(super) at: &'static str,
     pub(super) what: String,
 }
@@ -24,6 +25,8 @@ pub(super) struct Finding {
 /// The results of the checks for one transport.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Section {
+    /// A transport such as `ws` or `sse`, `publish`, or `edge`.
+    pub(super) name: &'static str,
     pub(super) times: Vec<(&'static str, Duration)>,
     pub(super) findings: Vec<Finding>,
     /// Information that does not indicate a fault.
@@ -33,13 +36,24 @@ pub(super) struct Section {
 }
 
 impl Section {
+    pub(super) fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn time(&mut self, what: &'static str, took: Duration) {
         self.times.push((what, took));
     }
 
-    pub(super) fn find(&mut self, fault: Fault, at: &'static str, what: impl Into<String>) {
-        let what = what.into();
+    pub(super) fn find(&mut self, fault: Fault, what: impl Into<String>) {
+        let (at, what) = (self.name, what.into());
         self.findings.push(Finding { fault, at, what });
+    }
+
+    pub(super) fn skip(&mut self, check: String) {
+        self.skipped_checks.push(check);
     }
 }
 
@@ -54,15 +68,13 @@ pub(super) struct Report {
     /// True if the port is open but TLS failed: only one side uses it, or the certificate is not
     /// trusted. The finding contains the advice.
     pub(super) no_tls: bool,
-    /// The sections by transport name, in the order in which they were tested.
-    pub(super) sections: Vec<(&'static str, Section)>,
+    /// The sections, in the order in which they were tested.
+    pub(super) sections: Vec<Section>,
 }
 
 impl Report {
     pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {
-        self.sections
-            .iter()
-            .flat_map(|(_, section)| &section.findings)
+        self.sections.iter().flat_map(|section| &section.findings)
     }
 
     /// Records whether the connection is direct. If it is, faults are attributed to the node.
@@ -72,7 +84,7 @@ impl Report {
             return;
         }
         let sections = self.sections.iter_mut();
-        for finding in sections.flat_map(|(_, section)| &mut section.findings) {
+        for finding in sections.flat_map(|section| &mut section.findings) {
             finding.fault = finding.fault.when_direct();
         }
     }
@@ -119,8 +131,8 @@ impl Report {
             (None, None) => "no proxy detected".to_owned(),
         };
         let mut lines = vec![format!("{} ({between})", self.url)];
-        for (name, section) in &self.sections {
-            lines.push(line(name, section, paint));
+        for section in &self.sections {
+            lines.push(line(section, paint));
             let notes = section
                 .notes
                 .iter()
@@ -154,20 +166,13 @@ impl Report {
     }
 
     pub(super) fn as_json(&self) -> Value {
-        let millis = |time: &Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let section = |(name, section): &(&'static str, Section)| {
-            let times: serde_json::Map<String, Value> = section
-                .times
-                .iter()
-                .map(|(what, took)| {
-                    (
-                        format!("{}_ms", what.replace(' ', "_")),
-                        json!(millis(took)),
-                    )
-                })
-                .collect();
+        let section = |section: &Section| {
+            let time = |(what, took): &(&str, Duration)| {
+                (format!("{}_ms", what.replace(' ', "_")), millis(*took))
+            };
+            let times: Value = section.times.iter().map(time).collect();
             json!({
-                "name": name,
+                "name": section.name,
                 "ok": section.findings.is_empty(),
                 "times": times,
                 "notes": section.notes,
@@ -201,7 +206,7 @@ fn label(name: &str) -> &str {
 }
 
 /// Formats the summary line of a section.
-fn line(name: &str, section: &Section, paint: Painter) -> String {
+fn line(section: &Section, paint: Painter) -> String {
     let mut words: Vec<String> = section
         .findings
         .iter()
@@ -215,9 +220,13 @@ fn line(name: &str, section: &Section, paint: Painter) -> String {
         (true, true) => paint.style(Style::Warn, "-    "),
         (true, false) => paint.style(Style::Good, "ok   "),
     };
-    format!("  {:10} {verdict} {}", label(name), words.join(", "))
-        .trim_end()
-        .to_owned()
+    format!(
+        "  {:10} {verdict} {}",
+        label(section.name),
+        words.join(", ")
+    )
+    .trim_end()
+    .to_owned()
 }
 
 /// Formats a duration in milliseconds or seconds.
@@ -234,14 +243,14 @@ mod tests {
 
     #[test]
     fn an_untrusted_certificate_is_reported_first() {
-        let mut section = Section::default();
+        let mut section = Section::new(EDGE);
         let why = "https://push.example:443: its TLS certificate was signed by an authority that is \
                    not trusted here: give the authority's certificate with --ca";
-        section.find(Fault::Unreachable, "edge", why);
+        section.find(Fault::Unreachable, why);
         let report = Report {
             url: "https://push.example".to_owned(),
             no_tls: true,
-            sections: vec![("edge", section)],
+            sections: vec![section],
             ..Report::default()
         };
         let text = report.text(Painter::plain());

@@ -60,35 +60,27 @@ impl CheckContext {
 
 /// Runs all checks on one stream, except the idle timeout check.
 pub(super) async fn check(context: CheckContext, flow: Flow) -> (Section, Option<String>) {
-    let mut section = Section::default();
+    let mut section = Section::new(flow.name());
     let mut live = context.probe.stream(flow, &context.topic, MIN_HEARTBEAT);
     live_check(&context, flow, &mut live, &mut section).await;
     (section, live.proxy().map(ToOwned::to_owned))
 }
 
 async fn live_check(context: &CheckContext, flow: Flow, live: &mut Live, section: &mut Section) {
-    let name = flow.name();
     let began = context.clock.now();
     // Wait three times the threshold, because a late response and no response are different faults.
     let first = live.first(context.after(context.within * 3)).await;
-    let began_late = match first {
+    match first {
         Waited::Heard(at) => {
             let took = at.saturating_sub(began);
             section.time("first bytes", took);
-            took > context.within
+            if took > context.within {
+                let what = format!("the first bytes took {}", shown(took));
+                section.find(Fault::SlowFirstByte, what);
+            }
         }
-        Waited::Late => false,
+        Waited::Late => {}
         Waited::Shut(shut) => return record_close(section, flow, &shut, context, began),
-    };
-    if began_late {
-        let what = format!(
-            "the first bytes took {}",
-            section
-                .times
-                .last()
-                .map_or_else(String::new, |t| shown(t.1))
-        );
-        section.find(Fault::SlowFirstByte, name, what);
     }
     if let Some(why) = &context.publish_error {
         if first == Waited::Late {
@@ -96,11 +88,11 @@ async fn live_check(context: &CheckContext, flow: Flow, live: &mut Live, section
                 "no part of the response arrived within {}",
                 shown(context.within * 3)
             );
-            section.find(Fault::Buffering, name, what);
+            section.find(Fault::Buffering, what);
         }
         let text =
             format!("whether a message arrives at once, because publishing is refused ({why})");
-        section.skipped_checks.push(text);
+        section.skip(text);
     } else {
         // A stream from `latest` misses messages published before it is attached, so wait for
         // `subscribed`. If that is buffered, the message will be too, and is reported below.
@@ -110,9 +102,7 @@ async fn live_check(context: &CheckContext, flow: Flow, live: &mut Live, section
         }
         let mark = context.mark();
         match context.publish(&mark).await {
-            Err(why) => section
-                .skipped_checks
-                .push(format!("whether a message arrives at once ({why})")),
+            Err(why) => section.skip(format!("whether a message arrives at once ({why})")),
             Ok(_) => {
                 let acked = context.clock.now();
                 match live.text(&mark, acked.saturating_add(context.within)).await {
@@ -126,7 +116,7 @@ async fn live_check(context: &CheckContext, flow: Flow, live: &mut Live, section
                             "{nothing} arrived within {} of its acknowledgement",
                             shown(context.within)
                         );
-                        return section.find(Fault::Buffering, name, what);
+                        return section.find(Fault::Buffering, what);
                     }
                     Waited::Shut(shut) => {
                         return record_close(section, flow, &shut, context, began);
@@ -162,7 +152,7 @@ async fn check_heartbeat(
                     shown(MIN_HEARTBEAT + context.within),
                     shown(MIN_HEARTBEAT)
                 );
-                return section.find(Fault::Buffering, flow.name(), what);
+                return section.find(Fault::Buffering, what);
             }
             Waited::Shut(shut) => return record_close(section, flow, &shut, context, quiet_since),
         }
@@ -178,17 +168,16 @@ fn record_close(
     since: Duration,
 ) {
     let after = shown(context.clock.now().saturating_sub(since));
-    let name = flow.name();
     match shut {
         Shut::Silence(Silence::NotConnected(why)) => {
-            section.find(Fault::Unreachable, name, why.clone());
+            section.find(Fault::Unreachable, why.clone());
         }
         Shut::Silence(silence @ (Silence::Cut(_) | Silence::Late)) => {
             let fault = match flow {
                 Flow::Ws => Fault::NoUpgrade,
                 Flow::Sse | Flow::Tail => Fault::IdleCut,
             };
-            section.find(fault, name, format!("{silence}, after {after}"));
+            section.find(fault, format!("{silence}, after {after}"));
         }
         Shut::Answered(response) => {
             let status = response.status;
@@ -217,14 +206,14 @@ fn record_close(
                     format!("a server responds, but it is not fanfare (HTTP {status})"),
                 ),
             };
-            section.find(fault, name, what);
+            section.find(fault, what);
         }
         Shut::Cut(how) => {
-            section.find(Fault::IdleCut, name, format!("cut after {after}: {how}"));
+            section.find(Fault::IdleCut, format!("cut after {after}: {how}"));
         }
         Shut::Told(code) => {
             let text = format!("the node ended the stream with `{code}`: fanfare errors {code}");
-            section.skipped_checks.push(text);
+            section.skip(text);
         }
     }
 }

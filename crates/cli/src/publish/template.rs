@@ -1,5 +1,6 @@
 //! Builds the drafts of `fanfare pub` from its flags, and reads their payloads from an argument, a
 //! file or stdin.
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -158,30 +159,15 @@ impl Source {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-
     use super::*;
-    use crate::args::{Args, Command};
     use crate::failure::usage_error;
-
-    fn args(line: &[&str]) -> Publish {
-        let line = ["fanfare", "pub"].iter().chain(line);
-        let Command::Pub(args) = Args::try_parse_from(line).unwrap().command else {
-            panic!("another command")
-        };
-        args
-    }
+    use crate::testing::args;
 
     fn keys(line: &[&str]) -> Vec<String> {
         let template = Template::read(&args(line)).unwrap();
-        let key = |n| {
-            template
-                .key_of(n)
-                .unwrap()
-                .map(|key| key.as_bytes().clone())
-        };
-        let text = |key: Bytes| String::from_utf8(key.to_vec()).unwrap();
-        [1, 2].into_iter().filter_map(key).map(text).collect()
+        let keys = (1..=2).filter_map(|number| template.key_of(number).unwrap());
+        let text = |key: Key| String::from_utf8(key.as_bytes().to_vec()).unwrap();
+        keys.map(text).collect()
     }
 
     #[test]

@@ -89,21 +89,18 @@ impl TopicState {
         self.seen += 1;
         let cost = message.content.cost();
         let print = || fingerprint(topic, &message.content);
-        let classify = match self.appending {
+        let mut decision = match self.appending {
             true => Decision::Missing,
             false => self.classify(message.position, print),
         };
-        self.appending |= append && classify == Decision::Conflict;
-        let classify = if self.appending {
-            Decision::Missing
-        } else {
-            classify
-        };
+        if append && decision == Decision::Conflict {
+            self.appending = true;
+            decision = Decision::Missing;
+        }
         let fits = self.room.0 > 0 && self.room.1 >= cost;
-        let decision = match classify == Decision::Missing && !fits {
-            true => Decision::NoRoom,
-            false => classify,
-        };
+        if decision == Decision::Missing && !fits {
+            decision = Decision::NoRoom;
+        }
         match decision {
             Decision::Present | Decision::Expired => {}
             Decision::Missing => self.room = (self.room.0 - 1, self.room.1 - cost),
@@ -229,6 +226,11 @@ mod tests {
         (decisions, place.is_verified())
     }
 
+    /// Returns the decisions with `--append`.
+    fn appended(mut place: TopicState, backup: &[ReceivedMessage]) -> Vec<Decision> {
+        backup.iter().map(|one| place.decide(one, true)).collect()
+    }
+
     use Decision::{Conflict, Expired, Missing, NoRoom, Present};
 
     #[test]
@@ -292,12 +294,8 @@ mod tests {
         assert_eq!(decided(empty, &backup(1, 3)).0, [Missing, Missing, NoRoom]);
         let full = place(&[message(9, 1, "m1")], 1);
         assert_eq!(decided(full, &backup(1, 2)).0, [Present, NoRoom]);
-        let mut more = place(&[message(9, 1, "m1")], 2);
-        let more: Vec<_> = backup(1, 2)
-            .iter()
-            .map(|message| more.decide(message, true))
-            .collect();
-        assert_eq!(more, [Present, Missing]);
+        let more = place(&[message(9, 1, "m1")], 2);
+        assert_eq!(appended(more, &backup(1, 2)), [Present, Missing]);
     }
 
     #[test]
@@ -320,13 +318,7 @@ mod tests {
     #[test]
     fn appending_is_idempotent() {
         let today = message(9, 1, "of today");
-        let result = |mut place: TopicState| -> Vec<Decision> {
-            let backup = backup(1, 3);
-            backup
-                .iter()
-                .map(|message| place.decide(message, true))
-                .collect()
-        };
+        let result = |place| appended(place, &backup(1, 3));
         let mut held = vec![today];
         assert_eq!(result(place(&held, 9)), [Missing; 3]);
         held.extend((1..=2).map(|n| message(9, n + 1, &format!("m{n}"))));

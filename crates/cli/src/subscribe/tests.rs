@@ -1,53 +1,36 @@
 //! Tests for the arguments, output and start positions of `fanfare sub`.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-use clap::Parser as _;
-use fanfare_core::message::{Content, Message, Meta};
-use fanfare_core::position::Position;
+use fanfare_client::{Draft, Message, Reason, ReceivedGap};
 
 use super::*;
-use crate::args::{Args, Command};
 use crate::failure::usage_error;
-
-fn args(line: &[&str]) -> Subscribe {
-    let line = ["fanfare", "sub"].iter().chain(line);
-    let Command::Sub(args) = Args::try_parse_from(line).unwrap().command else {
-        panic!("another command")
-    };
-    args
-}
+use crate::testing::args;
 
 fn message(payload: &'static [u8]) -> Received {
-    let content = Content {
-        payload: Bytes::from_static(payload),
-        meta: Arc::new(Meta {
-            content_type: "text/plain".parse().unwrap(),
-            ..Meta::default()
-        }),
-    };
+    let draft = Draft::new(
+        "news".parse().unwrap(),
+        "text/plain".parse().unwrap(),
+        payload,
+    );
     Received::Message(ReceivedMessage {
-        topic: "news".parse().unwrap(),
+        topic: draft.topic,
         message: Message {
             position: Position::new(7, 42),
             wall_ms: 0,
-            content,
+            content: draft.content,
         },
     })
 }
 
 #[test]
 fn a_message_is_one_line() {
-    assert_eq!(line(&message(b"hi"), false), "7-42 news hi");
-    assert_eq!(
-        line(&message(b"a\nb\x1b[2J"), false),
-        "7-42 news a\\nb\\u{1b}[2J"
-    );
-    assert_eq!(
-        line(&message(b"\xff"), false),
-        "7-42 news [text/plain, 1 bytes]"
-    );
+    for (payload, expected) in [
+        (&b"hi"[..], "7-42 news hi"),
+        (b"a\nb\x1b[2J", "7-42 news a\\nb\\u{1b}[2J"),
+        (b"\xff", "7-42 news [text/plain, 1 bytes]"),
+    ] {
+        assert_eq!(line(&message(payload), false), expected);
+    }
     assert_eq!(
         line(&message(b"hi"), true),
         r#"{"type":"message","topic":"news","position":"7-42","time":"1970-01-01T00:00:00.000Z","content_type":"text/plain","data":"hi"}"#
@@ -115,7 +98,7 @@ fn a_wrong_join_names_the_flag() {
         (&["--join", "chat", "--member", ""], "--member"),
         (&["--join", "chat", "--data", "Anna"], "--data"),
     ] {
-        let text = usage_error(joins::JoinRequest::read(&args(line).joins));
+        let text = usage_error(joins::JoinRequest::read(&args::<Subscribe>(line).joins));
         assert!(text.starts_with(flag), "{text}");
     }
 }

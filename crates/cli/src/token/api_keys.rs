@@ -48,8 +48,7 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
             connection::run_admin(&connection, async |_, admin| {
                 let keys = admin.keys().await?;
                 if json {
-                    let mut lines = keys.iter().map(|key| shown_json(key).to_string());
-                    return lines.try_for_each(|line| output::line(&line));
+                    return output::lines(keys.iter().map(shown_json));
                 }
                 if keys.is_empty() {
                     output::note("there are no API keys yet: `fanfare token key create --help`");
@@ -73,10 +72,8 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
                     ask::confirm(&act, yes).await?;
                 }
                 admin.revoke_key(&name).await?;
-                output::line(&match common.json {
-                    true => json!({ "name": name, "revoked": true }).to_string(),
-                    false => format!("{name} is revoked"),
-                })
+                let json = json!({ "name": name, "revoked": true });
+                output::result(common.json, json, format!("{name} is revoked"))
             })
         }
     }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{retention, rule, rules_json};
 use crate::ask::{confirm, count};
-use crate::failure::Failure;
+use crate::failure::{Failure, is_refusal};
 use crate::output;
 
 /// Sets the rules of a pattern. If it names a topic that has its own rules, sets those instead,
@@ -126,14 +126,10 @@ async fn created(admin: &Admin, pattern: &TopicPattern) -> Result<Option<TopicRo
 }
 
 /// Converts a `topic_not_found` error into `None`.
-pub fn optional(asked: Result<TopicRow, AdminError>) -> Result<Option<TopicRow>, AdminError> {
-    match asked {
+pub fn optional(result: Result<TopicRow, AdminError>) -> Result<Option<TopicRow>, AdminError> {
+    match result {
         Ok(row) => Ok(Some(row)),
-        Err(AdminError::Refused(told))
-            if told.problem.code.known() == Some(Code::TopicNotFound) =>
-        {
-            Ok(None)
-        }
+        Err(error) if is_refusal(&error, Code::TopicNotFound) => Ok(None),
         Err(error) => Err(error),
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use fanfare_client::{Admin, AdminError, Machine};
+use fanfare_client::{Admin, Machine, TopicRow};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use serde_json::json;
 
+use super::for_each_topic;
 use crate::failure::Failure;
 use crate::output;
 use crate::table::{age, table};
@@ -33,14 +34,10 @@ pub async fn list(
     interval: Duration,
     json: bool,
 ) -> Result<(), Failure> {
-    let mut before = HashMap::new();
-    each(machine, admin, pattern, |name, sample| {
-        before.insert(name, sample);
-    })
-    .await?;
+    let before = sample_heads(machine, admin, pattern).await?;
     machine.clock.sleep(interval).await;
     let mut grown = Vec::new();
-    each(machine, admin, pattern, |name, sample| {
+    for (name, sample) in sample_heads(machine, admin, pattern).await? {
         let per_second = rate(before.get(&name), &sample, interval);
         if per_second > 0.0 {
             let head = sample.head;
@@ -50,8 +47,7 @@ pub async fn list(
                 head,
             });
         }
-    })
-    .await?;
+    }
     grown.sort_by(|a, b| {
         let faster = b.per_second.total_cmp(&a.per_second);
         faster.then_with(|| a.name.cmp(&b.name))
@@ -59,24 +55,20 @@ pub async fn list(
     print(&grown, interval, json)
 }
 
-/// Calls `seen` with the head of every matching topic.
-async fn each(
+/// Returns the head of every matching topic.
+async fn sample_heads(
     machine: &Machine,
     admin: &Admin,
     pattern: Option<&TopicPattern>,
-    mut seen: impl FnMut(TopicName, Sample),
-) -> Result<(), AdminError> {
-    let mut token = Some(String::new());
-    while let Some(page) = token {
-        let (topics, next) = admin.topic_rows(pattern, &page).await?;
-        let at = machine.clock.now();
-        for topic in topics {
-            let head = topic.info.head;
-            seen(topic.info.name, Sample { head, at });
-        }
-        token = next;
-    }
-    Ok(())
+) -> Result<HashMap<TopicName, Sample>, Failure> {
+    let mut samples = HashMap::new();
+    let record = |topic: TopicRow| {
+        let (head, at) = (topic.info.head, machine.clock.now());
+        samples.insert(topic.info.name, Sample { head, at });
+        Ok(())
+    };
+    for_each_topic(admin, pattern, record).await?;
+    Ok(samples)
 }
 
 /// Returns the messages per second between two samples. A new or recreated topic counts from zero.
@@ -95,9 +87,7 @@ fn print(grown: &[TopicGrowth], interval: Duration, json: bool) -> Result<(), Fa
             let rate = (topic.per_second * 10.0).round() / 10.0;
             json!({ "name": topic.name.as_str(), "messages_per_second": rate, "head": topic.head.to_string() })
         };
-        return grown
-            .iter()
-            .try_for_each(|topic| output::line(&line(topic).to_string()));
+        return output::lines(grown.iter().map(line));
     }
     if grown.is_empty() {
         let within = age(interval);
@@ -108,8 +98,7 @@ fn print(grown: &[TopicGrowth], interval: Duration, json: bool) -> Result<(), Fa
         [rate, head, topic.name.to_string()]
     };
     let rows: Vec<_> = grown.iter().map(cells).collect();
-    let lines = table(">MESSAGES/s|>HEAD|TOPIC", &rows);
-    lines.iter().try_for_each(|line| output::line(line))
+    output::lines(table(">MESSAGES/s|>HEAD|TOPIC", &rows))
 }
 
 #[cfg(test)]

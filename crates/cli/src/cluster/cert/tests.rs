@@ -1,24 +1,17 @@
 //! Tests for `fanfare cluster cert`, in temporary directories.
 
-use clap::Parser as _;
 use fanfare_host::{Clock, RealDisk};
 use fanfare_server::config::{Config, PeerTls};
 use fanfare_server::tls;
 use tempfile::TempDir;
 
 use super::*;
-use crate::args::{Args, ClusterCommand, Command};
 use crate::failure::usage_error;
+use crate::testing::args;
 
 fn made(dir: &TempDir, line: &str) -> Result<(), Failure> {
-    let line = format!("fanfare cluster cert {line} --dir {}", dir.path().display());
-    let Command::Cluster(cluster) = Args::try_parse_from(line.split(' ')).unwrap().command else {
-        panic!("another command")
-    };
-    let ClusterCommand::Cert(args) = cluster.command else {
-        panic!("another command")
-    };
-    run(&args)
+    let line = format!("{line} --dir {}", dir.path().display());
+    run(&args(&line.split(' ').collect::<Vec<_>>()))
 }
 
 fn text_of(dir: &TempDir, name: &str) -> String {
