@@ -5,16 +5,17 @@
 
 use std::io;
 use std::net::SocketAddrV4;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
 
-use rustix::event::epoll::{self, EventFlags};
+use rustix::buffer::spare_capacity;
+use rustix::event::epoll::{self, Event, EventFlags};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt};
 use rustix::time::Timespec;
 
-use crate::meter::{Meter, Tally, now_ns};
-use crate::session::{Session, Sink};
+use crate::meter::{Meter, now_ns};
+use crate::session::{Session, Sink, Status};
 
 /// Connections being opened at the same time.
 const PARALLEL: usize = 128;
@@ -30,21 +31,31 @@ pub struct Conn {
     carry: Vec<u8>,
     pub out: Vec<u8>,
     connected: bool,
-    ready: bool,
-    /// Publishes without an acknowledgement yet.
-    pub unacked: usize,
+    pub status: Status,
 }
 
 pub struct Engine {
     epoll: OwnedFd,
-    events: Vec<epoll::Event>,
+    events: Vec<Event>,
     buf: Vec<u8>,
     pub conns: Vec<Conn>,
-    /// One per connection, by index. Those of publishers are unused.
-    pub tallies: Vec<Tally>,
     pub meter: Meter,
     ready: usize,
-    failure: Option<String>,
+}
+
+/// Adds a socket to an epoll instance. Its events carry `token`.
+pub fn watch(epoll: &OwnedFd, socket: impl AsFd, token: u64, flags: EventFlags) -> io::Result<()> {
+    let data = epoll::EventData::new_u64(token);
+    Ok(epoll::add(epoll, socket, data, flags)?)
+}
+
+/// Waits for as many events as fit in the spare capacity of `events`.
+pub fn wait(epoll: &OwnedFd, events: &mut Vec<Event>, limit: Option<Duration>) -> io::Result<()> {
+    let limit = limit.and_then(|limit| Timespec::try_from(limit).ok());
+    match epoll::wait(epoll, spare_capacity(events), limit.as_ref()) {
+        Ok(_) | Err(Errno::INTR) => Ok(()),
+        Err(why) => Err(why.into()),
+    }
 }
 
 impl Engine {
@@ -54,10 +65,8 @@ impl Engine {
             events: Vec::with_capacity(1024),
             buf: vec![0; 256 * 1024],
             conns: Vec::new(),
-            tallies: Vec::new(),
             meter: Meter::default(),
             ready: 0,
-            failure: None,
         })
     }
 
@@ -77,26 +86,20 @@ impl Engine {
             Err(why) => return Err(why.into()),
         }
         let flags = EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP | EventFlags::ET;
-        epoll::add(
-            &self.epoll,
-            &socket,
-            epoll::EventData::new_u64(index as u64),
-            flags,
-        )?;
+        watch(&self.epoll, &socket, index as u64, flags)?;
         let conn = Conn {
             socket: Some(socket),
             session,
             carry: Vec::new(),
             out: Vec::new(),
             connected: false,
-            ready: false,
-            unacked: 0,
+            status: Status::default(),
         };
         if index == self.conns.len() {
             self.conns.push(conn);
-            self.tallies.push(Tally::default());
         } else {
-            self.conns[index] = conn;
+            let closed = std::mem::replace(&mut self.conns[index], conn);
+            self.conns[index].status.tally = closed.status.tally;
         }
         Ok(())
     }
@@ -135,16 +138,8 @@ impl Engine {
     /// Waits up to `timeout` for events and handles them. Fails if the server rejected anything or
     /// closed a connection.
     pub fn turn(&mut self, timeout: Duration) -> io::Result<()> {
-        let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
         let mut events = std::mem::take(&mut self.events);
-        match epoll::wait(
-            &self.epoll,
-            rustix::buffer::spare_capacity(&mut events),
-            Some(&timeout),
-        ) {
-            Ok(_) | Err(Errno::INTR) => {}
-            Err(why) => return Err(why.into()),
-        }
+        wait(&self.epoll, &mut events, Some(timeout))?;
         for event in events.drain(..) {
             let (flags, index) = (event.flags, event.data.u64() as usize);
             let ended = flags.intersects(EventFlags::ERR | EventFlags::HUP | EventFlags::RDHUP);
@@ -160,7 +155,7 @@ impl Engine {
             }
         }
         self.events = events;
-        match &self.failure {
+        match &self.meter.failure {
             Some(why) => Err(io::Error::other(why.as_str())),
             None => Ok(()),
         }
@@ -174,18 +169,14 @@ impl Engine {
         call: impl FnOnce(&mut dyn Session, &mut Vec<u8>, &mut Sink<'_>) -> R,
     ) -> R {
         let conn = &mut self.conns[index];
-        let (was, mut acks) = (conn.ready, 0);
+        let was = conn.status.ready;
         let mut sink = Sink {
             meter: &mut self.meter,
-            tally: &mut self.tallies[index],
+            status: &mut conn.status,
             now: now_ns(),
-            ready: &mut conn.ready,
-            acks: &mut acks,
-            failure: &mut self.failure,
         };
         let result = call(&mut *conn.session, &mut conn.out, &mut sink);
-        conn.unacked = conn.unacked.saturating_sub(acks);
-        self.ready += usize::from(conn.ready && !was);
+        self.ready += usize::from(conn.status.ready && !was);
         result
     }
 
@@ -235,7 +226,7 @@ impl Engine {
     }
 
     fn fail(&mut self, index: usize, why: &str) {
-        self.failure.get_or_insert_with(|| why.to_owned());
+        self.meter.failure.get_or_insert_with(|| why.to_owned());
         self.close(index);
     }
 
@@ -243,8 +234,8 @@ impl Engine {
     pub fn close(&mut self, index: usize) {
         let conn = &mut self.conns[index];
         if conn.socket.take().is_some() {
-            self.ready -= usize::from(conn.ready);
-            conn.ready = false;
+            self.ready -= usize::from(conn.status.ready);
+            conn.status.ready = false;
         }
     }
 

@@ -178,8 +178,6 @@ mod tests {
     struct Plain;
 
     impl Session for Plain {
-        fn open(&mut self, _out: &mut Vec<u8>, _sink: &mut Sink<'_>) {}
-
         fn feed(&mut self, buf: &[u8], _out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize {
             sink.message(buf);
             buf.len()
@@ -205,7 +203,7 @@ mod tests {
             let (mut call, mut collect) = (Grpc::new("/", Plain), Collect::default());
             let out = collect.drip(&mut call, &stream, step);
             assert_eq!(
-                (collect.meter.delivered, &collect.failure),
+                (collect.meter.delivered, &collect.meter.failure),
                 (2, &None),
                 "step {step}"
             );

@@ -1,4 +1,4 @@
-//! An HTTP/1.1 client: in-place response parsing, and a connection that publishes with requests.
+//! An HTTP/1.1 client: in-place response parsing, and connections that publish and poll.
 
 use crate::session::{Session, Sink};
 
@@ -63,7 +63,7 @@ impl<'a> Head<'a> {
 
 /// Parses the response at the start of `buf` into its head, raw body and length, or returns `None`
 /// if it is incomplete. A chunked body keeps its chunk lines, which is enough to find stamps.
-pub fn answer(buf: &[u8]) -> Option<(Head<'_>, &[u8], usize)> {
+pub fn parse_response(buf: &[u8]) -> Option<(Head<'_>, &[u8], usize)> {
     let head = Head::parse(buf)?;
     let rest = &buf[head.len..];
     let body = match head.body {
@@ -81,13 +81,9 @@ pub fn answer(buf: &[u8]) -> Option<(Head<'_>, &[u8], usize)> {
 pub struct Publisher(pub &'static str);
 
 impl Session for Publisher {
-    fn open(&mut self, _out: &mut Vec<u8>, sink: &mut Sink<'_>) {
-        sink.ready();
-    }
-
     fn feed(&mut self, buf: &[u8], _out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize {
         let mut used = 0;
-        while let Some((head, _, len)) = answer(&buf[used..]) {
+        while let Some((head, _, len)) = parse_response(&buf[used..]) {
             if !(200..300).contains(&head.status) {
                 sink.fail(&buf[used..used + len]);
             }
@@ -111,19 +107,70 @@ impl Session for Publisher {
     }
 }
 
+/// Writes the request that follows a response with messages, given the path of the first request.
+pub type NextPoll = fn(&str, &Head<'_>) -> Option<String>;
+
+/// A long or short poller. Each response is followed at once by the next request, and a 304 means
+/// that nothing is new.
+struct Poll {
+    path: String,
+    request: String,
+    next: NextPoll,
+}
+
+/// Creates a poller. `resume` is a whole request.
+pub fn poll(path: String, resume: Option<&str>, next: NextPoll) -> Box<dyn Session> {
+    let first = || format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    let request = resume.map_or_else(first, String::from);
+    Box::new(Poll {
+        path,
+        request,
+        next,
+    })
+}
+
+impl Session for Poll {
+    fn open(&mut self, out: &mut Vec<u8>, sink: &mut Sink<'_>) {
+        out.extend_from_slice(self.request.as_bytes());
+        sink.ready(); // a long poll returns only with a message
+    }
+
+    fn feed(&mut self, buf: &[u8], out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize {
+        let Some((head, body, len)) = parse_response(buf) else {
+            return 0;
+        };
+        if head.status == 304 {
+            sink.empty();
+        } else if head.status == 200
+            && let Some(next) = (self.next)(&self.path, &head)
+        {
+            sink.messages(body);
+            self.request = next;
+        } else {
+            sink.fail(buf);
+        }
+        out.extend_from_slice(self.request.as_bytes());
+        len
+    }
+
+    fn position(&self) -> Option<String> {
+        Some(self.request.clone())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_taken_whole() {
+    fn only_complete_responses_are_parsed() {
         let text = b"HTTP/1.1 201 Created\r\nContent-Length: 3\r\nEtag: \"x\"\r\n\r\nabcHTTP/1.1 304 No\r\n\r\n";
-        let (head, body, len) = answer(text).unwrap();
+        let (head, body, len) = parse_response(text).unwrap();
         assert_eq!(
             (head.status, body, head.get("etag")),
             (201, b"abc".as_slice(), Some(b"\"x\"".as_slice()))
         );
-        assert_eq!(answer(&text[len..]).unwrap().0.status, 304);
-        assert!(answer(&text[..len - 1]).is_none());
+        assert_eq!(parse_response(&text[len..]).unwrap().0.status, 304);
+        assert!(parse_response(&text[..len - 1]).is_none());
     }
 }

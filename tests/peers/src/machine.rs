@@ -10,6 +10,7 @@ use rustix::net::{RecvFlags, SendFlags, recv, send};
 use rustix::thread::{CpuSet, sched_setaffinity};
 use rustix::time::ClockId;
 
+use crate::engine::{wait, watch};
 use crate::meter::clock_ns;
 
 /// Pins this thread to one CPU.
@@ -138,14 +139,14 @@ fn read(sockets: &[TcpStream], cpu: usize, done: &mpsc::Sender<()>) -> io::Resul
     let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
     for (at, socket) in sockets.iter().enumerate() {
         let flags = epoll::EventFlags::IN | epoll::EventFlags::ET;
-        epoll::add(&epoll, socket, epoll::EventData::new_u64(at as u64), flags)?;
+        watch(&epoll, socket, at as u64, flags)?;
     }
     let mut events = Vec::with_capacity(SOCKETS);
     let mut buf = vec![0; 64 * 1024];
     let mut got = 0;
     for time in 1..=ROUNDS * TIMES {
         while got < time * SOCKETS * BYTES {
-            epoll::wait(&epoll, rustix::buffer::spare_capacity(&mut events), None)?;
+            wait(&epoll, &mut events, None)?;
             for event in events.drain(..) {
                 let socket = &sockets[event.data.u64() as usize];
                 match recv(socket, &mut buf[..], RecvFlags::empty())?.0 {

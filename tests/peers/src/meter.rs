@@ -58,6 +58,8 @@ pub struct Meter {
     pub delivered: u64,
     /// Polls that returned no new messages.
     pub empty: u64,
+    /// The first error, which ends the run.
+    pub failure: Option<String>,
 }
 
 impl Default for Meter {
@@ -66,6 +68,7 @@ impl Default for Meter {
             latency: Histogram::new_with_max(u64::MAX, 2).expect("the bounds are valid"),
             delivered: 0,
             empty: 0,
+            failure: None,
         }
     }
 }

@@ -52,10 +52,10 @@ impl Publishing {
     fn publish(&mut self, engine: &mut Engine, time: u64) -> bool {
         let publishers = engine.conns[..self.conns].iter_mut();
         let conn = publishers
-            .min_by_key(|conn| conn.unacked)
+            .min_by_key(|conn| conn.status.unacked)
             .expect("there is a publisher");
         let pipeline = conn.session.pipeline();
-        if conn.unacked >= pipeline {
+        if conn.status.unacked >= pipeline {
             return false;
         }
         let topic = (self.published % self.topics.len() as u64) as usize;
@@ -64,7 +64,7 @@ impl Publishing {
         self.published += 1;
         conn.session
             .publish(&self.topics[topic], &self.payload, &mut conn.out);
-        conn.unacked += usize::from(pipeline != usize::MAX);
+        conn.status.unacked += usize::from(pipeline != usize::MAX);
         true
     }
 
@@ -102,7 +102,7 @@ impl Publishing {
             (0..self.conns).for_each(|conn| engine.flush(conn));
             let unacked: usize = engine.conns[..self.conns]
                 .iter()
-                .map(|conn| conn.unacked)
+                .map(|conn| conn.status.unacked)
                 .sum();
             let sent = self.published - first;
             if sent == count && unacked == 0 && delivered >= expected {

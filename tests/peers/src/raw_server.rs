@@ -8,6 +8,7 @@ use std::os::fd::OwnedFd;
 
 use rustix::event::epoll::{self, EventFlags};
 
+use crate::engine::{wait, watch};
 use crate::http::Head;
 use crate::websocket::{TEXT, frame, parse_frame};
 
@@ -40,12 +41,7 @@ pub fn run(port: u16) -> io::Result<()> {
     // The standard library's backlog is 128; connecting thousands at once wants more.
     rustix::net::listen(&listener, 4096)?;
     let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-    epoll::add(
-        &epoll,
-        &listener,
-        epoll::EventData::new_u64(LISTENER),
-        EventFlags::IN,
-    )?;
+    watch(&epoll, &listener, LISTENER, EventFlags::IN)?;
     let mut server = Server {
         epoll,
         clients: Vec::new(),
@@ -54,11 +50,7 @@ pub fn run(port: u16) -> io::Result<()> {
     let mut events = Vec::with_capacity(1024);
     let mut buf = vec![0; 64 * 1024];
     loop {
-        epoll::wait(
-            &server.epoll,
-            rustix::buffer::spare_capacity(&mut events),
-            None,
-        )?;
+        wait(&server.epoll, &mut events, None)?;
         for event in events.drain(..) {
             let (token, flags) = (event.data.u64(), event.flags);
             if token == LISTENER {
@@ -95,13 +87,8 @@ impl Server {
         while let Ok((stream, _)) = listener.accept() {
             stream.set_nonblocking(true)?;
             stream.set_nodelay(true)?;
-            let token = epoll::EventData::new_u64(self.clients.len() as u64);
-            epoll::add(
-                &self.epoll,
-                &stream,
-                token,
-                EventFlags::IN | EventFlags::OUT | EventFlags::ET,
-            )?;
+            let flags = EventFlags::IN | EventFlags::OUT | EventFlags::ET;
+            watch(&self.epoll, &stream, self.clients.len() as u64, flags)?;
             self.clients.push(Client {
                 stream,
                 kind: Kind::New,

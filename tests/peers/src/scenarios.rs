@@ -162,7 +162,11 @@ pub fn resume(run: &Run) -> Measured {
         engine.turn(Duration::from_millis(20))?;
     }
     let secs = began.elapsed().as_secs_f64();
-    let missing: u64 = engine.tallies.iter().map(|tally| tally.missing).sum();
+    let missing: u64 = engine
+        .conns
+        .iter()
+        .map(|conn| conn.status.tally.missing)
+        .sum();
     if missing > 0 {
         return Err(io::Error::other(format!(
             "{missing} missed messages never came"

@@ -4,8 +4,11 @@ use crate::meter::{MARK, Meter, Tally};
 
 /// One connection's protocol, for a subscriber or a publisher.
 pub trait Session {
-    /// Writes the first bytes once the connection is established.
-    fn open(&mut self, out: &mut Vec<u8>, sink: &mut Sink<'_>);
+    /// Writes the first bytes once the connection is established. By default there are none, and
+    /// the session is ready at once.
+    fn open(&mut self, _out: &mut Vec<u8>, sink: &mut Sink<'_>) {
+        sink.ready();
+    }
 
     /// Consumes all complete units of `buf` and returns their length. The rest is passed again with
     /// more data. Replies are appended to `out`.
@@ -28,26 +31,32 @@ pub trait Session {
     }
 }
 
+/// What a [`Session`] has reported so far.
+#[derive(Default)]
+pub struct Status {
+    pub ready: bool,
+    /// Publishes without an acknowledgement yet.
+    pub unacked: usize,
+    pub tally: Tally,
+}
+
 /// Where a [`Session`] reports what it read.
 pub struct Sink<'a> {
     pub meter: &'a mut Meter,
-    pub tally: &'a mut Tally,
+    pub status: &'a mut Status,
     pub now: u64,
-    pub ready: &'a mut bool,
-    pub acks: &'a mut usize,
-    pub failure: &'a mut Option<String>,
 }
 
 impl Sink<'_> {
     /// Reports that the subscription is active, or that the publisher may publish.
     pub fn ready(&mut self) {
-        *self.ready = true;
+        self.status.ready = true;
     }
 
     /// Reports a message whose payload is somewhere in `bytes`.
     #[inline]
     pub fn message(&mut self, bytes: &[u8]) {
-        self.meter.message(self.tally, bytes, self.now);
+        self.meter.message(&mut self.status.tally, bytes, self.now);
     }
 
     /// Reports all messages in `bytes`, ignoring any framing between them.
@@ -64,13 +73,13 @@ impl Sink<'_> {
 
     /// Reports an acknowledged publish.
     pub fn ack(&mut self) {
-        *self.acks += 1;
+        self.status.unacked = self.status.unacked.saturating_sub(1);
     }
 
     /// Reports a server error. The run fails with the first one.
     pub fn fail(&mut self, text: &[u8]) {
         let text = || String::from_utf8_lossy(&text[..text.len().min(300)]).into_owned();
-        self.failure.get_or_insert_with(text);
+        self.meter.failure.get_or_insert_with(text);
     }
 }
 
@@ -97,10 +106,7 @@ impl Carry {
 #[derive(Default)]
 pub struct Collect {
     pub meter: Meter,
-    pub tally: Tally,
-    pub ready: bool,
-    pub acks: usize,
-    pub failure: Option<String>,
+    pub status: Status,
 }
 
 #[cfg(test)]
@@ -113,11 +119,8 @@ impl Collect {
             held.extend_from_slice(part);
             let mut sink = Sink {
                 meter: &mut self.meter,
-                tally: &mut self.tally,
+                status: &mut self.status,
                 now: 9,
-                ready: &mut self.ready,
-                acks: &mut self.acks,
-                failure: &mut self.failure,
             };
             let used = session.feed(&held, &mut out, &mut sink);
             held.drain(..used);

@@ -123,7 +123,7 @@ mod tests {
                 let (mut session, mut collect) = (Sse::new("/", None), Collect::default());
                 collect.drip(&mut session, &stream, step);
                 assert_eq!(
-                    (collect.ready, collect.meter.delivered),
+                    (collect.status.ready, collect.meter.delivered),
                     (true, 1),
                     "step {step}"
                 );

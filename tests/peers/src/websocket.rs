@@ -141,10 +141,6 @@ impl<S: Session> Session for WebSocket<S> {
 pub struct Frames;
 
 impl Session for Frames {
-    fn open(&mut self, _out: &mut Vec<u8>, sink: &mut Sink<'_>) {
-        sink.ready();
-    }
-
     #[inline]
     fn feed(&mut self, buf: &[u8], _out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize {
         sink.message(buf);
@@ -173,7 +169,8 @@ mod tests {
             let mut session = WebSocket::new("/", "", TEXT, Frames);
             let mut collect = Collect::default();
             let out = collect.drip(&mut session, &stream, step);
-            let seen = (collect.ready, collect.meter.delivered, collect.tally.next);
+            let Collect { meter, status } = collect;
+            let seen = (status.ready, meter.delivered, status.tally.next);
             assert_eq!(seen, (true, 2, 2), "step {step}");
             assert_eq!(out, b"\x8a\x82\0\0\0\0hi");
         }

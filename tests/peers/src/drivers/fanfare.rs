@@ -2,7 +2,7 @@
 //! use the generic sessions.
 
 use crate::grpc::Grpc;
-use crate::http::answer;
+use crate::http;
 use crate::session::{Session, Sink};
 use crate::websocket::{TEXT, WebSocket};
 
@@ -75,10 +75,6 @@ fn field(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
 }
 
 impl Session for Drafts {
-    fn open(&mut self, _out: &mut Vec<u8>, sink: &mut Sink<'_>) {
-        sink.ready();
-    }
-
     /// `buf` is one response: the id, then the receipt (field 2) or an error.
     fn feed(&mut self, buf: &[u8], _out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize {
         let id = buf.iter().skip(1).take_while(|&&byte| byte > 127).count() + 2;
@@ -105,47 +101,14 @@ impl Session for Drafts {
     }
 }
 
-/// Creates a long or short poller. Each response names the next URL, and a 304 means that nothing
-/// is new. `resume` is a whole request.
+/// Creates a long or short poller. Each response names the next URL.
 pub fn poll(topic: &str, wait: &str, resume: Option<&str>) -> Box<dyn Session> {
-    let first = || format!("GET /v1/poll?topic={topic}{wait} HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    Box::new(Poll(resume.map_or_else(first, String::from).into_bytes()))
-}
-
-/// The next request.
-struct Poll(Vec<u8>);
-
-impl Session for Poll {
-    fn open(&mut self, out: &mut Vec<u8>, sink: &mut Sink<'_>) {
-        out.extend_from_slice(&self.0);
-        sink.ready(); // a long poll returns only with a message
-    }
-
-    fn feed(&mut self, buf: &[u8], out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize {
-        let Some((head, body, len)) = answer(buf) else {
-            return 0;
-        };
-        match (head.status, head.get("link"), head.get("etag")) {
-            (200, Some(link), Some(tag)) => {
-                sink.messages(body);
-                let url = link
-                    .split(|byte| b"<>".contains(byte))
-                    .nth(1)
-                    .unwrap_or(link);
-                let [url, tag] = [url, tag].map(String::from_utf8_lossy);
-                let next = format!(
-                    "GET {url} HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: {tag}\r\n\r\n"
-                );
-                self.0 = next.into_bytes();
-            }
-            (304, ..) => sink.empty(),
-            _ => sink.fail(buf),
-        }
-        out.extend_from_slice(&self.0);
-        len
-    }
-
-    fn position(&self) -> Option<String> {
-        Some(String::from_utf8_lossy(&self.0).into_owned())
-    }
+    let path = format!("/v1/poll?topic={topic}{wait}");
+    http::poll(path, resume, |_, head| {
+        let mut link = head.get("link")?.split(|byte| b"<>".contains(byte));
+        let [url, tag] = [link.nth(1)?, head.get("etag")?].map(String::from_utf8_lossy);
+        Some(format!(
+            "GET {url} HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: {tag}\r\n\r\n"
+        ))
+    })
 }

@@ -17,9 +17,7 @@ pub type Subscriber = fn(&str, Option<&str>) -> Box<dyn Session>;
 pub type Publisher = fn() -> Box<dyn Session>;
 
 pub const SUBSCRIBERS: &[(&str, Subscriber)] = &[
-    ("fanfare-ws", |topic, resume| {
-        fanfare::websocket(topic, resume)
-    }),
+    ("fanfare-ws", fanfare::websocket),
     ("fanfare-sse", |topic, resume| {
         Box::new(Sse::new(&format!("/v1/sse?topic={topic}"), resume))
     }),
@@ -30,17 +28,15 @@ pub const SUBSCRIBERS: &[(&str, Subscriber)] = &[
         fanfare::poll(topic, "", resume)
     }),
     ("nchan-ws", |topic, _| nchan::websocket(topic)),
-    ("nchan-ws-ids", |topic, resume| {
-        nchan::websocket_with_ids(topic, resume)
-    }),
+    ("nchan-ws-ids", nchan::websocket_with_ids),
     ("nchan-sse", |topic, resume| {
         Box::new(Sse::new(&format!("/sub/{topic}"), resume))
     }),
     ("nchan-longpoll", |topic, resume| {
-        nchan::poll(&format!("/sub/{topic}"), resume)
+        nchan::poll(format!("/sub/{topic}"), resume)
     }),
     ("nchan-poll", |topic, resume| {
-        nchan::poll(&format!("/poll/{topic}"), resume)
+        nchan::poll(format!("/poll/{topic}"), resume)
     }),
     ("nats", |topic, _| nats::subscriber(Via::Tcp, topic, None)),
     ("nats-ws", |topic, _| {
@@ -50,17 +46,17 @@ pub const SUBSCRIBERS: &[(&str, Subscriber)] = &[
         nats::subscriber(Via::JetStream, topic, resume)
     }),
     ("redis", |topic, _| redis::subscriber(topic)),
-    ("raw", |topic, _| raw::subscriber(topic)),
+    ("raw", |topic, _| nchan::websocket(topic)),
 ];
 
 pub const PUBLISHERS: &[(&str, Publisher)] = &[
     ("fanfare-http", || {
         Box::new(http::Publisher("/v1/publish?topic="))
     }),
-    ("fanfare-grpc", || fanfare::grpc()),
+    ("fanfare-grpc", fanfare::grpc),
     ("nchan", || Box::new(http::Publisher("/pub/"))),
     ("nats", || nats::publisher(Via::Tcp)),
     ("nats-js", || nats::publisher(Via::JetStream)),
-    ("redis", || redis::publisher()),
-    ("raw", || raw::publisher()),
+    ("redis", redis::publisher),
+    ("raw", raw::publisher),
 ];

@@ -1,11 +1,8 @@
-//! The driver for the baseline, [`crate::raw_server`], which sends no acknowledgements.
+//! The driver for the baseline, [`crate::raw_server`], which sends no acknowledgements. Its
+//! subscribers are the same as those of Nchan.
 
 use crate::session::{Session, Sink};
-use crate::websocket::{Frames, TEXT, WebSocket};
-
-pub fn subscriber(topic: &str) -> Box<dyn Session> {
-    Box::new(WebSocket::new(&format!("/sub/{topic}"), "", TEXT, Frames))
-}
+use crate::websocket::{TEXT, WebSocket};
 
 pub fn publisher() -> Box<dyn Session> {
     Box::new(WebSocket::new("/pub", "", TEXT, Publisher))
@@ -14,10 +11,6 @@ pub fn publisher() -> Box<dyn Session> {
 struct Publisher;
 
 impl Session for Publisher {
-    fn open(&mut self, _out: &mut Vec<u8>, sink: &mut Sink<'_>) {
-        sink.ready();
-    }
-
     fn feed(&mut self, buf: &[u8], _out: &mut Vec<u8>, _sink: &mut Sink<'_>) -> usize {
         buf.len()
     }
