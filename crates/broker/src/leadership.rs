@@ -14,7 +14,7 @@ use fanfare_core::link::Redirect;
 use fanfare_core::message::Draft;
 use fanfare_core::receipt::Receipt;
 use fanfare_core::view::View;
-use fanfare_host::Clock;
+use fanfare_host::{Clock, LogThrottle};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -48,8 +48,7 @@ pub(crate) struct Leadership {
     halted: AtomicBool,
     /// The replicas whose state differs from that of the majority.
     unlike: Mutex<Vec<ReplicaId>>,
-    /// The earliest time for the next throttled log message.
-    next_log_at: Mutex<Duration>,
+    log_throttle: LogThrottle,
 }
 
 impl Leadership {
@@ -79,7 +78,7 @@ impl Leadership {
             handing_over: AtomicBool::new(false),
             halted: AtomicBool::new(false),
             unlike: Mutex::default(),
-            next_log_at: Mutex::default(),
+            log_throttle: LogThrottle::every(Duration::from_secs(60)),
         }
     }
 
@@ -131,13 +130,7 @@ impl Leadership {
 
     /// Returns `true` at most once a minute, to throttle log messages that a client can trigger.
     pub(crate) fn may_log(&self) -> bool {
-        let now = self.clock.now();
-        let mut at = self.next_log_at.lock();
-        let may = *at <= now;
-        if may {
-            *at = now + Duration::from_secs(60);
-        }
-        may
+        self.log_throttle.is_due(self.clock.now())
     }
 
     /// Returns `true` from the start of a handover until the leadership ends or the handover is

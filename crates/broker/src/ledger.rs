@@ -191,6 +191,8 @@ impl Drop for Account {
 
 #[cfg(test)]
 mod tests {
+    use fanfare_core::testing::topic;
+
     use super::*;
 
     /// Returns a stream of `epoch` with one message.
@@ -202,13 +204,19 @@ mod tests {
         }
     }
 
+    /// Opens an account for a stream of epoch 7.
+    fn account(ledger: &Arc<Ledger>, name: &str, bytes: u64) -> Account {
+        let mut account = Account::new(Arc::clone(ledger), topic(name));
+        account.note(stream(7, bytes));
+        account
+    }
+
     #[test]
     fn a_stream_that_ends_late_does_not_affect_its_successor() {
         let ledger = Arc::new(Ledger::default());
-        let a: TopicName = "a".parse().unwrap();
-        let account = || Account::new(Arc::clone(&ledger), a.clone());
-        let (mut old, mut new) = (account(), account());
-        old.note(stream(7, 10));
+        let a = topic("a");
+        let old = account(&ledger, "a", 10);
+        let mut new = Account::new(Arc::clone(&ledger), a.clone());
         new.note(stream(8, 30));
         assert_eq!(ledger.stream(&a), Some(stream(8, 30)));
         assert_eq!(ledger.published(None, 9), std::slice::from_ref(&a));
@@ -221,24 +229,15 @@ mod tests {
     #[test]
     fn streams_are_listed_in_pages() {
         let ledger = Arc::new(Ledger::default());
-        let names = ["a", "a", "b", "c"].map(|name| name.parse::<TopicName>().unwrap());
-        let accounts = names.clone().map(|name| {
-            let mut account = Account::new(Arc::clone(&ledger), name);
-            account.note(stream(7, 1));
-            account
-        });
-        assert_eq!(ledger.published(None, 2), names[1..3]);
-        assert_eq!(ledger.published(Some(&names[2]), 2), names[3..]);
-        drop(accounts);
+        let _accounts = ["a", "a", "b", "c"].map(|name| account(&ledger, name, 1));
+        assert_eq!(ledger.published(None, 2), ["a", "b"].map(topic));
+        assert_eq!(ledger.published(Some(&topic("b")), 2), [topic("c")]);
     }
 
     #[test]
     fn an_ended_stream_releases_its_budget() {
         let ledger = Arc::new(Ledger::default());
-        let account = |name: &str| Account::new(Arc::clone(&ledger), name.parse().unwrap());
-        let (mut a, mut b) = (account("a"), account("b"));
-        a.note(stream(7, 10));
-        b.note(stream(7, 30));
+        let (mut a, mut b) = (account(&ledger, "a", 10), account(&ledger, "b", 30));
         b.note(stream(7, 20));
         assert_eq!(ledger.total(), 30);
         drop(b);
@@ -253,23 +252,13 @@ mod tests {
         let share = 256 * 100;
         let mut accounts = Vec::new();
         for (name, bytes) in [("old", 90), ("large", 5_000), ("new", 80), ("empty", 0)] {
-            let mut account = Account::new(Arc::clone(&ledger), name.parse().unwrap());
-            account.note(stream(7, bytes));
-            accounts.push(account);
+            accounts.push(account(&ledger, name, bytes));
         }
-        let gives = |bytes, limit| {
-            let all = ledger.choose_trims(bytes, share, limit);
-            let named = |(name, bytes): (TopicName, u64)| (name.to_string(), bytes);
-            all.into_iter().map(named).collect::<Vec<_>>()
-        };
-        let gave = |all: &[(&str, u64)]| {
-            let named = |(name, bytes): &(&str, u64)| ((*name).to_owned(), *bytes);
-            all.iter().map(named).collect::<Vec<_>>()
-        };
-        assert_eq!(gives(500, 9), gave(&[("large", 500)]));
-        assert_eq!(gives(9_000, 9), gave(&[("large", 5_000 - 4_095)]));
+        let gives = |bytes, limit| ledger.choose_trims(bytes, share, limit);
+        assert_eq!(gives(500, 9), [(topic("large"), 500)]);
+        assert_eq!(gives(9_000, 9), [(topic("large"), 5_000 - 4_095)]);
         accounts.remove(1);
-        let small = gave(&[("old", 90), ("new", 80)]);
+        let small = [(topic("old"), 90), (topic("new"), 80)];
         assert_eq!(gives(9_000, 9), small);
         assert_eq!(gives(9_000, 1), small[..1]);
         // Its oldest message was dropped, and the remaining one is newer than all others.
@@ -278,6 +267,6 @@ mod tests {
             head: Position::new(7, 2),
             bytes: 90,
         });
-        assert_eq!(gives(100, 9), gave(&[("new", 80), ("old", 20)]));
+        assert_eq!(gives(100, 9), [(topic("new"), 80), (topic("old"), 20)]);
     }
 }

@@ -11,7 +11,8 @@ use fanfare_consensus::{Codec, FrozenState, LogPosition, Malformed, StateMachine
 use fanfare_core::checksums::{self, Mark};
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::injected::bug;
-use fanfare_core::shard::{At, Block, Entry, Frozen, Outcome, Restore, Shard};
+use fanfare_core::shard::{At, Entry, Frozen, Outcome, Restore, Shard};
+use fanfare_rpc::convert::stored;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 
@@ -95,7 +96,6 @@ impl Replica {
 /// The state machine that a shard's Raft group replicates.
 pub(crate) struct ShardMachine {
     replica: Arc<Replica>,
-    blocks: Arc<dyn Codec<Block>>,
     ids: (ShardId, ReplicaId),
     metrics: Arc<Metrics>,
     barriers: Barriers,
@@ -105,7 +105,6 @@ impl ShardMachine {
     pub(crate) fn new(deps: &BrokerDeps, ids: (ShardId, ReplicaId), replica: Arc<Replica>) -> Self {
         Self {
             replica,
-            blocks: Arc::clone(&deps.blocks),
             ids,
             metrics: Arc::clone(&deps.metrics),
             barriers: deps.barriers.clone(),
@@ -168,21 +167,16 @@ impl StateMachine for ShardMachine {
         let blocks = self.replica.read().freeze();
         Box::new(FrozenShard {
             blocks,
-            codec: Arc::clone(&self.blocks),
             sound: true,
         })
     }
 
     fn restore(&mut self, blocks: &mut dyn Iterator<Item = Bytes>) -> Result<(), Malformed> {
-        let malformed = |bad: fanfare_core::shard::BadSnapshot| Malformed {
-            what: bad.to_string(),
-        };
         let Replica { shards, keys, .. } = *self.replica;
         let mut restore = Restore::new(Shard::new(shards).with_keys(keys));
-        for stored in blocks {
-            restore
-                .take(&self.blocks.decode(&stored)?)
-                .map_err(malformed)?;
+        for block in blocks {
+            let block = stored::decode_block(&block).map_err(malformed)?;
+            restore.take(&block).map_err(malformed)?;
         }
         let shard = restore.finish().map_err(malformed)?;
         let index = shard.applied().index;
@@ -195,9 +189,26 @@ impl StateMachine for ShardMachine {
     }
 }
 
+/// The stored format of a shard's log entries.
+pub(crate) struct EntryCodec;
+
+impl Codec<Entry> for EntryCodec {
+    fn encode(&self, entry: &Entry) -> Bytes {
+        stored::encode_entry(entry)
+    }
+
+    fn decode(&self, bytes: &Bytes) -> Result<Entry, Malformed> {
+        stored::decode_entry(bytes).map_err(malformed)
+    }
+}
+
+fn malformed(error: impl std::fmt::Display) -> Malformed {
+    let what = error.to_string();
+    Malformed { what }
+}
+
 struct FrozenShard {
     blocks: Frozen,
-    codec: Arc<dyn Codec<Block>>,
     sound: bool,
 }
 
@@ -205,7 +216,7 @@ impl FrozenState for FrozenShard {
     fn next_block(&mut self) -> Option<Bytes> {
         let block = self.blocks.next()?;
         self.sound &= block.is_sound();
-        self.sound.then(|| self.codec.encode(&block))
+        self.sound.then(|| stored::encode_block(&block))
     }
 
     fn is_sound(&self) -> bool {

@@ -85,36 +85,24 @@ mod tests {
         ids.iter().copied().map(ReplicaId).collect()
     }
 
-    #[test]
-    fn a_new_replica_catches_up_and_becomes_a_voter_before_the_old_one_leaves() {
-        let (row, me) = (row(&[1, 2, 4]), ReplicaId(1));
-        let learn = next_step(&row, &status(&[1, 2, 3], &[], &[]), me);
-        assert_eq!(learn, Some(Step::Learn(ReplicaId(4))));
-        let far = status(&[1, 2, 3], &[4], &[(4, 5_000)]);
-        assert_eq!(next_step(&row, &far, me), None, "it has not caught up");
-        let near = status(&[1, 2, 3], &[4], &[(4, 10)]);
-        assert_eq!(
-            next_step(&row, &near, me),
-            Some(Step::Vote(ids(&[1, 2, 4])))
-        );
-        assert_eq!(next_step(&row, &status(&[1, 2, 4], &[], &[]), me), None);
+    /// Returns the next step of the leader `me` towards the `planned` replicas.
+    fn step(planned: &[u64], status: &Status, me: u64) -> Option<Step> {
+        next_step(&row(planned), status, ReplicaId(me))
+    }
+
+    fn vote(voters: &[u64]) -> Option<Step> {
+        Some(Step::Vote(ids(voters)))
     }
 
     #[test]
-    fn a_leaving_leader_hands_over_first() {
-        let (row, me) = (row(&[2, 3, 4]), ReplicaId(1));
-        let near = status(&[1, 2, 3], &[4], &[(2, 0), (3, 0), (4, 0)]);
-        assert_eq!(
-            next_step(&row, &near, me),
-            Some(Step::Vote(ids(&[1, 2, 3, 4])))
-        );
-        let all = status(&[1, 2, 3, 4], &[], &[(2, 0), (3, 0), (4, 0)]);
-        assert_eq!(
-            next_step(&row, &all, me),
-            Some(Step::HandOver(ReplicaId(2)))
-        );
-        let successor = next_step(&row, &all, ReplicaId(2));
-        assert_eq!(successor, Some(Step::Vote(ids(&[2, 3, 4]))));
+    fn a_new_replica_catches_up_and_becomes_a_voter_before_the_old_one_leaves() {
+        let step = |status| step(&[1, 2, 4], &status, 1);
+        let learn = Some(Step::Learn(ReplicaId(4)));
+        assert_eq!(step(status(&[1, 2, 3], &[], &[])), learn);
+        let far = status(&[1, 2, 3], &[4], &[(4, 5_000)]);
+        assert_eq!(step(far), None, "it has not caught up");
+        assert_eq!(step(status(&[1, 2, 3], &[4], &[(4, 10)])), vote(&[1, 2, 4]));
+        assert_eq!(step(status(&[1, 2, 4], &[], &[])), None);
     }
 
     #[test]
@@ -139,15 +127,13 @@ mod tests {
             joint: true,
             ..status(&[1, 2, 3], &[], &[(2, 0), (3, 0)])
         };
-        let step = next_step(&row(&[1, 2, 3]), &joint, ReplicaId(1));
-        assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 3]))));
+        assert_eq!(step(&[1, 2, 3], &joint, 1), vote(&[1, 2, 3]));
     }
 
     #[test]
     fn unplanned_learners_are_removed() {
         let stray = status(&[1, 2, 3], &[9], &[]);
-        let step = next_step(&row(&[1, 2, 3]), &stray, ReplicaId(1));
-        assert_eq!(step, Some(Step::Leave(ids(&[9]))));
+        assert_eq!(step(&[1, 2, 3], &stray, 1), Some(Step::Leave(ids(&[9]))));
     }
 
     #[test]

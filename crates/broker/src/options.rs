@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_consensus::barrier::{Barrier, Barriers};
-use fanfare_consensus::{Codec, GroupConfig, GroupDeps};
+use fanfare_consensus::{GroupConfig, GroupDeps};
 use fanfare_core::checksums::Reports;
 use fanfare_core::dedup::Dedup;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::presence;
-use fanfare_core::shard::{Block, Entry};
 use fanfare_core::view::{Command, View};
 use fanfare_host::{Rng, Tasks};
 use tokio::sync::watch;
@@ -26,10 +25,6 @@ pub struct BrokerDeps {
     pub rng: Arc<dyn Rng>,
     /// This node's copy of the cluster metadata.
     pub view: watch::Receiver<Arc<View>>,
-    /// The codec for a shard's log entries.
-    pub entries: Arc<dyn Codec<Entry>>,
-    /// The codec for a shard's snapshot blocks.
-    pub blocks: Arc<dyn Codec<Block>>,
     /// Proposes a change to the view without waiting for the result.
     ///
     /// The broker reports that a shard has started, that replicas have left its group, or that

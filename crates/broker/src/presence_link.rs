@@ -24,7 +24,7 @@ pub(crate) struct PresenceLink {
     shared: Arc<Shared>,
     node: NodeId,
     questions: mpsc::Sender<ClaimRequest>,
-    asked: BTreeMap<ShardId, OpenQuestion>,
+    open: BTreeMap<ShardId, OpenQuestion>,
 }
 
 /// An open question for one shard. Dropping it starts the grace period of the claimed members.
@@ -47,7 +47,7 @@ impl PresenceLink {
         node: NodeId,
         reports: mpsc::Receiver<Report>,
     ) -> mpsc::Receiver<ClaimRequest> {
-        let (questions, asked) = mpsc::channel(MAX_QUEUED_QUESTIONS);
+        let (questions, receiver) = mpsc::channel(MAX_QUEUED_QUESTIONS);
         let closed = shared.links.child_token();
         if let Some(before) = shared.presence_links.lock().insert(node, closed.clone()) {
             before.cancel();
@@ -56,14 +56,14 @@ impl PresenceLink {
             shared: Arc::clone(shared),
             node,
             questions,
-            asked: BTreeMap::new(),
+            open: BTreeMap::new(),
         };
         shared
             .deps
             .tasks()
             .without_panic_handler()
             .spawn(link.serve(reports, closed));
-        asked
+        receiver
     }
 
     async fn serve(mut self, mut reports: mpsc::Receiver<Report>, closed: CancellationToken) {
@@ -98,12 +98,12 @@ impl PresenceLink {
             shard, claimant, ..
         } = claims;
         // Ignore responses to an earlier question, because the node claims those members again.
-        if let Some(asked) = self
-            .asked
+        if let Some(question) = self
+            .open
             .get(&shard)
-            .filter(|asked| asked.claimant == claimant)
+            .filter(|question| question.claimant == claimant)
         {
-            asked.lead.claim(self.node, claims);
+            question.lead.claim(self.node, claims);
         }
     }
 
@@ -112,27 +112,27 @@ impl PresenceLink {
     fn update_claim_requests(&mut self) -> bool {
         let leads = self.shared.directory.leads();
         let over = self
-            .asked
+            .open
             .extract_if(.., |shard, _| !leads.contains_key(shard));
         let mut questions: Vec<ClaimRequest> =
             over.map(|(shard, _)| ClaimRequest::Stop(shard)).collect();
         for (shard, lead) in leads {
             let round = lead.presence.round();
-            let claimant = match self.asked.get_mut(&shard) {
-                Some(asked) if Arc::ptr_eq(&asked.lead, &lead) => {
-                    if std::mem::replace(&mut asked.round, round) == round {
+            let claimant = match self.open.get_mut(&shard) {
+                Some(question) if Arc::ptr_eq(&question.lead, &lead) => {
+                    if std::mem::replace(&mut question.round, round) == round {
                         continue;
                     }
-                    asked.claimant
+                    question.claimant
                 }
                 Some(_) | None => {
                     let claimant = Claimant(self.shared.claimants.fetch_add(1, Ordering::Relaxed));
-                    let asked = OpenQuestion {
+                    let question = OpenQuestion {
                         lead,
                         round,
                         claimant,
                     };
-                    self.asked.insert(shard, asked);
+                    self.open.insert(shard, question);
                     claimant
                 }
             };

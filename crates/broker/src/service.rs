@@ -226,20 +226,17 @@ async fn confirmed_leader(
 /// Confirms the leadership with a majority, then checks the term again.
 async fn confirm(leader: &LeaderHandle) -> Result<(), ReadError> {
     if leader.lead.is_halted() {
-        return Err(ReadError::Refused(Refusal::new(
-            Code::NotReady,
-            REPLICAS_DIFFER,
-        )));
+        return Err(refused(Code::NotReady, REPLICAS_DIFFER));
     }
     match leader.confirmer.confirm().await {
         Ok(()) if leader.lead.holds() => Ok(()),
         Ok(()) | Err(ConfirmError::NotLeader { .. } | ConfirmError::Stopped) => {
             Err(ReadError::Reroute(leader.lead.redirect()))
         }
-        Err(ConfirmError::NoQuorum) => {
-            let why = "no majority confirmed the shard's leader";
-            Err(ReadError::Refused(Refusal::new(Code::NotReady, why)))
-        }
+        Err(ConfirmError::NoQuorum) => Err(refused(
+            Code::NotReady,
+            "no majority confirmed the shard's leader",
+        )),
     }
 }
 
@@ -318,11 +315,12 @@ async fn read_through_actor<T>(
     }
 }
 
+fn refused(code: Code, why: &str) -> ReadError {
+    ReadError::Refused(Refusal::new(code, why))
+}
+
 fn read_timed_out() -> ReadError {
-    ReadError::Refused(Refusal::new(
-        Code::NotReady,
-        "the topic did not respond in time",
-    ))
+    refused(Code::NotReady, "the topic did not respond in time")
 }
 
 /// Treats `$members` topics as ephemeral. The shard's state does not contain them, and would report
@@ -421,7 +419,7 @@ async fn change(leader: &LeaderHandle, command: Command) -> Result<Outcome, Read
     }
     if !lead.has_room() {
         let code = Code::StorageFull;
-        return Err(ReadError::Refused(Refusal::new(code, code.title())));
+        return Err(refused(code, code.title()));
     }
     let entry = Entry {
         running_ms: lead.running_ms(),
@@ -434,10 +432,10 @@ async fn change(leader: &LeaderHandle, command: Command) -> Result<Outcome, Read
             let unknown = Refusal::new(Code::OutcomeUnknown, why).as_publish();
             Err(ReadError::Refused(unknown))
         }
-        Err(ProposeError::NoQuorum) => {
-            let why = "the shard's leader has no majority";
-            Err(ReadError::Refused(Refusal::new(Code::NoQuorum, why)))
-        }
+        Err(ProposeError::NoQuorum) => Err(refused(
+            Code::NoQuorum,
+            "the shard's leader has no majority",
+        )),
         Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => {
             Err(ReadError::Reroute(lead.redirect()))
         }

@@ -23,11 +23,11 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
-use crate::confirm::{Confirmer, Round};
+use crate::confirm::Confirmer;
 use crate::directory::LocalReplica;
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
-use crate::machine::{Replica, ShardMachine};
+use crate::machine::{EntryCodec, Replica, ShardMachine};
 use crate::messages;
 use crate::shard::{self, ShardActor};
 use crate::shared::Shared;
@@ -122,11 +122,10 @@ impl Actor for ShardSupervisor {
         tick(&shared, &me);
         find_stored(&shared, &me);
         divergence::verify(&shared, &me);
-        let (placed, leaderships) = (BTreeMap::new(), BTreeMap::new());
         let mut state = State {
             shared,
-            placed,
-            leaderships,
+            placed: BTreeMap::new(),
+            leaderships: BTreeMap::new(),
             failed: BTreeMap::new(),
             moving: BTreeSet::new(),
             last_indexes: BTreeMap::new(),
@@ -236,7 +235,7 @@ impl State {
             if let Some(repaired) = repair {
                 create_repaired_replica(&shared, shard, repaired, shards).await?;
             }
-            let entries = Arc::clone(&shared.deps.entries);
+            let entries = Arc::new(EntryCodec);
             let started = Group::start(config, &shared.deps.groups, machine, entries).await;
             shared.deps.pass(Barrier::ReplicaStarted, shard).await;
             if started.is_ok()
@@ -371,13 +370,9 @@ impl State {
             Err(error) => return self.note_failure(shard, &error.to_string()),
         };
         let since = shared.deps.now();
-        let group = local.group.clone();
-        let round: Round = Arc::new(move || {
-            let group = group.clone();
-            Box::pin(async move { group.confirm(Confirmer::TIMEOUT).await.map(drop) })
-        });
         let tasks = shard::essential_tasks(&actor, shared.deps.tasks());
-        let confirmer = Confirmer::new(round, tasks, Arc::clone(&shared.deps.metrics));
+        let metrics = Arc::clone(&shared.deps.metrics);
+        let confirmer = Confirmer::new(local.group.clone(), tasks, metrics);
         let leader = LeaderHandle {
             lead,
             actor,

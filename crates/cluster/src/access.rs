@@ -1,7 +1,6 @@
 //! Detects nodes with different client authentication settings. A node with a different secret
 //! rejects clients that the others accept, and otherwise only those clients would notice.
 
-use crate::alone::list;
 use crate::shared::Shared;
 
 impl Shared {
@@ -10,18 +9,12 @@ impl Shared {
     /// settings.
     pub(crate) fn access_warning(&self) -> Option<String> {
         let own = (self.deps.access)();
-        let differs = |is_known_and_differs: u32| {
-            is_known_and_differs != 0 && own != 0 && is_known_and_differs != own
-        };
-        let names = self.names_of_same_release(|beat| differs(beat.access));
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        (!names.is_empty()).then(|| {
-            format!(
-                "accepts different clients than {}: a secret, another key of `auth`, or \
-                 `insecure_open` differs. Make them the same on all nodes: key files are read \
-                 again every minute, the rest needs a restart",
-                list(&names)
-            )
-        })
+        let differs = |other: u32| other != 0 && own != 0 && other != own;
+        let names = self.names_of_same_release(|beat| differs(beat.access))?;
+        Some(format!(
+            "accepts different clients than {names}: a secret, another key of `auth`, or \
+             `insecure_open` differs. Make them the same on all nodes: key files are read \
+             again every minute, the rest needs a restart"
+        ))
     }
 }

@@ -1,7 +1,7 @@
 //! Runs blocking disk work for the membership tasks off the async runtime.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fanfare_consensus::{IdentityError, StoreMismatch};
@@ -11,17 +11,18 @@ use crate::HintError;
 use crate::shared::Shared;
 
 impl Shared {
-    /// Runs `work` on a thread that may block.
+    /// Runs `work` with the disk and the data directory, on a thread that may block.
     pub(crate) async fn disk<T, E>(
         &self,
-        work: impl FnOnce(&dyn Disk) -> Result<T, E> + Send + 'static,
+        work: impl FnOnce(&dyn Disk, &Path) -> Result<T, E> + Send + 'static,
     ) -> Result<T, E>
     where
         T: Send + 'static,
         E: From<Interrupted> + Send + 'static,
     {
         let (disk, of_task) = (Arc::clone(&self.deps.disk), Arc::clone(&self.deps.disk));
-        let done = async move { run_blocking(&*disk, move || work(&*of_task)).await };
+        let dir = self.deps.dir.clone();
+        let done = async move { run_blocking(&*disk, move || work(&*of_task, &dir)).await };
         let done = self.deps.groups.tasks.spawn(done).await.flatten();
         let path = self.deps.dir.clone();
         done.unwrap_or_else(|_| Err(E::from(Interrupted { path })))

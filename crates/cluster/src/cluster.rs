@@ -85,7 +85,7 @@ impl Cluster {
         shared.enter(marker);
         let renewed = shared.renewed().await;
         shared.renewed.get_or_init(|| renewed);
-        let heard = match Box::pin(shared.verify_latest_start(marker)).await? {
+        let verified = match Box::pin(shared.verify_latest_start(marker)).await? {
             Verdict::Current => true,
             Verdict::NoResponse => false,
             copied @ (Verdict::OriginalRanAfterCopy
@@ -94,7 +94,7 @@ impl Cluster {
                 return Err(shared.copied(marker, copied));
             }
         };
-        let identity = match heard {
+        let identity = match verified {
             true => shared.count(marker).await?,
             // `register` stores the new generation once another node has verified the directory.
             false => marker.next(),
@@ -112,7 +112,7 @@ impl Cluster {
             version, cluster = %identity.cluster, %node, generation = %identity.generation, "started"
         );
 
-        shared.run(register::register(Arc::clone(shared), identity, heard));
+        shared.run(register::register(Arc::clone(shared), identity, verified));
         shared.run(losses::report(Arc::clone(shared), identity));
         if shared.config.history_budget > 0 {
             shared.run(budget::report(Arc::clone(shared), identity));

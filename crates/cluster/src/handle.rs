@@ -55,15 +55,6 @@ impl ClusterHandle {
         self.shared.propose(command, time).await
     }
 
-    /// Like [`ClusterHandle::propose`], with the timeout `within`.
-    pub async fn propose_within(
-        &self,
-        command: &Command,
-        within: Duration,
-    ) -> Result<Outcome, ProposeFailed> {
-        self.shared.propose(command, within).await
-    }
-
     /// Returns the highest feature level that this binary supports.
     #[must_use]
     pub fn level(&self) -> u32 {

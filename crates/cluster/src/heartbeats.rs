@@ -13,6 +13,7 @@ use fanfare_rpc::members::{CallError, HandOver, Heartbeat};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
+use crate::alone::list;
 use crate::shared::{Shared, publish_if_changed};
 
 /// The state of another node, based on its heartbeats.
@@ -164,19 +165,20 @@ impl Shared {
         }
     }
 
-    /// Returns the names of the live nodes of this node's release whose last heartbeat satisfies
-    /// `matches`.
+    /// Lists the names of the live nodes of this node's release whose last heartbeat satisfies
+    /// `matches`. Returns `None` if there are none.
     pub(crate) fn names_of_same_release(
         &self,
         matches: impl Fn(&Heartbeat) -> bool,
-    ) -> Vec<String> {
+    ) -> Option<String> {
         let (now, view) = (self.deps.clock().now(), self.newest_view());
         let (detector, heartbeats) = (self.detector.lock(), self.heartbeats.lock());
         let found = heartbeats.iter().filter(|(node, beat)| {
             beat.version == self.config.version && matches(beat) && detector.is_alive(**node, now)
         });
         let rows = found.filter_map(|(node, _)| view.nodes.get(node));
-        rows.map(|row| row.name.clone()).collect()
+        let names: Vec<&str> = rows.map(|row| row.name.as_str()).collect();
+        (!names.is_empty()).then(|| list(&names))
     }
 
     fn sync(&self) -> Option<Duration> {

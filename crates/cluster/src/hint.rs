@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_consensus::Codec;
 use fanfare_core::view::View;
 use fanfare_host::{Disk, read_file, replace_file};
+use fanfare_rpc::convert::stored::{decode_view, encode_view};
 use tokio::sync::Mutex;
 
 use crate::HintError;
@@ -32,27 +32,18 @@ pub(crate) struct Hint {
 
 impl Hint {
     /// Reads the hint in `dir`. Returns `None` if it is missing or corrupt.
-    pub(crate) fn read(
-        disk: &dyn Disk,
-        dir: &Path,
-        codec: &dyn Codec<View>,
-    ) -> Result<Option<Self>, HintError> {
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, HintError> {
         let path = path(dir);
         match read_file(disk, &path, MAX_BYTES) {
-            Ok(stored) => Ok(parse(&stored, codec)),
+            Ok(stored) => Ok(parse(&stored)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(source) => Err(HintError::Disk { path, source }),
         }
     }
 
     /// Durably replaces the hint in `dir`.
-    pub(crate) fn write(
-        &self,
-        disk: &dyn Disk,
-        dir: &Path,
-        codec: &dyn Codec<View>,
-    ) -> Result<(), HintError> {
-        let view = codec.encode(&self.view);
+    pub(crate) fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), HintError> {
+        let view = encode_view(&self.view);
         let mut stored = Vec::with_capacity(HEAD + view.len());
         stored.extend_from_slice(MAGIC);
         stored.push(u8::from(self.begun));
@@ -71,14 +62,14 @@ pub(crate) struct WriteLock(Arc<Mutex<()>>);
 
 impl WriteLock {
     /// Acquires the lock, and returns `work` wrapped so that it releases the lock when it finishes.
-    pub(crate) async fn take<T, F: FnOnce(&dyn Disk) -> T>(
+    pub(crate) async fn take<T, F: FnOnce(&dyn Disk, &Path) -> T>(
         &self,
         work: F,
-    ) -> impl FnOnce(&dyn Disk) -> T + use<T, F> {
+    ) -> impl FnOnce(&dyn Disk, &Path) -> T + use<T, F> {
         let turn = Arc::clone(&self.0).lock_owned().await;
-        move |disk| {
+        move |disk, dir| {
             let _turn = turn;
-            work(disk)
+            work(disk, dir)
         }
     }
 }
@@ -88,7 +79,7 @@ pub(crate) fn path(dir: &Path) -> PathBuf {
     dir.join("view.hint")
 }
 
-fn parse(stored: &[u8], codec: &dyn Codec<View>) -> Option<Hint> {
+fn parse(stored: &[u8]) -> Option<Hint> {
     let (head, view) = stored.split_at_checked(HEAD)?;
     let (begun, crc) = head.strip_prefix(MAGIC)?.split_first()?;
     let begun = match begun {
@@ -99,7 +90,7 @@ fn parse(stored: &[u8], codec: &dyn Codec<View>) -> Option<Hint> {
     if crc != checksum(begun, view).to_be_bytes() {
         return None;
     }
-    let view = codec.decode(&Bytes::copy_from_slice(view)).ok()?;
+    let view = decode_view(&Bytes::copy_from_slice(view)).ok()?;
     Some(Hint { begun, view })
 }
 
@@ -113,7 +104,6 @@ mod tests {
     use futures_util::{FutureExt as _, pin_mut};
 
     use super::*;
-    use crate::tests::Stored;
 
     fn hint() -> Hint {
         use fanfare_core::id::{ClusterId, DiskId, NodeId, ReplicaId};
@@ -148,22 +138,22 @@ mod tests {
         let dir = Path::new("/data");
         let disk = MemDisk::new();
         disk.create_dir_all(dir).unwrap();
-        hint().write(&disk, dir, &Stored).unwrap();
+        hint().write(&disk, dir).unwrap();
         let now = read_file(&disk, &path(dir), MAX_BYTES).unwrap();
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/v1/hint.txt");
         let now = [("view.hint".to_owned(), now)].into();
         let old = fanfare_host::golden::values(Path::new(file), &now);
-        assert_eq!(parse(&old["view.hint"], &Stored), Some(hint()));
+        assert_eq!(parse(&old["view.hint"]), Some(hint()));
     }
 
     #[tokio::test]
     async fn a_cancelled_write_keeps_its_place_in_the_order() {
         let (turns, disk) = (WriteLock::default(), MemDisk::new());
-        let first = turns.take(|_| 1).await;
-        let second = turns.take(|_| 2);
+        let first = turns.take(|_, _| 1).await;
+        let second = turns.take(|_, _| 2);
         pin_mut!(second);
         assert!((&mut second).now_or_never().is_none(), "two writes at once");
-        assert_eq!(first(&disk), 1);
-        assert_eq!(second.await(&disk), 2);
+        assert_eq!(first(&disk, Path::new("/data")), 1);
+        assert_eq!(second.await(&disk, Path::new("/data")), 2);
     }
 }

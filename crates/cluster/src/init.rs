@@ -70,12 +70,12 @@ impl Cluster {
 
     /// Waits until the channel has a value. The stage is set once the marker has been read and the
     /// seeds queried, and the group once it is running.
-    async fn once<T: Clone>(&self, told: &watch::Sender<Option<T>>) -> Result<T, InitError> {
-        let mut told = told.subscribe();
+    async fn once<T: Clone>(&self, channel: &watch::Sender<Option<T>>) -> Result<T, InitError> {
+        let mut channel = channel.subscribe();
         tokio::select! {
             biased;
             () = self.shared.deps.stop.cancelled() => Err(InitError::Stopped),
-            known = told.wait_for(Option::is_some) => {
+            known = channel.wait_for(Option::is_some) => {
                 known.ok().and_then(|known| known.clone()).ok_or(InitError::Stopped)
             }
         }

@@ -76,7 +76,7 @@ impl Shared {
         });
         for (group, replica) in unknown_replicas {
             let store = self.deps.groups.store.clone();
-            let moved = self.disk(move |_| {
+            let moved = self.disk(move |_, _| {
                 let moved = store.put_aside(group, replica);
                 moved.map_err(|source| crate::HintError::Disk {
                     path: format!("{group:?}-{replica}").into(),

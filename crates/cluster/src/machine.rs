@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use fanfare_consensus::{Codec, FrozenState, LogPosition, Malformed, StateMachine};
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::view::{Command, Outcome, Refusal, View};
+use fanfare_rpc::convert::stored;
 use tokio::sync::watch;
 
 use crate::Routes;
@@ -17,7 +18,6 @@ const BLOCK: usize = 1 << 20;
 /// Applies commands to the view, and publishes the view after each change.
 pub struct MetaMachine {
     view: Arc<View>,
-    codec: Arc<dyn Codec<View>>,
     published: watch::Sender<Arc<View>>,
     routes: Routes,
 }
@@ -25,14 +25,9 @@ pub struct MetaMachine {
 impl MetaMachine {
     /// Creates a machine with an empty view, which publishes its views to `published` and `routes`.
     #[must_use]
-    pub fn new(
-        codec: Arc<dyn Codec<View>>,
-        published: watch::Sender<Arc<View>>,
-        routes: Routes,
-    ) -> Self {
+    pub fn new(published: watch::Sender<Arc<View>>, routes: Routes) -> Self {
         Self {
             view: Arc::new(View::empty()),
-            codec,
             published,
             routes,
         }
@@ -73,25 +68,41 @@ impl StateMachine for MetaMachine {
     fn freeze(&self) -> Box<dyn FrozenState> {
         Box::new(Frozen {
             view: Some(Arc::clone(&self.view)),
-            codec: Arc::clone(&self.codec),
             rest: Bytes::new(),
         })
     }
 
     fn restore(&mut self, blocks: &mut dyn Iterator<Item = Bytes>) -> Result<(), Malformed> {
-        let mut stored = BytesMut::new();
+        let mut bytes = BytesMut::new();
         for block in blocks {
-            stored.extend_from_slice(&block);
+            bytes.extend_from_slice(&block);
         }
-        self.view = Arc::new(self.codec.decode(&stored.freeze())?);
+        self.view = Arc::new(stored::decode_view(&bytes.freeze()).map_err(malformed)?);
         self.publish();
         Ok(())
     }
 }
 
+/// The stored format of the metadata group's commands.
+pub(crate) struct CommandCodec;
+
+impl Codec<Command> for CommandCodec {
+    fn encode(&self, command: &Command) -> Bytes {
+        stored::encode_view_command(command)
+    }
+
+    fn decode(&self, bytes: &Bytes) -> Result<Command, Malformed> {
+        stored::decode_view_command(bytes).map_err(malformed)
+    }
+}
+
+fn malformed(error: impl std::fmt::Display) -> Malformed {
+    let what = error.to_string();
+    Malformed { what }
+}
+
 struct Frozen {
     view: Option<Arc<View>>,
-    codec: Arc<dyn Codec<View>>,
     /// The encoded bytes that have not been returned yet.
     rest: Bytes,
 }
@@ -99,7 +110,7 @@ struct Frozen {
 impl FrozenState for Frozen {
     fn next_block(&mut self) -> Option<Bytes> {
         if let Some(view) = self.view.take() {
-            self.rest = self.codec.encode(&view);
+            self.rest = stored::encode_view(&view);
         }
         let next = self.rest.split_to(BLOCK.min(self.rest.len()));
         (!next.is_empty()).then_some(next)

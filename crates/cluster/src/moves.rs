@@ -159,53 +159,56 @@ mod tests {
     fn a_new_node_is_filled_two_shards_at_a_time() {
         let mut view = cluster(3, 16);
         join(&mut view, "new");
-        let mut reports = settled(&view);
         let mut rounds = 0;
         loop {
-            let rows = due(&view, placement::plan(&view, &NONE), &reports, &NONE);
+            let reports = settled(&view);
+            let rows = due_now(&view, &reports);
             if rows.is_empty() {
                 break;
             }
             rounds += 1;
-            let replica_count: usize = rows
-                .iter()
-                .filter(|row| row.nodes.contains(&NodeId(4)))
-                .count();
-            assert!(replica_count <= MAX_MOVES, "{replica_count} moves at once");
-            view.apply(&Command::Place {
-                base: view.version,
-                rows,
-            });
-            let still = due(&view, placement::plan(&view, &NONE), &reports, &NONE);
-            let to_new = |row: &&Placement| {
-                view.shard(row.shard)
-                    .unwrap()
-                    .replica_on(NodeId(4))
-                    .is_none()
-                    && row.nodes.contains(&NodeId(4))
-            };
-            assert_eq!(
-                still.iter().filter(to_new).count(),
-                0,
-                "before the first have moved"
-            );
+            let on_new = rows.iter().filter(|row| row.nodes.contains(&NodeId(4)));
+            assert!(on_new.count() <= MAX_MOVES, "{rows:?} move at once");
+            place(&mut view, &reports, &NONE);
+            let still = due_now(&view, &reports);
+            assert_eq!(moving(&view, &still), [], "before the first have moved");
             finish_moves(&mut view);
-            reports = settled(&view);
         }
         assert!(rounds >= 6, "12 replicas moved in {rounds} rounds");
         assert_eq!(placement::plan(&view, &NONE), vec![]);
     }
 
-    /// Applies the placements that are due, and returns the shards that move.
-    fn place(view: &mut View, reports: &[ReplicaStatus], away: &BTreeSet<NodeId>) -> Vec<ShardId> {
-        let rows = due(view, placement::plan(view, away), reports, away);
+    /// Returns the placements that are due while all nodes are up.
+    fn due_now(view: &View, reports: &[ReplicaStatus]) -> Vec<Placement> {
+        due(view, placement::plan(view, &NONE), reports, &NONE)
+    }
+
+    /// Returns the shards that `rows` give a replica on another node.
+    fn moving(view: &View, rows: &[Placement]) -> Vec<ShardId> {
         let moves = |next: &&Placement| {
             let row = view.shard(next.shard).unwrap();
             next.nodes
                 .iter()
                 .any(|node| row.replica_on(*node).is_none())
         };
-        let shards = rows.iter().filter(moves).map(|row| row.shard).collect();
+        rows.iter().filter(moves).map(|row| row.shard).collect()
+    }
+
+    /// Returns the leaders' reports while the replicas on `dead` have fallen far behind.
+    fn reports_without(view: &View, dead: NodeId) -> Vec<ReplicaStatus> {
+        let report = |row: &ShardRow| {
+            let leader = row.replicas.iter().find(|r| r.node != dead).unwrap();
+            let lag = |r: &Replica| (r.id, if r.node == dead { 50_000 } else { 0 });
+            let others = row.replicas.iter().filter(|r| *r != leader);
+            leader_report(row.id, leader.id, 50_000, others.map(lag))
+        };
+        view.shards.iter().map(report).collect()
+    }
+
+    /// Applies the placements that are due, and returns the shards that move.
+    fn place(view: &mut View, reports: &[ReplicaStatus], away: &BTreeSet<NodeId>) -> Vec<ShardId> {
+        let rows = due(view, placement::plan(view, away), reports, away);
+        let shards = moving(view, &rows);
         let base = view.version;
         done(view, &Command::Place { base, rows });
         shards
@@ -271,33 +274,14 @@ mod tests {
     fn a_shard_with_a_silent_leader_is_not_moved() {
         let mut view = cluster(3, 4);
         join(&mut view, "new");
-        assert_eq!(
-            due(&view, placement::plan(&view, &NONE), &[], &NONE),
-            vec![]
-        );
+        assert_eq!(due_now(&view, &[]), vec![]);
     }
 
     #[test]
     fn replicas_of_a_lost_node_are_recreated_without_its_response() {
         let mut view = cluster(4, 8);
         view.apply(&Command::RecordDataLoss { node: NodeId(2) });
-        let mut reports = settled(&view);
-        for (row, report) in view.shards.iter().zip(&mut reports) {
-            let sound: Vec<Replica> = row
-                .replicas
-                .iter()
-                .copied()
-                .filter(|r| r.node != NodeId(2))
-                .collect();
-            report.replica = sound[0].id;
-            report.behind = row
-                .replicas
-                .iter()
-                .filter(|r| r.id != sound[0].id)
-                .map(|r| (r.id, if r.node == NodeId(2) { 50_000 } else { 0 }))
-                .collect();
-        }
-        let rows = due(&view, placement::plan(&view, &NONE), &reports, &NONE);
+        let rows = due_now(&view, &reports_without(&view, NodeId(2)));
         assert!(!rows.is_empty());
         assert!(
             rows.iter().all(|row| !row.nodes.contains(&NodeId(2))),
@@ -309,20 +293,20 @@ mod tests {
     fn a_group_that_still_has_its_old_replica_is_moving() {
         let view = cluster(3, 1);
         let row = &view.shards[0];
-        let told = |members: &[Replica]| {
+        let progress_of = |members: &[Replica]| {
             let report = report(row, members);
             progress(&view, row, Some(&report), &NONE)
         };
-        assert_eq!(told(&row.replicas), Progress::Settled);
+        assert_eq!(progress_of(&row.replicas), Progress::Settled);
         let old = Replica {
             id: ReplicaId(99),
             node: NodeId(3),
         };
         assert_eq!(
-            told(&[&row.replicas[..], &[old]].concat()),
+            progress_of(&[&row.replicas[..], &[old]].concat()),
             Progress::Moving
         );
-        assert_eq!(told(&row.replicas[..2]), Progress::Moving);
+        assert_eq!(progress_of(&row.replicas[..2]), Progress::Moving);
     }
 
     #[test]
@@ -335,21 +319,8 @@ mod tests {
         while view.holds_replicas(gone) {
             rounds += 1;
             assert!(rounds < 50, "{:?}", view.shards);
-            let reports: Vec<ReplicaStatus> = view
-                .shards
-                .iter()
-                .map(|row| {
-                    let leads = row.replicas.iter().find(|r| r.node != gone).unwrap();
-                    let lag = |r: &Replica| (r.id, if r.node == gone { 9_999 } else { 0 });
-                    let others = row.replicas.iter().filter(|r| *r != leads);
-                    leader_report(row.id, leads.id, 9_999, others.map(lag))
-                })
-                .collect();
-            let rows = due(&view, placement::plan(&view, &NONE), &reports, &NONE);
-            view.apply(&Command::Place {
-                base: view.version,
-                rows,
-            });
+            let reports = reports_without(&view, gone);
+            place(&mut view, &reports, &NONE);
             finish_moves(&mut view);
         }
         assert!(rounds > 1, "all at once");

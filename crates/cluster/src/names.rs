@@ -47,17 +47,17 @@ impl Shared {
     /// Fails if the data belongs to a cluster with another name. If it has no name yet, stores the
     /// configured one.
     pub(crate) async fn keep_name(&self) -> Result<(), StartError> {
-        let (name, dir) = (self.config.cluster.clone(), self.deps.dir.clone());
+        let name = self.config.cluster.clone();
         if name.is_empty() {
             return Ok(());
         }
         let own = name.clone();
-        let found = self.disk(move |disk| {
+        let found = self.disk(move |disk, dir| {
             let path = dir.join(FILE);
             let named = read(disk, &path).and_then(|found| match found {
                 Some(found) => Ok(found),
                 None => {
-                    replace_file(disk, &dir, &path, format!("{own}\n").as_bytes())?;
+                    replace_file(disk, dir, &path, format!("{own}\n").as_bytes())?;
                     Ok(own)
                 }
             });

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use fanfare_consensus::{Codec, Identity, StoreMismatch};
+use fanfare_consensus::{Identity, StoreMismatch};
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::view::{Command, View};
 use fanfare_host::Disk;
@@ -17,14 +17,12 @@ use crate::{HintError, StartError, names, repair};
 pub fn check_data(
     disk: &dyn Disk,
     dir: &Path,
-    views: &dyn Codec<View>,
     cluster: &str,
     name: &str,
 ) -> Result<(), StartError> {
     names::check(disk, dir, cluster)?;
     // Missing or unreadable files are left for startup to handle.
-    let (Ok(marker), Ok(Some(hint))) = (Identity::read(disk, dir), Hint::read(disk, dir, views))
-    else {
+    let (Ok(marker), Ok(Some(hint))) = (Identity::read(disk, dir), Hint::read(disk, dir)) else {
         return Ok(());
     };
     match hint.view.cluster == marker.cluster {
@@ -65,7 +63,7 @@ impl Shared {
             is_own(&hint.view, marker.node, &dir, &self.config.name)?;
         }
         let store = self.deps.groups.store.clone();
-        let known = match self.disk(move |_| store.check(&marker)).await {
+        let known = match self.disk(move |_, _| store.check(&marker)).await {
             Err(StoreMismatch::Marker(error)) => return Err(error.into()),
             // The volume may just be mounted late, so do not report the data as lost.
             Err(why) => return Err(StartError::LogLost { dir, why }),

@@ -11,17 +11,17 @@ use crate::shared::Shared;
 
 /// Proposes `NodeStarted` until it is applied locally or permanently refused.
 ///
-/// `heard` is true if other nodes have confirmed that they know no later start than the previous
+/// `verified` is true if other nodes have confirmed that they know no later start than the previous
 /// one, and the new generation is already on disk.
-pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut heard: bool) {
+pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut verified: bool) {
     let started = shared.started(me);
-    let mut counted = heard;
+    let mut counted = verified;
     loop {
         // No node can know this generation before it is proposed. If one does, it learned it from
         // another copy of this node.
-        if !heard {
+        if !verified {
             match shared.verify_latest_start(me.before()).await {
-                Ok(Verdict::Current) => heard = true,
+                Ok(Verdict::Current) => verified = true,
                 Ok(Verdict::NoResponse) => {}
                 Ok(copied) => {
                     return shared.refuse(me, Registration::Copied(copied)).await;
@@ -33,7 +33,7 @@ pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut heard: bool)
         // Only store the new generation after verification, or as the leader. Otherwise an isolated
         // copy could catch up with the original's generation by restarting, or be accepted by the
         // first leader that it reaches.
-        if !counted && (heard || shared.leads()) {
+        if !counted && (verified || shared.leads()) {
             let written = shared.count(me.before()).await;
             let written =
                 written.inspect_err(|why| tracing::error!(%why, "failed to record this start"));
@@ -55,7 +55,7 @@ pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut heard: bool)
             Err(error @ (ProposeFailed::NoLeader | ProposeFailed::Unknown)) => {
                 // The proposal may have been committed, so peers that know this generation no
                 // longer prove that the directory is a copy.
-                heard |= error == ProposeFailed::Unknown;
+                verified |= error == ProposeFailed::Unknown;
                 // Other nodes may have changed their addresses while this one was down.
                 shared.find_members().await;
             }

@@ -6,6 +6,7 @@
 //! crashed is never mistaken for a copy.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Release;
 
@@ -89,14 +90,12 @@ impl Shared {
 
     /// Reads the renewal count from the directory, before this start changes it.
     pub(crate) async fn renewed(&self) -> Option<Renewed> {
-        let dir = self.deps.dir.clone();
-        let read = move |disk: &dyn Disk| Ok::<_, io::Error>(Renewed::read(disk, &dir));
+        let read = |disk: &dyn Disk, dir: &Path| Ok::<_, io::Error>(Renewed::read(disk, dir));
         self.disk(read).await.ok().flatten()
     }
 
     async fn write_renewed(&self, next: Renewed) -> io::Result<()> {
-        let dir = self.deps.dir.clone();
-        let write = move |disk: &dyn Disk| next.write(disk, &dir);
+        let write = move |disk: &dyn Disk, dir: &Path| next.write(disk, dir);
         self.disk(self.renewals.file.take(write).await).await
     }
 }

@@ -19,6 +19,7 @@ use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 
+use crate::machine::CommandCodec;
 use crate::registration::Registration;
 use crate::shared::{Member, Shared};
 use crate::{ClusterHandle, HintError, MetaMachine, Routes, StartError};
@@ -156,8 +157,7 @@ impl Shared {
         given: Option<ReplicaId>,
     ) -> Result<Option<ReplicaId>, StartError> {
         let store = self.deps.groups.store.clone();
-        let path = self.deps.dir.clone();
-        let found = self.disk(move |_| {
+        let found = self.disk(move |_, dir| {
             let find = || {
                 let mut metas = store.replicas()?;
                 metas.retain(|(group, _)| *group == GroupId::Meta);
@@ -171,7 +171,7 @@ impl Shared {
                 }
                 Ok(last)
             };
-            find().map_err(IdentityError::at(&path))
+            find().map_err(IdentityError::at(dir))
         });
         Ok(found.await?)
     }
@@ -193,8 +193,8 @@ impl Shared {
         lost: BTreeSet<NodeId>,
     ) -> Result<(ReplicaId, Arc<View>), RebootstrapError> {
         let (published, view) = watch::channel(Arc::new(View::empty()));
-        let machine = MetaMachine::new(Arc::clone(&self.deps.views), published, Routes::new());
-        let commands = Arc::clone(&self.deps.commands);
+        let machine = MetaMachine::new(published, Routes::default());
+        let commands = Arc::new(CommandCodec);
         let found = move |machine: &mut MetaMachine, _| {
             let repaired = machine.repair(node, &lost);
             repaired.map_err(std::io::Error::other)
@@ -210,17 +210,13 @@ impl Shared {
         &self,
         replica: ReplicaId,
     ) -> Result<Group<MetaMachine>, fanfare_consensus::StartError> {
-        let machine = MetaMachine::new(
-            Arc::clone(&self.deps.views),
-            self.views.clone(),
-            self.deps.routes.clone(),
-        );
+        let machine = MetaMachine::new(self.views.clone(), self.deps.routes.clone());
         let config = GroupConfig {
             group: GroupId::Meta,
             replica,
             ..self.config.group.clone()
         };
-        let commands = Arc::clone(&self.deps.commands);
+        let commands = Arc::new(CommandCodec);
         Box::pin(Group::start(config, &self.deps.groups, machine, commands)).await
     }
 

@@ -50,12 +50,6 @@ struct RouteTable {
 }
 
 impl Routes {
-    /// Creates an empty address book.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
-    }
-
     /// Returns the node that hosts a replica of any group, or `None` if it is unknown or removed.
     #[must_use]
     pub fn replica(&self, replica: ReplicaId) -> Option<Target> {
@@ -140,7 +134,7 @@ mod tests {
 
     #[test]
     fn replicas_of_all_groups_are_found_on_their_nodes() {
-        let routes = Routes::new();
+        let routes = Routes::default();
         assert_eq!(routes.replica(ReplicaId(2)), None);
         routes.update(&cluster(2, 1));
         assert_eq!(replica_2_address(&routes), "n2:7070");
@@ -153,7 +147,7 @@ mod tests {
 
     #[test]
     fn old_views_from_a_replayed_log_do_not_revert_routes() {
-        let routes = Routes::new();
+        let routes = Routes::default();
         let old = cluster(2, 1);
         let mut new = old.clone();
         record_start(&mut new, 1, "moved:1");
@@ -165,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_newer_generation_overrides_the_address_until_the_view_catches_up() {
-        let routes = Routes::new();
+        let routes = Routes::default();
         let mut view = cluster(2, 1);
         record_start(&mut view, 1, "n2:1");
         routes.update(&view);

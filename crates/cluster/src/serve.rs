@@ -185,18 +185,13 @@ impl Shared {
         if !known || adopt.view.meta_on(adopt.node).is_none() {
             return Err(AdoptError::NotInView);
         }
-        let dir = self.deps.dir.clone();
-        let made = self.disk(move |disk| {
-            let made = disk.create_dir_all(&dir);
-            made.map_err(IdentityError::at(&dir))
-        });
+        let made = self.disk(|disk, dir| disk.create_dir_all(dir).map_err(IdentityError::at(dir)));
         let made = made.await;
         made.map_err(|error| AdoptError::Disk(chain(&error)))?;
         let written = self.write_hint(false, &adopt.view).await;
         written.map_err(|error| AdoptError::Disk(chain(&error)))?;
-        let dir = self.deps.dir.clone();
         let (cluster, node, id) = (adopt.cluster, adopt.node, adopt.disk);
-        let marker = self.disk(move |disk| Identity::create(disk, &dir, cluster, node, id));
+        let marker = self.disk(move |disk, dir| Identity::create(disk, dir, cluster, node, id));
         let marker = marker.await;
         let marker = marker.map_err(|error| AdoptError::Disk(chain(&error)))?;
         tracing::info!(%cluster, %node, "adopted");

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_consensus::barrier::Barriers;
-use fanfare_consensus::{Codec, GroupConfig, GroupDeps, GroupId};
+use fanfare_consensus::{GroupConfig, GroupDeps, GroupId};
 use fanfare_core::id::ReplicaId;
 use fanfare_core::readiness::Reach;
 use fanfare_core::repair::Copy;
-use fanfare_core::view::{Addresses, Command, View};
+use fanfare_core::view::Addresses;
 use fanfare_host::{Clock, Disk, Rng};
 use fanfare_rpc::members::{Dial, ReplicaStatus};
 use tokio::sync::watch;
@@ -126,10 +126,6 @@ pub struct Deps {
     /// The data directory, which holds the marker.
     pub dir: PathBuf,
     pub dial: Arc<dyn Dial>,
-    /// The codec for commands.
-    pub commands: Arc<dyn Codec<Command>>,
-    /// The codec for views.
-    pub views: Arc<dyn Codec<View>>,
     pub rng: Arc<dyn Rng>,
     /// The address book, which the Raft transport also uses.
     pub routes: Routes,

@@ -2,6 +2,7 @@
 //! directory.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
@@ -177,15 +178,11 @@ impl Shared {
     }
 
     pub(crate) async fn marker(&self) -> Result<Identity, IdentityError> {
-        let dir = self.deps.dir.clone();
-        self.disk(move |disk| Identity::read(disk, &dir)).await
+        self.disk(Identity::read).await
     }
 
     pub(crate) async fn read_hint(&self, marker: Identity) -> Result<Option<Hint>, HintError> {
-        let dir = self.deps.dir.clone();
-        let views = Arc::clone(&self.deps.views);
-        let read = self.disk(move |disk| Hint::read(disk, &dir, &*views));
-        let hint = read.await?;
+        let hint = self.disk(Hint::read).await?;
         let own = |hint: &Hint| hint.view.cluster == marker.cluster;
         if hint.as_ref().is_some_and(|hint| !own(hint)) {
             tracing::warn!(
@@ -204,10 +201,8 @@ impl Shared {
     pub(crate) async fn write_hint(&self, begun: bool, view: &View) -> Result<(), HintError> {
         let view = view.clone();
         let hint = Hint { begun, view };
-        let dir = self.deps.dir.clone();
-        let views = Arc::clone(&self.deps.views);
         let stored = hint.clone();
-        let write = move |disk: &dyn Disk| stored.write(disk, &dir, &*views);
+        let write = move |disk: &dyn Disk, dir: &Path| stored.write(disk, dir);
         self.disk(self.hint_file.take(write).await).await?;
         self.deps.routes.update(&hint.view);
         *self.hint.lock() = Some(hint);
@@ -226,16 +221,15 @@ impl Shared {
 
     pub(crate) async fn stored_replicas(&self) -> Result<Vec<(GroupId, ReplicaId)>, StartError> {
         let store = self.deps.groups.store.clone();
-        let path = self.deps.dir.clone();
-        let listed = self.disk(move |_| store.replicas().map_err(IdentityError::at(&path)));
+        let listed = self.disk(move |_, dir| store.replicas().map_err(IdentityError::at(dir)));
         Ok(listed.await?)
     }
 
     /// Fails if a directory without a marker has data, so that it is not mistaken for a new one.
     pub(crate) async fn is_unused(&self) -> Result<(), StartError> {
-        let (store, path) = (self.deps.groups.store.clone(), self.deps.dir.clone());
-        let found = self.disk(move |_| {
-            if store.is_unused().map_err(IdentityError::at(&path))? {
+        let store = self.deps.groups.store.clone();
+        let found = self.disk(move |_, dir| {
+            if store.is_unused().map_err(IdentityError::at(dir))? {
                 return Ok(None);
             }
             store.copied_marker().map(Some)
@@ -261,12 +255,12 @@ impl Shared {
 
     /// Durably increments the generation, first in the store's markers and then in the node's.
     pub(crate) async fn count(&self, marker: Identity) -> Result<Identity, IdentityError> {
-        let (store, dir) = (self.deps.groups.store.clone(), self.deps.dir.clone());
-        self.disk(move |disk| {
+        let store = self.deps.groups.store.clone();
+        self.disk(move |disk, dir| {
             store.sign(&marker.next())?;
-            let started = marker.next_generation(disk, &dir)?;
+            let started = marker.next_generation(disk, dir)?;
             // This makes copies detectable from now on, but the node can run without it.
-            if let Err(error) = Renewed::begin(started).write(disk, &dir) {
+            if let Err(error) = Renewed::begin(started).write(disk, dir) {
                 tracing::debug!(%error, "failed to renew the data directory");
             }
             Ok(started)
@@ -277,9 +271,9 @@ impl Shared {
     /// Restores the previous generation after a refused start, so that a copy cannot catch up with
     /// the original by restarting.
     pub(crate) async fn revert_generation(&self, marker: Identity) -> Result<(), IdentityError> {
-        let (store, dir) = (self.deps.groups.store.clone(), self.deps.dir.clone());
-        self.disk(move |disk| {
-            marker.put(disk, &dir)?;
+        let store = self.deps.groups.store.clone();
+        self.disk(move |disk, dir| {
+            marker.put(disk, dir)?;
             store.sign(&marker)
         })
         .await

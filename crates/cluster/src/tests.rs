@@ -11,7 +11,6 @@ mod names;
 mod net;
 mod removed;
 mod snapshots;
-mod stored;
 mod world;
 
 use fanfare_core::checksums::StateChecksums;
@@ -19,7 +18,6 @@ use fanfare_core::id::{ReplicaId, ShardId, Term};
 use fanfare_core::rule::CreatePolicy;
 use fanfare_core::view::Command;
 use fanfare_rpc::members::ReplicaStatus;
-pub(crate) use stored::Stored;
 
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
 

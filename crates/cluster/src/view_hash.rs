@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use fanfare_rpc::convert::stored::encode_view;
 use fanfare_rpc::members::ViewHash;
 
-use crate::alone::list;
 use crate::shared::{CachedHash, Shared};
 
 /// A view can have megabytes, so it is not encoded while it changes in quick succession.
@@ -25,7 +25,7 @@ impl Shared {
             };
         }
         let stable = view.is_bootstrapped() && now >= cached.since + STABLE;
-        let hash = || crc32c::crc32c(&self.deps.views.encode(&view));
+        let hash = || crc32c::crc32c(&encode_view(&view));
         let crc = stable.then(|| *cached.crc.get_or_insert_with(hash))?;
         Some(ViewHash { version, crc })
     }
@@ -35,14 +35,10 @@ impl Shared {
     pub(crate) fn view_warning(&self) -> Option<String> {
         let own = self.view_hash()?;
         let differs = |other: ViewHash| other.version == own.version && other.crc != own.crc;
-        let names = self.names_of_same_release(|beat| beat.view_hash.is_some_and(differs));
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        (!names.is_empty()).then(|| {
-            format!(
-                "has different metadata than {} at the same version. Replace the node that \
-                 differs from the majority (`fanfare cluster replace`), and report this as a bug",
-                list(&names)
-            )
-        })
+        let names = self.names_of_same_release(|beat| beat.view_hash.is_some_and(differs))?;
+        Some(format!(
+            "has different metadata than {names} at the same version. Replace the node that \
+             differs from the majority (`fanfare cluster replace`), and report this as a bug"
+        ))
     }
 }

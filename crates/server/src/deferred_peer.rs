@@ -28,6 +28,22 @@ impl DeferredPeer {
     pub(crate) fn set(&self, peer: Arc<dyn Peer>) {
         self.0.get_or_init(|| peer);
     }
+
+    /// Opens a link to the broker, or returns one that is already closed.
+    fn link<T>(&self, open: impl FnOnce(&dyn Peer) -> mpsc::Receiver<T>) -> mpsc::Receiver<T> {
+        match self.0.get() {
+            Some(peer) => open(&**peer),
+            None => mpsc::channel(1).1,
+        }
+    }
+
+    /// Reads from the broker, or redirects the read.
+    fn read<T: Send + 'static>(&self, read: impl FnOnce(&dyn Peer) -> Read<T>) -> Read<T> {
+        match self.0.get() {
+            Some(peer) => read(&**peer),
+            None => ready(Err(redirect())).boxed(),
+        }
+    }
 }
 
 fn redirect() -> ReadError {
@@ -36,10 +52,7 @@ fn redirect() -> ReadError {
 
 impl Peer for DeferredPeer {
     fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
-        match self.0.get() {
-            Some(peer) => peer.publish(drafts),
-            None => mpsc::channel(1).1,
-        }
+        self.link(|peer| peer.publish(drafts))
     }
 
     fn deliver(
@@ -47,10 +60,7 @@ impl Peer for DeferredPeer {
         edge: NodeId,
         messages: mpsc::Receiver<EdgeMessage>,
     ) -> mpsc::Receiver<LeaderMessage> {
-        match self.0.get() {
-            Some(peer) => peer.deliver(edge, messages),
-            None => mpsc::channel(1).1,
-        }
+        self.link(|peer| peer.deliver(edge, messages))
     }
 
     fn presence(
@@ -58,17 +68,11 @@ impl Peer for DeferredPeer {
         edge: NodeId,
         reports: mpsc::Receiver<Report>,
     ) -> mpsc::Receiver<ClaimRequest> {
-        match self.0.get() {
-            Some(peer) => peer.presence(edge, reports),
-            None => mpsc::channel(1).1,
-        }
+        self.link(|peer| peer.presence(edge, reports))
     }
 
     fn members(&self, shard: ShardId, query: MemberQuery) -> Read<MemberList> {
-        match self.0.get() {
-            Some(peer) => peer.members(shard, query),
-            None => ready(Err(redirect())).boxed(),
-        }
+        self.read(|peer| peer.members(shard, query))
     }
 
     fn resume_from(
@@ -92,10 +96,7 @@ impl Peer for DeferredPeer {
     }
 
     fn page(&self, request: PageRequest) -> Read<Page> {
-        match self.0.get() {
-            Some(peer) => peer.page(request),
-            None => ready(Err(redirect())).boxed(),
-        }
+        self.read(|peer| peer.page(request))
     }
 
     fn leader(&self, shard: ShardId) -> BoxFuture<'static, Redirect> {
@@ -106,16 +107,10 @@ impl Peer for DeferredPeer {
     }
 
     fn topics(&self, shard: ShardId, command: TopicCommand) -> Read<Vec<TopicRow>> {
-        match self.0.get() {
-            Some(peer) => peer.topics(shard, command),
-            None => ready(Err(redirect())).boxed(),
-        }
+        self.read(|peer| peer.topics(shard, command))
     }
 
     fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll> {
-        match self.0.get() {
-            Some(peer) => peer.weigh(shard, change),
-            None => ready(Err(redirect())).boxed(),
-        }
+        self.read(|peer| peer.weigh(shard, change))
     }
 }

@@ -1,7 +1,6 @@
 //! The readiness of a node. It combines the progress of startup and shutdown with the verdict of
 //! `core::readiness` for the time in between.
 
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use fanfare_cluster::Cluster;
@@ -58,12 +57,6 @@ pub struct Health {
     /// Set during startup. It knows which nodes this one is waiting for.
     cluster: Arc<OnceLock<Cluster>>,
     remarks: Remarks,
-}
-
-impl fmt::Debug for Health {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.state.lock().fmt(f)
-    }
 }
 
 impl Default for Health {

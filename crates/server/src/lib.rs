@@ -2,7 +2,6 @@
 //! API. The decisions of the algorithm are made elsewhere.
 
 mod admin;
-mod codec;
 pub mod config;
 mod deferred_peer;
 mod deps;

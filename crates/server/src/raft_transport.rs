@@ -1,7 +1,6 @@
 //! Connects the raft transport traits of `consensus` to the opaque raft calls of `rpc`, so that
 //! neither crate depends on the other. The cluster's routes map each replica to its node.
 
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,41 +18,38 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The wire value of the snapshot call kind. Snapshots use the bulk connection.
 const SNAPSHOT_KIND: u32 = 5;
 
-/// Sends raft messages to other replicas. `clients` is set later, because creating it requires
-/// parts that are built on this transport.
+/// Sends raft messages to other replicas.
 #[derive(Clone)]
 pub(crate) struct RaftTransport {
     pub(crate) routes: Routes,
-    pub(crate) clients: Arc<OnceLock<PeerClients>>,
+    pub(crate) clients: PeerClients,
     pub(crate) tasks: Tasks,
 }
 
 impl RaftTransport {
-    fn find(&self, to: ReplicaId) -> Result<(&PeerClients, At), TransportError> {
-        let clients = self.clients.get().ok_or(TransportError::NoAddress(to))?;
+    fn find(&self, to: ReplicaId) -> Result<At, TransportError> {
         let target = self
             .routes
             .replica(to)
             .ok_or(TransportError::NoAddress(to))?;
-        let at = At {
+        Ok(At {
             node: target.node,
             generation: target.generation,
             address: target.address,
-        };
-        Ok((clients, at))
+        })
     }
 }
 
 impl Transport for RaftTransport {
     fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let Call { route, kind, body } = call;
-        let pending = self.find(route.to).map(|(clients, at)| {
+        let pending = self.find(route.to).map(|at| {
             let call = RaftCall {
                 route: to_rpc(route, kind),
                 body,
                 bulk: false,
             };
-            clients.raft(&at, call, CALL_TIMEOUT)
+            self.clients.raft(&at, call, CALL_TIMEOUT)
         });
         async move { pending?.await.map_err(from_rpc) }.boxed()
     }
@@ -63,8 +59,9 @@ impl Transport for RaftTransport {
         route: Route,
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let pending = self.find(route.to).map(|(clients, at)| {
-            clients.raft_heartbeat(&at, to_rpc(route, Kind::Append), body, CALL_TIMEOUT)
+        let pending = self.find(route.to).map(|at| {
+            self.clients
+                .raft_heartbeat(&at, to_rpc(route, Kind::Append), body, CALL_TIMEOUT)
         });
         async move { pending?.await.map_err(from_rpc) }.boxed()
     }
@@ -96,9 +93,10 @@ impl RaftTransport {
         let (responses, rx) = mpsc::channel(8);
         let found = self.find(route.to);
         let mut opened = match found {
-            Ok((clients, at)) => {
+            Ok(at) => {
                 let bulk = kind == Kind::Snapshot;
-                clients.raft_pipeline(&at, to_rpc(route, kind), bulk, bodies)
+                self.clients
+                    .raft_pipeline(&at, to_rpc(route, kind), bulk, bodies)
             }
             Err(error) => {
                 // This cannot fail, because the channel is new and empty.

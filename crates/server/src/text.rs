@@ -1,18 +1,21 @@
 //! Decodes text files as editors save them. A byte order mark selects UTF-8 or UTF-16 and is
 //! removed. Any other encoding is reported rather than guessed.
 
-use std::fmt;
-
 use encoding_rs::{Encoding, UTF_8};
 
+const FIX: &str = "save the file as UTF-8";
+
 /// The reason why bytes could not be decoded as text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// An invalid UTF-8 byte, and its 1-based line.
+    #[error("line {line} has the byte 0x{byte:02X}, which is not UTF-8: {FIX}")]
     Byte { line: usize, byte: u8 },
     /// A NUL character, as in UTF-16 without a byte order mark.
+    #[error("line {line} has a NUL character, as in UTF-16 without a byte order mark: {FIX}")]
     Nul { line: usize },
     /// A UTF-16 byte order mark followed by invalid UTF-16.
+    #[error("it begins with a byte order mark for UTF-16, but it is not UTF-16: {FIX}")]
     Broken,
 }
 
@@ -29,29 +32,6 @@ impl DecodeError {
             },
             Self::Broken => self,
         }
-    }
-}
-
-impl fmt::Display for DecodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Byte { line, byte } => {
-                write!(
-                    f,
-                    "line {line} has the byte 0x{byte:02X}, which is not UTF-8"
-                )?;
-            }
-            Self::Nul { line } => {
-                write!(
-                    f,
-                    "line {line} has a NUL character, as in UTF-16 without a byte order mark"
-                )?;
-            }
-            Self::Broken => {
-                f.write_str("it begins with a byte order mark for UTF-16, but it is not UTF-16")?
-            }
-        }
-        f.write_str(": save the file as UTF-8")
     }
 }
 
@@ -104,6 +84,6 @@ pub fn read_pem(bytes: &[u8]) -> Result<String, String> {
 }
 
 /// Returns the 1-based line of the position that follows `before`.
-fn line(before: &[u8]) -> usize {
+pub(crate) fn line(before: &[u8]) -> usize {
     before.iter().filter(|byte| **byte == b'\n').count() + 1
 }

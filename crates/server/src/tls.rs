@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::config::{Config, PeerTls, Tls};
-use crate::deps::{Deps, Listeners};
+use crate::deps::Deps;
 use crate::keys::{InvalidKey, read_pem_file};
 use crate::metrics::Metrics;
 use crate::remarks::Remarks;
@@ -58,7 +58,7 @@ pub fn is_label(name: &str) -> bool {
 
 /// Returns, for each port except the peer port, its configuration key, its TLS settings and whether
 /// it also accepts cleartext.
-fn ports(config: &Config) -> [(&'static str, &Tls, bool); 3] {
+pub(crate) fn ports(config: &Config) -> [(&'static str, &Tls, bool); 3] {
     let Config {
         edge, grpc, ops, ..
     } = config;
@@ -265,7 +265,7 @@ impl Files {
 
 /// Wraps the listeners and the connector in TLS wherever a certificate is configured.
 pub(crate) fn enable(
-    deps: Deps,
+    mut deps: Deps,
     config: &Config,
     metrics: Arc<Metrics>,
 ) -> Result<(Deps, CertificateReloader), InvalidKey> {
@@ -276,27 +276,13 @@ pub(crate) fn enable(
         metrics,
     };
     let [edge, grpc, ops] = ports(config);
-    let listeners = deps.listeners;
-    let (edge, grpc, ops) = (
-        reloader.client_port(config, edge, listeners.edge)?,
-        reloader.client_port(config, grpc, listeners.grpc)?,
-        reloader.client_port(config, ops, listeners.ops)?,
-    );
-    let (peer, connector) = match config.peer.tls.is_on() {
-        true => reloader.peer_port(config, listeners.peer, deps.connector)?,
-        false => (listeners.peer, deps.connector),
-    };
-    let listeners = Listeners {
-        edge,
-        grpc,
-        peer,
-        ops,
-    };
-    let deps = Deps {
-        listeners,
-        connector,
-        ..deps
-    };
+    deps.listeners.edge = reloader.client_port(config, edge, deps.listeners.edge)?;
+    deps.listeners.grpc = reloader.client_port(config, grpc, deps.listeners.grpc)?;
+    deps.listeners.ops = reloader.client_port(config, ops, deps.listeners.ops)?;
+    if config.peer.tls.is_on() {
+        (deps.listeners.peer, deps.connector) =
+            reloader.peer_port(config, deps.listeners.peer, deps.connector)?;
+    }
     Ok((deps, reloader))
 }
 

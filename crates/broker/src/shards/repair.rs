@@ -18,7 +18,7 @@ use fanfare_core::view::{Repaired, View};
 
 use super::{Msg, ShardsRef, State};
 use crate::directory::LocalReplica;
-use crate::machine::{Replica, ShardMachine};
+use crate::machine::{EntryCodec, Replica, ShardMachine};
 use crate::shared::Shared;
 
 /// The delay before a replica that could not run is restarted.
@@ -53,7 +53,7 @@ pub(super) async fn create_repaired_replica(
         machine.apply(at, Some(&entry));
         Ok(to)
     };
-    let entries = Arc::clone(&shared.deps.entries);
+    let entries = Arc::new(EntryCodec);
     let founded = rebootstrap(&shared.deps.groups, group, from, machine, entries, repair).await;
     let founded = founded.map_err(|error| match error {
         RebootstrapError::Running(replica) => StartError::Running(replica),

@@ -1,22 +1,19 @@
 //! Tests for shards that retain more than the nodes' history budgets allow.
 
-use fanfare_broker::{BrokerOptions, ShardDump};
+use fanfare_broker::ShardDump;
 use fanfare_core::gap::{Gap, GapReason, TrimmedBy};
 use fanfare_core::id::NodeId;
-use fanfare_core::position::{Offset, Position};
+use fanfare_core::position::Position;
 use fanfare_core::testing;
 use fanfare_core::view::Node;
 
-use crate::clients::{Publisher, draft, page};
-use crate::world::{SHARD, World, eventually};
+use crate::clients::first_page;
+use crate::world::{N1, SHARD, World, eventually};
 
 const BUDGET: u64 = 16 << 10;
 
-fn small() -> BrokerOptions {
-    BrokerOptions {
-        history_budget: BUDGET,
-        ..BrokerOptions::default()
-    }
+async fn small_world(nodes: u64) -> World {
+    World::tuned(nodes, |world| world.options.history_budget = BUDGET).await
 }
 
 fn node(id: u64, history_budget: u64) -> Node {
@@ -34,30 +31,23 @@ fn retained(dump: &ShardDump) -> u64 {
 /// Publishes `count` messages of about 300 bytes each, and returns the last position.
 async fn publish(world: &World, topic: &str, count: u64) -> Position {
     let leader = world.leader().await;
-    let mut alice = Publisher::of(&world.nodes[&leader].peer);
+    let mut alice = world.publisher(leader);
     let mut last = Position::NONE;
     for n in 0..count {
-        let receipt = alice
-            .publish_committed(draft(topic, format!("{n:0>180}")))
-            .await;
-        last = receipt.position.unwrap();
+        last = alice.commit(topic, &format!("{n:0>180}")).await;
     }
     last
 }
 
 /// Returns the gap that a reader gets from the node's own replica when it starts at the beginning.
 async fn from_start(world: &World, id: u64, topic: &str, head: Position) -> Gap {
-    let start = Position {
-        offset: Offset(0),
-        ..head
-    };
-    let peer = &world.node(id).peer;
-    page(peer, topic, start, false).await.unwrap().gap.unwrap()
+    let peer = world.peer(NodeId(id));
+    first_page(peer, topic, head).await.gap.unwrap()
 }
 
 #[tokio::test]
 async fn all_replicas_retain_the_same_share_and_report_the_gap() {
-    let world = World::with(3, small()).await;
+    let world = small_world(3).await;
     let head = publish(&world, "news", 200).await;
     eventually("the share on all nodes", || {
         let dumps = world.nodes.values().map(|node| node.broker.dump(SHARD));
@@ -78,14 +68,15 @@ async fn all_replicas_retain_the_same_share_and_report_the_gap() {
     let metrics = world.metrics(leader);
     assert_eq!(metrics.budget_trimmed.get(), gap.to.offset.0);
     // Messages that fit in the budget were kept.
-    let kept = retained(&world.node(1).broker.dump(SHARD).unwrap());
+    let kept = retained(&world.dump(N1));
     assert!(kept > BUDGET * 3 / 4, "{kept} of {BUDGET}");
 }
 
 #[tokio::test]
 async fn the_smallest_budget_in_the_view_applies() {
-    let world = World::with(2, small()).await;
-    let all = retained_after(&world, 40).await;
+    let world = small_world(2).await;
+    publish(&world, "news", 40).await;
+    let all = retained(&world.dump(world.leader().await));
     assert!(all > BUDGET / 2, "nothing is trimmed yet: {all}");
     world.change(|view| {
         view.nodes = [node(1, BUDGET), node(2, BUDGET / 4)]
@@ -93,35 +84,22 @@ async fn the_smallest_budget_in_the_view_applies() {
             .into();
     });
     eventually("the smaller share", || {
-        world
-            .nodes
-            .values()
-            .all(|node| retained(&node.broker.dump(SHARD).unwrap()) <= BUDGET / 4)
+        let mut nodes = world.nodes.keys();
+        nodes.all(|node| retained(&world.dump(*node)) <= BUDGET / 4)
     })
     .await;
 }
 
-async fn retained_after(world: &World, count: u64) -> u64 {
-    publish(world, "news", count).await;
-    let leader = world.leader().await;
-    retained(&world.nodes[&leader].broker.dump(SHARD).unwrap())
-}
-
 #[tokio::test]
 async fn ephemeral_streams_share_the_budget_and_the_largest_is_trimmed() {
-    let world = World::with(1, small()).await;
+    let world = small_world(1).await;
     let small = publish(&world, "live.small", 5).await;
     let large = publish(&world, "live.large", 100).await;
-    let metrics = world.metrics(NodeId(1));
+    let metrics = world.metrics(N1);
     eventually("a trim", || metrics.budget_trimmed.get() > 0).await;
     let gap = from_start(&world, 1, "live.large", large).await;
     assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Budget));
-    let peer = &world.node(1).peer;
-    let start = Position {
-        offset: Offset(0),
-        ..small
-    };
-    let whole = page(peer, "live.small", start, false).await.unwrap();
+    let whole = first_page(world.peer(N1), "live.small", small).await;
     assert_eq!((whole.gap, whole.messages.len()), (None, 5));
     let before = metrics.budget_trimmed.get();
     publish(&world, "live.small", 5).await;

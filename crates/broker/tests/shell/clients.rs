@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use fanfare_core::code::Code;
-use fanfare_core::gap::{Page, Resumed};
+use fanfare_core::code::{Code, Outcome};
+use fanfare_core::gap::{Page, Resumed, Since};
 use fanfare_core::id::NodeId;
 use fanfare_core::link::{
     Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, PageRequest, PublishAnswer,
@@ -50,9 +50,8 @@ impl Publisher {
             timeout_ms: self.timeout_ms,
             ..publish_request(self.seq, draft)
         };
-        with_timeout("the link takes a draft", self.drafts.send(request))
-            .await
-            .unwrap();
+        let sent = with_timeout("room in the link", self.drafts.send(request));
+        sent.await.unwrap();
         self.seq
     }
 
@@ -69,6 +68,28 @@ impl Publisher {
 
     pub(crate) async fn publish_committed(&mut self, draft: Draft) -> Receipt {
         placed(self.publish(draft).await)
+    }
+
+    /// Publishes a message without a key, and returns its position.
+    pub(crate) async fn commit(&mut self, topic: &str, text: &str) -> Position {
+        let receipt = self.publish_committed(draft(topic, text)).await;
+        receipt.position.unwrap()
+    }
+
+    /// Publishes the numbers below `count` one at a time, and returns the last position.
+    pub(crate) async fn commit_numbers(&mut self, topic: &str, count: u64) -> Position {
+        let mut last = Position::NONE;
+        for n in 0..count {
+            last = self.commit(topic, &n.to_string()).await;
+        }
+        last
+    }
+
+    /// Sends the numbers below `count` without waiting for their verdicts.
+    pub(crate) async fn send_numbers(&mut self, topic: &str, count: u64) {
+        for n in 0..count {
+            self.send(draft(topic, n.to_string())).await;
+        }
     }
 
     /// Stops sending. The drafts that were already sent are still answered.
@@ -89,6 +110,13 @@ pub(crate) fn refused(verdict: Verdict) -> Refusal {
         panic!("not refused: {verdict:?}")
     };
     refusal
+}
+
+/// Returns the code of a refusal, which must promise that the draft was not placed.
+pub(crate) fn not_placed(verdict: Verdict) -> Code {
+    let refusal = refused(verdict);
+    assert_eq!(refusal.outcome, Outcome::NotPlaced, "{refusal:?}");
+    refusal.code
 }
 
 /// A delivery link.
@@ -123,15 +151,14 @@ impl Edge {
     }
 
     pub(crate) async fn message(&self, message: EdgeMessage) {
-        with_timeout("the link takes a wish", self.messages.send(message))
-            .await
-            .unwrap();
+        let sent = with_timeout("room in the link", self.messages.send(message));
+        sent.await.unwrap();
     }
 
     /// Returns the next message that is not a digest.
     pub(crate) async fn recv(&mut self) -> LeaderMessage {
         // Digests arrive continuously, so the timeout covers the whole loop.
-        with_timeout("something of the leader", async {
+        with_timeout("a message from the leader", async {
             loop {
                 let message = self.incoming.recv().await.expect("the link is open");
                 if !matches!(message, LeaderMessage::Digest { .. }) {
@@ -222,12 +249,19 @@ pub(crate) async fn resume_from(
     request: ResumeRequest,
     wait_ms: u32,
 ) -> Result<Resumed, ReadError> {
-    let mut answers = with_timeout(
-        "a standing",
-        peer.resume_from(SHARD, vec![request], wait_ms),
-    )
-    .await;
-    answers.pop().unwrap()
+    let responses = peer.resume_from(SHARD, vec![request], wait_ms);
+    with_timeout("a resume", responses).await.pop().unwrap()
+}
+
+/// Resumes a topic without waiting for its head to advance.
+pub(crate) async fn resume(peer: &Arc<dyn Peer>, topic: &str, since: Since) -> Resumed {
+    resume_from(peer, request(topic, since), 0).await.unwrap()
+}
+
+/// Reads the first page of the stream that `within` belongs to, from the node's own replica.
+pub(crate) async fn first_page(peer: &Arc<dyn Peer>, topic: &str, within: Position) -> Page {
+    let start = Position::new(within.epoch.0, 0);
+    page(peer, topic, start, false).await.unwrap()
 }
 
 pub(crate) async fn page(

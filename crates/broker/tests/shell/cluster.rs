@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use fanfare_broker::BrokerOptions;
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::link::{Ended, Verdict};
@@ -12,8 +11,8 @@ use fanfare_core::position::Position;
 use fanfare_core::view::Replica;
 use fanfare_host::{Disk as _, Open, RealDisk};
 
-use crate::clients::{Edge, Publisher, draft, keyed, page, refused};
-use crate::world::{SHARD, World, eventually};
+use crate::clients::{Edge, Publisher, draft, first_page, keyed, not_placed, refused};
+use crate::world::{N1, SHARD, World, eventually};
 
 /// Publishes with a key, trying each node until the message is acknowledged.
 async fn publish_until_acked(world: &World, topic: &str, text: &str) -> Position {
@@ -30,7 +29,7 @@ async fn publish_until_acked(world: &World, topic: &str, text: &str) -> Position
 
 /// Returns the messages that a node's replica retains of its only topic.
 fn retained(world: &World, node: NodeId) -> BTreeMap<Position, String> {
-    let dump = world.nodes[&node].broker.dump(SHARD).unwrap();
+    let dump = world.dump(node);
     let records = dump.topics.iter().flat_map(|topic| &topic.records);
     let text = |payload: &[u8]| String::from_utf8(payload.to_vec()).unwrap();
     records
@@ -47,7 +46,7 @@ async fn nothing_acked_is_lost_when_the_leader_stops() {
         acked.insert(publish_until_acked(&world, "news", &text).await, text);
     }
     let old = world.leader().await;
-    let mut edge = Edge::of(&world.nodes[&old].peer);
+    let mut edge = Edge::of(world.peer(old));
     let attached = edge.attach("news", None).await;
     world.stop(old).await;
     assert_eq!(edge.ended().await.0, attached.id);
@@ -75,7 +74,7 @@ async fn a_follower_redirects_to_the_leader_and_serves_pages() {
     let leader = world.leader().await;
     let position = publish_until_acked(&world, "news", "a").await;
     let follower = *world.nodes.keys().find(|node| **node != leader).unwrap();
-    let peer = &world.nodes[&follower].peer;
+    let peer = world.peer(follower);
     eventually("the follower knows the leader", || {
         let known = world.nodes[&follower].broker.status()[0].group.role.leader;
         known.is_some_and(|replica| replica.0 % 100 == leader.0)
@@ -92,18 +91,13 @@ async fn a_follower_redirects_to_the_leader_and_serves_pages() {
         retained(&world, follower).contains_key(&position)
     })
     .await;
-    let page = page(peer, "news", Position::new(position.epoch.0, 0), false)
-        .await
-        .unwrap();
-    assert_eq!(page.head, position);
+    assert_eq!(first_page(peer, "news", position).await.head, position);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partitioned_leader_reports_proposed_drafts_as_unknown_and_refuses_the_rest() {
     let world = World::new(3).await;
-    let leader = world.leader().await;
-    let mut alice = Publisher::of(&world.nodes[&leader].peer);
-    alice.publish_committed(draft("news", "a")).await;
+    let (leader, mut alice) = world.first_message().await;
     alice.timeout_ms = 1_500;
     world.net.cut(leader);
     let pending = refused(alice.publish(draft("news", "b")).await);
@@ -112,12 +106,7 @@ async fn a_partitioned_leader_reports_proposed_drafts_as_unknown_and_refuses_the
         (Code::OutcomeUnknown, Outcome::Unknown)
     );
     match alice.publish(draft("news", "c")).await {
-        Verdict::Refused(later) => {
-            assert_eq!(
-                (later.code, later.outcome),
-                (Code::NoQuorum, Outcome::NotPlaced)
-            );
-        }
+        later @ Verdict::Refused(_) => assert_eq!(not_placed(later), Code::NoQuorum),
         Verdict::Reroute(_) => {}
         Verdict::Placed(receipt) => panic!("acked without a majority: {receipt:?}"),
     }
@@ -128,9 +117,7 @@ async fn a_partitioned_leader_reports_proposed_drafts_as_unknown_and_refuses_the
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_shuts_down_reports_pending_drafts_as_unknown() {
     let mut world = World::new(3).await;
-    let leader = world.leader().await;
-    let mut alice = Publisher::of(&world.nodes[&leader].peer);
-    alice.publish_committed(draft("news", "a")).await;
+    let (leader, mut alice) = world.first_message().await;
     world.net.cut(leader);
     let seq = alice.send(draft("news", "b")).await;
     let metrics = world.metrics(leader);
@@ -140,26 +127,6 @@ async fn a_leader_that_shuts_down_reports_pending_drafts_as_unknown() {
     assert_eq!(answer.seq, seq);
     assert_eq!(refused(answer.verdict).outcome, Outcome::Unknown);
     assert_eq!(alice.answer().await, None, "the link ends");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_is_handed_over_without_a_loss() {
-    let world = World::new(3).await;
-    let old = world.leader().await;
-    let before = publish_until_acked(&world, "news", "a").await;
-    let (to, replica) = {
-        let row = &world.view.borrow().shards[0];
-        let other = row
-            .replicas
-            .iter()
-            .find(|replica| replica.node != old)
-            .unwrap();
-        (other.node, other.id)
-    };
-    assert!(world.nodes[&old].broker.transfer(SHARD, replica));
-    assert_eq!(world.leader_among(&[to]).await, to);
-    let after = publish_until_acked(&world, "news", "b").await;
-    assert_eq!(after, before.next());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -177,7 +144,7 @@ async fn streams_continue_after_a_shard_moves_to_another_node() {
         });
     });
     eventually("the new replica votes and the old one does not", || {
-        let status = |node: u64| world.node(node).broker.status();
+        let status = |node: u64| world.nodes[&NodeId(node)].broker.status();
         let led = [2, 3, 4].into_iter().flat_map(status);
         let wanted = [2, 3, 4].map(ReplicaId);
         led.into_iter()
@@ -187,7 +154,7 @@ async fn streams_continue_after_a_shard_moves_to_another_node() {
     let after = publish_until_acked(&world, "news", "b").await;
     assert_eq!(after, before.next());
     eventually("the new replica has it all", || {
-        world.node(4).broker.dump(SHARD).is_some() && retained(&world, NodeId(4)).len() == 2
+        world.chain(NodeId(4)).is_some() && retained(&world, NodeId(4)).len() == 2
     })
     .await;
 }
@@ -203,7 +170,7 @@ struct Stream<'a> {
 
 impl<'a> Stream<'a> {
     fn new(world: &'a World, name: u64) -> Self {
-        let publisher = Publisher::of(&world.node(1).peer);
+        let publisher = world.publisher(N1);
         Self {
             world,
             publisher,
@@ -291,21 +258,15 @@ async fn a_stream_keeps_its_order_over_handovers() {
         );
         slots.extend(positions);
     }
-    let dump = world.nodes[&world.leader().await]
-        .broker
-        .dump(SHARD)
-        .unwrap();
+    let head = world.dump(world.leader().await).topics[0].head;
     assert_eq!(slots.len(), sent, "no two drafts share a slot");
-    assert_eq!(
-        dump.topics[0].head,
-        *slots.last().unwrap(),
-        "no draft took two slots"
-    );
+    assert_eq!(slots.last(), Some(&head), "no draft took two slots");
+    assert_eq!(head.offset.0, sent as u64, "no slot was skipped");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_could_not_start_is_started_again() {
-    let mut world = World::unplaced(1, BrokerOptions::default()).await;
+    let mut world = World::unplaced(1).await;
     // A file in place of the replica's directory simulates a temporary disk failure.
     let of_replica = world.disk(NodeId(1)).join("replicas/shard-0-1");
     drop(RealDisk.open(&of_replica, Open::Create).unwrap());

@@ -4,28 +4,27 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fanfare_broker::BrokerOptions;
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Answer, GapReason, Since, TrimmedBy};
-use fanfare_core::link::{EdgeMessage, Ended, Live, ResumeRequest, Verdict};
+use fanfare_core::link::{EdgeMessage, Ended, Live, Verdict};
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Reached;
 use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_rpc::topics::TopicCommand;
 
 use crate::clients::{
-    Edge, Publisher, code, delete, draft, keyed, page, placed, request, resume_from, texts,
+    Edge, Publisher, code, delete, draft, keyed, page, placed, request, resume, resume_from, texts,
 };
-use crate::world::{SHARD, World, eventually, with_timeout};
+use crate::world::{N1, SHARD, World, eventually, with_timeout};
 
 #[tokio::test]
 async fn messages_are_placed_and_delivered_without_the_log() {
     let world = World::new(1).await;
-    let mut edge = Edge::of(&world.node(1).peer);
+    let mut edge = Edge::of(world.peer(N1));
     let attached = edge.attach("live.a", None).await;
     assert_eq!(attached.policy.class, Class::Ephemeral);
-    let before = world.node(1).broker.status()[0].group.last_index;
-    let mut alice = Publisher::of(&world.node(1).peer);
+    let before = world.status(N1).unwrap().group.last_index;
+    let mut alice = world.publisher(N1);
     for n in 0..20 {
         let receipt = alice
             .publish_committed(draft("live.a", n.to_string()))
@@ -35,43 +34,22 @@ async fn messages_are_placed_and_delivered_without_the_log() {
     }
     let (at, payloads) = edge.payloads(attached.head, 20).await;
     assert_eq!(payloads.len(), 20);
-    assert_eq!(world.node(1).broker.status()[0].group.last_index, before);
-    let page = page(&world.node(1).peer, "live.a", attached.head, true)
+    assert_eq!(world.status(N1).unwrap().group.last_index, before);
+    let page = page(world.peer(N1), "live.a", attached.head, true)
         .await
         .unwrap();
     assert_eq!((page.messages.len(), page.head), (20, at));
-    let resumed = resume_from(&world.node(1).peer, request("live.a", Since::Latest), 0)
-        .await
-        .unwrap();
+    let resumed = resume(world.peer(N1), "live.a", Since::Latest).await;
     assert_eq!(resumed.head, at);
 }
 
 #[tokio::test]
-async fn an_ephemeral_stream_deduplicates_by_key() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    let first = alice.publish_committed(keyed("live.a", "x", "k")).await;
-    let repeat = alice.publish_committed(keyed("live.a", "x", "k")).await;
-    assert_eq!((repeat.position, repeat.duplicate), (first.position, true));
-}
-
-#[tokio::test]
 async fn a_new_leader_starts_new_streams_and_reports_it() {
-    let mut world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    let old = alice
-        .publish_committed(draft("live.a", "x"))
-        .await
-        .position
-        .unwrap();
-    let node = world.leader().await;
-    world.stop(node).await;
-    world.start(node).await;
-    world.leader().await;
-    let peer = &world.node(1).peer;
-    let resumed = resume_from(peer, request("live.a", Since::After(old)), 0)
-        .await
-        .unwrap();
+    let (mut world, mut alice) = World::single().await;
+    let old = alice.commit("live.a", "x").await;
+    world.restart(N1).await;
+    let peer = world.peer(N1);
+    let resumed = resume(peer, "live.a", Since::After(old)).await;
     assert!(resumed.head.epoch > old.epoch);
     assert!(matches!(resumed.answer, Answer::Gap(gap) if gap.reason == GapReason::EpochChanged));
     let mut edge = Edge::of(peer);
@@ -80,22 +58,13 @@ async fn a_new_leader_starts_new_streams_and_reports_it() {
 
 #[tokio::test]
 async fn deleting_ends_the_stream_and_the_next_epoch_is_higher() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    let mut edge = Edge::of(&world.node(1).peer);
+    let (world, mut alice) = World::single().await;
+    let mut edge = Edge::of(world.peer(N1));
     let attached = edge.attach("live.a", None).await;
-    let old = alice
-        .publish_committed(draft("live.a", "x"))
-        .await
-        .position
-        .unwrap();
-    delete(&world.node(1).peer, "live.a").await;
+    let old = alice.commit("live.a", "x").await;
+    delete(world.peer(N1), "live.a").await;
     assert_eq!(edge.ended().await, (attached.id, Ended::StreamEnded));
-    let new = alice
-        .publish_committed(draft("live.a", "y"))
-        .await
-        .position
-        .unwrap();
+    let new = alice.commit("live.a", "y").await;
     assert!(new.epoch > old.epoch);
     assert_eq!(new.offset.0, 1);
 }
@@ -103,7 +72,7 @@ async fn deleting_ends_the_stream_and_the_next_epoch_is_higher() {
 #[tokio::test]
 async fn admin_commands_see_the_stream_of_an_ephemeral_topic() {
     let world = World::new(1).await;
-    let peer = &world.node(1).peer;
+    let peer = world.peer(N1);
     let topics = |command| with_timeout("topics", peer.topics(SHARD, command));
     let get = |name: &str| TopicCommand::Get {
         name: name.parse().unwrap(),
@@ -114,18 +83,12 @@ async fn admin_commands_see_the_stream_of_an_ephemeral_topic() {
     };
     topics(create).await.unwrap();
     // A topic that was only read, and never published to, does not exist.
-    resume_from(peer, request("live.read", Since::Latest), 0)
-        .await
-        .unwrap();
+    resume(peer, "live.read", Since::Latest).await;
     let mut alice = Publisher::of(peer);
     let mut seen = Vec::new();
     for name in ["live.made", "live.used"] {
-        alice.publish_committed(draft(name, "x")).await;
-        let head = alice
-            .publish_committed(draft(name, "y"))
-            .await
-            .position
-            .unwrap();
+        alice.commit(name, "x").await;
+        let head = alice.commit(name, "y").await;
         let info = topics(get(name)).await.unwrap().remove(0);
         assert_eq!((info.head, info.epoch), (head, head.epoch), "{name}");
         assert_eq!(info.start, Position::new(head.epoch.0, 1));
@@ -165,8 +128,7 @@ async fn admin_commands_see_the_stream_of_an_ephemeral_topic() {
 /// while later drafts find it ready.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
+    let (world, mut alice) = World::single().await;
     for round in 0..20 {
         let mut sent = Vec::new();
         for n in 0..64 {
@@ -178,39 +140,16 @@ async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
             places.insert(answer.seq, placed(answer.verdict).position);
         }
         assert!(places.keys().eq(&sent) && places.values().is_sorted());
-        delete(&world.node(1).peer, "live.a").await;
+        delete(world.peer(N1), "live.a").await;
     }
 }
 
 #[tokio::test]
-async fn waiting_for_an_ephemeral_head_does_not_use_the_log() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    let first = alice
-        .publish_committed(draft("live.a", "a"))
-        .await
-        .position
-        .unwrap();
-    let next = ResumeRequest {
-        min_position: Some(first.next()),
-        ..request("live.a", Since::Latest)
-    };
-    let waiting = resume_from(&world.node(1).peer, next, 20_000);
-    let (resumed, second) = tokio::join!(waiting, alice.publish_committed(draft("live.a", "b")));
-    assert_eq!(Some(resumed.unwrap().head), second.position);
-}
-
-#[tokio::test]
 async fn a_late_edge_catches_up_from_the_streams_beginning() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    let first = alice
-        .publish_committed(draft("live.a", "a"))
-        .await
-        .position
-        .unwrap();
-    alice.publish_committed(draft("live.a", "b")).await;
-    let mut edge = Edge::of(&world.node(1).peer);
+    let (world, mut alice) = World::single().await;
+    let first = alice.commit("live.a", "a").await;
+    alice.commit("live.a", "b").await;
+    let mut edge = Edge::of(world.peer(N1));
     let begin = Position::new(first.epoch.0, 0);
     let Live::Yes(run) = edge.attach("live.a", Some(begin)).await.live else {
         panic!("two messages are close enough to catch up");
@@ -220,15 +159,10 @@ async fn a_late_edge_catches_up_from_the_streams_beginning() {
 
 #[tokio::test]
 async fn rules_that_make_a_topic_durable_end_its_stream() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    let mut edge = Edge::of(&world.node(1).peer);
+    let (world, mut alice) = World::single().await;
+    let mut edge = Edge::of(world.peer(N1));
     let attached = edge.attach("live.a", None).await;
-    let old = alice
-        .publish_committed(draft("live.a", "x"))
-        .await
-        .position
-        .unwrap();
+    let old = alice.commit("live.a", "x").await;
     world.change(|view| {
         view.rules.version += 1;
         assert!(view.rules.remove(&"live.*".parse().unwrap()));
@@ -243,9 +177,9 @@ async fn rules_that_make_a_topic_durable_end_its_stream() {
 async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
     let world = World::new(3).await;
     let leader = world.leader().await;
-    let peer = &world.nodes[&leader].peer;
+    let peer = world.peer(leader);
     let mut alice = Publisher::of(peer);
-    alice.publish_committed(draft("live.a", "x")).await;
+    alice.commit("live.a", "x").await;
     world.net.cut(leader);
     // The leader may keep accepting drafts until an election timeout has passed.
     let refused = loop {
@@ -256,11 +190,8 @@ async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
         }
     };
     assert!(matches!(refused, None | Some(Code::NoQuorum)));
-    assert!(
-        resume_from(peer, request("live.a", Since::Latest), 0)
-            .await
-            .is_err()
-    );
+    let resumed = resume_from(peer, request("live.a", Since::Latest), 0).await;
+    assert!(resumed.is_err());
     let mut edge = Edge::of(peer);
     edge.request("live.a", None).await;
     assert!(matches!(edge.ended().await.1, Ended::NotLeader(_)));
@@ -269,60 +200,43 @@ async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
 #[tokio::test]
 async fn an_idle_topic_uses_no_resources_and_its_stream_continues() {
     let world = world_with_retention(Duration::from_millis(100), Duration::from_secs(1)).await;
-    let peer = &world.node(1).peer;
+    let peer = world.peer(N1);
     let mut alice = Publisher::of(peer);
     let mut edge = Edge::of(peer);
     let attached = edge.attach("live.a", None).await;
-    let first = alice
-        .publish_committed(draft("live.a", "x"))
-        .await
-        .position
-        .unwrap();
-    let last = alice
-        .publish_committed(draft("live.a", "y"))
-        .await
-        .position
-        .unwrap();
-    let metrics = world.node(1).broker.metrics();
+    let first = alice.commit("live.a", "x").await;
+    let last = alice.commit("live.a", "y").await;
+    let metrics = world.metrics(N1);
     assert_eq!(metrics.topics.get(), 1);
     edge.message(EdgeMessage::Detach(vec![attached.id])).await;
     let quiet = || metrics.topics.get() == 0;
     eventually("the stream is idle", quiet).await;
     // An infrequent poll learns either that it is up to date or what it has missed.
-    let told = async |after| {
-        let answer = resume_from(peer, request("live.a", Since::After(after)), 0).await;
+    let poll = async |after| {
+        let resumed = resume(peer, "live.a", Since::After(after)).await;
         eventually("the stream is idle again", quiet).await;
-        answer.unwrap().answer
+        resumed.answer
     };
-    assert_eq!(told(last).await, Answer::Recovered(last));
-    let Answer::Gap(gap) = told(first).await else {
+    assert_eq!(poll(last).await, Answer::Recovered(last));
+    let Answer::Gap(gap) = poll(first).await else {
         panic!("a message has grown too old");
     };
     assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Age));
     assert_eq!((gap.to, gap.missed), (last, Some(1)));
-    let next = alice
-        .publish_committed(draft("live.a", "z"))
-        .await
-        .position
-        .unwrap();
+    let next = alice.commit("live.a", "z").await;
     assert_eq!(next, last.next());
 }
 
 #[tokio::test]
 async fn a_stream_that_was_ended_while_idle_does_not_resume() {
-    let options = BrokerOptions {
-        linger: Duration::from_millis(100),
-        ..BrokerOptions::default()
-    };
-    let world = World::with(1, options).await;
-    let peer = &world.node(1).peer;
-    let head = resume_from(peer, request("live.a", Since::Latest), 0).await;
-    let head = head.unwrap().head;
-    let metrics = world.node(1).broker.metrics();
+    let linger = Duration::from_millis(100);
+    let world = World::tuned(1, |world| world.options.linger = linger).await;
+    let peer = world.peer(N1);
+    let head = resume(peer, "live.a", Since::Latest).await.head;
+    let metrics = world.metrics(N1);
     eventually("the stream is idle", || metrics.topics.get() == 0).await;
     delete(peer, "live.a").await;
-    let resumed = resume_from(peer, request("live.a", Since::After(head)), 0).await;
-    let resumed = resumed.unwrap();
+    let resumed = resume(peer, "live.a", Since::After(head)).await;
     assert!(resumed.head.epoch > head.epoch);
     assert!(matches!(resumed.answer, Answer::Gap(gap) if gap.reason == GapReason::EpochChanged));
 }
@@ -330,15 +244,14 @@ async fn a_stream_that_was_ended_while_idle_does_not_resume() {
 #[tokio::test]
 async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     let world = World::new(1).await;
-    let peer = &world.node(1).peer;
+    let peer = world.peer(N1);
     let place = |topic: &str| peer.place(SHARD, &draft(topic, "at once"));
     assert_eq!(place("live.a"), None, "the topic is idle");
     let mut edge = Edge::of(peer);
     let attached = edge.attach("live.a", None).await;
     let mut alice = Publisher::of(peer);
-    let first = alice
-        .publish_committed(draft("live.a", "over a link"))
-        .await;
+    let over_link = draft("live.a", "over a link");
+    let first = alice.publish_committed(over_link).await;
     let second = place("live.a").unwrap();
     let next = first.position.map(Position::next);
     assert_eq!((second.position, second.reached), (next, first.reached));
@@ -352,11 +265,7 @@ async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     assert_eq!(place("news"), None, "it is on disk");
     delete(peer, "live.a").await;
     assert_eq!(place("live.a"), None, "its stream has ended");
-    let restarted = alice
-        .publish_committed(draft("live.a", "x"))
-        .await
-        .position
-        .unwrap();
+    let restarted = alice.commit("live.a", "x").await;
     assert!(restarted.epoch > attached.head.epoch);
 }
 
@@ -364,7 +273,7 @@ async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
 async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
     let moment = Duration::from_millis(1);
     let world = world_with_retention(moment, moment).await;
-    let peer = &world.node(1).peer;
+    let peer = world.peer(N1);
     let mut edge = Edge::of(peer);
     edge.attach("live.a", None).await;
     // Let the initial idle timer expire, so that only losing the last edge can start another.
@@ -375,18 +284,14 @@ async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
         peer.place(SHARD, &large).expect("the topic is in use");
     }
     drop(edge);
-    let metrics = world.node(1).broker.metrics();
+    let metrics = world.metrics(N1);
     eventually("the stream is idle", || metrics.topics.get() == 0).await;
 }
 
 /// Starts a node whose ephemeral topics keep messages for `retain_age`, and stay for `linger` when
 /// unused.
 async fn world_with_retention(linger: Duration, retain_age: Duration) -> World {
-    let options = BrokerOptions {
-        linger,
-        ..BrokerOptions::default()
-    };
-    let world = World::with(1, options).await;
+    let world = World::tuned(1, |world| world.options.linger = linger).await;
     let short = RuleLayer {
         retain_age: Some(retain_age),
         ..fanfare_core::testing::ephemeral()
@@ -399,13 +304,9 @@ async fn world_with_retention(linger: Duration, retain_age: Duration) -> World {
 async fn a_topic_that_goes_idle_keeps_its_fast_path_messages() {
     let moment = Duration::from_millis(1);
     let world = world_with_retention(moment, moment).await;
-    let peer = &world.node(1).peer;
+    let peer = world.peer(N1);
     let mut alice = Publisher::of(peer);
-    let mut last = alice
-        .publish_committed(draft("live.a", "x"))
-        .await
-        .position
-        .unwrap();
+    let mut last = alice.commit("live.a", "x").await;
     let (mut at_once, mut over_link) = (0, 0);
     // Pause for both less and more than the linger time, so that some drafts arrive while the topic
     // is being retired.

@@ -2,28 +2,23 @@
 
 use std::time::Duration;
 
-use fanfare_broker::BrokerOptions;
-use fanfare_core::id::{NodeId, ReplicaId};
+use fanfare_core::id::NodeId;
 use fanfare_core::position::Position;
 
-use crate::clients::{Edge, Publisher, draft};
-use crate::world::{SHARD, World, eventually};
+use crate::clients::{Edge, draft};
+use crate::world::{SHARD, World, eventually, next_node};
 
 fn publish_on_fast_path(world: &World, node: NodeId) -> Option<Position> {
-    let peer = &world.nodes[&node].peer;
+    let peer = world.peer(node);
     peer.place(SHARD, &draft("live.a", "x"))?.position
 }
 
 /// Starts three nodes, and an edge that keeps the topic active at their leader.
 async fn world_with_a_topic() -> (World, NodeId, Edge) {
-    let options = BrokerOptions {
-        // A busy machine must not make the leader lose a follower earlier than the test intends.
-        election: Duration::from_secs(2),
-        ..BrokerOptions::default()
-    };
-    let world = World::with(3, options).await;
+    // A busy machine must not make the leader lose a follower earlier than the test intends.
+    let world = World::tuned(3, |world| world.options.election = Duration::from_secs(2)).await;
     let leader = world.leader().await;
-    let mut edge = Edge::of(&world.nodes[&leader].peer);
+    let mut edge = Edge::of(world.peer(leader));
     edge.attach("live.a", None).await;
     eventually("a message is placed", || {
         publish_on_fast_path(&world, leader).is_some()
@@ -50,16 +45,16 @@ async fn a_leader_without_a_majority_places_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_places_nothing_during_a_handover_and_continues_if_that_fails() {
     let (world, leader, _edge) = world_with_a_topic().await;
-    let successor = leader.0 % 3 + 1;
+    let (successor, replica) = next_node(leader);
     // The successor responded recently, so the handover starts. But it lacks an entry, and is never
     // asked to lead.
-    let mut alice = Publisher::of(&world.nodes[&leader].peer);
-    world.net.cut(NodeId(successor));
-    alice.publish_committed(draft("news", "a")).await;
+    let mut alice = world.publisher(leader);
+    world.net.cut(successor);
+    alice.commit("news", "a").await;
     let mut last = publish_on_fast_path(&world, leader).unwrap();
     let broker = &world.nodes[&leader].broker;
     eventually("messages are held back", || {
-        assert!(broker.transfer(SHARD, ReplicaId(successor)));
+        assert!(broker.transfer(SHARD, replica));
         let placed = publish_on_fast_path(&world, leader);
         last = placed.unwrap_or(last);
         placed.is_none()

@@ -3,19 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_core::id::{NodeId, ReplicaId, Term};
+use fanfare_core::id::{NodeId, Term};
 use fanfare_core::link::{Ended, Verdict};
 use fanfare_core::testing::node;
 use fanfare_core::view::NodeState;
 
-use crate::clients::{Edge, Publisher, draft, keyed};
-use crate::world::{SHARD, World, eventually};
-
-/// Returns the node after `of`, and its replica.
-fn successor(of: NodeId) -> (NodeId, ReplicaId) {
-    let next = of.0 % 3 + 1;
-    (NodeId(next), ReplicaId(next))
-}
+use crate::clients::{Edge, draft, keyed};
+use crate::world::{SHARD, World, eventually, next_node};
 
 fn term(world: &World, node: NodeId) -> Term {
     world.nodes[&node].broker.status()[0].group.role.term
@@ -33,12 +27,10 @@ fn add_nodes_to_view(world: &World, leaving: &[NodeId]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn publishers_and_edges_of_the_old_leader_are_told_the_new_one_and_its_term() {
     let world = World::new(3).await;
-    let old = world.leader().await;
-    let (new, replica) = successor(old);
+    let (old, mut alice) = world.first_message().await;
+    let (new, replica) = next_node(old);
     let before = term(&world, old);
-    let mut alice = Publisher::of(&world.nodes[&old].peer);
-    alice.publish_committed(draft("news", "a")).await;
-    let mut edge = Edge::of(&world.nodes[&old].peer);
+    let mut edge = Edge::of(world.peer(old));
     let attached = edge.attach("news", None).await;
     assert!(world.nodes[&old].broker.transfer(SHARD, replica));
     let (id, why) = edge.ended().await;
@@ -53,10 +45,8 @@ async fn publishers_and_edges_of_the_old_leader_are_told_the_new_one_and_its_ter
     };
     assert_eq!(to.leader, Some(new));
     // A request that arrives immediately waits at the successor until that can serve.
-    Publisher::of(&world.nodes[&new].peer)
-        .publish_committed(draft("news", "b"))
-        .await;
-    let mut edge = Edge::of(&world.nodes[&new].peer);
+    world.publisher(new).commit("news", "b").await;
+    let mut edge = Edge::of(world.peer(new));
     edge.attach("news", None).await;
 }
 
@@ -65,9 +55,9 @@ async fn a_handover_to_a_partitioned_successor_loses_nothing() {
     let world = World::new(3).await;
     let leader = world.leader().await;
     let before = term(&world, leader);
-    let (cut, replica) = successor(leader);
+    let (cut, replica) = next_node(leader);
     world.net.cut(cut);
-    let mut alice = Publisher::of(&world.nodes[&leader].peer);
+    let mut alice = world.publisher(leader);
     for n in 0..40 {
         world.nodes[&leader].broker.transfer(SHARD, replica);
         let text = n.to_string();
@@ -87,11 +77,11 @@ async fn a_transfer_request_for_an_old_term_has_no_effect() {
     let world = World::new(3).await;
     let old = world.leader().await;
     let lead = term(&world, old);
-    let (new, replica) = successor(old);
+    let (new, replica) = next_node(old);
     assert!(!world.nodes[&new].broker.transfer_in(SHARD, lead, replica));
     assert!(world.nodes[&old].broker.transfer_in(SHARD, lead, replica));
     assert_eq!(world.leader_among(&[new]).await, new);
-    let (_, third) = successor(new);
+    let (_, third) = next_node(new);
     assert!(!world.nodes[&new].broker.transfer_in(SHARD, lead, third));
 }
 

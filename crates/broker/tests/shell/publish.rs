@@ -1,23 +1,18 @@
 //! Tests for publishing on one replica: receipts, keys, expectations, batches, runs and permits.
 
-use fanfare_broker::BrokerOptions;
-use fanfare_core::code::{Code, Outcome};
-use fanfare_core::id::NodeId;
+use fanfare_core::code::Code;
 use fanfare_core::link::Verdict;
 use fanfare_core::message::Draft;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Reached;
 
-use crate::clients::{Publisher, draft, keyed, placed, refused};
-use crate::world::{SHARD, World, eventually};
+use crate::clients::{draft, keyed, not_placed, placed, refused};
+use crate::world::{N1, World, eventually};
 
 #[tokio::test]
 async fn receipts_come_in_the_order_of_the_drafts() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    for n in 0..500 {
-        alice.send(draft("news", n.to_string())).await;
-    }
+    let (world, mut alice) = World::single().await;
+    alice.send_numbers("news", 500).await;
     let mut last: Option<Position> = None;
     for seq in 1..=500 {
         let answer = alice.answer().await.unwrap();
@@ -29,28 +24,21 @@ async fn receipts_come_in_the_order_of_the_drafts() {
         assert_eq!((position, position.offset.0), (expected, seq));
         last = Some(position);
     }
-    let metrics = world.node(1).broker.metrics();
+    let metrics = world.metrics(N1);
     assert_eq!(metrics.batched_drafts.get(), 500);
-    assert!(
-        metrics.batches.get() < 250,
-        "{} batches of 500 drafts",
-        metrics.batches.get()
-    );
+    let batches = metrics.batches.get();
+    assert!(batches < 250, "{batches} batches of 500 drafts");
 }
 
 #[tokio::test]
 async fn a_duplicate_gets_the_original_position_and_a_different_payload_is_refused() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
+    let (_world, mut alice) = World::single().await;
     let first = alice.publish_committed(keyed("news", "a", "k")).await;
     let repeat = alice.publish_committed(keyed("news", "a", "k")).await;
     assert_eq!(repeat.position, first.position);
     assert!(repeat.duplicate && !first.duplicate);
-    let other = refused(alice.publish(keyed("news", "b", "k")).await);
-    assert_eq!(
-        (other.code, other.outcome),
-        (Code::IdempotencyMismatch, Outcome::NotPlaced)
-    );
+    let other = alice.publish(keyed("news", "b", "k")).await;
+    assert_eq!(not_placed(other), Code::IdempotencyMismatch);
     let late = Draft {
         key_age_ms: 200_000,
         ..keyed("news", "a", "old")
@@ -61,8 +49,7 @@ async fn a_duplicate_gets_the_original_position_and_a_different_payload_is_refus
 
 #[tokio::test]
 async fn a_failed_expectation_reports_the_head() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
+    let (_world, mut alice) = World::single().await;
     let first = Draft {
         expect: Some(Position::NONE),
         ..draft("news", "a")
@@ -79,18 +66,14 @@ async fn a_failed_expectation_reports_the_head() {
 
 #[tokio::test]
 async fn a_redirected_run_stays_closed_when_the_node_becomes_leader() {
-    let mut world = World::unplaced(1, BrokerOptions::default()).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    assert!(matches!(
-        alice.publish(draft("news", "a")).await,
-        Verdict::Reroute(_)
-    ));
+    let mut world = World::unplaced(1).await;
+    let mut alice = world.publisher(N1);
+    let verdict = alice.publish(draft("news", "a")).await;
+    assert!(matches!(verdict, Verdict::Reroute(_)), "{verdict:?}");
     world.place(1);
     world.leader().await;
-    assert!(matches!(
-        alice.publish(draft("news", "b")).await,
-        Verdict::Reroute(_)
-    ));
+    let verdict = alice.publish(draft("news", "b")).await;
+    assert!(matches!(verdict, Verdict::Reroute(_)), "{verdict:?}");
     alice.run = 2;
     let first = alice.publish_committed(draft("news", "a")).await;
     let second = alice.publish_committed(draft("news", "b")).await;
@@ -99,36 +82,19 @@ async fn a_redirected_run_stays_closed_when_the_node_becomes_leader() {
 
 #[tokio::test]
 async fn a_draft_without_room_for_its_bytes_is_refused_and_not_placed() {
-    let options = BrokerOptions {
-        shard_bytes: 1_000,
-        ..BrokerOptions::default()
-    };
-    let world = World::with(1, options).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    let large = refused(alice.publish(draft("news", "x".repeat(2_000))).await);
-    assert_eq!(
-        (large.code, large.outcome),
-        (Code::Overloaded, Outcome::NotPlaced)
-    );
-    for _ in 0..20 {
-        assert!(
-            alice
-                .publish_committed(draft("news", "small"))
-                .await
-                .position
-                .is_some()
-        );
-    }
-    assert_eq!(world.node(1).broker.metrics().overloaded.get(), 1);
+    let shard_bytes = 1_000;
+    let world = World::tuned(1, |world| world.options.shard_bytes = shard_bytes).await;
+    let mut alice = world.publisher(N1);
+    let large = alice.publish(draft("news", "x".repeat(2_000))).await;
+    assert_eq!(not_placed(large), Code::Overloaded);
+    alice.commit_numbers("news", 20).await;
+    assert_eq!(world.metrics(N1).overloaded.get(), 1);
 }
 
 #[tokio::test]
 async fn a_half_closed_link_responds_to_what_was_sent_and_ends() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    for _ in 0..10 {
-        alice.send(draft("news", "a")).await;
-    }
+    let (_world, mut alice) = World::single().await;
+    alice.send_numbers("news", 10).await;
     let mut answers = alice.half_close();
     let mut count = 0;
     while let Some(answer) = answers.recv().await {
@@ -140,8 +106,7 @@ async fn a_half_closed_link_responds_to_what_was_sent_and_ends() {
 
 #[tokio::test]
 async fn acked_messages_and_keys_survive_a_restart() {
-    let mut world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
+    let (mut world, mut alice) = World::single().await;
     let mut last = None;
     for n in 0..50 {
         last = alice
@@ -149,11 +114,8 @@ async fn acked_messages_and_keys_survive_a_restart() {
             .await
             .position;
     }
-    let node = world.leader().await;
-    world.stop(node).await;
-    world.start(node).await;
-    world.leader().await;
-    let mut alice = Publisher::of(&world.node(1).peer);
+    world.restart(N1).await;
+    let mut alice = world.publisher(N1);
     let repeat = alice.publish_committed(keyed("news", "49", "49")).await;
     assert_eq!((repeat.position, repeat.duplicate), (last, true));
     let next = alice.publish_committed(draft("news", "next")).await;
@@ -162,14 +124,10 @@ async fn acked_messages_and_keys_survive_a_restart() {
 
 #[tokio::test]
 async fn a_full_disk_refuses_drafts_and_places_none() {
-    let options = BrokerOptions::default();
-    let world = World::tuned(1, options, |world| world.reserve = u64::MAX / 2).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    let full = refused(alice.publish(draft("news", "a")).await);
-    assert_eq!(
-        (full.code, full.outcome),
-        (Code::StorageFull, Outcome::NotPlaced)
-    );
+    let world = World::tuned(1, |world| world.reserve = u64::MAX / 2).await;
+    let mut alice = world.publisher(N1);
+    let full = alice.publish(draft("news", "a")).await;
+    assert_eq!(not_placed(full), Code::StorageFull);
     let live = alice
         .publish_committed(draft("live.a", "needs no disk"))
         .await;
@@ -178,9 +136,8 @@ async fn a_full_disk_refuses_drafts_and_places_none() {
 
 #[tokio::test]
 async fn a_log_that_has_grown_is_replaced_by_a_snapshot_and_nothing_is_lost() {
-    let options = BrokerOptions::default();
-    let mut world = World::tuned(1, options, |world| world.snapshot_after = 64 << 10).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
+    let mut world = World::tuned(1, |world| world.snapshot_after = 64 << 10).await;
+    let mut alice = world.publisher(N1);
     let text = "x".repeat(1_000);
     for n in 0..200 {
         alice
@@ -188,21 +145,15 @@ async fn a_log_that_has_grown_is_replaced_by_a_snapshot_and_nothing_is_lost() {
             .await;
     }
     eventually("a snapshot", || {
-        world.node(1).broker.status()[0].group.snapshot > 0
+        world.status(N1).unwrap().group.snapshot > 0
     })
     .await;
-    let dump = world.node(1).broker.dump(SHARD).unwrap();
-    world.stop(NodeId(1)).await;
-    world.start(NodeId(1)).await;
-    world.leader().await;
-    let again = world.node(1).broker.dump(SHARD).unwrap();
+    let dump = world.dump(N1);
+    world.restart(N1).await;
+    let again = world.dump(N1);
     assert_eq!(again.topics[0].records, dump.topics[0].records);
     assert_eq!(again.topics[0].chain, dump.topics[0].chain);
-    let mut alice = Publisher::of(&world.node(1).peer);
-    assert!(
-        alice
-            .publish_committed(keyed("news", &text, "7"))
-            .await
-            .duplicate
-    );
+    let mut alice = world.publisher(N1);
+    let repeat = alice.publish_committed(keyed("news", &text, "7")).await;
+    assert!(repeat.duplicate);
 }

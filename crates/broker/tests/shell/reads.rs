@@ -1,6 +1,5 @@
 //! Tests for resuming, pages and topic administration on one replica.
 
-use fanfare_broker::BrokerOptions;
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Answer, GapReason, Since};
 use fanfare_core::level::OWN_RULES;
@@ -10,46 +9,35 @@ use fanfare_core::rule::{Class, RuleLayer, Slow};
 use fanfare_core::testing::{ephemeral, retain};
 use fanfare_rpc::topics::TopicCommand;
 
-use crate::clients::{Edge, Publisher, code, draft, page, request, resume_from};
-use crate::world::{SHARD, World, with_timeout};
+use crate::clients::{Edge, Publisher, code, page, request, resume, resume_from};
+use crate::world::{N1, SHARD, World, eventually, with_timeout};
 
 #[tokio::test]
 async fn a_resume_waits_for_its_minimum_position_until_the_timeout() {
-    let world = World::new(1).await;
-    let peer = &world.node(1).peer;
-    let mut alice = Publisher::of(peer);
-    let first = alice
-        .publish_committed(draft("news", "a"))
-        .await
-        .position
-        .unwrap();
-    let wanted = ResumeRequest {
-        min_position: Some(first.next()),
-        ..request("news", Since::Latest)
-    };
-    assert_eq!(
-        code(resume_from(peer, wanted.clone(), 20).await.unwrap_err()),
-        Code::NotReady
-    );
-    let waits = resume_from(peer, wanted, 20_000);
-    let (resumed, next) = tokio::join!(waits, alice.publish_committed(draft("news", "b")));
-    assert_eq!(Some(resumed.unwrap().head), next.position);
+    let (world, mut alice) = World::single().await;
+    let peer = world.peer(N1);
+    // The head of the ephemeral topic advances without a log entry.
+    for topic in ["news", "live.a"] {
+        let first = alice.commit(topic, "a").await;
+        let wanted = ResumeRequest {
+            min_position: Some(first.next()),
+            ..request(topic, Since::Latest)
+        };
+        let early = resume_from(peer, wanted.clone(), 20).await;
+        assert_eq!(early.map_err(code), Err(Code::NotReady), "{topic}");
+        let waits = resume_from(peer, wanted, 20_000);
+        let (resumed, next) = tokio::join!(waits, alice.commit(topic, "b"));
+        assert_eq!(resumed.unwrap().head, next, "{topic}");
+    }
 }
 
 #[tokio::test]
 async fn a_position_above_the_head_is_reported_and_counted() {
-    let world = World::new(1).await;
-    let peer = &world.node(1).peer;
-    let mut alice = Publisher::of(peer);
-    let head = alice
-        .publish_committed(draft("news", "a"))
-        .await
-        .position
-        .unwrap();
+    let (world, mut alice) = World::single().await;
+    let peer = world.peer(N1);
+    let head = alice.commit("news", "a").await;
     let ahead = Position::new(head.epoch.0, 40);
-    let resumed = resume_from(peer, request("news", Since::After(ahead)), 0)
-        .await
-        .unwrap();
+    let resumed = resume(peer, "news", Since::After(ahead)).await;
     let Answer::Gap(gap) = resumed.answer else {
         panic!("{:?}", resumed.answer)
     };
@@ -62,26 +50,25 @@ async fn a_position_above_the_head_is_reported_and_counted() {
         page.gap.map(|gap| gap.reason),
         Some(GapReason::PositionAhead)
     );
-    assert_eq!(world.node(1).broker.metrics().positions_ahead.get(), 2);
+    assert_eq!(world.metrics(N1).positions_ahead.get(), 2);
+}
+
+#[tokio::test]
+async fn concurrent_reads_share_a_confirmation() {
+    let (world, mut alice) = World::single().await;
+    alice.commit("news", "a").await;
+    let reads = (0..10).map(|_| resume(world.peer(N1), "news", Since::Latest));
+    futures_util::future::join_all(reads).await;
+    let metrics = world.metrics(N1);
+    assert_eq!(metrics.confirmed_reads.get(), 10);
+    assert_eq!(metrics.confirmations.get(), 1);
 }
 
 #[tokio::test]
 async fn pages_bring_a_reader_to_the_head() {
-    let world = World::new(1).await;
-    let peer = &world.node(1).peer;
-    let mut alice = Publisher::of(peer);
-    let mut last = alice
-        .publish_committed(draft("news", "0"))
-        .await
-        .position
-        .unwrap();
-    for n in 1..250 {
-        last = alice
-            .publish_committed(draft("news", n.to_string()))
-            .await
-            .position
-            .unwrap();
-    }
+    let (world, mut alice) = World::single().await;
+    let peer = world.peer(N1);
+    let last = alice.commit_numbers("news", 250).await;
     let mut at = Position::new(last.epoch.0, 0);
     let mut pages = 0;
     while at < last {
@@ -96,7 +83,7 @@ async fn pages_bring_a_reader_to_the_head() {
 #[tokio::test]
 async fn topics_are_created_listed_and_deleted() {
     let world = World::new(1).await;
-    let peer = &world.node(1).peer;
+    let peer = world.peer(N1);
     let topics = |command| with_timeout("topics", peer.topics(SHARD, command));
     let create = |name: &str, count| {
         let (name, rules) = (name.parse().unwrap(), retain(count));
@@ -137,15 +124,13 @@ async fn topics_are_created_listed_and_deleted() {
 
 #[tokio::test]
 async fn topic_rules_can_change_once_every_replica_supports_it() {
-    let mut world = World::unplaced(1, BrokerOptions::default()).await;
+    let mut world = World::unplaced(1).await;
     world.change(|view| view.level = OWN_RULES - 1);
     world.place(1);
     world.leader().await;
-    let peer = &world.node(1).peer;
+    let peer = world.peer(N1);
     let mut alice = Publisher::of(peer);
-    for n in 0..10 {
-        alice.publish_committed(draft("news", n.to_string())).await;
-    }
+    alice.commit_numbers("news", 10).await;
     let mut edge = Edge::of(peer);
     let attached = edge.attach("news", None).await;
     let set = |rules: &RuleLayer| {
@@ -162,11 +147,7 @@ async fn topic_rules_can_change_once_every_replica_supports_it() {
         ..RuleLayer::default()
     };
     assert_eq!(code(set(&few).await.unwrap_err()), Code::NotReady);
-    let retained = || {
-        world.node(1).broker.dump(SHARD).unwrap().topics[0]
-            .records
-            .len()
-    };
+    let retained = || world.dump(N1).topics[0].records.len();
     assert_eq!(retained(), 10);
     world.change(|view| view.level = OWN_RULES);
     // The shard learns the new level through an entry in its own log.
@@ -189,14 +170,11 @@ async fn topic_rules_can_change_once_every_replica_supports_it() {
 
 #[tokio::test]
 async fn new_rules_of_the_view_reach_the_shard() {
-    let world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
-    for n in 0..10 {
-        alice.publish_committed(draft("news", n.to_string())).await;
-    }
+    let (world, mut alice) = World::single().await;
+    alice.commit_numbers("news", 10).await;
     world.put_rule("news", retain(3));
-    crate::world::eventually("the history is trimmed", || {
-        let dump = world.node(1).broker.dump(SHARD).unwrap();
+    eventually("the history is trimmed", || {
+        let dump = world.dump(N1);
         dump.topics[0].records.len() == 3
     })
     .await;
@@ -205,15 +183,13 @@ async fn new_rules_of_the_view_reach_the_shard() {
 #[tokio::test]
 async fn a_poll_reaches_the_head_that_a_session_was_told_for_a_missing_topic() {
     let world = World::new(1).await;
-    let peer = &world.node(1).peer;
+    let peer = world.peer(N1);
     // Each new topic raises the epoch that the next one would get.
-    Publisher::of(peer)
-        .publish_committed(draft("other", "a"))
-        .await;
-    let mut asked = request("news", Since::Latest);
-    let head = resume_from(peer, asked.clone(), 0).await.unwrap().head;
-    asked.poll = true;
-    assert!(resume_from(peer, asked.clone(), 0).await.unwrap().head < head);
-    asked.min_position = Some(head);
-    assert_eq!(resume_from(peer, asked, 0).await.unwrap().head, head);
+    Publisher::of(peer).commit("other", "a").await;
+    let mut latest = request("news", Since::Latest);
+    let head = resume_from(peer, latest.clone(), 0).await.unwrap().head;
+    latest.poll = true;
+    assert!(resume_from(peer, latest.clone(), 0).await.unwrap().head < head);
+    latest.min_position = Some(head);
+    assert_eq!(resume_from(peer, latest, 0).await.unwrap().head, head);
 }

@@ -1,30 +1,23 @@
 //! Tests for a broker that was down while the others purged the log that it needs. It recovers from
 //! a snapshot, with all the state that clients have seen.
 
-use fanfare_broker::BrokerOptions;
 use fanfare_core::gap::{Answer, GapReason, Since};
-use fanfare_core::id::NodeId;
 use fanfare_core::position::Position;
 use fanfare_host::{Disk as _, RealDisk};
 
-use crate::clients::{Publisher, delete, draft, keyed, page, request, resume_from};
-use crate::world::{SHARD, World, eventually};
+use crate::clients::{Publisher, delete, draft, keyed, page, resume};
+use crate::world::{N1, SHARD, World, eventually, next_node};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions() {
-    let options = BrokerOptions::default();
-    let mut world = World::tuned(3, options, |world| world.snapshot_after = 64 << 10).await;
+    let mut world = World::tuned(3, |world| world.snapshot_after = 64 << 10).await;
     let leader = world.leader().await;
-    let mut alice = Publisher::of(&world.nodes[&leader].peer);
+    let mut alice = world.publisher(leader);
     let first = alice
         .publish_committed(keyed("news", "first", "first"))
         .await;
-    let ended = alice
-        .publish_committed(draft("old", "gone"))
-        .await
-        .position
-        .unwrap();
-    let away = NodeId(leader.0 % 3 + 1);
+    let ended = alice.commit("old", "gone").await;
+    let (away, _) = next_node(leader);
     eventually("the follower has it", || {
         world.chain(away) == world.chain(leader)
     })
@@ -32,7 +25,7 @@ async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions()
     let had = world.chain(away).unwrap().0;
     world.stop(away).await;
 
-    delete(&world.nodes[&leader].peer, "old").await;
+    delete(world.peer(leader), "old").await;
     let text = "x".repeat(2_000);
     // The log is kept for a while for a follower that has only just left.
     let purged = |world: &World| {
@@ -81,9 +74,7 @@ async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions()
         .map(|n| Position::new(before.epoch.0, n))
         .collect();
     assert_eq!(positions, expected);
-    let resumed = resume_from(&peer, request("old", Since::After(ended)), 0)
-        .await
-        .unwrap();
+    let resumed = resume(&peer, "old", Since::After(ended)).await;
     let Answer::Gap(gap) = resumed.answer else {
         panic!("{:?}", resumed.answer)
     };
@@ -92,24 +83,20 @@ async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions()
 
 #[tokio::test]
 async fn a_full_disk_reclaims_messages_that_are_not_retained() {
-    let mut world = World::new(1).await;
-    let mut alice = Publisher::of(&world.node(1).peer);
+    let (mut world, mut alice) = World::single().await;
     let text = "x".repeat(50_000);
     // Fill several segments, of which the topic retains a part. This is far too little to make a
     // snapshot due.
     for _ in 0..200 {
-        alice.publish_committed(draft("news", &text)).await;
+        alice.commit("news", &text).await;
     }
-    let purged = |world: &World| {
-        let status = world.node(1).broker.status();
-        status.first().map_or(0, |shard| shard.group.purged)
-    };
+    let purged = |world: &World| world.status(N1).map_or(0, |shard| shard.group.purged);
     assert_eq!(purged(&world), 0);
-    world.stop(NodeId(1)).await;
+    world.stop(N1).await;
     // Free space is now below the reserve, half of which snapshots may use.
-    let free = RealDisk.space(&world.disk(NodeId(1))).unwrap().free;
+    let free = RealDisk.space(&world.disk(N1)).unwrap().free;
     world.reserve = free / 2 * 3;
-    world.start(NodeId(1)).await;
+    world.start(N1).await;
     eventually("the log is purged", || purged(&world) > 0).await;
-    world.stop(NodeId(1)).await;
+    world.stop(N1).await;
 }

@@ -2,31 +2,22 @@
 
 use std::time::Duration;
 
-use fanfare_broker::BrokerOptions;
-use fanfare_core::id::NodeId;
 use fanfare_host::{Disk, RealDisk};
 
-use crate::clients::{Publisher, draft};
-use crate::world::{SHARD, World, eventually};
+use crate::world::{SHARD, World, eventually, next_node};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_keeps_failing_to_start_is_replaced_without_loss() {
-    let options = BrokerOptions {
-        replace_after: Duration::from_secs(4),
-        ..BrokerOptions::default()
-    };
-    let mut world = World::with(3, options).await;
-    let leader = world.leader().await;
-    let mut alice = Publisher::of(&world.nodes[&leader].peer);
-    alice.publish_committed(draft("news", "a")).await;
-    let away = NodeId(leader.0 % 3 + 1);
-    let old = world.nodes[&away].broker.status()[0].replica;
+    let replace_after = Duration::from_secs(4);
+    let mut world = World::tuned(3, |world| world.options.replace_after = replace_after).await;
+    let (leader, mut alice) = world.first_message().await;
+    let (away, old) = next_node(leader);
     world.stop(away).await;
     // Startup deletes this file, and fails because it is a directory.
     let files = world.disk(away).join(format!("replicas/shard-0-{old}"));
     RealDisk.create_dir_all(&files.join("written.new")).unwrap();
     world.start(away).await;
-    alice.publish_committed(draft("news", "b")).await;
+    alice.commit("news", "b").await;
 
     eventually("a successor", || {
         world.view.borrow().is_given_up(SHARD, old)
@@ -50,11 +41,8 @@ async fn a_replica_that_keeps_failing_to_start_is_replaced_without_loss() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_replica_keeps_its_files_until_its_successor_votes() {
     let world = World::new(3).await;
-    let leader = world.leader().await;
-    let mut alice = Publisher::of(&world.nodes[&leader].peer);
-    alice.publish_committed(draft("news", "a")).await;
-    let away = NodeId(leader.0 % 3 + 1);
-    let old = world.nodes[&away].broker.status()[0].replica;
+    let (leader, _) = world.first_message().await;
+    let (away, old) = next_node(leader);
     let files = world.disk(away).join(format!("replicas/shard-0-{old}"));
     // The successor is unreachable, so it cannot become a voter.
     world.net.cut(away);

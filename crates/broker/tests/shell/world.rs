@@ -2,34 +2,33 @@
 //! that can be partitioned, and a view that the tests modify.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
-use fanfare_broker::{Broker, BrokerDeps, BrokerOptions, Metrics};
+use fanfare_broker::{Broker, BrokerDeps, BrokerOptions, Metrics, ShardDump, ShardStatus};
 use fanfare_consensus::barrier::{Barrier, Barriers};
 use fanfare_consensus::{
-    Call, Codec, GroupDeps, Kind, Malformed, Pace, RaftServer, Reserve, Route, Store, StoreOptions,
-    Transport, TransportError,
+    GroupDeps, RaftServer, Reserve, Route, StoreOptions, TransportError, loopback,
 };
 use fanfare_core::checksums::{RULES, Reports};
 use fanfare_core::id::{ClusterId, NodeId, ReplicaId, ShardId};
 use fanfare_core::rule::{RuleLayer, RuleTable};
-use fanfare_core::shard::{Block, Entry, Shard};
+use fanfare_core::shard::Shard;
 use fanfare_core::testing::{ephemeral, shard_row};
 use fanfare_core::view::{Command, ShardRow, View};
-use fanfare_host::{Clock, RealClock, RealDisk, Rng, SeededRng, Tasks};
-use fanfare_rpc::convert::stored;
+use fanfare_host::{RealClock, Rng, SeededRng};
 use fanfare_rpc::peer::Peer;
-use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tempfile::TempDir;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
+
+use crate::clients::Publisher;
 
 pub(crate) const SHARD: ShardId = ShardId(0);
+/// The first node, which is the only one in most tests.
+pub(crate) const N1: NodeId = NodeId(1);
 
 /// Waits for a condition, and panics after 30 seconds.
 pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
@@ -45,34 +44,6 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 pub(crate) async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -> T {
     let done = tokio::time::timeout(Duration::from_secs(30), work).await;
     done.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
-}
-
-struct Entries;
-
-impl Codec<Entry> for Entries {
-    fn encode(&self, entry: &Entry) -> Bytes {
-        stored::encode_entry(entry)
-    }
-
-    fn decode(&self, bytes: &Bytes) -> Result<Entry, Malformed> {
-        stored::decode_entry(bytes).map_err(|bad| Malformed {
-            what: bad.to_string(),
-        })
-    }
-}
-
-struct Blocks;
-
-impl Codec<Block> for Blocks {
-    fn encode(&self, block: &Block) -> Bytes {
-        stored::encode_block(block)
-    }
-
-    fn decode(&self, bytes: &Bytes) -> Result<Block, Malformed> {
-        stored::decode_block(bytes).map_err(|bad| Malformed {
-            what: bad.to_string(),
-        })
-    }
 }
 
 /// The network between all nodes.
@@ -103,79 +74,26 @@ impl Net {
     }
 }
 
-struct TestTransport {
-    net: Arc<Net>,
-    tasks: Tasks,
-}
-
-impl Transport for TestTransport {
-    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let server = self.net.server(&call.route);
-        Box::pin(async move { server?.serve(call).await })
-    }
-
-    fn snapshot(
-        &self,
-        route: Route,
-        bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
-        let (answers, out) = mpsc::channel(8);
-        let server = self.net.server(&route);
-        self.tasks.spawn(async move {
-            match server {
-                Ok(server) => server.serve_snapshot(route, bodies, answers).await,
-                Err(error) => drop(answers.send(Err(error)).await),
-            }
-        });
-        out
-    }
-
-    fn appends(
-        &self,
-        route: Route,
-        mut bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
-        let (answers, out) = mpsc::channel(8);
-        let net = Arc::clone(&self.net);
-        self.tasks.spawn(async move {
-            while let Some(body) = bodies.recv().await {
-                let answer = match net.server(&route) {
-                    Ok(server) => {
-                        server
-                            .serve(Call {
-                                route,
-                                kind: Kind::Append,
-                                body,
-                            })
-                            .await
-                    }
-                    Err(error) => Err(error),
-                };
-                let ended = answer.is_err();
-                if answers.send(answer).await.is_err() || ended {
-                    return;
-                }
-            }
-        });
-        out
-    }
-}
-
-/// Returns a replica's node. Replica IDs are 100 × shard + node.
+/// Returns a replica's node. Replica IDs are a multiple of 100 plus the node's ID.
 fn node_of(replica: ReplicaId) -> NodeId {
     NodeId(replica.0 % 100)
 }
 
-fn row(shard: u32, nodes: u64) -> ShardRow {
-    let replica = |node| (100 * u64::from(shard) + node, node);
+/// Returns the node after `node` in a cluster of three, and its first replica.
+pub(crate) fn next_node(node: NodeId) -> (NodeId, ReplicaId) {
+    let next = node.0 % 3 + 1;
+    (NodeId(next), ReplicaId(next))
+}
+
+fn row(nodes: u64) -> ShardRow {
     ShardRow {
         begun: false,
-        ..shard_row(shard, (1..=nodes).map(replica))
+        ..shard_row(0, (1..=nodes).map(|node| (node, node)))
     }
 }
 
-/// Returns a view with one shard on `nodes` nodes. Topics that match `live.*` are ephemeral.
-fn view(nodes: u64) -> View {
+/// Returns a view with one shard, which is not placed yet. Topics that match `live.*` are ephemeral.
+fn view() -> View {
     let mut rules = RuleTable::default();
     rules.version = 1;
     assert!(rules.put("live.*".parse().unwrap(), ephemeral()));
@@ -183,7 +101,7 @@ fn view(nodes: u64) -> View {
         version: 1,
         cluster: ClusterId(7),
         level: fanfare_core::level::KNOWN,
-        shards: vec![row(0, nodes)],
+        shards: vec![row(0)],
         rules,
         payload_limit: 65_536,
         next_node: 10,
@@ -195,8 +113,7 @@ fn view(nodes: u64) -> View {
 pub(crate) struct Node {
     pub(crate) broker: Broker,
     pub(crate) peer: Arc<dyn Peer>,
-    store: Store,
-    tasks: Tasks,
+    groups: GroupDeps,
 }
 
 type Corruptions = Arc<Mutex<BTreeMap<ReplicaId, fn(&mut Shard)>>>;
@@ -251,16 +168,19 @@ pub(crate) struct World {
 impl World {
     /// Starts a cluster of `nodes` nodes, and waits until its shard has a leader.
     pub(crate) async fn new(nodes: u64) -> Self {
-        Self::with(nodes, BrokerOptions::default()).await
+        Self::tuned(nodes, |_| {}).await
     }
 
-    pub(crate) async fn with(nodes: u64, options: BrokerOptions) -> Self {
-        Self::tuned(nodes, options, |_| {}).await
+    /// Starts a cluster of one node, and opens a publish link to it.
+    pub(crate) async fn single() -> (Self, Publisher) {
+        let world = Self::new(1).await;
+        let publisher = world.publisher(N1);
+        (world, publisher)
     }
 
-    /// Like [`Self::with`], but calls `tune` before the nodes start.
-    pub(crate) async fn tuned(nodes: u64, options: BrokerOptions, tune: fn(&mut Self)) -> Self {
-        let mut world = Self::unplaced(0, options).await;
+    /// Like [`Self::new`], but calls `tune` before the nodes start.
+    pub(crate) async fn tuned(nodes: u64, tune: impl FnOnce(&mut Self)) -> Self {
+        let mut world = Self::unplaced(0).await;
         tune(&mut world);
         for node in 1..=nodes {
             world.start(NodeId(node)).await;
@@ -271,22 +191,17 @@ impl World {
     }
 
     /// Starts a cluster whose shard is not placed yet.
-    pub(crate) async fn unplaced(nodes: u64, options: BrokerOptions) -> Self {
-        let mut empty = view(nodes);
-        empty.shards[0].replicas.clear();
-        let (view, _) = watch::channel(Arc::new(empty));
-        let dir = tempfile::tempdir().unwrap();
-        let (net, nodes_by_id) = (Arc::new(Net::default()), BTreeMap::new());
+    pub(crate) async fn unplaced(nodes: u64) -> Self {
         let mut world = Self {
-            net,
-            view,
-            nodes: nodes_by_id,
-            options,
+            net: Arc::default(),
+            view: watch::Sender::new(Arc::new(view())),
+            nodes: BTreeMap::new(),
+            options: BrokerOptions::default(),
             reports: watch::Sender::new(Arc::default()),
             rules: RULES,
             corruptions: Arc::default(),
             tries: Arc::default(),
-            dir,
+            dir: tempfile::tempdir().unwrap(),
             starts: 0,
             reserve: 0,
             snapshot_after: 64 << 20,
@@ -299,7 +214,7 @@ impl World {
 
     /// Places the shard on the first `nodes` nodes.
     pub(crate) fn place(&mut self, nodes: u64) {
-        self.change(|view| view.shards = vec![row(0, nodes)]);
+        self.change(|view| view.shards = vec![row(nodes)]);
     }
 
     pub(crate) fn change(&self, act: impl FnOnce(&mut View)) {
@@ -341,8 +256,6 @@ impl World {
     /// Starts a node with whatever is on its disk.
     pub(crate) async fn start(&mut self, node: NodeId) {
         self.starts += 1;
-        let tasks = Tasks::default();
-        let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
         let rng: Arc<dyn Rng> = Arc::new(SeededRng::new(self.starts));
         let options = StoreOptions {
             segment_bytes: 4 << 20,
@@ -351,29 +264,11 @@ impl World {
                 bytes: self.reserve,
                 percent: 0,
             },
-            ..StoreOptions::new(Arc::clone(&clock), Arc::clone(&rng))
+            ..StoreOptions::new(Arc::new(RealClock::new()), Arc::clone(&rng))
         };
-        let dir = self.disk(node);
-        let open = move || {
-            let poisoned =
-                Arc::new(|error: &std::io::Error| panic!("the log is poisoned: {error}"));
-            Store::open(Arc::new(RealDisk), dir, options, poisoned)
-        };
-        let store = tokio::task::spawn_blocking(open).await.unwrap().unwrap();
-        let server = RaftServer::new();
-        self.net.servers.lock().insert(node, server.clone());
-        let wire = Arc::new(TestTransport {
-            net: Arc::clone(&self.net),
-            tasks: tasks.clone(),
-        });
-        let groups = GroupDeps {
-            store: store.clone(),
-            server,
-            wire,
-            clock,
-            tasks: tasks.clone(),
-            pace: Pace::default(),
-        };
+        let net = Arc::clone(&self.net);
+        let groups = loopback::open(self.disk(node), options, move |route| net.server(&route));
+        self.net.servers.lock().insert(node, groups.server.clone());
         let (tries, corruptions) = (Arc::clone(&self.tries), Arc::clone(&self.corruptions));
         let view = self.view.clone();
         let propose = move |command| {
@@ -392,11 +287,9 @@ impl World {
         };
         let deps = BrokerDeps {
             node,
-            groups,
+            groups: groups.clone(),
             rng,
             view: self.view.subscribe(),
-            entries: Arc::new(Entries),
-            blocks: Arc::new(Blocks),
             propose: Arc::new(propose),
             full: watch::channel(BTreeSet::new()).1,
             reports: self.reports.subscribe(),
@@ -415,15 +308,12 @@ impl World {
         };
         let broker = Broker::build(deps).await.unwrap();
         let peer = broker.peer();
-        self.nodes.insert(
-            node,
-            Node {
-                broker,
-                peer,
-                store,
-                tasks,
-            },
-        );
+        let started = Node {
+            broker,
+            peer,
+            groups,
+        };
+        self.nodes.insert(node, started);
     }
 
     /// Returns the data directory of a node.
@@ -436,9 +326,24 @@ impl World {
         let gone = self.nodes.remove(&node).unwrap();
         self.net.servers.lock().remove(&node);
         with_timeout("shutdown", gone.broker.shutdown()).await;
-        gone.tasks.close();
-        with_timeout("the node's tasks", gone.tasks.wait()).await;
-        gone.store.close().await;
+        gone.groups.tasks.close();
+        with_timeout("the node's tasks", gone.groups.tasks.wait()).await;
+        gone.groups.store.close().await;
+    }
+
+    /// Stops and starts a node, and waits until the shard has a leader.
+    pub(crate) async fn restart(&mut self, node: NodeId) {
+        self.stop(node).await;
+        self.start(node).await;
+        self.leader().await;
+    }
+
+    /// Publishes the message `a` to `news`. Returns the leader and the publisher's link to it.
+    pub(crate) async fn first_message(&self) -> (NodeId, Publisher) {
+        let leader = self.leader().await;
+        let mut publisher = self.publisher(leader);
+        publisher.commit("news", "a").await;
+        (leader, publisher)
     }
 
     /// Waits until a broker serves the shard, and returns its node.
@@ -463,8 +368,20 @@ impl World {
         found.unwrap()
     }
 
-    pub(crate) fn node(&self, node: u64) -> &Node {
-        &self.nodes[&NodeId(node)]
+    pub(crate) fn peer(&self, node: NodeId) -> &Arc<dyn Peer> {
+        &self.nodes[&node].peer
+    }
+
+    pub(crate) fn publisher(&self, node: NodeId) -> Publisher {
+        Publisher::of(self.peer(node))
+    }
+
+    pub(crate) fn status(&self, node: NodeId) -> Option<ShardStatus> {
+        self.nodes[&node].broker.status().pop()
+    }
+
+    pub(crate) fn dump(&self, node: NodeId) -> ShardDump {
+        self.nodes[&node].broker.dump(SHARD).unwrap()
     }
 
     pub(crate) fn metrics(&self, node: NodeId) -> Arc<Metrics> {

@@ -13,8 +13,14 @@ fn view(nodes: u64) -> View {
     view
 }
 
-fn next_step(view: &View, status: &Status, me: ReplicaId) -> Option<Step> {
-    step_without(view, status, me, [&[], &[]])
+/// Returns the next step of the leader n1 while all nodes respond.
+fn step(view: &View, voters: &[u64], learners: &[u64], behind: &[(u64, u64)]) -> Option<Step> {
+    let status = status(voters, learners, behind);
+    step_without(view, &status, ReplicaId(1), [&[], &[]])
+}
+
+fn vote(voters: &[u64]) -> Option<Step> {
+    Some(Step::Vote(ids(voters)))
 }
 
 /// Returns the next step, given the nodes that are silent and those that are down.
@@ -29,7 +35,7 @@ fn step_without(
         silent: &silent,
         away: &away,
     };
-    super::next_step(view, status, me, &unresponsive)
+    next_step(view, status, me, &unresponsive)
 }
 
 fn status(voters: &[u64], learners: &[u64], behind: &[(u64, u64)]) -> Status {
@@ -49,64 +55,42 @@ fn ids(ids: &[u64]) -> BTreeSet<ReplicaId> {
 #[test]
 fn every_node_is_a_learner_and_three_are_voters() {
     let view = view(5);
-    let step = next_step(&view, &status(&[1, 2, 3], &[], &[]), ReplicaId(1));
-    assert_eq!(step, Some(Step::Learn(ReplicaId(4))));
-    let step = next_step(
-        &view,
-        &status(&[1, 2, 3], &[4], &[(4, 9_999)]),
-        ReplicaId(1),
-    );
-    assert_eq!(step, Some(Step::Learn(ReplicaId(5))));
-    assert_eq!(
-        next_step(&view, &status(&[1, 2, 3], &[4, 5], &[]), ReplicaId(1)),
-        None
-    );
+    let learn = |id| Some(Step::Learn(ReplicaId(id)));
+    assert_eq!(step(&view, &[1, 2, 3], &[], &[]), learn(4));
+    assert_eq!(step(&view, &[1, 2, 3], &[4], &[(4, 9_999)]), learn(5));
+    assert_eq!(step(&view, &[1, 2, 3], &[4, 5], &[]), None);
 }
 
 #[test]
 fn a_lost_voter_is_replaced_once_its_successor_has_caught_up() {
     let mut view = view(4);
     view.apply(&Command::RecordDataLoss { node: NodeId(2) });
-    assert_eq!(
-        next_step(
-            &view,
-            &status(&[1, 2, 3], &[4], &[(4, 1_000)]),
-            ReplicaId(1)
-        ),
-        None
-    );
-    assert_eq!(
-        next_step(&view, &status(&[1, 2, 3], &[4], &[]), ReplicaId(1)),
-        None,
-        "lag not known"
-    );
-    let step = next_step(&view, &status(&[1, 2, 3], &[4], &[(4, 999)]), ReplicaId(1));
-    assert_eq!(step, Some(Step::Vote(ids(&[1, 3, 4]))));
+    assert_eq!(step(&view, &[1, 2, 3], &[4], &[(4, 1_000)]), None);
+    assert_eq!(step(&view, &[1, 2, 3], &[4], &[]), None, "lag not known");
+    let next = step(&view, &[1, 2, 3], &[4], &[(4, 999)]);
+    assert_eq!(next, vote(&[1, 3, 4]));
 }
 
 #[test]
 fn a_node_that_was_never_seen_to_start_does_not_vote() {
     let mut view = view(2);
     let replica = join(&mut view, "n3").1.0;
-    let caught_up = status(&[1, 2], &[replica], &[(replica, 0)]);
-    assert_eq!(next_step(&view, &caught_up, ReplicaId(1)), None);
+    let caught_up = |view: &View| step(view, &[1, 2], &[replica], &[(replica, 0)]);
+    assert_eq!(caught_up(&view), None);
     let mut new = node(3);
     new.disk = view.nodes[&new.id].disk;
     view.apply(&started_with(1, new));
-    assert_eq!(
-        next_step(&view, &caught_up, ReplicaId(1)),
-        Some(Step::Vote(ids(&[1, 2, replica])))
-    );
+    assert_eq!(caught_up(&view), vote(&[1, 2, replica]));
 }
 
 #[test]
 fn a_replica_on_a_lost_disk_is_removed_even_without_a_replacement() {
     let mut view = view(3);
     view.apply(&Command::RecordDataLoss { node: NodeId(2) });
-    let step = next_step(&view, &status(&[1, 2, 3], &[], &[]), ReplicaId(1));
-    assert_eq!(step, Some(Step::Vote(ids(&[1, 3]))));
+    let next = step(&view, &[1, 2, 3], &[], &[]);
+    assert_eq!(next, vote(&[1, 3]));
     assert_eq!(
-        next_step(&view, &status(&[1, 3], &[], &[]), ReplicaId(1)),
+        step(&view, &[1, 3], &[], &[]),
         None,
         "it is not added again"
     );
@@ -119,8 +103,8 @@ fn an_interrupted_membership_change_is_completed() {
         ..status(&[1, 2, 3], &[], &[])
     };
     assert_eq!(
-        next_step(&view(3), &joint, ReplicaId(1)),
-        Some(Step::Vote(ids(&[1, 2, 3])))
+        step_without(&view(3), &joint, ReplicaId(1), [&[], &[]]),
+        vote(&[1, 2, 3])
     );
 }
 
@@ -128,24 +112,23 @@ fn an_interrupted_membership_change_is_completed() {
 fn a_removed_node_leaves_after_losing_its_vote() {
     let mut view = view(4);
     view.apply(&Command::RemoveNode { node: NodeId(3) });
-    let step = next_step(&view, &status(&[1, 2, 3], &[4], &[(4, 0)]), ReplicaId(1));
-    assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 4]))));
-    let step = next_step(&view, &status(&[1, 2, 4], &[3], &[(4, 0)]), ReplicaId(1));
-    assert_eq!(step, Some(Step::Leave(ids(&[3]))));
+    let next = step(&view, &[1, 2, 3], &[4], &[(4, 0)]);
+    assert_eq!(next, vote(&[1, 2, 4]));
+    let next = step(&view, &[1, 2, 4], &[3], &[(4, 0)]);
+    assert_eq!(next, Some(Step::Leave(ids(&[3]))));
 }
 
 #[test]
 fn the_vote_of_an_absent_node_moves_to_a_live_one_and_returns_with_it() {
     let view = view(5);
     let all_near = status(&[1, 2, 3], &[4, 5], &[(4, 0), (5, 0)]);
-    let step = |silent, away| step_without(&view, &all_near, ReplicaId(1), [silent, away]);
-    assert_eq!(step(&[3], &[]), None, "it may be back in a moment");
-    assert_eq!(step(&[3], &[3]), Some(Step::Vote(ids(&[1, 2, 4]))));
-    assert_eq!(step(&[3, 4], &[3]), Some(Step::Vote(ids(&[1, 2, 5]))));
-    assert_eq!(step(&[3, 4, 5], &[3]), None, "no node could take it");
-    let back = status(&[1, 2, 4], &[3, 5], &[(3, 0), (5, 0)]);
-    let step = next_step(&view, &back, ReplicaId(1));
-    assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 3]))));
+    let without = |silent, away| step_without(&view, &all_near, ReplicaId(1), [silent, away]);
+    assert_eq!(without(&[3], &[]), None, "it may be back in a moment");
+    assert_eq!(without(&[3], &[3]), vote(&[1, 2, 4]));
+    assert_eq!(without(&[3, 4], &[3]), vote(&[1, 2, 5]));
+    assert_eq!(without(&[3, 4, 5], &[3]), None, "no node could take it");
+    let back = step(&view, &[1, 2, 4], &[3, 5], &[(3, 0), (5, 0)]);
+    assert_eq!(back, vote(&[1, 2, 3]));
 }
 
 #[test]
@@ -158,7 +141,7 @@ fn a_dead_node_does_not_get_the_vote_of_a_departing_one_or_block_it() {
     for behind in [0, 5_000] {
         let status = status(&[1, 2, 3], &[4, 5], &[(4, behind), (5, 0)]);
         let step = step_without(&view, &status, ReplicaId(2), [&[4], &[]]);
-        let wanted = Some(Step::Vote(ids(&[2, 3, 5])));
+        let wanted = vote(&[2, 3, 5]);
         assert_eq!(step, wanted, "{behind} entries behind");
     }
     // With no replacement available, a departing voter keeps its vote, and no departing node gains

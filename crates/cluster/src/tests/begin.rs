@@ -1,23 +1,17 @@
 //! Tests cluster creation.
 
-use super::world::{World, assert_done, ready, until};
+use super::net::Loss;
+use super::world::{World, apply, ready, until, until_started};
 use super::{THREE, leader_report, policy};
 use crate::{InitError, StartError};
 use fanfare_core::id::{Generation, ShardId};
-use fanfare_core::view::Outcome;
 use fanfare_rpc::members::Stage;
 
 #[tokio::test]
 async fn init_creates_a_cluster_and_every_node_gets_its_view() {
-    let world = World::of(&THREE, 1);
-    let nodes = world.bootstrap_cluster(4).await;
+    let (_world, nodes) = World::three(1, 4).await;
     for (node, handle) in &nodes {
-        let view = until(handle, |view| {
-            view.nodes
-                .values()
-                .all(|node| node.generation == Generation(1))
-        })
-        .await;
+        let view = until_started(handle, 1).await;
         assert_eq!(view.shards.len(), 4);
         assert!(view.shards.iter().all(|row| row.replicas.len() == 3));
         let me = &view.nodes[&handle.identity().node];
@@ -39,18 +33,13 @@ async fn a_single_node_forms_a_cluster() {
     let view = ready(&handle).await.unwrap();
     assert_eq!(view.cluster, made.unwrap());
     assert_eq!(view.shards.len(), 16);
-    assert_done(&handle.propose(&policy(9)).await);
+    apply(&handle, &policy(9)).await;
     node.kill(Some(handle)).await;
 
     let handle = world.boot("solo").join().await;
     assert_eq!(handle.identity().generation, Generation(2));
-    assert_eq!(
-        until(&handle, |view| view.is_bootstrapped())
-            .await
-            .rules
-            .max_topics,
-        9
-    );
+    let view = until(&handle, |view| view.is_bootstrapped()).await;
+    assert_eq!(view.rules.max_topics, 9);
 }
 
 #[tokio::test]
@@ -59,9 +48,8 @@ async fn of_five_nodes_three_vote_and_all_hold_the_view() {
     let nodes = world.bootstrap_cluster(8).await;
     let (_, last) = &nodes[4];
     assert_eq!(last.status().voters.len(), 3);
-    let Ok(Outcome::Done { version }) = last.propose(&policy(5)).await else {
-        panic!("a learner must be able to propose");
-    };
+    // A learner must be able to propose.
+    let version = apply(last, &policy(5)).await;
     for (_, handle) in &nodes {
         until(handle, |view| view.version >= version).await;
     }
@@ -110,7 +98,7 @@ async fn init_requires_all_seeds_to_be_empty_and_reachable() {
 async fn an_interrupted_init_can_be_resumed() {
     let world = World::of(&THREE, 14);
     let nodes = THREE.map(|name| world.boot(name));
-    world.net.lose_adoptions("n3", true);
+    world.net.lose(Loss::Adoptions, "n3");
     let starting = futures_util::future::join_all(nodes.iter().map(|node| node.start()));
     let making = async {
         let cut = nodes[0].init(4).await;
@@ -118,7 +106,7 @@ async fn an_interrupted_init_can_be_resumed() {
             matches!(&cut, Err(InitError::Adopt { name, .. }) if name == "n3"),
             "{cut:?}"
         );
-        world.net.lose_adoptions("n3", false);
+        world.net.stop_losing();
         nodes[0].init(4).await.unwrap()
     };
     let (handles, cluster) = tokio::join!(starting, making);
@@ -130,8 +118,7 @@ async fn an_interrupted_init_can_be_resumed() {
 
 #[tokio::test]
 async fn a_shard_with_a_leader_is_recorded_as_begun() {
-    let world = World::of(&THREE, 16);
-    let nodes = world.bootstrap_cluster(3).await;
+    let (_world, nodes) = World::three(16, 3).await;
     let view = nodes[0].1.view().borrow().clone();
     let row = view.shard(ShardId(1)).unwrap();
     let home = row.replicas[0];

@@ -2,31 +2,26 @@
 
 use std::time::Duration;
 
-use super::net::Cut;
-use super::world::{TIMEOUT, World, admit, assert_done, refused, stop, until, wait_until};
+use super::net::{Cut, Loss};
+use super::world::{
+    TIMEOUT, World, admit, apply, leader_first, refused, stop, stop_all, until, until_row,
+    until_started, wait_until,
+};
 use super::{THREE, leader_report, policy};
 use crate::{AdmitError, ProposeFailed, StartError};
 use fanfare_core::id::{ClusterId, Generation, NodeId};
-use fanfare_core::view::{Command, NodeState, Outcome, Refusal};
+use fanfare_core::view::{Command, NodeState, Refusal, View};
 use fanfare_rpc::members::{CallError, Envelope, Heartbeat, ProposeError};
 use futures_util::future::join_all;
 
 #[tokio::test]
 async fn a_proposal_finds_the_next_leader_when_the_first_dies() {
-    let world = World::of(&THREE, 4);
-    let mut nodes = world.bootstrap_cluster(2).await;
-    let leader = nodes[0].1.leader().unwrap();
-    let at = nodes
-        .iter()
-        .position(|(_, h)| h.identity().node == leader)
-        .unwrap();
-    let (dead, handle) = nodes.remove(at);
+    let (_world, mut nodes) = World::three(4, 2).await;
+    let leader = leader_first(&mut nodes);
+    let (dead, handle) = nodes.remove(0);
     dead.kill(Some(handle)).await;
     for (number, (_, handle)) in (1..).zip(&nodes) {
-        let done = handle.propose_within(&policy(number), TIMEOUT).await;
-        let Ok(Outcome::Done { version }) = done else {
-            panic!("{done:?}")
-        };
+        let version = apply(handle, &policy(number)).await;
         for (_, other) in &nodes {
             let view = until(other, |view| view.version >= version).await;
             assert!(view.rules.max_topics >= number);
@@ -37,60 +32,39 @@ async fn a_proposal_finds_the_next_leader_when_the_first_dies() {
 
 #[tokio::test]
 async fn a_proposal_whose_response_is_lost_is_not_applied_twice() {
-    let world = World::of(&THREE, 22);
-    let nodes = world.bootstrap_cluster(1).await;
-    let leader = nodes[0].1.leader().unwrap();
-    let (leading, others): (Vec<_>, Vec<_>) = nodes
-        .iter()
-        .partition(|(_, handle)| handle.identity().node == leader);
-    world.net.lose_responses(&leading[0].0.name);
-    let (_, other) = others[0];
-    let before = until(&leading[0].1, |view| {
-        view.nodes.values().all(|n| n.generation.0 == 1)
-    });
-    let before = before.await.version;
+    let (world, mut nodes) = World::three(22, 1).await;
+    leader_first(&mut nodes);
+    let (leader, other) = (&nodes[0].1, &nodes[1].1);
+    world.net.lose(Loss::Outcomes, &nodes[0].0.name);
+    let before = until_started(leader, 1).await.version;
     let lost = other.propose(&policy(8)).await;
     assert_eq!(lost, Err(ProposeFailed::Unknown));
     let view = until(other, |view| view.rules.max_topics == 8).await;
     assert_eq!(view.version, before + 1);
-    let next = leading[0].1.propose(&policy(9)).await;
-    assert_eq!(
-        next,
-        Ok(Outcome::Done {
-            version: before + 2
-        })
-    );
+    assert_eq!(apply(leader, &policy(9)).await, before + 2);
 }
 
 #[tokio::test]
 async fn a_leader_partitioned_only_from_the_other_voters_looks_up_the_new_leader() {
-    let world = World::of(&THREE, 24);
-    let nodes = world.bootstrap_cluster(1).await;
-    let old = nodes[0].1.leader().unwrap();
-    let (leading, others): (Vec<_>, Vec<_>) = nodes
-        .iter()
-        .partition(|(_, handle)| handle.identity().node == old);
-    let (node, handle) = leading[0];
+    let (world, mut nodes) = World::three(24, 1).await;
+    let old = leader_first(&mut nodes);
+    let (node, handle) = &nodes[0];
     world.net.cut(&node.name, Cut::Groups);
-    wait_until(|| others[0].1.leader().is_some_and(|now| now != old)).await;
+    wait_until(|| nodes[1].1.leader().is_some_and(|now| now != old)).await;
     let group = handle.shared().group().unwrap();
     wait_until(|| !group.has_quorum_contact()).await;
     assert_eq!(handle.leader(), Some(old), "it was not notified");
-    assert_done(&handle.propose(&policy(6)).await);
-    until(&others[0].1, |view| view.rules.max_topics == 6).await;
+    apply(handle, &policy(6)).await;
+    until(&nodes[1].1, |view| view.rules.max_topics == 6).await;
 }
 
 #[tokio::test]
 async fn without_a_majority_a_proposal_fails_and_reports_its_possible_outcome() {
-    let world = World::of(&THREE, 5);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    for _ in 0..2 {
-        let (dead, handle) = nodes.remove(0);
-        dead.kill(Some(handle)).await;
-    }
+    let (_world, mut nodes) = World::three(5, 1).await;
+    stop_all(nodes.drain(..2).collect()).await;
     let (_, last) = &nodes[0];
     let brief = Duration::from_millis(500);
-    let failed = last.propose_within(&policy(1), brief).await;
+    let failed = last.shared().propose(&policy(1), brief).await;
     assert!(
         matches!(
             failed,
@@ -103,8 +77,7 @@ async fn without_a_majority_a_proposal_fails_and_reports_its_possible_outcome() 
 
 #[tokio::test]
 async fn a_proposal_that_no_node_accepted_is_reported_as_not_proposed_at_any_timeout() {
-    let world = World::of(&THREE, 25);
-    let nodes = world.bootstrap_cluster(1).await;
+    let (world, nodes) = World::three(25, 1).await;
     for name in THREE {
         world.net.cut(name, Cut::Groups);
     }
@@ -116,7 +89,8 @@ async fn a_proposal_that_no_node_accepted_is_reported_as_not_proposed_at_any_tim
     let command = policy(1);
     let proposals = (0..30).map(|nth| {
         let within = Duration::from_millis(2_000 + 3 * nth);
-        nodes[nth as usize % 3].1.propose_within(&command, within)
+        let (_, handle) = &nodes[nth as usize % 3];
+        handle.shared().propose(&command, within)
     });
     let result = join_all(proposals).await;
     let sure = |result: &Result<_, _>| *result == Err(ProposeFailed::NoLeader);
@@ -129,7 +103,7 @@ async fn a_node_with_late_responses_and_no_heartbeats_is_not_considered_lost() {
     world.call = Duration::from_secs(6);
     let nodes = world.bootstrap_cluster(1).await;
     let (first, late) = (&nodes[0].1, nodes[2].1.identity().node);
-    world.net.lose_heartbeats("n3");
+    world.net.lose(Loss::Heartbeats, "n3");
     wait_until(|| !first.seen()[&late].alive).await;
     world.net.delay_responses(Duration::from_millis(3_200));
     let copies = first.survey().await;
@@ -138,14 +112,11 @@ async fn a_node_with_late_responses_and_no_heartbeats_is_not_considered_lost() {
 
 #[tokio::test]
 async fn a_silent_node_is_suspected_and_notified_until_its_heartbeats_return() {
-    let world = World::of(&THREE, 15);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    let (node, handle) = nodes.remove(2);
-    let id = handle.identity().node;
-    let first = &nodes[0].1;
+    let (world, mut nodes) = World::three(15, 1).await;
+    let (first, id) = (nodes[0].1.clone(), nodes[2].1.identity().node);
     let alive = || first.seen().get(&id).is_some_and(|seen| seen.alive);
     wait_until(alive).await;
-    node.kill(Some(handle)).await;
+    stop(&mut nodes, "n3").await;
     wait_until(|| !alive()).await;
     assert_eq!(
         first.view().borrow().nodes[&id].state,
@@ -164,15 +135,9 @@ async fn a_lost_voter_is_replaced_by_a_learner() {
     world.wipe("n2");
     let why = refused(world.boot("n2")).await;
     assert!(matches!(why, StartError::DataLoss { .. }), "{why:?}");
-    let meta = |id: u64| {
-        let view = nodes[0].1.view().borrow().clone();
-        view.meta_on(NodeId(id)).unwrap()
-    };
-    let wanted: Vec<_> = (1..=4)
-        .map(NodeId)
-        .filter(|node| *node != id)
-        .map(|n| meta(n.0))
-        .collect();
+    let view = nodes[0].1.view().borrow().clone();
+    let others = view.meta.iter().filter(|replica| replica.node != id);
+    let wanted: Vec<_> = others.map(|replica| replica.id).collect();
     for (_, handle) in &nodes {
         wait_until(|| handle.status().voters == wanted).await;
     }
@@ -180,19 +145,15 @@ async fn a_lost_voter_is_replaced_by_a_learner() {
 
 #[tokio::test]
 async fn a_replacement_under_the_same_name_is_another_node() {
-    let world = World::of(&THREE, 19);
-    let mut nodes = world.bootstrap_cluster(2).await;
+    let (world, mut nodes) = World::three(19, 2).await;
     let old = stop(&mut nodes, "n2").await;
     world.wipe("n2");
     let why = refused(world.boot("n2")).await;
     assert!(matches!(why, StartError::DataLoss { .. }), "{why:?}");
 
     let first = &nodes[0].1;
-    assert_done(&first.propose(&Command::RemoveNode { node: old.node }).await);
-    until(&nodes[1].1, |view| {
-        view.nodes[&old.node].state == NodeState::Gone
-    })
-    .await;
+    apply(first, &Command::RemoveNode { node: old.node }).await;
+    until_row(&nodes[1].1, old.node, |row| row.state == NodeState::Gone).await;
     world.wipe("n2");
     let new = world.boot("n2");
     let admitting = async {
@@ -217,7 +178,7 @@ async fn a_replacement_under_the_same_name_is_another_node() {
     // The new node is a voter, so it forms a majority with one of the original nodes.
     let (node, gone) = nodes.remove(1);
     node.kill(Some(gone)).await;
-    assert_done(&handle.propose_within(&policy(3), TIMEOUT).await);
+    apply(&handle, &policy(3)).await;
 }
 
 #[tokio::test]
@@ -226,7 +187,7 @@ async fn an_interrupted_admission_can_be_resumed() {
     let nodes = world.bootstrap_cluster(1).await;
     let first = &nodes[0].1;
     let new = world.boot("n2");
-    world.net.lose_adoptions("n2", true);
+    world.net.lose(Loss::Adoptions, "n2");
     let admitting = async {
         wait_until(|| new.cluster.stage().is_some()).await;
         let cut = first.admit("n2:7070").await;
@@ -234,7 +195,7 @@ async fn an_interrupted_admission_can_be_resumed() {
         // The node is now recorded and silent, but must not conclude that it has lost its data.
         wait_until(|| first.seen().get(&NodeId(2)).is_some_and(|seen| !seen.alive)).await;
         world.net.wait_for_retry("n2").await;
-        world.net.lose_adoptions("n2", false);
+        world.net.stop_losing();
         first.admit("n2:7070").await.unwrap()
     };
     let (handle, admitted) = tokio::join!(new.join(), admitting);
@@ -247,7 +208,7 @@ async fn a_second_node_is_refused_while_its_name_is_being_admitted() {
     let nodes = world.bootstrap_cluster(1).await;
     let first = &nodes[0].1;
     let (new, twin) = (world.boot("n2"), world.twin_of("n2"));
-    world.net.lose_adoptions("n2", true);
+    world.net.lose(Loss::Adoptions, "n2");
     let admitting = async {
         wait_until(|| new.cluster.stage().is_some() && twin.cluster.stage().is_some()).await;
         let cut = first.admit("n2:7070").await;
@@ -259,7 +220,7 @@ async fn a_second_node_is_refused_while_its_name_is_being_admitted() {
             "{second:?}"
         );
         twin.stop();
-        world.net.lose_adoptions("n2", false);
+        world.net.stop_losing();
         first.admit("n2:7070").await.unwrap()
     };
     let (handle, refused, admitted) = tokio::join!(new.join(), twin.start(), admitting);
@@ -269,15 +230,11 @@ async fn a_second_node_is_refused_while_its_name_is_being_admitted() {
 
 #[tokio::test]
 async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
-    let world = World::of(&THREE, 21);
-    let mut nodes = world.bootstrap_cluster(1).await;
+    let (world, mut nodes) = World::three(21, 1).await;
     let third = stop(&mut nodes, "n3").await.node;
     let _again = world.boot("n3").join().await;
     let (first, handle) = &nodes[0];
-    until(handle, |view| {
-        view.nodes[&third].generation == Generation(2)
-    })
-    .await;
+    until_row(handle, third, |row| row.generation == Generation(2)).await;
     let me = handle.identity();
     let good = Envelope {
         cluster: me.cluster,
@@ -286,14 +243,8 @@ async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
         generation: Generation(2),
     };
     let members = first.cluster.members();
-    assert_eq!(
-        members
-            .heartbeat(good, Heartbeat::default())
-            .await
-            .unwrap()
-            .generation,
-        me.generation
-    );
+    let heartbeat = |envelope| members.heartbeat(envelope, Heartbeat::default());
+    assert_eq!(heartbeat(good).await.unwrap().generation, me.generation);
 
     let not_for_me = CallError::NotForMe {
         cluster: Some(me.cluster),
@@ -306,8 +257,7 @@ async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
             ..good
         },
     ] {
-        let refused = members.heartbeat(envelope, Heartbeat::default()).await;
-        assert_eq!(refused, Err(not_for_me.clone()));
+        assert_eq!(heartbeat(envelope).await, Err(not_for_me.clone()));
         let refused = members.propose(envelope, policy(1), TIMEOUT).await;
         assert_eq!(refused, Err(ProposeError::NotForMe));
     }
@@ -318,19 +268,13 @@ async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
         generation: Generation(1),
         ..good
     };
-    assert_eq!(
-        members.heartbeat(past, Heartbeat::default()).await,
-        Err(old.clone())
-    );
+    assert_eq!(heartbeat(past).await, Err(old.clone()));
     // A node without a generation may only report its own data loss.
     let lost = Envelope {
         generation: Generation(0),
         ..good
     };
-    assert_eq!(
-        members.heartbeat(lost, Heartbeat::default()).await,
-        Err(old)
-    );
+    assert_eq!(heartbeat(lost).await, Err(old));
     for command in [policy(1), Command::RecordDataLoss { node: me.node }] {
         let refused = members.propose(lost, command, TIMEOUT).await;
         assert_eq!(refused, Err(ProposeError::NotForMe));
@@ -340,19 +284,18 @@ async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
 
 #[tokio::test]
 async fn an_admitted_node_gets_shards_once_they_have_leaders() {
-    let world = World::of(&THREE, 23);
-    let nodes = world.bootstrap_cluster(4).await;
+    let (world, nodes) = World::three(23, 4).await;
     let first = &nodes[0].1;
     let new = world.boot("n4");
     let handle = admit(first, &new).await;
     let admitted = handle.identity().node;
     let view = handle.view().borrow().clone();
-    assert!(
-        view.shards
-            .iter()
-            .all(|row| row.replica_on(admitted).is_none()),
-        "they have no leader"
-    );
+    let moved = |view: &View| {
+        let rows = view.shards.iter();
+        rows.filter_map(|row| row.replica_on(admitted))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(moved(&view), [], "they have no leader");
     // Report each shard as led by its first replica, with the others as followers.
     for (node, handle) in &nodes {
         let mine = view
@@ -365,20 +308,9 @@ async fn an_admitted_node_gets_shards_once_they_have_leaders() {
         });
         node.replicas.send_replace(leads.collect());
     }
-    let view = until(&handle, |view| {
-        view.shards
-            .iter()
-            .any(|row| row.replica_on(admitted).is_some())
-    })
-    .await;
-    let moved = view
-        .shards
-        .iter()
-        .filter(|row| row.replica_on(admitted).is_some())
-        .count();
-    assert!(moved <= 2, "{moved} moves at once");
+    let view = until(&handle, |view| !moved(view).is_empty()).await;
+    let moved = moved(&view);
+    assert!(moved.len() <= 2, "{moved:?} move at once");
     let old = view.meta.iter().map(|r| r.id).max().unwrap();
-    let fresh =
-        |row: &fanfare_core::view::ShardRow| row.replica_on(admitted).is_none_or(|id| id > old);
-    assert!(view.shards.iter().all(fresh));
+    assert!(moved.iter().all(|id| *id > old));
 }

@@ -5,8 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::net::Cut;
-use super::stored::Stored;
-use super::world::{Node, World, assert_done, ready, stop, until, wait_until};
+use super::world::{
+    Node, World, apply, ready, refused_at_startup, stop, stop_all, until, until_row, until_started,
+    wait_until,
+};
 use super::{THREE, policy};
 use crate::{ClusterHandle, StartError, check_data};
 use fanfare_core::id::{Generation, NodeId};
@@ -17,8 +19,7 @@ use fanfare_host::{Disk as _, Open, RealDisk};
 
 #[tokio::test]
 async fn a_restarted_node_comes_back_with_the_next_generation() {
-    let world = World::of(&THREE, 6);
-    let mut nodes = world.bootstrap_cluster(2).await;
+    let (world, mut nodes) = World::three(6, 2).await;
     let id = stop(&mut nodes, "n2").await.node;
     let again = world.boot("n2");
     let handle = again.join().await;
@@ -33,20 +34,13 @@ async fn a_restarted_node_comes_back_with_the_next_generation() {
 
 #[tokio::test]
 async fn a_cluster_recovers_after_a_full_stop() {
-    let world = World::of(&THREE, 7);
-    let nodes = world.bootstrap_cluster(2).await;
-    assert_done(&nodes[2].1.propose(&policy(77)).await);
-    for (node, handle) in nodes {
-        node.kill(Some(handle)).await;
-    }
+    let (world, nodes) = World::three(7, 2).await;
+    apply(&nodes[2].1, &policy(77)).await;
+    stop_all(nodes).await;
     let nodes = THREE.map(|name| world.boot(name));
     let handles = futures_util::future::join_all(nodes.iter().map(|node| node.join())).await;
     for handle in &handles {
-        let view = until(handle, |view| {
-            view.nodes
-                .values()
-                .all(|node| node.generation == Generation(2))
-        });
+        let view = until_started(handle, 2);
         assert_eq!(view.await.rules.max_topics, 77);
     }
 }
@@ -54,9 +48,7 @@ async fn a_cluster_recovers_after_a_full_stop() {
 #[tokio::test]
 async fn nodes_with_new_addresses_find_each_other_through_one_valid_seed() {
     let mut world = World::of(&THREE, 81);
-    for (node, handle) in world.bootstrap_cluster(1).await {
-        node.kill(Some(handle)).await;
-    }
+    stop_all(world.bootstrap_cluster(1).await).await;
     world.seeds = Some(vec!["n2"]);
     let first = world.boot_moved("n1", "m1:7070");
     let second = world.boot("n2");
@@ -65,20 +57,14 @@ async fn nodes_with_new_addresses_find_each_other_through_one_valid_seed() {
     let third = world.boot_moved("n3", "m3:7070");
     let three = third.join().await;
     for handle in [&one, &two, &three] {
-        until(handle, |view| {
-            let mut nodes = view.nodes.values();
-            nodes.all(|node| node.generation == Generation(2))
-        })
-        .await;
+        until_started(handle, 2).await;
     }
 }
 
 #[tokio::test]
 async fn an_isolated_node_reports_the_peers_it_cannot_reach() {
     let world = World::of(&THREE, 75);
-    for (node, handle) in world.bootstrap_cluster(1).await {
-        node.kill(Some(handle)).await;
-    }
+    stop_all(world.bootstrap_cluster(1).await).await;
     let first = world.boot("n1");
     let handle = first.start().await.unwrap();
     let waits = || first.cluster.waits_for();
@@ -91,28 +77,24 @@ async fn an_isolated_node_reports_the_peers_it_cannot_reach() {
 
 #[tokio::test]
 async fn a_node_reports_that_its_advertised_address_is_wrong() {
-    let world = World::of(&THREE, 78);
-    let mut nodes = world.bootstrap_cluster(1).await;
+    let (world, mut nodes) = World::three(78, 1).await;
     stop(&mut nodes, "n3").await;
-    // It can reach the others, but nothing listens at its advertised address.
-    let again = world.boot_advertising("n3", "n9:7070");
-    let handle = again.start().await.unwrap();
-    let warning = || again.cluster.address_warning().unwrap_or_default();
-    wait_until(|| warning().starts_with("nobody answers at n9:7070, ")).await;
-    assert!(warning().contains("`peer.advertise`"), "{}", warning());
-    assert_eq!(again.cluster.waits_for(), "", "it reaches all of them");
-    again.kill(Some(handle)).await;
-    // Another node listens at its advertised address.
-    let again = world.boot_advertising("n3", "n2:7070");
-    let handle = again.start().await.unwrap();
-    let warning = || again.cluster.address_warning().unwrap_or_default();
-    wait_until(|| warning().starts_with("another node, n2, responds at n2:7070, ")).await;
-    again.kill(Some(handle)).await;
-    assert!(
-        nodes
-            .iter()
-            .all(|(node, _)| node.cluster.address_warning().is_none())
-    );
+    // It can reach the others, but nothing or another node listens at its advertised address.
+    for (advertised, expected) in [
+        ("n9:7070", "nobody answers at n9:7070, "),
+        ("n2:7070", "another node, n2, responds at n2:7070, "),
+    ] {
+        let again = world.boot_advertising("n3", advertised);
+        let handle = again.start().await.unwrap();
+        let warning = || again.cluster.address_warning().unwrap_or_default();
+        wait_until(|| warning().starts_with(expected)).await;
+        assert!(warning().contains("`peer.advertise`"), "{}", warning());
+        assert_eq!(again.cluster.waits_for(), "", "it reaches all of them");
+        again.kill(Some(handle)).await;
+    }
+    for (node, _) in &nodes {
+        assert_eq!(node.cluster.address_warning(), None);
+    }
 }
 
 #[tokio::test]
@@ -147,8 +129,7 @@ async fn a_node_reports_that_its_cluster_is_not_initialized() {
 
 #[tokio::test]
 async fn a_node_that_lost_its_data_does_not_suggest_init() {
-    let world = World::of(&THREE, 81);
-    let mut nodes = world.bootstrap_cluster(1).await;
+    let (world, mut nodes) = World::three(81, 1).await;
     stop(&mut nodes, "n2").await;
     world.wipe("n2");
     world.net.cut("n2", Cut::All);
@@ -157,31 +138,26 @@ async fn a_node_that_lost_its_data_does_not_suggest_init() {
         world.net.cut(name, Cut::Groups);
     }
     let again = world.boot("n2");
-    let told = async {
+    let reconnecting = async {
         wait_until(|| again.cluster.has_no_cluster()).await;
         world.net.cut("n2", Cut::Nothing);
         wait_until(|| !again.cluster.has_no_cluster()).await;
         again.stop();
     };
-    let (ended, ()) = tokio::join!(again.start(), told);
+    let (ended, ()) = tokio::join!(again.start(), reconnecting);
     assert!(matches!(ended, Err(StartError::Stopped)));
     again.kill(None).await;
 }
 
 #[tokio::test]
 async fn a_node_with_a_wiped_disk_is_refused_at_startup() {
-    let world = World::of(&THREE, 8);
-    let mut nodes = world.bootstrap_cluster(2).await;
+    let (world, mut nodes) = World::three(8, 2).await;
     let id = stop(&mut nodes, "n2").await.node;
     world.wipe("n2");
     for attempt in ["recorded", "known"] {
-        let node = world.boot("n2");
-        match node.start().await {
-            Err(StartError::DataLoss { node: lost, .. }) => assert_eq!(lost, id, "{attempt}"),
-            Err(other) => panic!("{attempt}: {other}"),
-            Ok(_) => panic!("{attempt}: a node that lost its data started"),
-        }
-        node.kill(None).await;
+        let why = refused_at_startup(world.boot("n2")).await;
+        let lost = matches!(why, StartError::DataLoss { node, .. } if node == id);
+        assert!(lost, "{attempt}: {why:?}");
     }
     for (_, other) in &nodes {
         until(other, |view| view.nodes[&id].store == StoreState::DataLoss).await;
@@ -190,27 +166,17 @@ async fn a_node_with_a_wiped_disk_is_refused_at_startup() {
 
 #[tokio::test]
 async fn a_node_that_lost_only_its_log_is_refused_at_startup() {
-    let world = World::of(&THREE, 9);
-    let mut nodes = world.bootstrap_cluster(2).await;
+    let (world, mut nodes) = World::three(9, 2).await;
     let id = stop(&mut nodes, "n3").await.node;
     std::fs::remove_dir_all(world.dir("n3").join("store")).unwrap();
-    let node = world.boot("n3");
-    let refused = node.start().await;
-    assert!(
-        matches!(refused, Err(StartError::LogLost { .. })),
-        "{:?}",
-        refused.err()
-    );
-    until(&nodes[0].1, |view| {
-        view.nodes[&id].store == StoreState::DataLoss
-    })
-    .await;
+    let why = refused_at_startup(world.boot("n3")).await;
+    assert!(matches!(why, StartError::LogLost { .. }), "{why:?}");
+    until_row(&nodes[0].1, id, |row| row.store == StoreState::DataLoss).await;
 }
 
 #[tokio::test]
 async fn a_log_without_its_marker_is_not_touched() {
-    let world = World::of(&THREE, 10);
-    let mut nodes = world.bootstrap_cluster(1).await;
+    let (world, mut nodes) = World::three(10, 1).await;
     stop(&mut nodes, "n1").await;
     let dir = world.dir("n1");
     for path in RealDisk.list(&dir).unwrap() {
@@ -218,38 +184,26 @@ async fn a_log_without_its_marker_is_not_touched() {
             RealDisk.remove(&path).unwrap();
         }
     }
-    let refused = world.boot("n1").start().await;
-    assert!(
-        matches!(refused, Err(StartError::MarkerLost { .. })),
-        "{:?}",
-        refused.err()
-    );
+    let why = refused_at_startup(world.boot("n1")).await;
+    assert!(matches!(why, StartError::MarkerLost { .. }), "{why:?}");
 }
 
 #[tokio::test]
 async fn a_node_with_the_disk_of_another_node_does_not_start() {
-    let world = World::of(&THREE, 11);
-    let mut nodes = world.bootstrap_cluster(2).await;
-    for _ in 0..2 {
-        let (node, handle) = nodes.pop().unwrap();
-        node.kill(Some(handle)).await;
-    }
+    let (world, mut nodes) = World::three(11, 2).await;
+    stop_all(nodes.split_off(1)).await;
     // An operator can run this check before starting the node.
-    let asked = |name| check_data(&RealDisk, &world.dir("n3"), &Stored, "", name);
+    let check = |name| check_data(&RealDisk, &world.dir("n3"), "", name);
     assert!(
-        matches!(asked("n2"), Err(StartError::AnotherNode { found, .. }) if found == "n3"),
+        matches!(check("n2"), Err(StartError::AnotherNode { found, .. }) if found == "n3"),
         "the disk of n3 was accepted for n2"
     );
-    asked("n3").unwrap();
-    let swapped = world.boot_on("n2", "n3");
-    match swapped.start().await {
-        Err(StartError::AnotherNode { name, found, .. }) => {
-            assert_eq!((name.as_str(), found.as_str()), ("n2", "n3"));
-        }
-        Err(other) => panic!("{other}"),
-        Ok(_) => panic!("n2 started on the disk of n3"),
-    }
-    swapped.kill(None).await;
+    check("n3").unwrap();
+    let why = refused_at_startup(world.boot_on("n2", "n3")).await;
+    let StartError::AnotherNode { name, found, .. } = why else {
+        panic!("{why:?}")
+    };
+    assert_eq!([name, found], ["n2", "n3"]);
     // The correct disks still work, because nothing was recorded or changed.
     let (n2, n3) = (world.boot("n2"), world.boot("n3"));
     let (second, _third) = tokio::join!(n2.join(), n3.join());
@@ -268,30 +222,21 @@ async fn a_second_node_with_the_name_of_a_live_one_is_refused_without_harm() {
     };
     assert_eq!(node, nodes[1].1.identity().node);
     let view = nodes[0].1.view().borrow().clone();
-    assert!(
-        view.nodes
-            .values()
-            .all(|node| node.store == StoreState::ReadWrite)
-    );
+    for node in view.nodes.values() {
+        assert_eq!(node.store, StoreState::ReadWrite);
+    }
 }
 
 #[tokio::test]
 async fn a_drain_is_seen_by_all_and_ends_with_the_next_start() {
-    let world = World::of(&THREE, 17);
-    let mut nodes = world.bootstrap_cluster(1).await;
+    let (world, mut nodes) = World::three(17, 1).await;
     let (node, handle) = nodes.remove(0);
     let id: NodeId = handle.identity().node;
     handle.drain().await.unwrap();
-    until(&nodes[0].1, |view| {
-        view.nodes[&id].state == NodeState::Draining
-    })
-    .await;
+    until_row(&nodes[0].1, id, |row| row.state == NodeState::Draining).await;
     node.kill(Some(handle)).await;
     let _again = world.boot("n1").join().await;
-    until(&nodes[0].1, |view| {
-        view.nodes[&id].state == NodeState::Active
-    })
-    .await;
+    until_row(&nodes[0].1, id, |row| row.state == NodeState::Active).await;
 }
 
 #[tokio::test]
@@ -307,11 +252,9 @@ async fn corrupt_metadata_of_a_running_node_is_rewritten_from_memory() {
         pattern: pattern.parse().unwrap(),
         rules: RuleLayer::default(),
     };
-    assert_done(&nodes[0].1.propose(&rule).await);
+    apply(&nodes[0].1, &rule).await;
     // After a restart, the two nodes have the entry only on disk.
-    for (node, handle) in nodes {
-        node.kill(Some(handle)).await;
-    }
+    stop_all(nodes).await;
     let (one, two) = (world.boot("n1"), world.boot("n2"));
     let handles = tokio::join!(one.join(), two.join());
     let leads = |handle: &ClusterHandle| handle.leader() == Some(handle.identity().node);
@@ -328,7 +271,7 @@ async fn corrupt_metadata_of_a_running_node_is_rewritten_from_memory() {
     let away = world.boot("n3").join().await;
     let of_it = |(at, _): (&TopicPattern, _)| at.as_str() == pattern;
     until(&away, |view| view.rules.patterns().any(of_it)).await;
-    assert_done(&successor.propose(&policy(77)).await);
+    apply(successor, &policy(77)).await;
 }
 
 /// Flips a bit of `text` in the log in `dir`.

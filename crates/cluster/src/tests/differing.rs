@@ -4,13 +4,11 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use super::THREE;
 use super::world::{World, wait_until};
 
 #[tokio::test]
 async fn nodes_name_the_one_whose_metadata_differs() {
-    let world = World::of(&THREE, 91);
-    let nodes = world.bootstrap_cluster(1).await;
+    let (_world, nodes) = World::three(91, 1).await;
     let shared = |at: usize| &nodes[at].0.cluster.shared;
     let remarks = |at: usize| nodes[at].0.cluster.remarks().join("; ");
     wait_until(|| {
@@ -34,8 +32,7 @@ async fn nodes_name_the_one_whose_metadata_differs() {
 
 #[tokio::test]
 async fn heartbeats_are_built_while_views_are_being_published() {
-    let world = World::of(&THREE, 92);
-    let nodes = world.bootstrap_cluster(1).await;
+    let (_world, nodes) = World::three(92, 1).await;
     let (done, finished) = mpsc::channel();
     let (reader, writer) = (
         nodes[0].0.cluster.shared.clone(),

@@ -9,10 +9,11 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use super::world::{Node, World, assert_done, ready, refused, stop, until, wait_until};
+use super::net::Cut;
+use super::world::{Nodes, World, apply, leader_first, ready, refused, stop, until, wait_until};
 use super::{THREE, policy};
+use crate::StartError;
 use crate::renewals::Renewed;
-use crate::{ClusterHandle, StartError};
 use fanfare_consensus::{Identity, StoreMismatch};
 use fanfare_core::id::Generation;
 use fanfare_core::view::{StoreState, View};
@@ -39,6 +40,13 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
+/// Creates a cluster of three nodes, and stops n2.
+async fn n2_stopped(seed: u64) -> (World, Nodes) {
+    let (world, mut nodes) = World::three(seed, 1).await;
+    stop(&mut nodes, "n2").await;
+    (world, nodes)
+}
+
 /// Starts a node, and stops it once it is registered.
 async fn join_then_stop(world: &World, name: &str) {
     let node = world.boot(name);
@@ -48,42 +56,30 @@ async fn join_then_stop(world: &World, name: &str) {
 
 #[tokio::test]
 async fn a_node_is_refused_until_its_missing_log_is_restored() {
-    let world = World::of(&THREE, 60);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    stop(&mut nodes, "n2").await;
+    let (world, _nodes) = n2_stopped(60).await;
     let store = world.dir("n2").join("store");
     let aside = world.dir("aside");
     copy(&store.join("log"), &aside);
     std::fs::remove_dir_all(store.join("log")).unwrap();
     let why = refused(world.boot("n2")).await;
-    assert!(
-        matches!(
-            &why,
-            StartError::LogLost {
-                why: StoreMismatch::LogGone { .. },
-                ..
-            }
-        ),
-        "{why:?}"
-    );
+    let StartError::LogLost { why, .. } = why else {
+        panic!("{why:?}")
+    };
+    assert!(matches!(why, StoreMismatch::LogGone { .. }), "{why:?}");
     copy(&aside, &store.join("log"));
     join_then_stop(&world, "n2").await;
 }
 
 #[tokio::test]
 async fn a_metadata_replica_continues_without_its_directory() {
-    let world = World::of(&THREE, 61);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    stop(&mut nodes, "n2").await;
+    let (world, _nodes) = n2_stopped(61).await;
     std::fs::remove_dir_all(world.dir("n2").join("store/replicas")).unwrap();
     join_then_stop(&world, "n2").await;
 }
 
 #[tokio::test]
 async fn a_node_starts_without_its_view_hint() {
-    let world = World::of(&THREE, 62);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    stop(&mut nodes, "n2").await;
+    let (world, _nodes) = n2_stopped(62).await;
     std::fs::remove_file(crate::hint::path(&world.dir("n2"))).unwrap();
     join_then_stop(&world, "n2").await;
     // A hint from another cluster is ignored too.
@@ -96,9 +92,7 @@ async fn a_node_starts_without_its_view_hint() {
 
 #[tokio::test]
 async fn a_marker_can_be_restored_from_the_log_directory_or_a_backup() {
-    let world = World::of(&THREE, 64);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    stop(&mut nodes, "n2").await;
+    let (world, _nodes) = n2_stopped(64).await;
     let marker = world.dir("n2").join("identity");
     let old = world.dir("old");
     std::fs::copy(&marker, &old).unwrap();
@@ -121,9 +115,7 @@ async fn a_marker_can_be_restored_from_the_log_directory_or_a_backup() {
 
 #[tokio::test]
 async fn a_directory_restored_from_a_backup_never_runs() {
-    let world = World::of(&THREE, 65);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    stop(&mut nodes, "n2").await;
+    let (world, nodes) = n2_stopped(65).await;
     let (dir, backup) = (world.dir("n2"), world.dir("backup"));
     copy(&dir, &backup);
     // After one more start, the backup's next generation equals the current one.
@@ -137,13 +129,12 @@ async fn a_directory_restored_from_a_backup_never_runs() {
             "{why:?}"
         );
     }
-    assert_done(&nodes[0].1.propose(&policy(5)).await);
+    apply(&nodes[0].1, &policy(5)).await;
 }
 
 #[tokio::test]
 async fn a_copy_is_refused_while_its_original_runs() {
-    let world = World::of(&THREE, 66);
-    let nodes = world.bootstrap_cluster(1).await;
+    let (world, nodes) = World::three(66, 1).await;
     copy(&world.dir("n2"), &world.dir("twin"));
     for _ in 0..3 {
         let why = refused(world.twin_of("n2")).await;
@@ -163,7 +154,7 @@ async fn a_copy_is_refused_while_its_original_runs() {
 }
 
 /// Returns the lowest renewal count that the other nodes know for `start`.
-fn min_known_renewals(nodes: &[(Node, ClusterHandle)], start: Identity) -> u64 {
+fn min_known_renewals(nodes: &Nodes, start: Identity) -> u64 {
     let others = nodes.iter().map(|(_, handle)| handle);
     let others = others.filter(|handle| handle.identity().node != start.node);
     let known = others.map(|handle| handle.shared().renewals.of(start.node, start.generation));
@@ -172,7 +163,7 @@ fn min_known_renewals(nodes: &[(Node, ClusterHandle)], start: Identity) -> u64 {
 
 /// Copies the directory of n2 for its twin while n2 runs, and stops n2 once the others know a
 /// higher renewal count. Returns n2's identity and the copy's count.
-async fn outdated_twin(world: &World, nodes: &mut Vec<(Node, ClusterHandle)>) -> (Identity, u64) {
+async fn outdated_twin(world: &World, nodes: &mut Nodes) -> (Identity, u64) {
     let last = nodes[1].1.identity();
     wait_until(|| min_known_renewals(nodes, last) > 0).await;
     copy(&world.dir("n2"), &world.dir("twin"));
@@ -187,17 +178,18 @@ async fn outdated_twin(world: &World, nodes: &mut Vec<(Node, ClusterHandle)>) ->
     (last, copied)
 }
 
+async fn assert_twin_is_outdated(world: &World) {
+    let why = refused(world.twin_of("n2")).await;
+    let outdated = matches!(why, StartError::OriginalRanAfterCopy { .. });
+    assert!(outdated, "{why:?}");
+}
+
 #[tokio::test]
 async fn a_copy_of_a_running_node_is_refused_while_the_original_is_down() {
-    let world = World::of(&THREE, 73);
-    let mut nodes = world.bootstrap_cluster(1).await;
+    let (world, mut nodes) = World::three(73, 1).await;
     outdated_twin(&world, &mut nodes).await;
     for _ in 0..3 {
-        let why = refused(world.twin_of("n2")).await;
-        assert!(
-            matches!(why, StartError::OriginalRanAfterCopy { .. }),
-            "{why:?}"
-        );
+        assert_twin_is_outdated(&world).await;
     }
     join_then_stop(&world, "n2").await;
     let why = refused(world.twin_of("n2")).await;
@@ -206,27 +198,18 @@ async fn a_copy_of_a_running_node_is_refused_while_the_original_is_down() {
 
 #[tokio::test]
 async fn a_copy_is_refused_after_a_rolling_restart_of_the_other_nodes() {
-    let world = World::of(&THREE, 82);
-    let mut nodes = world.bootstrap_cluster(1).await;
+    let (world, mut nodes) = World::three(82, 1).await;
     let (last, copied) = outdated_twin(&world, &mut nodes).await;
     for name in ["n1", "n3"] {
-        stop(&mut nodes, name).await;
-        let node = world.boot(name);
-        let handle = node.join().await;
-        nodes.push((node, handle));
+        world.restart(&mut nodes, name).await;
         wait_until(|| min_known_renewals(&nodes, last) > copied).await;
     }
-    let why = refused(world.twin_of("n2")).await;
-    assert!(
-        matches!(why, StartError::OriginalRanAfterCopy { .. }),
-        "{why:?}"
-    );
+    assert_twin_is_outdated(&world).await;
 }
 
 #[tokio::test]
 async fn a_copy_is_refused_even_if_its_heartbeat_arrives_first() {
-    let world = World::of(&THREE, 78);
-    let mut nodes = world.bootstrap_cluster(1).await;
+    let (world, mut nodes) = World::three(78, 1).await;
     let (last, _) = outdated_twin(&world, &mut nodes).await;
     // Simulate a copy that started while isolated, kept running, and now sends heartbeats.
     let next = last.next();
@@ -244,18 +227,12 @@ async fn a_copy_is_refused_even_if_its_heartbeat_arrives_first() {
         let response = node.cluster.members().heartbeat(envelope, heartbeat).await;
         assert!(response.is_ok(), "{response:?}");
     }
-    let why = refused(world.twin_of("n2")).await;
-    assert!(
-        matches!(why, StartError::OriginalRanAfterCopy { .. }),
-        "{why:?}"
-    );
+    assert_twin_is_outdated(&world).await;
 }
 
 #[tokio::test]
 async fn a_current_log_is_accepted_with_stale_files_restored_next_to_it() {
-    let world = World::of(&THREE, 79);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    stop(&mut nodes, "n2").await;
+    let (world, nodes) = n2_stopped(79).await;
     let (dir, old) = (world.dir("n2"), world.dir("old"));
     std::fs::create_dir(&old).unwrap();
     let files = ["identity", "renewed"];
@@ -289,19 +266,17 @@ async fn a_node_that_renews_its_directory_constantly_recovers_from_every_crash()
 
 #[tokio::test]
 async fn a_copy_started_in_isolation_is_refused_on_reconnect() {
-    let mut world = World::of(&THREE, 67);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    stop(&mut nodes, "n2").await;
+    let (mut world, nodes) = n2_stopped(67).await;
     let (dir, backup) = (world.dir("n2"), world.dir("backup"));
     copy(&dir, &backup);
     join_then_stop(&world, "n2").await;
     copy(&backup, &dir);
     // The node is isolated for longer than it waits for a response.
     world.call = Duration::from_millis(100);
-    world.net.cut("n2", super::net::Cut::All);
+    world.net.cut("n2", Cut::All);
     let node = world.boot("n2");
     let handle = node.start().await.unwrap();
-    world.net.cut("n2", super::net::Cut::Nothing);
+    world.net.cut("n2", Cut::Nothing);
     let ended = ready(&handle).await;
     assert!(
         matches!(ended, Err(StartError::OldCopy { .. })),
@@ -318,7 +293,7 @@ async fn a_copy_started_in_isolation_is_refused_on_reconnect() {
 
 /// Starts a node several times while it is isolated.
 async fn start_alone(world: &mut World, name: &str) {
-    world.net.cut(name, super::net::Cut::All);
+    world.net.cut(name, Cut::All);
     // Shorten its wait for a response.
     let call = std::mem::replace(&mut world.call, Duration::from_millis(100));
     for _ in 0..3 {
@@ -328,14 +303,12 @@ async fn start_alone(world: &mut World, name: &str) {
         node.kill(Some(handle)).await;
     }
     world.call = call;
-    world.net.cut(name, super::net::Cut::Nothing);
+    world.net.cut(name, Cut::Nothing);
 }
 
 #[tokio::test]
 async fn isolated_restarts_do_not_make_a_stale_copy_acceptable() {
-    let mut world = World::of(&THREE, 71);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    stop(&mut nodes, "n2").await;
+    let (mut world, _nodes) = n2_stopped(71).await;
     let (dir, backup, newest) = (world.dir("n2"), world.dir("backup"), world.dir("newest"));
     copy(&dir, &backup);
     join_then_stop(&world, "n2").await;
@@ -352,9 +325,7 @@ async fn isolated_restarts_do_not_make_a_stale_copy_acceptable() {
 
 #[tokio::test]
 async fn the_real_directory_is_accepted_after_a_start_with_an_empty_one() {
-    let world = World::of(&THREE, 68);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    stop(&mut nodes, "n2").await;
+    let (world, nodes) = n2_stopped(68).await;
     let (dir, aside) = (world.dir("n2"), world.dir("aside"));
     copy(&dir, &aside);
     // Simulate a volume that is not mounted.
@@ -372,9 +343,8 @@ async fn the_real_directory_is_accepted_after_a_start_with_an_empty_one() {
 
 #[tokio::test]
 async fn a_partitioned_node_clears_its_data_loss_state_on_reconnect() {
-    let world = World::of(&THREE, 69);
-    let nodes = world.bootstrap_cluster(1).await;
-    world.net.cut("n2", super::net::Cut::All);
+    let (world, nodes) = World::three(69, 1).await;
+    world.net.cut("n2", Cut::All);
     let store = |view: &View| view.node_named("n2").unwrap().store;
     // Another machine with this name is refused while the real node counts as alive. After that,
     // the disk is recorded as missing.
@@ -384,7 +354,7 @@ async fn a_partitioned_node_clears_its_data_loss_state_on_reconnect() {
         }
     }
     until(&nodes[0].1, |view| store(view) == StoreState::DataLoss).await;
-    world.net.cut("n2", super::net::Cut::Nothing);
+    world.net.cut("n2", Cut::Nothing);
     for (_, handle) in &nodes {
         until(handle, |view| {
             view.version > 4 && store(view) == StoreState::ReadWrite
@@ -395,20 +365,16 @@ async fn a_partitioned_node_clears_its_data_loss_state_on_reconnect() {
 
 #[tokio::test]
 async fn a_rolled_back_metadata_replica_is_replaced() {
-    let world = World::of(&THREE, 70);
-    let mut nodes = world.bootstrap_cluster(1).await;
-    let leader = nodes[0].1.leader().unwrap();
-    let victim = nodes.iter().find(|(_, h)| h.identity().node != leader);
-    let (name, old) = victim
-        .map(|(node, h)| (node.name.clone(), h.status()))
-        .unwrap();
+    let (world, mut nodes) = World::three(70, 1).await;
+    leader_first(&mut nodes);
+    let (name, old) = (nodes[1].0.name.clone(), nodes[1].1.status());
     let (store, kept) = (world.dir(&name).join("store"), world.dir("kept"));
     copy(&store, &kept);
     for topic_limit in 1..20 {
-        assert_done(&nodes[0].1.propose(&policy(topic_limit)).await);
+        apply(&nodes[0].1, &policy(topic_limit)).await;
     }
     let last = nodes[0].1.view().borrow().version;
-    let (_, handle) = nodes.iter().find(|(node, _)| node.name == name).unwrap();
+    let handle = &nodes[1].1;
     until(handle, |view| view.version >= last).await;
     let id = handle.identity().node;
     let before = handle.view().borrow().meta_on(id);

@@ -1,6 +1,6 @@
 //! Tests upgrades: what a node reports, when the feature level rises, and which binaries may start.
 
-use super::world::{World, assert_done, ready, stop, until, wait_until};
+use super::world::{World, apply, refused, refused_at_startup, stop, until, wait_until};
 use super::{THREE, leader_report, policy};
 use crate::{StartError, hint};
 use fanfare_core::id::{ReplicaId, ShardId};
@@ -20,11 +20,8 @@ async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     let hint = hint::path(&world.dir("n1"));
     let mut stale = Vec::new();
     for (at, name) in THREE.into_iter().enumerate() {
-        let (node, handle) = nodes.remove(0);
+        let handle = world.restart(&mut nodes, name).await;
         let id = handle.identity().node;
-        node.kill(Some(handle)).await;
-        let node = world.boot(name);
-        let handle = node.join().await;
         until(&handle, |view| view.nodes[&id].level == KNOWN + 1).await;
         stale = std::fs::read(&hint).unwrap();
         let result = handle.propose(&raise).await.unwrap();
@@ -38,7 +35,6 @@ async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
                 "{result:?}"
             ),
         }
-        nodes.push((node, handle));
     }
     for (_, handle) in &nodes {
         until(handle, |view| view.level == KNOWN + 1).await;
@@ -48,33 +44,20 @@ async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     wait_until(|| hinted() == Some(KNOWN + 1)).await;
     node.kill(Some(handle)).await;
     world.level = KNOWN;
-    let old = world.boot("n1");
-    assert_binary_too_old(&old.start().await.map(drop));
-    old.kill(None).await;
+    assert_binary_too_old(&refused_at_startup(world.boot("n1")).await);
     // A node that was killed before it saved the hint learns the level from the group, and must
     // still exit.
     std::fs::write(&hint, stale).unwrap();
-    let old = world.boot("n1");
-    match old.start().await {
-        Ok(handle) => {
-            assert_binary_too_old(&ready(&handle).await.map(drop));
-            old.kill(Some(handle)).await;
-        }
-        refused @ Err(_) => {
-            assert_binary_too_old(&refused.map(drop));
-            old.kill(None).await;
-        }
-    }
+    assert_binary_too_old(&refused(world.boot("n1")).await);
     // The other nodes continue without it.
-    assert_done(&nodes[1].1.propose(&policy(5)).await);
+    apply(&nodes[1].1, &policy(5)).await;
 }
 
-fn assert_binary_too_old(result: &Result<(), StartError>) {
-    assert!(
-        matches!(result, Err(StartError::BinaryTooOld { level, known })
-            if *level == KNOWN + 1 && *known == KNOWN),
-        "{result:?}"
-    );
+fn assert_binary_too_old(why: &StartError) {
+    let StartError::BinaryTooOld { level, known } = why else {
+        panic!("{why:?}")
+    };
+    assert_eq!((*level, *known), (KNOWN + 1, KNOWN));
 }
 
 #[tokio::test]
@@ -85,10 +68,7 @@ async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
     let mut nodes = world.bootstrap_cluster(2).await;
     world.level = KNOWN;
     for name in THREE {
-        let (node, handle) = nodes.remove(0);
-        node.kill(Some(handle)).await;
-        let node = world.boot(name);
-        let handle = node.join().await;
+        let handle = world.restart(&mut nodes, name).await;
         let view = handle.view().borrow().clone();
         assert_eq!(view.level, 1);
         assert!(view.nodes.values().all(|node| node.history_budget == 0));
@@ -98,11 +78,9 @@ async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
         let result = handle.propose(&stay).await.unwrap();
         let below = Refusal::LevelBelow { needs: 2, level: 1 };
         assert_eq!(result, Outcome::Refused(below));
-        nodes.push((node, handle));
     }
     let raise = Command::SetLevel { level: 2 };
-    let result = nodes[0].1.propose(&raise).await.unwrap();
-    assert!(matches!(result, Outcome::Done { .. }), "{result:?}");
+    apply(&nodes[0].1, &raise).await;
     // Budgets need level 2, so the nodes report them only now.
     for (_, handle) in &nodes {
         until(handle, |view| {
@@ -135,7 +113,7 @@ async fn raising_to_level_2_is_refused_while_a_replica_moves() {
     world.level = KNOWN;
     let node = world.boot("n1");
     let handle = node.join().await;
-    assert_done(&handle.propose(&Command::ShardBegun { shard }).await);
+    apply(&handle, &Command::ShardBegun { shard }).await;
     let home = handle.view().borrow().shards[0].replicas[0].id;
     let leads = |behind: Vec<(ReplicaId, u64)>| leader_report(shard, home, 3, behind);
     // The shard's group still has a replica that is not in the view's shard table.
@@ -146,6 +124,5 @@ async fn raising_to_level_2_is_refused_while_a_replica_moves() {
     let moving = Refusal::NoMajority { shard: Some(shard) };
     assert_eq!(result, Outcome::Refused(moving));
     node.replicas.send_replace(vec![leads(Vec::new())]);
-    let result = handle.propose(&raise).await.unwrap();
-    assert!(matches!(result, Outcome::Done { .. }), "{result:?}");
+    apply(&handle, &raise).await;
 }

@@ -1,8 +1,9 @@
 //! Tests nodes that join by themselves and nodes that leave permanently.
 
-use super::world::{TIMEOUT, World, assert_done, until, wait_until};
+use super::net::Loss;
+use super::world::{Nodes, World, apply, refused_at_startup, until, wait_until, with_timeout};
 use super::{THREE, leader_report};
-use crate::{Admission, ClusterHandle, StartError};
+use crate::{Admission, StartError};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::testing::add_node;
 use fanfare_core::view::{Command, NodeState, Outcome, Refusal, View};
@@ -29,7 +30,7 @@ async fn an_admitted_node_starts_even_if_its_join_request_gets_no_response() {
     let world = World::of(&THREE, 44).admitting(Admission::Open);
     let _nodes = world.bootstrap_cluster(1).await;
     for seed in THREE {
-        world.net.lose_joins(seed);
+        world.net.lose(Loss::Joins, seed);
     }
     let handle = world.boot("n4").join().await;
     assert_eq!(handle.identity().node, NodeId(4));
@@ -37,8 +38,7 @@ async fn an_admitted_node_starts_even_if_its_join_request_gets_no_response() {
 
 #[tokio::test]
 async fn a_closed_cluster_does_not_admit_nodes_automatically() {
-    let world = World::of(&THREE, 41);
-    let nodes = world.bootstrap_cluster(2).await;
+    let (world, nodes) = World::three(41, 2).await;
     let new = world.boot("n4");
     let waiting = async {
         world.net.wait_for_retry("n4").await;
@@ -60,17 +60,15 @@ async fn a_refused_node_reports_the_reason() {
     let Ok(Outcome::Added { node, version, .. }) = added else {
         panic!("{added:?}")
     };
-    assert_done(&first.propose(&Command::RecordDataLoss { node }).await);
+    apply(first, &Command::RecordDataLoss { node }).await;
     for (_, handle) in &nodes {
         until(handle, |view| view.version > version).await;
     }
-    let refused = world.boot("n4").start().await;
-    let taken = Refusal::NameTaken { node };
-    assert!(
-        matches!(&refused, Err(StartError::Refused(why)) if *why == taken),
-        "{:?}",
-        refused.err()
-    );
+    let why = refused_at_startup(world.boot("n4")).await;
+    let StartError::Refused(why) = why else {
+        panic!("{why:?}")
+    };
+    assert_eq!(why, Refusal::NameTaken { node });
 }
 
 /// Returns leader reports in which the replicas match the view. Shards that still have leaving
@@ -87,7 +85,7 @@ fn reports(view: &View) -> Vec<ReplicaStatus> {
 }
 
 /// Moves replicas as the shard leaders would, until the node is removed.
-async fn move_until_gone(nodes: &[(super::world::Node, ClusterHandle)], node: NodeId) {
+async fn move_until_gone(nodes: &Nodes, node: NodeId) {
     let (mover, handle) = nodes.last().unwrap();
     loop {
         let view = handle.view().borrow().clone();
@@ -97,7 +95,7 @@ async fn move_until_gone(nodes: &[(super::world::Node, ClusterHandle)], node: No
         for row in view.shards.iter().filter(|row| !row.leaving.is_empty()) {
             let replicas: Vec<ReplicaId> = row.leaving.iter().map(|r| r.id).collect();
             let shard = row.id;
-            assert_done(&handle.propose(&Command::Left { shard, replicas }).await);
+            apply(handle, &Command::Left { shard, replicas }).await;
         }
         mover.replicas.send_replace(reports(&view));
         until(handle, |now| now.version > view.version).await;
@@ -111,19 +109,12 @@ async fn a_departing_node_gives_up_all_replicas_and_is_removed() {
     let first = &nodes[0].1;
     let node = first.identity().node;
     for shard in (0..4).map(ShardId) {
-        assert_done(&first.propose(&Command::ShardBegun { shard }).await);
+        apply(first, &Command::ShardBegun { shard }).await;
     }
     let before = first.view().borrow().clone();
-    assert_done(
-        &first
-            .propose(&Command::Depart {
-                node,
-                successor: None,
-            })
-            .await,
-    );
-    let moving = move_until_gone(&nodes, node);
-    tokio::time::timeout(TIMEOUT, moving).await.unwrap();
+    let successor = None;
+    apply(first, &Command::Depart { node, successor }).await;
+    with_timeout("the removal", move_until_gone(&nodes, node)).await;
 
     let handle = &nodes[3].1;
     let view = handle.view().borrow().clone();

@@ -3,7 +3,6 @@
 use fanfare_host::RealDisk;
 
 use super::THREE;
-use super::stored::Stored;
 use super::world::{World, refused, stop, until};
 use crate::{Admission, InitError, StartError, check_data};
 
@@ -64,7 +63,7 @@ async fn data_is_not_served_under_another_clusters_name() {
     world.cluster = "staging";
     // An operator can run this check before stopping the node.
     let dir = world.dir("solo");
-    let check = |dir, cluster| check_data(&RealDisk, dir, &Stored, cluster, "solo");
+    let check = |dir, cluster| check_data(&RealDisk, dir, cluster, "solo");
     assert!(matches!(
         check(&dir, "staging"),
         Err(StartError::OtherName { .. })

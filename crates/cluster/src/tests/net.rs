@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use fanfare_consensus::{Call, RaftServer, Route, Transport, TransportError};
-use fanfare_core::id::{NodeId, ReplicaId};
+use fanfare_consensus::{RaftServer, TransportError};
+use fanfare_core::id::NodeId;
 use fanfare_core::repair::Copy;
 use fanfare_core::view::{Command, Outcome, View};
-use fanfare_host::Tasks;
 use fanfare_rpc::members::{
     Adopt, AdoptError, CallError, Dial, Envelope, Heartbeat, JoinError, Members, NodeInfo,
     ProposeError,
@@ -17,10 +15,8 @@ use fanfare_rpc::members::{
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 
 use super::world::{address, wait_until};
-use crate::Routes;
 
 /// The registry of reachable nodes by address.
 #[derive(Clone, Default)]
@@ -35,48 +31,47 @@ pub(super) enum Cut {
     All,
 }
 
+/// A kind of message that the network drops for one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Loss {
+    /// Adoption requests to it.
+    Adoptions,
+    /// Its responses to proposals.
+    Outcomes,
+    /// Heartbeats to and from it.
+    Heartbeats,
+    /// Its responses to join requests.
+    Joins,
+}
+
 #[derive(Default)]
 struct NetState {
     up: BTreeMap<String, (Arc<dyn Members>, RaftServer)>,
-    /// The addresses whose adoption requests are dropped.
-    no_adoption: BTreeSet<String>,
-    /// The addresses whose responses to proposals are dropped.
-    no_answers: BTreeSet<String>,
+    /// The messages that are dropped, by address.
+    losses: BTreeSet<(Loss, String)>,
     /// The delay of responses to `propose` and `copies`.
     lag: Duration,
-    /// The addresses whose incoming and outgoing heartbeats are dropped.
-    no_heartbeats: BTreeSet<String>,
-    /// The addresses that never respond to join requests.
-    no_joins: BTreeSet<String>,
     /// The blocked traffic, by address.
     cut: BTreeMap<String, Cut>,
     /// The number of `identify` requests that each node has sent, by name.
-    asked: BTreeMap<String, usize>,
+    identified: BTreeMap<String, usize>,
 }
 
 impl Net {
-    pub(super) fn lose_adoptions(&self, name: &str, lose: bool) {
-        let mut net = self.0.lock();
-        match lose {
-            true => net.no_adoption.insert(address(name)),
-            false => net.no_adoption.remove(&address(name)),
-        };
+    pub(super) fn lose(&self, loss: Loss, name: &str) {
+        self.0.lock().losses.insert((loss, address(name)));
     }
 
-    pub(super) fn lose_responses(&self, name: &str) {
-        self.0.lock().no_answers.insert(address(name));
+    pub(super) fn stop_losing(&self) {
+        self.0.lock().losses.clear();
+    }
+
+    fn loses(&self, loss: Loss, address: &str) -> bool {
+        self.0.lock().losses.contains(&(loss, address.to_owned()))
     }
 
     pub(super) fn delay_responses(&self, lag: Duration) {
         self.0.lock().lag = lag;
-    }
-
-    pub(super) fn lose_heartbeats(&self, name: &str) {
-        self.0.lock().no_heartbeats.insert(address(name));
-    }
-
-    pub(super) fn lose_joins(&self, name: &str) {
-        self.0.lock().no_joins.insert(address(name));
     }
 
     pub(super) fn cut(&self, name: &str, cut: Cut) {
@@ -94,10 +89,10 @@ impl Net {
 
     /// Waits until a node has completed a new round of `identify` requests.
     pub(super) async fn wait_for_retry(&self, name: &str) {
-        let asked = || self.0.lock().asked.get(name).copied().unwrap_or(0);
-        let before = asked();
+        let identified = || self.0.lock().identified.get(name).copied().unwrap_or(0);
+        let before = identified();
         // The first request may already have its response, so wait for later ones.
-        wait_until(|| asked() > before + 2).await;
+        wait_until(|| identified() > before + 2).await;
     }
 
     fn members(&self, from: &str, to: &str) -> Result<Arc<dyn Members>, CallError> {
@@ -107,7 +102,7 @@ impl Net {
         up.ok_or_else(|| CallError::Unreachable(to.to_owned()))
     }
 
-    fn server(&self, from: &str, to: &str) -> Result<RaftServer, TransportError> {
+    pub(super) fn server(&self, from: &str, to: &str) -> Result<RaftServer, TransportError> {
         let net = self.0.lock();
         let up = net.up.get(to).filter(|_| net.passes(from, to, Cut::Groups));
         let up = up.map(|(_, server)| server.clone());
@@ -148,12 +143,18 @@ impl Dial for Caller {
 impl Members for Remote {
     fn identify(&self, name: String) -> BoxFuture<'static, Result<NodeInfo, CallError>> {
         let up = self.net.members(&self.from, &self.address);
-        *self.net.0.lock().asked.entry(name.clone()).or_default() += 1;
+        *self
+            .net
+            .0
+            .lock()
+            .identified
+            .entry(name.clone())
+            .or_default() += 1;
         async move { up?.identify(name).await }.boxed()
     }
 
     fn adopt(&self, adopt: Adopt) -> BoxFuture<'static, Result<(), AdoptError>> {
-        let lost = self.net.0.lock().no_adoption.contains(&self.address);
+        let lost = self.net.loses(Loss::Adoptions, &self.address);
         let up = self.net.members(&self.from, &self.address);
         async move {
             match up {
@@ -166,13 +167,13 @@ impl Members for Remote {
     }
 
     fn join(&self, info: NodeInfo) -> BoxFuture<'static, Result<NodeId, JoinError>> {
-        let lost = self.net.0.lock().no_joins.contains(&self.address);
+        let lost = self.net.loses(Loss::Joins, &self.address);
         let up = self.net.members(&self.from, &self.address);
         async move {
-            let answer = up.map_err(JoinError::Call)?.join(info).await;
+            let response = up.map_err(JoinError::Call)?.join(info).await;
             match lost {
                 true => std::future::pending().await,
-                false => answer,
+                false => response,
             }
         }
         .boxed()
@@ -184,17 +185,17 @@ impl Members for Remote {
         command: Command,
         within: Duration,
     ) -> BoxFuture<'static, Result<Outcome, ProposeError>> {
-        let lost = self.net.0.lock().no_answers.contains(&self.address);
+        let lost = self.net.loses(Loss::Outcomes, &self.address);
         let lag = self.net.0.lock().lag;
         let up = self.net.members(&self.from, &self.address);
         async move {
             let members = up.map_err(|error| ProposeError::Unreachable(error.to_string()))?;
-            let answer = members.propose(envelope, command, within).await;
+            let response = members.propose(envelope, command, within).await;
             tokio::time::sleep(lag).await;
             if lost {
                 Err(ProposeError::Unknown)
             } else {
-                answer
+                response
             }
         }
         .boxed()
@@ -206,10 +207,8 @@ impl Members for Remote {
         heartbeat: Heartbeat,
     ) -> BoxFuture<'static, Result<Heartbeat, CallError>> {
         let up = self.net.members(&self.from, &self.address);
-        let lost = {
-            let net = self.net.0.lock();
-            net.no_heartbeats.contains(&self.from) || net.no_heartbeats.contains(&self.address)
-        };
+        let loses = |address| self.net.loses(Loss::Heartbeats, address);
+        let lost = loses(&self.from) || loses(&self.address);
         async move {
             match lost {
                 true => Err(CallError::NoAnswer),
@@ -233,71 +232,5 @@ impl Members for Remote {
     fn view(&self, envelope: Envelope) -> BoxFuture<'static, Result<Arc<View>, CallError>> {
         let up = self.net.members(&self.from, &self.address);
         async move { up?.view(envelope).await }.boxed()
-    }
-}
-
-/// One node's Raft transport, which uses its address book.
-pub(super) struct Link {
-    pub(super) net: Net,
-    pub(super) from: String,
-    pub(super) routes: Routes,
-    pub(super) tasks: Tasks,
-}
-
-impl Link {
-    fn server(&self, to: ReplicaId) -> Result<RaftServer, TransportError> {
-        let target = self
-            .routes
-            .replica(to)
-            .ok_or(TransportError::NoAddress(to))?;
-        self.net.server(&self.from, &target.address)
-    }
-}
-
-impl Transport for Link {
-    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let server = self.server(call.route.to);
-        async move { server?.serve(call).await }.boxed()
-    }
-
-    fn snapshot(
-        &self,
-        route: Route,
-        bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
-        let (answers, out) = mpsc::channel(16);
-        let server = self.server(route.to);
-        self.tasks.spawn(async move {
-            match server {
-                Ok(server) => server.serve_snapshot(route, bodies, answers).await,
-                Err(error) => drop(answers.send(Err(error)).await),
-            }
-        });
-        out
-    }
-
-    fn appends(
-        &self,
-        route: Route,
-        mut bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
-        let (answers, out) = mpsc::channel(16);
-        let link = Self {
-            net: self.net.clone(),
-            from: self.from.clone(),
-            routes: self.routes.clone(),
-            tasks: self.tasks.clone(),
-        };
-        self.tasks.spawn(async move {
-            while let Some(body) = bodies.recv().await {
-                let kind = fanfare_consensus::Kind::Append;
-                let answer = link.call(Call { route, kind, body }).await;
-                let ended = answer.is_err();
-                if answers.send(answer).await.is_err() || ended {
-                    return;
-                }
-            }
-        });
-        out
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::net::Cut;
-use super::world::{Node, TIMEOUT, World, assert_done, stop, until};
+use super::world::{Node, TIMEOUT, World, apply, refused_at_startup, stop, until, with_timeout};
 use super::{THREE, policy};
 use crate::{Admission, ClusterHandle, StartError};
 use fanfare_consensus::barrier::{Barrier, Barriers};
@@ -18,31 +18,23 @@ async fn assert_exits_and_is_refused(
     (node, handle): (Node, ClusterHandle),
     why: &Refusal,
 ) {
-    let ended = tokio::time::timeout(TIMEOUT, handle.failed()).await;
-    let ended = ended.unwrap_or_else(|_| panic!("{} is still running", node.name));
-    assert!(
-        matches!(&ended, StartError::Refused(told) if told == why),
-        "{ended:?}"
-    );
+    let ended = with_timeout("the node's exit", handle.failed()).await;
     let name = node.name.clone();
     node.kill(Some(handle)).await;
-    let again = world.boot(&name).start().await;
-    assert!(
-        matches!(&again, Err(StartError::Refused(told)) if told == why),
-        "{:?}",
-        again.err()
-    );
+    for error in [ended, refused_at_startup(world.boot(&name)).await] {
+        let same = matches!(&error, StartError::Refused(refusal) if refusal == why);
+        assert!(same, "{error:?}");
+    }
 }
 
 #[tokio::test]
 async fn a_node_removed_during_a_partition_stops_on_reconnect() {
-    let world = World::of(&THREE, 50);
-    let mut nodes = world.bootstrap_cluster(1).await;
+    let (world, mut nodes) = World::three(50, 1).await;
     let cut_off = nodes.remove(1);
     let node = cut_off.1.identity().node;
     world.net.cut("n2", Cut::All);
     let remove = Command::RemoveNode { node };
-    assert_done(&nodes[0].1.propose_within(&remove, TIMEOUT).await);
+    apply(&nodes[0].1, &remove).await;
     for (_, handle) in &nodes {
         until(handle, |view| view.nodes[&node].state == NodeState::Gone).await;
     }
@@ -52,8 +44,7 @@ async fn a_node_removed_during_a_partition_stops_on_reconnect() {
 
 #[tokio::test]
 async fn a_node_stays_while_the_successor_of_a_lost_replica_does_not_vote() {
-    let world = World::of(&THREE, 58);
-    let nodes = world.bootstrap_cluster(1).await;
+    let (_world, nodes) = World::three(58, 1).await;
     let (shard, handle) = (ShardId(0), &nodes[0].1);
     let replicas = handle.view().borrow().shards[0].replicas.clone();
     let lost = Command::ReplicasLost {
@@ -61,7 +52,7 @@ async fn a_node_stays_while_the_successor_of_a_lost_replica_does_not_vote() {
         replicas: vec![replicas[1].id],
     };
     for command in [Command::ShardBegun { shard }, lost] {
-        assert_done(&handle.propose(&command).await);
+        apply(handle, &command).await;
     }
     let node = replicas[2].node;
     let result = handle.propose(&Command::RemoveNode { node }).await.unwrap();
@@ -71,14 +62,13 @@ async fn a_node_stays_while_the_successor_of_a_lost_replica_does_not_vote() {
 
 #[tokio::test]
 async fn nodes_removed_during_a_partition_do_not_form_a_second_cluster() {
-    let world = World::of(&THREE, 51);
-    let mut nodes = world.bootstrap_cluster(1).await;
+    let (world, mut nodes) = World::three(51, 1).await;
     let (_first, handle) = nodes.remove(0);
     world.net.cut("n1", Cut::All);
     let lost: BTreeSet<NodeId> = nodes.iter().map(|(_, h)| h.identity().node).collect();
     handle.repair_meta(lost).await.unwrap();
     // The other two nodes still form a majority, and are unaware of the repair.
-    assert_done(&nodes[0].1.propose_within(&policy(5), TIMEOUT).await);
+    apply(&nodes[0].1, &policy(5)).await;
     world.net.cut("n1", Cut::Nothing);
     let ended = nodes.into_iter().map(async |node| {
         let why = Refusal::DataLoss {
@@ -87,7 +77,7 @@ async fn nodes_removed_during_a_partition_do_not_form_a_second_cluster() {
         assert_exits_and_is_refused(&world, node, &why).await;
     });
     futures_util::future::join_all(ended).await;
-    assert_done(&handle.propose_within(&policy(6), TIMEOUT).await);
+    apply(&handle, &policy(6)).await;
 }
 
 #[tokio::test]
@@ -116,13 +106,12 @@ async fn a_node_is_not_removed_after_its_removal_was_reported_as_cancelled() {
         successor: None,
     };
     for command in [departs.clone(), Command::Stay { node }, departs] {
-        assert_done(&handle.propose(&command).await);
+        apply(handle, &command).await;
         if matches!(command, Command::Stay { .. }) {
             go.add_permits(1);
         } else {
             // The controller is about to remove the node.
-            let stopped = tokio::time::timeout(TIMEOUT, stops.recv());
-            stopped.await.unwrap().unwrap();
+            with_timeout("the barrier", stops.recv()).await.unwrap();
         }
     }
     assert_eq!(handle.view().borrow().nodes[&node].state, NodeState::Active);
@@ -135,7 +124,7 @@ async fn a_node_that_rejoins_under_its_old_name_is_not_treated_as_a_copy() {
     let mut nodes = world.bootstrap_cluster(1).await;
     let node = stop(&mut nodes, "n3").await.node;
     let remove = Command::RemoveNode { node };
-    assert_done(&nodes[0].1.propose_within(&remove, TIMEOUT).await);
+    apply(&nodes[0].1, &remove).await;
     world.wipe("n3");
     let rejoined = world.boot("n3");
     let handle = rejoined.join().await;

@@ -7,25 +7,33 @@ use std::time::Duration;
 
 use fanfare_consensus::barrier::Barriers;
 use fanfare_consensus::{
-    GroupConfig, GroupDeps, GroupId, Identity, Pace, RaftServer, Reserve, Store, StoreOptions,
+    GroupConfig, GroupId, Identity, Reserve, Route, StoreOptions, TransportError, loopback,
 };
-use fanfare_core::id::{NodeId, ReplicaId};
-use fanfare_core::view::{Addresses, Outcome, View};
-use fanfare_host::{Clock, RealClock, RealDisk, Rng, SeededRng, Tasks};
+use fanfare_core::id::{Generation, NodeId, ReplicaId};
+use fanfare_core::view::{self, Addresses, Command, Outcome, View};
+use fanfare_host::{Clock, RealClock, RealDisk, Rng, SeededRng};
 use fanfare_rpc::members::ReplicaStatus;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::net::{Caller, Link, Net};
-use super::stored::Stored;
+use super::THREE;
+use super::net::{Caller, Net};
 use crate::{
-    Admission, Cluster, ClusterHandle, Config, Deps, InitError, ProposeFailed, Routes, StartError,
-    Times,
+    Admission, Cluster, ClusterHandle, Config, Deps, InitError, Routes, StartError, Times,
 };
 
 /// A timeout that only a hung test exceeds.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Awaits a future, and panics after [`TIMEOUT`].
+pub(super) async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -> T {
+    let done = tokio::time::timeout(TIMEOUT, work).await;
+    done.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
+}
+
+/// The running nodes of a test.
+pub(super) type Nodes = Vec<(Node, ClusterHandle)>;
 
 /// The test environment: nodes, network and disks.
 pub(super) struct World {
@@ -79,9 +87,6 @@ pub(super) struct Node {
     pub(super) cluster: Cluster,
     pub(super) replicas: watch::Sender<Vec<ReplicaStatus>>,
     net: Net,
-    stop: CancellationToken,
-    tasks: Tasks,
-    store: Store,
 }
 
 pub(super) fn address(name: &str) -> String {
@@ -107,6 +112,13 @@ impl World {
             barriers: Barriers::default(),
             admission: Admission::Closed,
         }
+    }
+
+    /// Creates a cluster of three nodes with the default settings.
+    pub(super) async fn three(seed: u64, shards: u32) -> (Self, Nodes) {
+        let world = Self::of(&THREE, seed);
+        let nodes = world.bootstrap_cluster(shards).await;
+        (world, nodes)
     }
 
     /// Sets whether the nodes admit others.
@@ -155,36 +167,24 @@ impl World {
                 bytes: 0,
                 percent: 0,
             },
-            ..StoreOptions::new(Arc::clone(&clock), Arc::clone(&self.rng))
+            ..StoreOptions::new(clock, Arc::clone(&self.rng))
         };
-        let poison = Arc::new(|error: &std::io::Error| panic!("poisoned: {error}"));
-        let store = Store::open(Arc::new(RealDisk), dir.join("store"), options, poison).unwrap();
-        let (tasks, stop, routes) = (Tasks::default(), CancellationToken::new(), Routes::new());
-        let wire = Link {
-            net: self.net.clone(),
-            from: address.to_owned(),
-            routes: routes.clone(),
-            tasks: tasks.clone(),
-        };
-        let server = RaftServer::new();
+        let routes = Routes::default();
+        let (net, from, known) = (self.net.clone(), address.to_owned(), routes.clone());
+        let groups = loopback::open(dir.join("store"), options, move |Route { to, .. }| {
+            let target = known.replica(to).ok_or(TransportError::NoAddress(to))?;
+            net.server(&from, &target.address)
+        });
+        let server = groups.server.clone();
         let (replicas, reported) = watch::channel(Vec::new());
         let deps = Deps {
-            groups: GroupDeps {
-                store: store.clone(),
-                server: server.clone(),
-                wire: Arc::new(wire),
-                clock,
-                tasks: tasks.clone(),
-                pace: Pace::default(),
-            },
+            groups,
             disk: Arc::new(RealDisk),
             dir,
             dial: Arc::new(Caller {
                 net: self.net.clone(),
                 from: address.to_owned(),
             }),
-            commands: Arc::new(Stored),
-            views: Arc::new(Stored),
             rng: Arc::clone(&self.rng),
             routes,
             replicas: reported,
@@ -193,7 +193,7 @@ impl World {
             access: Arc::new(|| 0),
             copies: watch::channel(Vec::new()).1,
             barriers: self.barriers.clone(),
-            stop: stop.clone(),
+            stop: CancellationToken::new(),
         };
         let millis = Duration::from_millis;
         let seeds = self.seeds.as_ref().unwrap_or(&self.names);
@@ -237,14 +237,11 @@ impl World {
             cluster,
             replicas,
             net: self.net.clone(),
-            stop,
-            tasks,
-            store,
         }
     }
 
     /// Boots all seeds, and creates a cluster by calling `init` on the first.
-    pub(super) async fn bootstrap_cluster(&self, shards: u32) -> Vec<(Node, ClusterHandle)> {
+    pub(super) async fn bootstrap_cluster(&self, shards: u32) -> Nodes {
         let nodes: Vec<Node> = self.names.iter().map(|name| self.boot(name)).collect();
         let starting = futures_util::future::join_all(nodes.iter().map(Node::start));
         let (handles, cluster) = tokio::join!(starting, nodes[0].init(shards));
@@ -256,6 +253,15 @@ impl World {
         nodes.into_iter().zip(handles).collect()
     }
 
+    /// Restarts a node, and moves it to the end of `nodes`. Returns its new handle.
+    pub(super) async fn restart(&self, nodes: &mut Nodes, name: &str) -> ClusterHandle {
+        stop(nodes, name).await;
+        let node = self.boot(name);
+        let handle = node.join().await;
+        nodes.push((node, handle.clone()));
+        handle
+    }
+
     /// Empties a node's disk.
     pub(super) fn wipe(&self, name: &str) {
         std::fs::remove_dir_all(self.dir(name)).unwrap();
@@ -264,13 +270,11 @@ impl World {
 
 impl Node {
     pub(super) async fn start(&self) -> Result<ClusterHandle, StartError> {
-        let started = tokio::time::timeout(TIMEOUT, Box::pin(self.cluster.start())).await;
-        started.unwrap_or_else(|_| panic!("{} does not start", self.name))
+        with_timeout("a start", self.cluster.start()).await
     }
 
     pub(super) async fn init(&self, shards: u32) -> Result<fanfare_core::id::ClusterId, InitError> {
-        let made = tokio::time::timeout(TIMEOUT, Box::pin(self.cluster.init(shards))).await;
-        made.unwrap_or_else(|_| panic!("{} does not init", self.name))
+        with_timeout("init", self.cluster.init(shards)).await
     }
 
     /// Starts the node and waits until it is registered.
@@ -282,30 +286,43 @@ impl Node {
 
     /// Cancels the node's tasks.
     pub(super) fn stop(&self) {
-        self.stop.cancel();
+        self.cluster.shared.deps.stop.cancel();
     }
 
     /// Disconnects the node and stops its replica.
     pub(super) async fn kill(self, handle: Option<ClusterHandle>) {
         self.net.unplug(&self.address);
-        self.stop.cancel();
+        self.stop();
         if let Some(handle) = handle {
             handle.stop().await;
         }
-        self.tasks.close();
-        let ended = tokio::time::timeout(TIMEOUT, self.tasks.wait()).await;
-        ended.unwrap_or_else(|_| panic!("{} leaves tasks behind", self.name));
-        self.store.close().await;
+        let groups = &self.cluster.shared.deps.groups;
+        groups.tasks.close();
+        with_timeout("the node's tasks", groups.tasks.wait()).await;
+        groups.store.close().await;
     }
 }
 
 /// Stops the node `name` and removes it from `nodes`. Returns its last identity.
-pub(super) async fn stop(nodes: &mut Vec<(Node, ClusterHandle)>, name: &str) -> Identity {
+pub(super) async fn stop(nodes: &mut Nodes, name: &str) -> Identity {
     let at = nodes.iter().position(|(node, _)| node.name == name);
     let (node, handle) = nodes.remove(at.unwrap());
     let identity = handle.identity();
     node.kill(Some(handle)).await;
     identity
+}
+
+pub(super) async fn stop_all(nodes: Nodes) {
+    for (node, handle) in nodes {
+        node.kill(Some(handle)).await;
+    }
+}
+
+/// Moves the metadata leader to the front of `nodes`, and returns its ID.
+pub(super) fn leader_first(nodes: &mut Nodes) -> NodeId {
+    let leader = nodes[0].1.leader().unwrap();
+    nodes.sort_by_key(|(_, handle)| handle.identity().node != leader);
+    leader
 }
 
 /// Starts a node that must be refused, and returns the error. If no peer responds during startup,
@@ -323,6 +340,13 @@ pub(super) async fn refused(node: Node) -> StartError {
     refused.expect_err("it started")
 }
 
+/// Like [`refused`], but the refusal must come before the node starts its metadata replica.
+pub(super) async fn refused_at_startup(node: Node) -> StartError {
+    let why = node.start().await.err().expect("a refusal");
+    node.kill(None).await;
+    why
+}
+
 /// Starts an empty node, has `member` admit it, and waits until it is registered.
 pub(super) async fn admit(member: &ClusterHandle, new: &Node) -> ClusterHandle {
     let admitting = async {
@@ -334,16 +358,18 @@ pub(super) async fn admit(member: &ClusterHandle, new: &Node) -> ClusterHandle {
     handle
 }
 
-/// Asserts that a proposal was applied.
-#[track_caller]
-pub(super) fn assert_done(result: &Result<Outcome, ProposeFailed>) {
-    assert!(matches!(result, Ok(Outcome::Done { .. })), "{result:?}");
+/// Proposes a command that must be applied, and returns the version of the view that has it.
+pub(super) async fn apply(handle: &ClusterHandle, command: &Command) -> u64 {
+    let result = handle.shared().propose(command, TIMEOUT).await;
+    let Ok(Outcome::Done { version }) = result else {
+        panic!("{command:?} gave {result:?}")
+    };
+    version
 }
 
 /// Waits until the node is registered.
 pub(super) async fn ready(handle: &ClusterHandle) -> Result<Arc<View>, StartError> {
-    let ready = tokio::time::timeout(TIMEOUT, handle.ready()).await;
-    ready.unwrap_or_else(|_| panic!("node {} was not admitted", handle.identity().node))
+    with_timeout("a registration", handle.ready()).await
 }
 
 /// Waits until the node has applied a view that satisfies `like`.
@@ -352,13 +378,23 @@ pub(super) async fn until(
     like: impl FnMut(&Arc<View>) -> bool,
 ) -> Arc<View> {
     let mut views = handle.view();
-    let seen = tokio::time::timeout(TIMEOUT, views.wait_for(like)).await;
-    let node: NodeId = handle.identity().node;
-    Arc::clone(
-        &seen
-            .unwrap_or_else(|_| panic!("node {node} never saw the view"))
-            .unwrap(),
-    )
+    let seen = with_timeout("a view", views.wait_for(like)).await;
+    Arc::clone(&seen.unwrap())
+}
+
+/// Waits until the node has applied a view in which the row of `id` satisfies `like`.
+pub(super) async fn until_row(
+    handle: &ClusterHandle,
+    id: NodeId,
+    like: impl Fn(&view::Node) -> bool,
+) {
+    until(handle, |view| like(&view.nodes[&id])).await;
+}
+
+/// Waits until the node has applied a view in which all nodes have started `times` times.
+pub(super) async fn until_started(handle: &ClusterHandle, times: u64) -> Arc<View> {
+    let started = |node: &view::Node| node.generation == Generation(times);
+    until(handle, |view| view.nodes.values().all(started)).await
 }
 
 /// Polls until `holds` returns true, for conditions that have no notification.
@@ -368,5 +404,5 @@ pub(super) async fn wait_until(mut holds: impl FnMut() -> bool) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
+    with_timeout("a condition", waiting).await;
 }

@@ -29,11 +29,6 @@ const SETTLED_RECHECKS: u32 = 6;
 const LONG_SILENCE: Duration = Duration::from_secs(5);
 
 impl Admin {
-    /// Returns the nodes that this node can reach, including itself.
-    pub(super) fn alive(&self) -> BTreeSet<NodeId> {
-        alive(&self.handle)
-    }
-
     /// Validates and records a change.
     ///
     /// A change that is blocked by an unreachable node is rechecked for a while, because the
@@ -73,7 +68,7 @@ impl Admin {
 
     /// Returns the nodes that have been silent for long enough to count as dead.
     fn suspected(&self, view: &View) -> BTreeSet<NodeId> {
-        let alive = self.alive();
+        let alive = alive(&self.handle);
         let all = view.member_nodes().map(|node| node.id);
         all.filter(|id| !alive.contains(id)).collect()
     }

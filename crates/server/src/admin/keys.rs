@@ -21,29 +21,21 @@ use super::{Admin, checked_wall_ms};
 impl Admin {
     async fn make_key(&self, request: NewKey) -> Result<MadeKey, Refusal> {
         let made_ms = checked_wall_ms(&self.handle, &*self.clock)?;
-        let NewKey {
-            name,
-            subscribe,
-            publish,
-            history,
-            presence,
-            admin,
-            lifetime,
-            ..
-        } = request;
         let grants = Grants {
-            subscribe,
-            publish,
-            history,
-            presence,
-            admin,
+            subscribe: request.subscribe,
+            publish: request.publish,
+            history: request.history,
+            presence: request.presence,
+            admin: request.admin,
             ..Grants::default()
         };
         let key = ApiKey {
-            name,
+            name: request.name,
             grants: Arc::new(grants),
             made_ms,
-            expires_ms: lifetime.map(|time| made_ms.saturating_add(millis(time))),
+            expires_ms: request
+                .lifetime
+                .map(|time| made_ms.saturating_add(millis(time))),
         };
         let invalid = |why| Refusal::new(Code::InvalidArgument, why);
         key.check().map_err(invalid)?;
@@ -77,10 +69,7 @@ fn allowed(row: &KeyRow) -> String {
 
 impl KeyAdmin for Admin {
     fn create_key(&self, caller: Caller, request: NewKey) -> Reply<MadeKey> {
-        let (admin, allowed_to) = (self.clone(), (self.gate)(&caller));
-        async move {
-            let operator = allowed_to?;
-            admin.require_cluster()?;
+        self.as_operator(&caller, |admin, operator| async move {
             let name = request.name.clone();
             let made = admin.make_key(request).await;
             let allows = made
@@ -88,32 +77,25 @@ impl KeyAdmin for Admin {
                 .map_or_else(|_| "-".to_owned(), |made| allowed(&made.row));
             operator.log_action("API key created", &name, &allows, &made);
             made
-        }
-        .boxed()
+        })
     }
 
     fn keys(&self, caller: Caller) -> Reply<Vec<KeyRow>> {
-        let keys = (self.gate)(&caller).and_then(|_| {
-            self.require_cluster()?;
-            let view = self.handle.view().borrow().clone();
+        self.as_operator(&caller, |admin, _| async move {
+            let view = admin.handle.view().borrow().clone();
             let mut rows: Vec<KeyRow> = view.credentials.keys.values().map(KeyRow::from).collect();
             rows.sort_by(|a, b| a.name.cmp(&b.name));
             Ok(rows)
-        });
-        async move { keys }.boxed()
+        })
     }
 
     fn revoke_key(&self, caller: Caller, name: String) -> Reply<()> {
-        let (admin, allowed) = (self.clone(), (self.gate)(&caller));
-        async move {
-            let operator = allowed?;
-            admin.require_cluster()?;
+        self.as_operator(&caller, |admin, operator| async move {
             let delete = Command::DeleteKey { name: name.clone() };
             let revoked = record(&admin.handle, delete).await.map(drop);
             operator.log_action("API key revoked", &name, &"its sessions end", &revoked);
             revoked
-        }
-        .boxed()
+        })
     }
 
     fn revoke_subject(&self, caller: Caller, subject: String) -> Reply<u64> {

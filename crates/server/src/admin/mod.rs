@@ -21,7 +21,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::PatternRules;
 use fanfare_core::view::{Command, View};
 use fanfare_edge::topics::RuleProposer;
-use fanfare_edge::{AdminGate, Roster};
+use fanfare_edge::{AdminGate, Operator, Roster};
 use fanfare_host::{Clock, Rng, Tasks};
 use fanfare_rpc::members::{Heartbeat, ReplicaStatus};
 use fanfare_rpc::public::{
@@ -203,14 +203,27 @@ pub(crate) struct Admin {
 }
 
 impl Admin {
-    /// Returns an error if no cluster exists yet.
-    fn require_cluster(&self) -> Result<(), Refusal> {
-        require_cluster(&self.handle)
+    /// Runs `action` if the caller is an administrator and a cluster exists.
+    fn as_operator<T, F>(
+        &self,
+        caller: &Caller,
+        action: impl FnOnce(Self, Operator) -> F,
+    ) -> Reply<T>
+    where
+        F: Future<Output = Result<T, Refusal>> + Send + 'static,
+    {
+        let allowed = (self.gate)(caller).and_then(|operator| {
+            require_cluster(&self.handle)?;
+            Ok(action(self.clone(), operator))
+        });
+        async move { allowed?.await }.boxed()
     }
 
-    /// Returns true once the node has applied a view, which a starting node has not.
-    fn has_view(&self) -> bool {
-        self.handle.view().borrow().is_bootstrapped()
+    /// Authorizes a caller, and requires an applied view, which a starting node does not have.
+    fn as_viewer(&self, caller: &Caller) -> Result<Operator, Refusal> {
+        let operator = (self.gate)(caller)?;
+        let has_view = self.handle.view().borrow().is_bootstrapped();
+        has_view.then_some(operator).ok_or_else(no_cluster)
     }
 
     fn leaders(&self, view: &View) -> Vec<ShardStatus> {
@@ -224,7 +237,7 @@ impl Admin {
         let mut heartbeats: BTreeMap<NodeId, Heartbeat> =
             seen.map(|(id, seen)| (id, seen.heartbeat)).collect();
         heartbeats.insert(node, self.handle.heartbeat());
-        let alive = self.alive();
+        let alive = alive(&self.handle);
         let gone = heartbeats
             .iter()
             .filter(|(id, heartbeat)| heartbeat.store_gone && alive.contains(id));
@@ -267,20 +280,13 @@ impl Admin {
 
 impl ClusterAdmin for Admin {
     fn view(&self, caller: Caller) -> Reply<ClusterStatus> {
-        let status = (self.gate)(&caller).and_then(|_| match self.has_view() {
-            true => Ok(self.status()),
-            false => Err(no_cluster()),
-        });
+        let status = self.as_viewer(&caller).map(|_| self.status());
         async move { status }.boxed()
     }
 
     fn watch_view(&self, caller: Caller) -> Reply<Statuses> {
-        let allowed = (self.gate)(&caller).and_then(|operator| match self.has_view() {
-            true => Ok(operator.rights),
-            false => Err(no_cluster()),
-        });
-        let rights = match allowed {
-            Ok(rights) => rights,
+        let rights = match self.as_viewer(&caller) {
+            Ok(operator) => operator.rights,
             Err(refusal) => return async move { Err(refusal) }.boxed(),
         };
         let admin = self.clone();
@@ -350,24 +356,17 @@ impl ClusterAdmin for Admin {
     }
 
     fn change(&self, caller: Caller, change: ClusterChange) -> Reply<Changed> {
-        let (admin, allowed) = (self.clone(), (self.gate)(&caller));
-        async move {
-            let operator = allowed?;
-            admin.require_cluster()?;
+        self.as_operator(&caller, |admin, operator| async move {
             let (act, what, touched) =
                 audit::describe_change(&admin.handle.view().borrow(), &change);
             let changed = admin.apply_change(change).await;
             operator.log_action(act, &what, &touched, &changed);
             changed
-        }
-        .boxed()
+        })
     }
 
     fn repair(&self, caller: Caller, request: RepairRequest) -> Reply<Repair> {
-        let (admin, allowed) = (self.clone(), (self.gate)(&caller));
-        async move {
-            let operator = allowed?;
-            admin.require_cluster()?;
+        self.as_operator(&caller, |admin, operator| async move {
             let repair = admin.inspect_and_repair(request.clone()).await;
             if let Ok(repair) = &repair
                 && let Some((what, touched)) = audit::describe_repair(&request, repair)
@@ -375,8 +374,7 @@ impl ClusterAdmin for Admin {
                 operator.log_action("data loss accepted", &what, &touched, &Ok(()));
             }
             repair
-        }
-        .boxed()
+        })
     }
 
     fn sessions(&self, caller: Caller, asked: SessionsAsked) -> Reply<SessionsPage<SessionInfo>> {
@@ -422,10 +420,7 @@ impl ClusterAdmin for Admin {
     }
 
     fn upgrade(&self, caller: Caller) -> Reply<Upgraded> {
-        let (admin, allowed) = (self.clone(), (self.gate)(&caller));
-        async move {
-            let operator = allowed?;
-            admin.require_cluster()?;
+        self.as_operator(&caller, |admin, operator| async move {
             let upgraded = admin.upgrade_by_one().await;
             if upgraded.as_ref().map_or(true, |upgraded| upgraded.raised) {
                 let level = upgraded.as_ref().map_or(0, |upgraded| upgraded.level);
@@ -433,8 +428,7 @@ impl ClusterAdmin for Admin {
                 operator.log_action("feature level raised", &level, &touched, &upgraded);
             }
             upgraded
-        }
-        .boxed()
+        })
     }
 
     fn dump_shard(&self, caller: Caller, shard: ShardId) -> Reply<mpsc::Receiver<TopicDump>> {

@@ -75,7 +75,7 @@ impl Config {
         each.chain(self.edge.origin_warnings()).collect()
     }
 
-    fn listeners(&self) -> [(&'static str, SocketAddr, &str); 4] {
+    pub(super) fn listeners(&self) -> [(&'static str, SocketAddr, &str); 4] {
         [
             ("edge", self.edge.listen, &self.edge.advertise),
             ("grpc", self.grpc.listen, &self.grpc.advertise),

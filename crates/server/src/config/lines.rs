@@ -5,6 +5,8 @@ use std::ops::Range;
 
 use toml::de::{DeTable, DeValue};
 
+use crate::text;
+
 /// Returns the 1-based line of each dotted key. The result is empty if the text is not valid TOML.
 pub(super) fn key_lines(text: &str) -> BTreeMap<String, usize> {
     let mut out = BTreeMap::new();
@@ -16,8 +18,7 @@ pub(super) fn key_lines(text: &str) -> BTreeMap<String, usize> {
 
 /// Returns the 1-based line on which a span starts.
 pub(super) fn line(text: &str, place: &Range<usize>) -> usize {
-    let before = text.as_bytes().get(..place.start).unwrap_or_default();
-    before.iter().filter(|byte| **byte == b'\n').count() + 1
+    text::line(text.as_bytes().get(..place.start).unwrap_or_default())
 }
 
 fn walk(prefix: &str, table: &DeTable<'_>, text: &str, out: &mut BTreeMap<String, usize>) {

@@ -60,15 +60,6 @@ fn later_layers_win() {
 }
 
 #[test]
-fn an_unknown_key_is_refused_with_the_nearest_name() {
-    let found = problems(layers(&GOOD.replace("advertise", "advertize")));
-    assert!(
-        found.iter().any(|(key, what)| key == "peer.advertize"
-            && what.contains("did you mean `peer.advertise`?"))
-    );
-}
-
-#[test]
 fn all_problems_are_reported_together() {
     let text = "name = \"n 1\"\nseeds = [\"nowhere\"]\n[edge]\nmax_sessions = \"many\"\nheader_timeout = \"soon\"";
     let keys = problem_keys(text);
@@ -131,38 +122,39 @@ fn the_election_timeout_covers_several_heartbeats() {
 }
 
 #[test]
-fn a_node_without_authentication_needs_insecure_open() {
-    let found = problems(layers(&GOOD.replace("insecure_open = true", "")));
-    assert_eq!(found.len(), 1);
-    assert!(found[0].1.contains("--insecure-open"));
+fn one_mistake_is_reported_as_one_problem() {
+    // Each row replaces a part of a valid file.
+    for (part, mistake, key, advice) in [
+        (
+            "advertise",
+            "listem = 1\nadvertise",
+            "peer.listem",
+            "did you mean `peer.listen`?",
+        ),
+        (
+            "insecure_open = true",
+            "",
+            "insecure_open",
+            "--insecure-open",
+        ),
+        ("\"prod\"", "7", "cluster", "expected a string"),
+        ("\"prod\"", "", "node.toml", "line 2: "),
+    ] {
+        let found = problems(layers(&GOOD.replace(part, mistake)));
+        let [(found_key, what)] = &found[..] else {
+            panic!("{mistake}: {found:?}")
+        };
+        assert!(found_key == key && what.contains(advice), "{found:?}");
+    }
 }
 
 #[test]
 fn a_duplicate_table_is_named() {
     let twice = "[edge]\nlisten = \"0.0.0.0:8080\"\n\n[edge]\ncleartext = true\n";
     let message = layers(twice).resolve().unwrap_err().to_string();
-    assert!(
-        message.contains("line 4: ") && message.contains("edge"),
-        "{message}"
-    );
-    assert!(message.contains("already in the file"), "{message}");
-}
-
-#[test]
-fn invalid_toml_is_reported_without_a_panic() {
-    let found = problems(layers("cluster = "));
-    assert_eq!(found[0].0, "node.toml");
-    assert_eq!(
-        found.len(),
-        1,
-        "nothing is known of what it says: {found:?}"
-    );
-}
-
-#[test]
-fn a_value_of_the_wrong_kind_is_one_problem() {
-    let found = problems(layers(&GOOD.replace("\"prod\"", "7")));
-    assert_eq!(found.len(), 1, "it is there: {found:?}");
+    for part in ["line 4: ", "edge", "already in the file"] {
+        assert!(message.contains(part), "{message}");
+    }
 }
 
 #[test]

@@ -13,9 +13,8 @@ use fanfare_host::Disk;
 use tracing_subscriber::EnvFilter;
 
 use super::{Config, origins};
-use crate::codec;
 use crate::keys::{DEV_SECRET, DEV_SECRET_ERROR, check_url};
-use crate::tls::is_label;
+use crate::tls::{is_label, ports};
 
 /// The layer that a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,13 +96,7 @@ impl std::error::Error for Problems {}
 
 /// Checks that the data directory belongs to this cluster and this node.
 pub fn check_data(config: &Config, disk: &dyn Disk) -> Result<(), Problem> {
-    let Config {
-        data,
-        cluster,
-        name,
-        ..
-    } = config;
-    let checked = fanfare_cluster::check_data(disk, data, &*codec::views(), cluster, name);
+    let checked = fanfare_cluster::check_data(disk, &config.data, &config.cluster, &config.name);
     checked.map_err(|why| {
         let key = if matches!(why, StartError::OtherName { .. }) {
             "cluster"
@@ -149,25 +142,14 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
             &format!("`{seed}` is not HOST:PORT"),
         );
     }
-    let listeners = [
-        ("edge.advertise", &config.edge.advertise),
-        ("grpc.advertise", &config.grpc.advertise),
-        ("peer.advertise", &config.peer.advertise),
-        ("ops.advertise", &config.ops.advertise),
-    ];
-    for (key, advertise) in listeners {
+    for (section, _, advertise) in config.listeners() {
         problems.require(
             advertise.is_empty() || is_address(advertise),
-            key,
+            &format!("{section}.advertise"),
             "is not HOST:PORT",
         );
     }
-    let certificates = [
-        ("edge.tls", &config.edge.tls),
-        ("grpc.tls", &config.grpc.tls),
-        ("ops.tls", &config.ops.tls),
-    ];
-    for (table, tls) in certificates {
+    for (table, tls, _) in ports(config) {
         let missing_key = tls.missing_key();
         let key = format!("{table}.{}", missing_key.unwrap_or_default());
         problems.require(

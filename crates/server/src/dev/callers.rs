@@ -18,13 +18,8 @@ pub(super) struct Callers {
 }
 
 impl Callers {
-    pub(super) fn local(names: &[String]) -> Self {
-        let (remote, names) = (false, names.into());
-        Self { remote, names }
-    }
-
-    pub(super) fn remote(names: &[String]) -> Self {
-        let (remote, names) = (true, names.into());
+    pub(super) fn new(remote: bool, names: &[String]) -> Self {
+        let names = names.into();
         Self { remote, names }
     }
 
@@ -73,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_cluster_on_loopback_takes_only_local_callers() {
-        let local = Callers::local(&[]);
+        let local = Callers::new(false, &[]);
         assert!(allows(&local, "localhost:8080", Some("http://[::1]:5173")));
         assert!(!allows(&local, "192.0.2.7:8080", None));
         assert!(!allows(&local, "localhost:8080", Some("null")));
@@ -81,7 +76,7 @@ mod tests {
 
     #[test]
     fn a_cluster_beyond_loopback_still_refuses_foreign_pages() {
-        let remote = Callers::remote(&["fanfare".to_owned()]);
+        let remote = Callers::new(true, &["fanfare".to_owned()]);
         for (host, origin, allowed) in [
             ("192.0.2.7:8081", Some("http://192.0.2.7:8080"), true),
             ("fanfare:8081", Some("http://fanfare:8080"), true),

@@ -8,14 +8,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_cluster::ClusterHandle;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::view::{Command, Outcome};
-use fanfare_host::VolatileDisk;
-use fanfare_host::{Disk, Faults, FaultyDisk, RealClock, RealDisk, SystemRng, TcpConnector};
+use fanfare_host::{Disk, Faults, FaultyDisk, RealDisk, VolatileDisk};
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Runtime;
 
 use super::Phase;
 use crate::config::Config;
-use crate::node::{Deps, Listeners, Mode, Node, NodeInspector, Removed};
+use crate::node::{Deps, Mode, Node, NodeInspector, Removed};
 
 /// How long a node may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -88,11 +87,8 @@ impl Host {
         };
         let started = runtime.block_on(async move {
             let deps = Deps {
-                clock: Arc::new(RealClock::new()),
-                rng: Arc::new(SystemRng),
                 disk: below,
-                connector: Arc::new(TcpConnector),
-                listeners: Listeners::bind(&config).await?,
+                ..Deps::real(&config).await?
             };
             Node::start(config, deps, mode).await
         });
@@ -121,10 +117,11 @@ impl Host {
         match ready {
             Ok(Ok(())) => Ok(()),
             Ok(Err(fatal)) => bail!("{} ended: {:#}", self.config.name, fatal.0),
-            Err(_) => bail!(
-                "{} is still not ready after {READY_TIMEOUT:?}",
-                self.config.name
-            ),
+            Err(_) => {
+                let (name, why) = (&self.config.name, running.node.health().explain().err());
+                let why = why.unwrap_or_else(|| "its startup has not finished".to_owned());
+                bail!("{name} is still not ready after {READY_TIMEOUT:?}: {why}")
+            }
         }
     }
 

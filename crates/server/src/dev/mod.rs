@@ -177,10 +177,8 @@ impl Cluster {
         let seeds = plan.nodes.iter().take(founders);
         let seeds: Vec<String> = seeds.map(|n| n.peer.to_string()).collect();
         let edges: Vec<SocketAddr> = plan.nodes.iter().map(|n| n.edge).collect();
-        let callers = match edges.iter().all(|edge| edge.ip().is_loopback()) {
-            true => Callers::local(&plan.edge.allowed_hosts),
-            false => Callers::remote(&plan.edge.allowed_hosts),
-        };
+        let remote = edges.iter().any(|edge| !edge.ip().is_loopback());
+        let callers = Callers::new(remote, &plan.edge.allowed_hosts);
         let cluster = Arc::new_cyclic(|weak: &Weak<Self>| {
             let host = |(at, addresses): (usize, &Addresses)| {
                 let config = config(at + 1, addresses, &seeds, plan);

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use axum::Router;
-use fanfare_cluster::{Cluster, ClusterHandle};
+use fanfare_cluster::ClusterHandle;
 use fanfare_consensus::barrier::Barriers;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::view::{Addresses, View};
@@ -108,21 +108,10 @@ impl Node {
         let (tokens, key_reloader) =
             keys::load(&config.auth, keys_disk, clock, keys_connector, metrics)?.unzip();
         let (deps, certificates) = tls::enable(deps, &config, Arc::clone(&base.metrics))?;
-        let Deps {
-            disk,
-            connector,
-            listeners,
-            ..
-        } = deps;
-        let Listeners {
-            edge,
-            grpc,
-            peer,
-            ops,
-        } = listeners;
+        let (disk, connector, ports) = (deps.disk, deps.connector, deps.listeners);
         let listener_context = base.listener_context();
-        let public = Public::open(&base, &config, &mode, edge, grpc)?;
-        let operators = early::operators(&base, &config, ops);
+        let public = Public::open(&base, &config, &mode, ports.edge, ports.grpc)?;
+        let operators = early::operators(&base, &config, ports.ops);
         let shared = Shared::build(
             base,
             config,
@@ -146,7 +135,7 @@ impl Node {
         shared.run(certificates.run(reload.subscribe()));
         let extra = mode.routes.clone().unwrap_or_default();
         shared.health.set_cluster(shared.cluster.clone());
-        listeners::serve_internal(&shared, peer, &operators, extra);
+        listeners::serve_internal(&shared, ports.peer, &operators, extra);
         shared
             .tracker
             .spawn(startup::run(Arc::clone(&shared), mode, public, running_tx));
@@ -174,11 +163,6 @@ impl Node {
     /// Returns the node's health, which decides whether clients should be sent here.
     pub fn health(&self) -> &Health {
         &self.shared.health
-    }
-
-    /// Returns the node's cluster membership.
-    pub fn cluster(&self) -> &Cluster {
-        &self.shared.cluster
     }
 
     /// Waits until the node is ready, or returns the reason why it has to stop.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -31,7 +31,6 @@ use super::base::{NodeContext, fail};
 use super::running::StartedParts;
 use super::settings::access;
 use super::{Budgets, Listeners, Mode};
-use crate::codec;
 use crate::config::Config;
 use crate::deferred_peer::DeferredPeer;
 use crate::health::Condition;
@@ -102,21 +101,6 @@ impl Shared {
         let store = open_store(&config, mode, options, &disk, &base).await?;
         base.health.complete(Condition::Recovered);
 
-        let routes = Routes::new();
-        let clients = Arc::new(OnceLock::new());
-        let wire = RaftTransport {
-            routes: routes.clone(),
-            clients: Arc::clone(&clients),
-            tasks: base.tracker.without_panic_handler(),
-        };
-        let groups = GroupDeps {
-            store,
-            server: RaftServer::new(),
-            wire: Arc::new(wire),
-            clock: Arc::clone(&base.clock),
-            tasks: base.tracker.clone(),
-            pace: Pace::default(),
-        };
         let (identity, identities) = watch::channel(None);
         let (views, seen) = watch::channel(Arc::new(View::empty()));
         let local = Local {
@@ -131,23 +115,30 @@ impl Shared {
             base.tracker.clone(),
             ClientSettings::default(),
         );
-        let peers = clients.get_or_init(|| peers).clone();
+        let routes = Routes::default();
+        let wire = RaftTransport {
+            routes: routes.clone(),
+            clients: peers.clone(),
+            tasks: base.tracker.without_panic_handler(),
+        };
+        let groups = GroupDeps {
+            store,
+            server: RaftServer::new(),
+            wire: Arc::new(wire),
+            clock: Arc::clone(&base.clock),
+            tasks: base.tracker.clone(),
+            pace: Pace::default(),
+        };
 
         let (replicas, replicas_rx) = watch::channel(Vec::new());
         let (copies, copies_rx) = watch::channel(Vec::new());
         let (reach, reach_rx) = watch::channel(None);
         let (pause_delay, pause_delay_rx) = watch::channel(None);
-        let seeds = match mode.init.is_some() && config.seeds.is_empty() {
-            true => Vec::new(),
-            false => config.seeds.clone(),
-        };
         let deps = fanfare_cluster::Deps {
             groups: groups.clone(),
             disk,
             dir: config.data.clone(),
             dial: Arc::new(peers.clone()),
-            commands: codec::commands(),
-            views: codec::views(),
             rng: Arc::clone(&base.rng),
             routes,
             replicas: replicas_rx,
@@ -158,8 +149,12 @@ impl Shared {
             barriers: mode.barriers.clone(),
             stop: base.stop.clone(),
         };
-        let mut membership =
-            fanfare_cluster::Config::new(config.name.clone(), addresses, seeds, LEVEL);
+        let mut membership = fanfare_cluster::Config::new(
+            config.name.clone(),
+            addresses,
+            config.seeds.clone(),
+            LEVEL,
+        );
         membership.cluster.clone_from(&config.cluster);
         membership.history_budget = config.history.budget;
         membership.version = crate::VERSION.to_owned();

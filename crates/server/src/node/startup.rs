@@ -27,7 +27,6 @@ use super::running::RunningNode;
 use super::shared::Shared;
 use super::{Mode, leave, listeners, readiness, settings};
 use crate::admin::{Admin, Rules, SubjectRevoker, alive};
-use crate::codec;
 use crate::gauges::{applied, replica_report};
 use crate::health::Condition;
 
@@ -316,8 +315,6 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
         groups: shared.groups.clone(),
         rng: Arc::clone(&shared.rng),
         view: handle.view(),
-        entries: codec::entries(),
-        blocks: codec::blocks(),
         propose,
         full: shared.full.subscribe(),
         reports: shared.reports.subscribe(),

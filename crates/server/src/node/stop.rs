@@ -33,7 +33,8 @@ pub(crate) async fn stop(
     shared.leave.cancel();
     // The startup task drops the sender when it ends.
     let started = async { while start.changed().await.is_ok() {} };
-    stage(clock, "cancelling the start", STOP_TIMEOUT, started.boxed()).await;
+    run_stage(clock, "cancelling the start", STOP_TIMEOUT, started.boxed()).await;
+    let stage = |name, within, work| run_stage(clock, name, within, work);
     let running = start.borrow().clone();
     let StartedParts {
         handle,
@@ -57,13 +58,7 @@ pub(crate) async fn stop(
         running.grpc.set(false).await;
         if has_others {
             let announced = async { drop(running.handle.drain().await) };
-            stage(
-                clock,
-                "notifying the cluster",
-                ANNOUNCE_TIMEOUT,
-                announced.boxed(),
-            )
-            .await;
+            stage("notifying the cluster", ANNOUNCE_TIMEOUT, announced.boxed()).await;
         }
     }
     if let (true, Some(handle), Some(broker)) = (has_others, handle.get(), broker.get()) {
@@ -72,12 +67,12 @@ pub(crate) async fn stop(
             handle.hand_over().await;
         };
         let within = HANDOVER_TIMEOUT.min(grace);
-        stage(clock, "handing over leadership", within, handed.boxed()).await;
+        stage("handing over leadership", within, handed.boxed()).await;
     }
     if let Some(edge) = edge.get() {
         let spread = grace.mul_f64(0.8);
         let moved = edge.drain(spread);
-        stage(clock, "moving clients to other nodes", grace, moved.boxed()).await;
+        stage("moving clients to other nodes", grace, moved.boxed()).await;
     }
     shared.close.cancel();
     shared.connections.close();
@@ -85,51 +80,48 @@ pub(crate) async fn stop(
     if let Some(broker) = broker.get() {
         let snapshots = broker.snapshot_for_shutdown();
         stage(
-            clock,
             "writing snapshots",
             SNAPSHOT_TIMEOUT.min(grace),
             snapshots.boxed(),
         )
         .await;
         let stopped = broker.shutdown();
-        stage(clock, "stopping the shards", STOP_TIMEOUT, stopped.boxed()).await;
+        stage("stopping the shards", STOP_TIMEOUT, stopped.boxed()).await;
     }
     if let Some(handle) = handle.get() {
         let stopped = handle.stop();
-        stage(
-            clock,
-            "stopping the metadata group",
-            STOP_TIMEOUT,
-            stopped.boxed(),
-        )
-        .await;
+        stage("stopping the metadata group", STOP_TIMEOUT, stopped.boxed()).await;
     }
     let replicas = shared.groups.server.close();
     stage(
-        clock,
         "stopping the remaining groups",
         STOP_TIMEOUT,
         replicas.boxed(),
     )
     .await;
     let closed = shared.connections.wait();
-    stage(clock, "closing connections", CLOSE_TIMEOUT, closed.boxed()).await;
+    stage("closing connections", CLOSE_TIMEOUT, closed.boxed()).await;
     shared.stop.cancel();
     shared.clients.close();
     let ended = async {
         shared.connections.wait().await;
         shared.tracker.wait().await;
     };
-    stage(clock, "ending tasks", STOP_TIMEOUT, ended.boxed()).await;
+    stage("ending tasks", STOP_TIMEOUT, ended.boxed()).await;
     // If this times out, a write may still be in flight, so the directory stays locked until the
     // process exits.
     let closed = shared.groups.store.close();
-    stage(clock, "closing the log", STOP_TIMEOUT, closed.boxed()).await;
+    stage("closing the log", STOP_TIMEOUT, closed.boxed()).await;
     tracing::info!("stopped");
 }
 
 /// Runs one stage, and abandons it with a warning if it takes longer than `within`.
-async fn stage(clock: &dyn Clock, name: &'static str, within: Duration, work: BoxFuture<'_, ()>) {
+async fn run_stage(
+    clock: &dyn Clock,
+    name: &'static str,
+    within: Duration,
+    work: BoxFuture<'_, ()>,
+) {
     let began = clock.now();
     tokio::select! { biased;
         () = work => {

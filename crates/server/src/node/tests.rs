@@ -33,9 +33,6 @@ impl Disk for InstantDisk {
     fn lag(&self) -> Option<Duration> {
         Some(Duration::ZERO)
     }
-    fn lag_of(&self, _: Operation, _: &Path) -> Option<Duration> {
-        self.lag()
-    }
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>> {
         self.0.open(path, how)
     }
@@ -232,10 +229,10 @@ async fn a_starting_node_asks_clients_to_retry() {
     let pattern = "a.>".parse().unwrap();
     let changed = client.put_rule(&pattern, RuleLayer::default().into()).await;
     let changed = refusal(changed.unwrap_err());
-    let asked = refusal(client.overview().await.unwrap_err());
+    let overview = refusal(client.overview().await.unwrap_err());
     let draft = Draft::new("a".parse().unwrap(), ContentType::default(), "hi");
     let published = refusal(client.publish(draft, GRACE).await.unwrap_err());
-    for response in [&changed, &asked, &published] {
+    for response in [&changed, &overview, &published] {
         assert_eq!(response.code, Code::NotReady);
         assert_eq!(response.retry_after_ms, Some(1_000));
     }
@@ -250,7 +247,7 @@ async fn a_recovering_node_is_live_but_not_ready() {
     let deps = deps(FaultyDisk::new(Arc::new(MemDisk::new()), faults)).await;
     let Addresses { edge, ops, .. } = deps.listeners.addresses().unwrap();
     let config = testing::config();
-    let asked = async {
+    let requests = async {
         let lives = get(&ops, "/healthz").await;
         assert!(lives.ends_with("\r\n\r\nok\n"), "{lives}");
         let why = format!("\r\n\r\nnot ready: {}\n", Reason::Recovering);
@@ -266,6 +263,6 @@ async fn a_recovering_node_is_live_but_not_ready() {
         let ((), counts) = tokio::join!(async { drop(hung) }, counts);
         assert!(counts.contains("fanfare_ready 0"), "{counts}");
     };
-    let (node, ()) = tokio::join!(Node::start(config, deps, Mode::default()), asked);
+    let (node, ()) = tokio::join!(Node::start(config, deps, Mode::default()), requests);
     node.unwrap().shutdown(GRACE).await;
 }

@@ -66,19 +66,19 @@ fn now_here() -> Arc<dyn Clock> {
 async fn handshake(listener: &dyn Listener, scheme: &str) -> (String, Option<PeerCertificate>) {
     let address = format!("{scheme}{}", listener.local_addr().unwrap());
     let connector = TlsConnector::trusting(Arc::new(TcpConnector), CA).unwrap();
-    let asks = async {
+    let client = async {
         let mut stream = connector.connect(&address).await.unwrap();
         stream.write_all(b"ping").await.unwrap();
         stream.shutdown().await.unwrap();
         stream.socket().shown()
     };
-    let hears = async {
+    let server = async {
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut handshake = String::new();
         stream.read_to_string(&mut handshake).await.unwrap();
         handshake
     };
-    let (shown, handshake) = tokio::join!(asks, hears);
+    let (shown, handshake) = tokio::join!(client, server);
     (handshake, shown)
 }
 

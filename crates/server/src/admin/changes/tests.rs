@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use fanfare_core::id::{ClusterId, DiskId, ReplicaId, Term};
-use fanfare_core::placement;
-use fanfare_core::view::{Addresses, Bootstrap, NewNode, Placement, Replica};
+use fanfare_core::id::Term;
+use fanfare_core::testing::{self, done, finish_moves, running_cluster};
+use fanfare_core::view::{Placement, Replica};
 use fanfare_rpc::public::ShardStatus;
 use tokio::sync::watch;
 
@@ -12,40 +12,7 @@ use super::*;
 
 /// Returns a cluster whose nodes are named n1, n2 and so on.
 fn cluster(nodes: u64) -> View {
-    let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
-    let node = |id: &NodeId| NewNode {
-        id: *id,
-        name: format!("n{id}"),
-        disk: DiskId(u128::from(id.0)),
-        level: fanfare_core::level::KNOWN,
-        addresses: Addresses {
-            peer: format!("n{id}:7070"),
-            ..Addresses::default()
-        },
-    };
-    let meta = |id: &NodeId| Replica {
-        id: ReplicaId(id.0),
-        node: *id,
-    };
-    let mut view = View::empty();
-    let bootstrap = Bootstrap {
-        cluster: ClusterId(1),
-        level: fanfare_core::level::KNOWN,
-        payload_limit: 65_536,
-        nodes: ids.iter().map(node).collect(),
-        meta: ids.iter().map(meta).collect(),
-        shards: placement::first(&ids, 4),
-    };
-    done(&mut view, &Command::Bootstrap(bootstrap));
-    for shard in (0..4).map(ShardId) {
-        done(&mut view, &Command::ShardBegun { shard });
-    }
-    view
-}
-
-fn done(view: &mut View, command: &Command) {
-    let outcome = view.apply(command);
-    assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
+    running_cluster(nodes, 4)
 }
 
 /// Returns the status of a shard that is led by the first of `members`.
@@ -74,17 +41,17 @@ fn check(
     alive: &BTreeSet<NodeId>,
     change: &ClusterChange,
 ) -> Result<(NodeId, Command), Obstacle> {
-    check_with(view, alive, &dead(view, alive), change)
+    check_with(view, alive, &dead(view, alive), &led(view, alive), change)
 }
 
-/// Checks a change where some nodes are neither reachable nor presumed dead.
+/// Checks a change, given the status of each shard and the nodes that are presumed dead.
 fn check_with(
     view: &View,
     alive: &BTreeSet<NodeId>,
     suspected: &BTreeSet<NodeId>,
+    shards: &[ShardStatus],
     change: &ClusterChange,
 ) -> Result<(NodeId, Command), Obstacle> {
-    let shards = &led(view, alive);
     let state = ClusterState {
         view,
         alive,
@@ -197,13 +164,7 @@ fn no_node_may_leave_while_a_dead_replica_is_being_replaced() {
         status.behind.push((copy.unwrap(), 50_000));
     }
     let may = |shards: &[ShardStatus], change: &ClusterChange| {
-        let state = ClusterState {
-            view: &view,
-            alive: &alive,
-            suspected: &BTreeSet::from([dead]),
-            shards,
-        };
-        check_change(state, change)
+        check_with(&view, &alive, &[dead].into(), shards, change)
     };
     for change in [remove_now("n2"), drain("n2")] {
         let why = blocked_reason(may(&shards, &change));
@@ -214,25 +175,14 @@ fn no_node_may_leave_while_a_dead_replica_is_being_replaced() {
     let unled = vec![ShardStatus::default(); shards.len()];
     blocked_reason(may(&unled, &remove_now("n1")));
 
-    for row in view.shards.clone() {
-        let (shard, replicas) = (row.id, row.leaving.iter().map(|r| r.id).collect());
-        done(&mut view, &Command::Left { shard, replicas });
-    }
+    finish_moves(&mut view);
     assert!(check(&view, &alive, &remove_now("n2")).is_ok());
 }
 
 #[test]
 fn a_node_is_not_drained_while_the_copies_of_its_shards_do_not_vote() {
     let (view, all) = (cluster(3), reachable(&[1, 2, 3]));
-    let may = |shards: &[ShardStatus]| {
-        let state = ClusterState {
-            view: &view,
-            alive: &all,
-            suspected: &BTreeSet::new(),
-            shards,
-        };
-        check_change(state, &drain("n1"))
-    };
+    let may = |shards: &[ShardStatus]| check_with(&view, &all, &[].into(), shards, &drain("n1"));
     let mut shards = led(&view, &all);
     assert!(may(&shards).is_ok());
     shards[1].voters = None;
@@ -276,9 +226,7 @@ fn the_errors_in_a_cluster_of_two_do_not_refer_to_each_other() {
     let mut view = cluster(2);
     let both = reachable(&[1, 2]);
     let (_, command) = check(&view, &both, &remove("n2")).ok().unwrap();
-    let Outcome::Refused(why) = view.apply(&command) else {
-        panic!("one node cannot have two replicas of a shard");
-    };
+    let why = testing::refused(&mut view, &command);
     let why = refused(&view, &why).detail;
     assert!(why.contains("--fewer-replicas does not help"), "{why}");
     let why = blocked_reason(check(&view, &both, &remove_now("n2")));
@@ -301,9 +249,7 @@ fn an_api_key_is_refused_until_the_upgrade() {
     let mut view = cluster(1);
     view.level = 6;
     let name = "billing".to_owned();
-    let Outcome::Refused(why) = view.apply(&Command::DeleteKey { name }) else {
-        panic!("older binaries cannot read it");
-    };
+    let why = testing::refused(&mut view, &Command::DeleteKey { name });
     let why = refused(&view, &why).detail;
     assert!(why.contains("needs feature level 7") && why.contains("`fanfare cluster upgrade`"));
 }
@@ -314,5 +260,6 @@ fn a_briefly_silent_node_is_not_presumed_dead() {
     let remove = remove_now("n3");
     let dead = BTreeSet::from([NodeId(2)]);
     // For the shards that n1 leads, n3 has the only other remaining copy.
-    blocked_reason(check_with(&view, &reachable, &dead, &remove));
+    let shards = led(&view, &reachable);
+    blocked_reason(check_with(&view, &reachable, &dead, &shards, &remove));
 }

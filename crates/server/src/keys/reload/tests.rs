@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use fanfare_edge::token::Issuer;
 use fanfare_host::{
-    Certificate, DirLock, File, HeldDir, Listener as _, Open, RealDisk, Space, TcpConnector,
-    TcpListener, TlsAcceptor,
+    Certificate, File, Listener as _, Open, RealDisk, Space, TcpConnector, TcpListener, TlsAcceptor,
 };
 use fanfare_http::ManualClock;
 use parking_lot::Mutex;
@@ -29,7 +28,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 struct FakeIssuer {
     address: String,
     response: Arc<Mutex<Option<String>>>,
-    asked: watch::Receiver<u64>,
+    requested: watch::Receiver<u64>,
     /// The number of requests that have been completed or deliberately left without a response.
     responded: watch::Receiver<u64>,
     _over: DropGuard,
@@ -58,7 +57,7 @@ impl FakeIssuer {
         let key = include_str!("../../../../host/testdata/node.key.pem");
         let chain = include_str!("../../../../host/testdata/node.pem");
         let secured = TlsAcceptor::new(&Certificate::read(chain, key).unwrap(), None).unwrap();
-        let (count, asked) = watch::channel(0);
+        let (count, requested) = watch::channel(0);
         let (ended, responded) = watch::channel(0);
         let response = Arc::new(Mutex::new(first));
         let (held, over) = (Arc::clone(&response), CancellationToken::new());
@@ -97,7 +96,7 @@ impl FakeIssuer {
         Self {
             address,
             response,
-            asked,
+            requested,
             responded,
             _over: over.drop_guard(),
         }
@@ -108,7 +107,7 @@ impl FakeIssuer {
     }
 
     fn request_count(&self) -> u64 {
-        *self.asked.borrow()
+        *self.requested.borrow()
     }
 
     /// Advances the clock until the issuer has sent its current response.
@@ -241,8 +240,8 @@ async fn a_failed_first_fetch_is_retried_soon() {
     let issuer = FakeIssuer::open(Some(response("503 Service Unavailable", ""))).await;
     let node = Node::begin(&issuer.auth(), Arc::new(RealDisk));
     assert!(node.tokens.keys.borrow().is_same(&Keys::awaited()));
-    let mut asked = issuer.asked.clone();
-    drop(asked.wait_for(|times| *times == 1).await.unwrap());
+    let mut requested = issuer.requested.clone();
+    drop(requested.wait_for(|times| *times == 1).await.unwrap());
     issuer.respond_with(Some(response("200 OK", &set)));
     node.advance_until_keys(&set).await;
 }
@@ -275,12 +274,6 @@ impl Disk for Broken {
     }
     fn space(&self, path: &Path) -> io::Result<Space> {
         RealDisk.space(path)
-    }
-    fn lock(&self, dir: &Path, make: bool) -> io::Result<DirLock> {
-        RealDisk.lock(dir, make)
-    }
-    fn hold(&self, dir: &Path) -> io::Result<Option<HeldDir>> {
-        RealDisk.hold(dir)
     }
 }
 
