@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use hdrhistogram::Histogram;
-
-use super::latency::Latency;
+use super::latency::{Latency, histogram};
 use super::outcome::{Delivered, Outcome, Published, Rate};
 use super::plan::{Pace, Plan};
 use super::shared::{Shared, TRANSPORTS, TransportStats, VIAS};
@@ -56,7 +54,7 @@ fn rates(
     ways: &[TransportStats],
     measured: Duration,
 ) -> (Rate, Vec<Rate>) {
-    let mut latencies: Option<Histogram<u64>> = None;
+    let mut latencies = histogram();
     let mut all = Rate {
         way: "all".to_owned(),
         ..Rate::default()
@@ -77,13 +75,10 @@ fn rates(
         all.count += row.count;
         all.rate += row.rate;
         each.push(row);
-        match &mut latencies {
-            // This cannot fail, because all histograms have the same bounds.
-            Some(sum) => sum.add(latency).unwrap_or_default(),
-            None => latencies = Some(latency),
-        }
+        // This cannot fail, because all histograms have the same bounds.
+        latencies.add(latency).unwrap_or_default();
     }
-    all.latency = latencies.map_or_else(Latency::default, |sum| Latency::of(&sum));
+    all.latency = Latency::of(&latencies);
     (all, each)
 }
 

@@ -1,7 +1,20 @@
 //! Summarizes a latency histogram as quantiles.
 
+use std::time::Duration;
+
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
+
+/// Creates a histogram for latencies of up to ten minutes, in µs.
+pub fn histogram() -> Histogram<u64> {
+    Histogram::new_with_bounds(1, 600_000_000, 3).expect("the bounds are valid")
+}
+
+/// Records a latency in a histogram.
+pub fn record_latency(histogram: &mut Histogram<u64>, latency: Duration) {
+    let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+    histogram.saturating_record(micros.max(1));
+}
 
 /// Latency quantiles, in µs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -17,7 +17,7 @@ mod show;
 mod subscribing;
 mod usage;
 
-pub use latency::Latency;
+pub use latency::{Latency, histogram, record_latency};
 pub use limits::{Limits, fdatasync};
 pub use outcome::{Delivered, Gaps, Outcome, Published, Rate, ResourceUsage};
 pub use payload::MIN_PAYLOAD_BYTES;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use rustix::time::{ClockId, clock_gettime};
 
-use super::latency::Latency;
+use super::latency::{Latency, histogram, record_latency};
 
 const SENDS: u32 = 100_000;
 const ROUNDS: u32 = 2_000;
@@ -46,7 +46,7 @@ impl Limits {
 /// Measures the latency in µs of an fdatasync after a 4 KiB append, with `writers` threads that
 /// write in `dir` for `time`. The files are removed afterwards.
 pub fn fdatasync(dir: &Path, writers: usize, time: Duration) -> io::Result<Histogram<u64>> {
-    let mut all = empty()?;
+    let mut all = histogram();
     let running: Vec<_> = (0..writers)
         .map(|n| {
             let path = dir.join(format!("fdatasync-{}-{n}", std::process::id()));
@@ -58,8 +58,10 @@ pub fn fdatasync(dir: &Path, writers: usize, time: Duration) -> io::Result<Histo
         })
         .collect();
     for writer in running {
-        let taken = writer.join().map_err(|_| failed("a writer failed"))??;
-        all.add(taken).map_err(failed)?;
+        let taken = writer
+            .join()
+            .map_err(|_| io::Error::other("a writer failed"))??;
+        all.add(taken).map_err(io::Error::other)?;
     }
     Ok(all)
 }
@@ -69,13 +71,13 @@ fn sync(path: &Path, time: Duration) -> io::Result<Histogram<u64>> {
         .create(true)
         .append(true)
         .open(path)?;
-    let mut taken = empty()?;
+    let mut taken = histogram();
     let end = now().saturating_add(time);
     while now() < end {
         file.write_all(&BLOCK)?;
         let before = now();
         file.sync_data()?;
-        taken.saturating_record(micros(now().saturating_sub(before)));
+        record_latency(&mut taken, now().saturating_sub(before));
     }
     Ok(taken)
 }
@@ -99,7 +101,9 @@ fn send_cpu(bytes: usize) -> io::Result<Duration> {
     }
     let used = cpu().saturating_sub(before);
     drop(client);
-    reading.join().map_err(|_| failed("the reader failed"))??;
+    reading
+        .join()
+        .map_err(|_| io::Error::other("the reader failed"))??;
     Ok(used / SENDS)
 }
 
@@ -114,14 +118,16 @@ fn rounds(bytes: usize) -> io::Result<Histogram<u64>> {
         Ok(())
     });
     let mut frame = vec![b'x'; bytes];
-    let mut taken = empty()?;
+    let mut taken = histogram();
     for _ in 0..ROUNDS {
         let before = now();
         client.write_all(&frame)?;
         client.read_exact(&mut frame)?;
-        taken.saturating_record(micros(now().saturating_sub(before)));
+        record_latency(&mut taken, now().saturating_sub(before));
     }
-    echoing.join().map_err(|_| failed("the echo failed"))??;
+    echoing
+        .join()
+        .map_err(|_| io::Error::other("the echo failed"))??;
     Ok(taken)
 }
 
@@ -134,14 +140,6 @@ fn pair() -> io::Result<(TcpStream, TcpStream)> {
     Ok((client, server))
 }
 
-fn empty() -> io::Result<Histogram<u64>> {
-    Histogram::new_with_bounds(1, 60_000_000, 3).map_err(failed)
-}
-
-fn failed(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
-    io::Error::other(why)
-}
-
 fn now() -> Duration {
     span(ClockId::Monotonic)
 }
@@ -152,13 +150,7 @@ fn cpu() -> Duration {
 }
 
 fn span(clock: ClockId) -> Duration {
-    let time = clock_gettime(clock);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-    Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or(0))
-}
-
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1)
+    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
 }
 
 #[cfg(test)]

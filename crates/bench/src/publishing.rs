@@ -231,20 +231,17 @@ impl PublisherTask {
             .as_ref()
             .is_some_and(|class| class.as_str() == durable)
             && acked.reached.as_str() != durable;
+        let violation =
+            |verdict, proof| shared.watch.record_violation(verdict, sent.topic, || proof);
         if downgraded {
-            shared
-                .watch
-                .record_violation(Verdict::Downgraded, sent.topic, || {
-                    format!("{at} of a durable topic reached `{}`", acked.reached)
-                });
+            let proof = format!("{at} of a durable topic reached `{}`", acked.reached);
+            violation(Verdict::Downgraded, proof);
         }
         if sent.retries == retries
             && !acked.duplicate
             && let Some(proof) = self.order.on_acked(sent.topic, sent.n, at)
         {
-            shared
-                .watch
-                .record_violation(Verdict::PublisherOrder, sent.topic, || proof);
+            violation(Verdict::PublisherOrder, proof);
         }
     }
 

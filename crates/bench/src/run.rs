@@ -77,8 +77,7 @@ pub async fn run(
     let unreached = remove_unreachable(&mut plan, &machine).await?;
     let mut limits = Vec::new();
     limits.extend(measured_limits(&plan).await?);
-    let shared = Shared::new(plan, machine, run_id, topics);
-    let shared = Arc::new(shared.map_err(|e| BenchError::Machine(e.to_string()))?);
+    let shared = Arc::new(Shared::new(plan, machine, run_id, topics));
     let ran = async {
         if let Some(rules) = &shared.plan.rules {
             make_topics(&shared.plan, &shared.machine, &shared.topics, rules).await?;
@@ -182,7 +181,7 @@ async fn make_topics(
         .buffer_unordered(CONCURRENCY);
     while let Some(made) = made.next().await {
         made.map_err(|error| match error {
-            AdminError::Refused(told) => BenchError::Refused(told),
+            AdminError::Refused(error) => BenchError::Refused(error),
             AdminError::Unreachable(why) | AdminError::NoAnswer(why) => {
                 BenchError::Unreachable(format!("--grpc, to create topics: {why}"))
             }

@@ -9,14 +9,13 @@ use fanfare_checker::OnlineChecker;
 use fanfare_client::{Endpoints, Machine, Transport, Via};
 use fanfare_core::name::TopicName;
 use fanfare_host::{Counter, Gauge};
-use hdrhistogram::{CreationError, Histogram};
+use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 
+use super::latency::{histogram, record_latency};
 use super::outcome::Gaps;
 use super::plan::Plan;
 
-/// The highest latency that the histograms can record, in µs.
-const MAX_LATENCY_US: u64 = 600_000_000;
 /// The maximum number of distinct reasons per counter. The rest are counted as "other".
 const MAX_REASONS: usize = 16;
 
@@ -79,24 +78,24 @@ pub(super) struct TransportStats {
     latency: Mutex<Histogram<u64>>,
 }
 
-impl TransportStats {
-    fn new() -> Result<Self, CreationError> {
-        Ok(Self {
+impl Default for TransportStats {
+    fn default() -> Self {
+        Self {
             all: Counter::default(),
             measured: Counter::default(),
-            latency: Mutex::new(Histogram::new_with_bounds(1, MAX_LATENCY_US, 3)?),
-        })
+            latency: Mutex::new(histogram()),
+        }
     }
+}
 
+impl TransportStats {
     pub(super) fn latency(&self) -> Histogram<u64> {
         self.latency.lock().clone()
     }
 
-    fn p99(&self, most: &mut Option<u64>) {
+    fn p99(&self) -> Option<u64> {
         let latency = self.latency.lock();
-        if !latency.is_empty() {
-            *most = (*most).max(Some(latency.value_at_quantile(0.99)));
-        }
+        (!latency.is_empty()).then(|| latency.value_at_quantile(0.99))
     }
 }
 
@@ -132,8 +131,8 @@ pub(super) struct Shared {
     pub(super) watch: OnlineChecker,
     /// The number of drafts that each publisher has submitted.
     pub(super) submitted: Vec<AtomicU64>,
-    pub(super) published: Vec<TransportStats>,
-    pub(super) delivered: Vec<TransportStats>,
+    pub(super) published: [TransportStats; VIAS.len()],
+    pub(super) delivered: [TransportStats; TRANSPORTS.len()],
     pub(super) unsent: Counter,
     pub(super) refused: Reasons,
     pub(super) unknown: Reasons,
@@ -149,27 +148,12 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(
-        plan: Plan,
-        machine: Machine,
-        run_id: u32,
-        topics: Vec<TopicName>,
-    ) -> Result<Self, CreationError> {
-        let names = topics
-            .iter()
-            .map(|topic| topic.as_str().to_owned())
-            .collect();
-        Ok(Self {
-            watch: OnlineChecker::new(names),
+    pub(super) fn new(plan: Plan, machine: Machine, run_id: u32, topics: Vec<TopicName>) -> Self {
+        Self {
+            watch: OnlineChecker::new(topics.iter().map(ToString::to_string).collect()),
             submitted: (0..plan.lanes()).map(|_| AtomicU64::new(0)).collect(),
-            published: VIAS
-                .iter()
-                .map(|_| TransportStats::new())
-                .collect::<Result<_, _>>()?,
-            delivered: TRANSPORTS
-                .iter()
-                .map(|_| TransportStats::new())
-                .collect::<Result<_, _>>()?,
+            published: Default::default(),
+            delivered: Default::default(),
             unsent: Counter::default(),
             refused: Reasons::default(),
             unknown: Reasons::default(),
@@ -185,7 +169,7 @@ impl Shared {
             machine,
             run_id,
             topics,
-        })
+        }
     }
 
     pub(super) fn now(&self) -> Duration {
@@ -215,8 +199,7 @@ impl Shared {
             way.measured.inc();
         }
         if (from..to).contains(&due) {
-            let took = u64::try_from(now.saturating_sub(due).as_micros()).unwrap_or(u64::MAX);
-            way.latency.lock().saturating_record(took.max(1));
+            record_latency(&mut way.latency.lock(), now.saturating_sub(due));
         }
     }
 
@@ -256,11 +239,7 @@ impl Shared {
 
     /// Returns the highest p99 among the transports, for acks and for deliveries.
     pub(super) fn p99s(&self) -> (Option<u64>, Option<u64>) {
-        let worst = |ways: &[TransportStats]| {
-            let mut most = None;
-            ways.iter().for_each(|way| way.p99(&mut most));
-            most
-        };
+        let worst = |all: &[TransportStats]| all.iter().filter_map(TransportStats::p99).max();
         (worst(&self.published), worst(&self.delivered))
     }
 }

@@ -212,20 +212,16 @@ impl SubscriberTask {
         let (shared, name) = (&self.shared, &self.name);
         let at = checker_position(message.position);
         let payload = &message.content.payload;
+        let violation = |verdict, proof| shared.watch.record_violation(verdict, *topic, || proof);
         let digest = match Label::read(payload, shared.run_id) {
             Read::Intact(label, digest) => {
-                if label.topic != *topic {
-                    let of = label.topic;
-                    let proof = || format!("subscriber {name} got a draft for topic {of} at {at}");
-                    shared
-                        .watch
-                        .record_violation(Verdict::WrongTopic, *topic, proof);
-                } else if !shared.was_submitted(label.lane, label.n) {
-                    let (lane, n) = (label.lane, label.n);
-                    let proof = || format!("publisher {lane} sent no draft {n}, which is at {at}");
-                    shared
-                        .watch
-                        .record_violation(Verdict::Phantom, *topic, proof);
+                let (lane, n, of) = (label.lane, label.n, label.topic);
+                if of != *topic {
+                    let proof = format!("subscriber {name} got a draft for topic {of} at {at}");
+                    violation(Verdict::WrongTopic, proof);
+                } else if !shared.was_submitted(lane, n) {
+                    let proof = format!("publisher {lane} sent no draft {n}, which is at {at}");
+                    violation(Verdict::Phantom, proof);
                 }
                 // A message that is repeated after a resume does not count as a delivery.
                 if Some(at) > reading.at() {
@@ -235,10 +231,8 @@ impl SubscriberTask {
                 Some(digest)
             }
             Read::Corrupt => {
-                let proof = || format!("subscriber {name} got a spoilt payload at {at}");
-                shared
-                    .watch
-                    .record_violation(Verdict::Phantom, *topic, proof);
+                let proof = format!("subscriber {name} got a corrupt payload at {at}");
+                violation(Verdict::Phantom, proof);
                 None
             }
             Read::Foreign => {
@@ -318,16 +312,12 @@ mod tests {
 
     /// Returns a run with one topic and one acked message.
     fn run() -> Arc<Shared> {
-        let endpoints = Endpoints {
-            edges: Vec::new(),
-            grpc: Vec::new(),
-        };
         let plan = Plan {
             topics: 1,
-            ..Plan::new(endpoints)
+            ..Plan::new(Endpoints::default())
         };
         let topics = vec!["news".parse().unwrap()];
-        let shared = Shared::new(plan, Machine::real(), 1, topics).unwrap();
+        let shared = Shared::new(plan, Machine::real(), 1, topics);
         shared.watch.acked(0, at(1), 7);
         Arc::new(shared)
     }
