@@ -14,4 +14,5 @@ pub mod process;
 pub mod secured;
 pub mod tunnel;
 pub mod wait;
-pub mod wire;
+
+pub use fanfare_workload::wire;

@@ -8,12 +8,10 @@ use std::process::ExitCode;
 use clap::Parser as _;
 use fanfare_tests::load::{self, Plan};
 
-fn main() -> anyhow::Result<ExitCode> {
+#[tokio::main]
+async fn main() -> anyhow::Result<ExitCode> {
     let plan = Plan::parse();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    let outcome = runtime.block_on(load::run(&plan))?;
+    let outcome = Box::pin(load::run(&plan)).await?;
     let text = if plan.json {
         outcome.json().to_string()
     } else {

@@ -2,7 +2,6 @@
 //! takes to restart with all of its data.
 
 use std::fmt;
-use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -11,14 +10,19 @@ use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use super::plan::Plan;
-use super::status;
+use super::print_progress;
+use super::restart::restart;
+use super::status::{self, ClusterStatus};
 use super::traffic::Traffic;
 use crate::process::{Process, Processes};
 use crate::wait;
 use crate::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use crate::wire::grpc::{self, pb};
 
-const MIB: f64 = (1 << 20) as f64;
+/// Converts bytes to MiB.
+pub(crate) fn mib(bytes: u64) -> f64 {
+    bytes as f64 / 1_048_576.0
+}
 
 /// All nodes at one moment.
 #[derive(Clone, Debug)]
@@ -76,22 +80,15 @@ impl DataReport {
                 .collect();
             json!({"s": sample.at.as_secs(), "retained": sample.retained, "nodes": nodes})
         };
-        let Restart {
-            node,
-            data,
-            retained,
-            stop,
-            ready,
-            caught_up,
-        } = &self.restart;
+        let restart = &self.restart;
         json!({
             "nodes": self.names,
             "samples": self.samples.iter().map(sample).collect::<Vec<_>>(),
             "largest": self.largest(),
             "restart": {
-                "node": node, "data": data, "retained": retained,
-                "stop_ms": stop.as_millis(), "ready_ms": ready.as_millis(),
-                "caught_up_ms": caught_up.as_millis(),
+                "node": restart.node, "data": restart.data, "retained": restart.retained,
+                "stop_ms": restart.stop.as_millis(), "ready_ms": restart.ready.as_millis(),
+                "caught_up_ms": restart.caught_up.as_millis(),
             },
         })
     }
@@ -99,7 +96,6 @@ impl DataReport {
 
 impl fmt::Display for DataReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mib = |bytes: u64| bytes as f64 / MIB;
         writeln!(
             f,
             "data directory and memory of {} in MiB",
@@ -108,30 +104,23 @@ impl fmt::Display for DataReport {
         for sample in &self.samples {
             writeln!(f, "{sample}")?;
         }
-        let Restart {
-            node,
-            data,
-            retained,
-            stop,
-            ready,
-            caught_up,
-        } = &self.restart;
+        let restart = &self.restart;
         writeln!(f, "largest data directory: {:.1} MiB", mib(self.largest()))?;
         writeln!(
             f,
-            "restart of {node} with {:.1} MiB on disk, {:.1} MiB retained, under load: stopped in {:.2} s, ready {:.2} s after its start, caught up after {:.2} s",
-            mib(*data),
-            mib(*retained),
-            stop.as_secs_f64(),
-            ready.as_secs_f64(),
-            caught_up.as_secs_f64()
+            "restart of {} with {:.1} MiB on disk, {:.1} MiB retained, under load: stopped in {:.2} s, ready {:.2} s after its start, caught up after {:.2} s",
+            restart.node,
+            mib(restart.data),
+            mib(restart.retained),
+            restart.stop.as_secs_f64(),
+            restart.ready.as_secs_f64(),
+            restart.caught_up.as_secs_f64()
         )
     }
 }
 
 impl fmt::Display for Sample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mib = |bytes: u64| bytes as f64 / MIB;
         write!(
             f,
             "{:>6} s   retained {:>8.1}",
@@ -164,14 +153,13 @@ pub(super) async fn watch(
         tick.tick().await;
         let at = traffic.events().now().saturating_sub(begun);
         let sample = sample(cluster, at).await?;
-        // Progress output is optional, so a closed stderr is ignored.
-        drop(writeln!(std::io::stderr(), "{sample}"));
+        print_progress(&sample);
         samples.push(sample);
         if at >= length {
             break;
         }
     }
-    let restart = restart(plan, cluster).await?;
+    let restart = restart_last(plan, cluster).await?;
     Ok(DataReport {
         names: cluster.nodes.iter().map(|node| node.name.clone()).collect(),
         samples,
@@ -189,24 +177,20 @@ async fn sample(cluster: &Processes, at: Duration) -> Result<Sample> {
     })
 }
 
-async fn restart(plan: &Plan, cluster: &mut Processes) -> Result<Restart> {
+async fn restart_last(plan: &Plan, cluster: &mut Processes) -> Result<Restart> {
     let retained = retained(cluster).await?;
     let limit = Duration::from_secs(plan.patience);
     let node = cluster.nodes.last_mut().context("no node")?;
     let data = on_disk(&node.data())?;
-    let begun = Instant::now();
-    node.stop(limit).await?;
-    let stop = begun.elapsed();
-    let begun = Instant::now();
-    node.start()?;
-    node.ready().await?;
-    let ready = begun.elapsed();
-    let name = node.name.clone();
+    let (stop, ready) = restart(node, limit).await?;
+    let (name, ready_at) = (node.name.clone(), Instant::now());
     let endpoints = status::endpoints(cluster);
-    let look = Duration::from_millis(50);
-    wait::until_every("no replica to lag", limit, look, || async {
-        status::fetch(&endpoints).await?.ensure_stable()
-    })
+    status::until(
+        "no replica to lag",
+        limit,
+        &endpoints,
+        ClusterStatus::ensure_stable,
+    )
     .await?;
     Ok(Restart {
         node: name,
@@ -214,7 +198,7 @@ async fn restart(plan: &Plan, cluster: &mut Processes) -> Result<Restart> {
         retained,
         stop,
         ready,
-        caught_up: begun.elapsed(),
+        caught_up: ready + ready_at.elapsed(),
     })
 }
 

@@ -6,16 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use fanfare_client::Machine;
 use serde_json::json;
 
-use super::operate::{Operator, print_progress};
-use super::users::{Connection, QueryTransport, Refused, Visit, query_members};
+use super::operate::Operator;
+use super::print_progress;
 use crate::wait;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::{self, pb};
-use crate::wire::http;
+use crate::wire::presence::{self, Connection, QueryTransport, Visit};
+use crate::wire::refused::Refused;
 use crate::wire::seen::Seen;
-use crate::wire::session::{Begin, Node, Session, Transport};
+use crate::wire::session::{Begin, Node, Session, TRANSPORTS, Transport};
 use crate::wire::ws::Ws;
 
 const TOPIC: &str = "upgrade.here";
@@ -27,7 +29,7 @@ const BREAKS: [&str; 2] = [
     "fanfare_reattached_total",
     "fanfare_publish_links_lost_total",
 ];
-const LOOK: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How a node refuses each request for presence.
 pub(super) struct Refusals(BTreeMap<String, Refused>);
@@ -39,24 +41,24 @@ impl Refusals {
             return Ok(None);
         }
         let mut all = BTreeMap::new();
-        let mut record = |what: String, asked: Result<()>| {
-            let Err(why) = asked else {
+        let mut record = |what: String, result: Result<()>| {
+            let Err(why) = result else {
                 bail!("{what} is not refused at {}", node.edge);
             };
             let refused = why.downcast::<Refused>().context(what.clone())?;
             all.insert(what, refused);
             Ok(())
         };
-        for transport in Transport::ALL {
-            let joined = Connection::open(transport, node, &visit("early")).await;
+        for transport in TRANSPORTS {
+            let joined = join(transport, node, "early").await;
             record(format!("a join over {transport}"), joined.map(drop))?;
         }
-        for transport in [Transport::Ws, Transport::Sse, Transport::ShortPoll] {
+        for transport in [Transport::Ws, Transport::Sse, Transport::Poll] {
             let followed = follow(transport, node).await;
             record(format!("{MEMBERS} over {transport}"), followed.map(drop))?;
         }
-        let asked = query_members(QueryTransport::Http, node, TOPIC).await;
-        record("/v1/members".to_owned(), asked.map(drop))?;
+        let result = query_members(QueryTransport::Http, node).await;
+        record("/v1/members".to_owned(), result.map(drop))?;
         Ok(Some(Self(all)))
     }
 
@@ -74,20 +76,14 @@ impl Refusals {
             );
         }
         // An old node has no comparable error here: it lacks the service and ignores the grant.
-        for (what, asked) in [
-            (
-                "Presence.List",
-                query_members(QueryTransport::Grpc, node, TOPIC)
-                    .await
-                    .map(drop),
-            ),
-            (
-                "a subscription",
-                follow(Transport::Grpc, node).await.map(drop),
-            ),
+        let listed = query_members(QueryTransport::Grpc, node).await;
+        let followed = follow(Transport::Grpc, node).await;
+        for (what, result) in [
+            ("Presence.List", listed.map(drop)),
+            ("a subscription", followed.map(drop)),
             ("an API key", create_key(node, "here").await),
         ] {
-            let why = asked
+            let why = result
                 .err()
                 .with_context(|| format!("{what} is not refused"))?;
             ensure!(format!("{why:#}").contains(ADVICE), "{what}: {why:#}");
@@ -102,25 +98,26 @@ impl Operator<'_> {
         let (new, others) = self.cluster.nodes.split_at(new);
         // Retry, because a leader change can break links at any time. A link that these requests
         // break would break on every attempt.
-        let undisturbed = wait::until_every("no link to break", self.limit(), LOOK, || async {
-            let before = self.breaks().await?;
-            for process in new {
-                if let Err(wrong) = old.are_those_of(&process.node).await {
-                    return Ok(Err(wrong.context(process.name.clone())));
+        let undisturbed =
+            wait::until_every("no link to break", self.limit(), CHECK_INTERVAL, || async {
+                let before = self.breaks().await?;
+                for process in new {
+                    if let Err(wrong) = old.are_those_of(&process.node).await {
+                        return Ok(Err(wrong.context(process.name.clone())));
+                    }
                 }
-            }
-            for process in others {
-                Refusals::of(&process.node).await?;
-            }
-            self.calm().await?;
-            let after = self.breaks().await?;
-            ensure!(before == after, "{before:?} became {after:?}");
-            Ok(Ok(()))
-        });
+                for process in others {
+                    Refusals::of(&process.node).await?;
+                }
+                self.until_stable().await?;
+                let after = self.breaks().await?;
+                ensure!(before == after, "{before:?} became {after:?}");
+                Ok(Ok(()))
+            });
         undisturbed.await??;
         let (new, others) = (new.len(), others.len());
-        print_progress(&format!(
-            "{new} new nodes beside {others} old ones refuse presence, and no link breaks"
+        print_progress(format!(
+            "{new} new nodes next to {others} old ones refuse presence, and no link breaks"
         ));
         Ok(())
     }
@@ -149,18 +146,17 @@ impl Operator<'_> {
             .await?;
             // A long poll would delay the other joins until the first polls had expired.
             let quick = |transport: &Transport| *transport != Transport::LongPoll;
-            for transport in Transport::ALL.into_iter().filter(quick) {
+            for transport in TRANSPORTS.into_iter().filter(quick) {
                 let id = format!("{}-{transport}", process.name);
-                connections.push(Connection::open(transport, node, &visit(&id)).await?);
+                connections.push(join(transport, node, &id).await?);
                 joined.insert(id);
             }
         }
         for process in &self.cluster.nodes {
             let node = &process.node;
             for way in [QueryTransport::Http, QueryTransport::Grpc] {
-                wait::until_every("all to be listed", self.limit(), LOOK, || async {
-                    let answer = query_members(way, node, TOPIC).await?;
-                    let listed = answer.ids();
+                wait::until_every("all to be listed", self.limit(), CHECK_INTERVAL, || async {
+                    let listed = query_members(way, node).await?;
                     ensure!(listed == joined, "{} lists {listed:?}", process.name);
                     Ok(())
                 })
@@ -172,69 +168,53 @@ impl Operator<'_> {
         // This name would be taken if a rejected request had created the key anyway.
         create_key(&self.cluster.nodes[0].node, "here").await?;
         let count = joined.len();
-        print_progress(&format!(
+        print_progress(format!(
             "{count} people have joined, and every node lists them"
         ));
         Ok(())
     }
 }
 
-fn visit(id: &str) -> Visit {
-    Visit {
+async fn join(transport: Transport, node: &Node, member: &str) -> Result<Connection> {
+    let visit = Visit {
         topics: vec![TOPIC.to_owned()],
-        member: Some(id.to_owned()),
-        data: None,
-    }
+        member: Some(member.to_owned()),
+        stay: Duration::from_secs(20),
+        ..Visit::default()
+    };
+    Connection::open(&Machine::real().connector, transport, node, &visit, || ()).await
+}
+
+/// Returns the IDs of the topic's members.
+async fn query_members(via: QueryTransport, node: &Node) -> Result<BTreeSet<String>> {
+    let (roll, _) = presence::query_members(&Machine::real().connector, via, node, TOPIC).await?;
+    Ok(roll.members.into_iter().map(|member| member.id).collect())
 }
 
 async fn offers_presence(node: &Node) -> Result<bool> {
     let mut ws = Ws::open(&node.edge, "").await?;
-    ws.send(&json!({"type": "hello"})).await?;
-    let welcome = ws.frame().await?;
-    ensure!(welcome["type"] == "welcome", "no welcome but {welcome}");
+    let welcome = ws.request(&json!({"type": "hello"}), "welcome").await?;
     let mut features = welcome["features"].as_array().into_iter().flatten();
     Ok(features.any(|feature| feature == "presence"))
 }
 
 /// Subscribes to the topic's members and returns the event of the first message.
 async fn follow(transport: Transport, node: &Node) -> Result<String> {
-    let path = match transport {
-        Transport::Ws => return follow_ws(node).await,
-        Transport::Sse => Some("sse"),
-        Transport::ShortPoll => Some("poll"),
-        _ => None,
-    };
-    // `Session` does not expose the error code, so send the request directly.
-    if let Some(path) = path {
-        let url = format!("/v1/{path}?topic={}", http::encode(MEMBERS));
-        let asked = tokio::time::timeout(Duration::from_secs(30), http::get(&node.edge, &url));
-        let answer = asked.await.context("it is served")??;
-        ensure!(
-            answer.status.is_success(),
-            Refused::of_json(&answer.json()?)
-        );
+    // `Session` does not expose the detail of an error frame, so send the frames directly.
+    if transport == Transport::Ws {
+        let mut ws = Ws::open(&node.edge, "").await?;
+        ws.request(&json!({"type": "hello"}), "welcome").await?;
+        let subscribe = json!({"type": "subscribe", "id": 1, "topic": MEMBERS});
+        ws.request(&subscribe, "subscribed").await?;
+        return match Seen::from_json(&ws.frame().await?["items"][0])? {
+            Seen::Message(first) => Ok(first.event.unwrap_or_default()),
+            other => bail!("not a message: {other:?}"),
+        };
     }
     let begin = Begin::From("latest".to_owned());
     let mut session = Session::open(transport, node, &[MEMBERS], &begin).await?;
-    Ok(session.message().await?.event.unwrap_or_default())
-}
-
-async fn follow_ws(node: &Node) -> Result<String> {
-    let mut ws = Ws::open(&node.edge, "").await?;
-    ws.send(&json!({"type": "hello"})).await?;
-    ws.send(&json!({"type": "subscribe", "id": 1, "topic": MEMBERS}))
-        .await?;
-    loop {
-        let frame = ws.frame().await?;
-        match frame["type"].as_str() {
-            Some("welcome" | "subscribed") => {}
-            Some("items") => match Seen::from_json(&frame["items"][0])? {
-                Seen::Message(first) => return Ok(first.event.unwrap_or_default()),
-                other => bail!("not a message: {other:?}"),
-            },
-            _ => bail!(Refused::of_json(&frame)),
-        }
-    }
+    let first = wait::within("a message", Duration::from_secs(30), session.message()).await??;
+    Ok(first.event.unwrap_or_default())
 }
 
 async fn create_key(node: &Node, name: &str) -> Result<()> {
@@ -248,6 +228,6 @@ async fn create_key(node: &Node, name: &str) -> Result<()> {
     admin
         .create_key(request)
         .await
-        .map_err(Refused::of_status)?;
+        .map_err(Refused::from_status)?;
     Ok(())
 }

@@ -10,17 +10,24 @@ pub(crate) mod pauses;
 mod plan;
 mod promises;
 mod report;
+pub(crate) mod restart;
 mod run;
 pub(crate) mod status;
 mod traffic;
 mod upgrade;
 pub(crate) mod users;
 
-pub use data::{DataReport, Restart, Sample};
+pub(crate) use data::mib;
+pub(crate) use fanfare_bench::histogram;
 pub use operation::{Operation, Operations};
 pub use pauses::{Pauses, Table, Window};
 pub use plan::Plan;
 pub use report::Outcome;
-pub(crate) use report::histogram;
 pub use run::run;
 pub use traffic::Traffic;
+
+/// Prints a line to stderr. Progress output is optional, so a closed stderr is ignored.
+fn print_progress(line: impl std::fmt::Display) {
+    use std::io::Write as _;
+    drop(writeln!(std::io::stderr(), "{line}"));
+}

@@ -1,8 +1,6 @@
 //! Runs planned operations in sequence with operator commands. Each starts once the cluster is
 //! stable: all shards have leaders and replicas, and the clients run at their rate.
 
-use std::collections::BTreeSet;
-use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,16 +9,18 @@ use fanfare_checker::Trouble;
 use super::operation::Operation;
 use super::pauses::Window;
 use super::plan::Plan;
+use super::print_progress;
+use super::restart::restart;
 use super::status::{self, ClusterStatus};
 use super::traffic::Traffic;
-use crate::operator;
+use crate::operator::{self, CommandOutput};
 use crate::process::Processes;
 use crate::wait;
 use crate::wire::grpc::pb;
 use crate::wire::session::Node;
 
 /// The interval between checks of the cluster.
-const LOOK: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The percentage of the planned rate at which the load counts as running normally.
 const AT_RATE: u64 = 80;
 
@@ -44,7 +44,7 @@ impl<'a> Operator<'a> {
 
     /// Executes all operations. Afterwards exactly the remaining members are running.
     pub(super) async fn carry_out(mut self, operations: &[Operation]) -> Result<Vec<Window>> {
-        self.calm().await?;
+        self.until_stable().await?;
         let before = self.traffic.events().now();
         self.traffic.acks(self.plan.rate * 5, self.limit()).await?;
         self.windows.push(Window {
@@ -135,8 +135,8 @@ impl<'a> Operator<'a> {
         );
         let at = self.cluster.add(&new)?;
         self.cluster.nodes[at].ready().await?;
-        self.until("the new node to be heard", |status| {
-            ensure!(status.is_alive(&new), "{new} is not heard by every node");
+        self.until("the new node to be alive", |status| {
+            ensure!(status.is_alive(&new), "{new} is not alive for every node");
             Ok(())
         })
         .await?;
@@ -150,14 +150,11 @@ impl<'a> Operator<'a> {
     async fn transfer(&mut self) -> Result<()> {
         for shard in 0..self.plan.shards {
             // On a busy machine the shard may be in the middle of an election.
-            let endpoints = status::endpoints(self.cluster);
-            let led = wait::until_every("a leader", self.limit(), LOOK, || async {
-                let status = status::fetch(&endpoints).await?;
-                anyhow::Ok((successor(&status, shard)?, status))
+            let led = self.until("a leader", |status| {
+                Ok((successor(status, shard)?, status.clone()))
             });
             let ((leader, target), before) = led.await?;
-            let mut begun = self.note(Operation::Transfer, &format!("shard {shard}"), before);
-            begun.led = [shard].into();
+            let begun = self.note(Operation::Transfer, &format!("shard {shard}"), before);
             let id = shard.to_string();
             self.command(&["cluster", "transfer", &id, &target]).await?;
             self.until("the target to lead", |status| {
@@ -167,30 +164,28 @@ impl<'a> Operator<'a> {
             })
             .await?;
             self.traffic.acks(self.plan.rate / 2, self.limit()).await?;
-            let mut window = begun.window(&self.traffic.events().now());
+            let mut window = begun.window;
+            window.to = self.traffic.events().now();
             window.touched = [shard].into();
             self.windows.push(window);
         }
-        self.calm().await?;
+        self.until_stable().await?;
         Ok(())
     }
 
     async fn restart(&mut self) -> Result<()> {
         for at in 0..self.cluster.nodes.len() {
-            self.again(Operation::Restart, at).await?;
+            self.restart_node(Operation::Restart, at).await?;
         }
         Ok(())
     }
 
     /// Restarts a node gracefully.
-    pub(super) async fn again(&mut self, operation: Operation, at: usize) -> Result<()> {
+    pub(super) async fn restart_node(&mut self, operation: Operation, at: usize) -> Result<()> {
         let name = self.cluster.nodes[at].name.clone();
         let begun = self.begin(operation, &name).await?;
         let limit = self.limit();
-        let node = &mut self.cluster.nodes[at];
-        node.stop(limit).await?;
-        node.start()?;
-        node.ready().await?;
+        restart(&mut self.cluster.nodes[at], limit).await?;
         self.end(begun).await
     }
 
@@ -214,41 +209,42 @@ impl<'a> Operator<'a> {
             );
             Ok(())
         };
-        wait::until_every("the node to be gone", self.limit(), LOOK, || async {
-            is(&status::fetch(&endpoints).await?)
-        })
-        .await
+        status::until("the node to be gone", self.limit(), &endpoints, is).await
     }
 
     /// Runs `fanfare ARGS` against the running nodes.
-    async fn command(&self, args: &[&str]) -> Result<()> {
+    pub(super) async fn command(&self, args: &[&str]) -> Result<CommandOutput> {
         let endpoints = status::endpoints(self.cluster);
-        let said = operator::fanfare(args, &endpoints, self.limit()).await?;
-        said.done()?;
-        Ok(())
+        operator::fanfare(args, &endpoints, self.limit())
+            .await?
+            .done()
     }
 
     async fn begin(&self, operation: Operation, subject: &str) -> Result<Begun> {
-        let before = self.calm().await?;
+        let before = self.until_stable().await?;
         Ok(self.note(operation, subject, before))
     }
 
     fn note(&self, operation: Operation, subject: &str, before: ClusterStatus) -> Begun {
         let from = self.traffic.events().now();
         self.traffic.fault(operation.as_str(), subject);
-        print_progress(&format!(
+        print_progress(format!(
             "{:>7.1} s   {operation} {subject}",
             from.as_secs_f64()
         ));
         let node = self.cluster.nodes.iter().find(|node| node.name == subject);
         let down = node.map(|process| process.node.clone());
         down.iter().for_each(|node| self.down(node, false));
-        Begun {
-            operation,
-            down,
+        let window = Window {
+            name: operation.as_str(),
             subject: subject.to_owned(),
             from,
-            led: before.led_by(subject),
+            to: from,
+            touched: before.led_by(subject),
+        };
+        Begun {
+            window,
+            down,
             before,
         }
     }
@@ -260,13 +256,13 @@ impl<'a> Operator<'a> {
 
     async fn end(&mut self, begun: Begun) -> Result<()> {
         begun.down.iter().for_each(|node| self.down(node, true));
-        let after = self.calm().await?;
-        let now = self.traffic.events().now();
-        let mut window = begun.window(&now);
+        let after = self.until_stable().await?;
+        let mut window = begun.window;
+        window.to = self.traffic.events().now();
         window.touched.extend(begun.before.changed(&after));
-        print_progress(&format!(
+        print_progress(format!(
             "{:>7.1} s   calm again; {} shards were touched",
-            now.as_secs_f64(),
+            window.to.as_secs_f64(),
             window.touched.len()
         ));
         self.windows.push(window);
@@ -274,9 +270,9 @@ impl<'a> Operator<'a> {
     }
 
     /// Waits until every shard is stable and the load has run at its rate for a second.
-    pub(super) async fn calm(&self) -> Result<ClusterStatus> {
+    pub(super) async fn until_stable(&self) -> Result<ClusterStatus> {
         let endpoints = status::endpoints(self.cluster);
-        wait::until_every("calm", self.limit(), LOOK, || async {
+        wait::until_every("a stable cluster", self.limit(), CHECK_INTERVAL, || async {
             status::fetch(&endpoints).await?.ensure_stable()?;
             let before = self.traffic.events().acks();
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -293,12 +289,8 @@ impl<'a> Operator<'a> {
         .await
     }
 
-    async fn until(&self, name: &str, is: impl Fn(&ClusterStatus) -> Result<()>) -> Result<()> {
-        let endpoints = status::endpoints(self.cluster);
-        wait::until_every(name, self.limit(), LOOK, || async {
-            is(&status::fetch(&endpoints).await?)
-        })
-        .await
+    async fn until<T>(&self, name: &str, check: impl Fn(&ClusterStatus) -> Result<T>) -> Result<T> {
+        status::until(name, self.limit(), &status::endpoints(self.cluster), check).await
     }
 
     pub(super) fn limit(&self) -> Duration {
@@ -314,26 +306,11 @@ impl<'a> Operator<'a> {
 
 /// An operation under way.
 struct Begun {
-    operation: Operation,
-    subject: String,
+    /// Its `touched` starts with the shards that the subject led.
+    window: Window,
     /// The affected node, if it existed before the operation.
     down: Option<Node>,
-    from: Duration,
-    /// Shards that its subject led.
-    led: BTreeSet<u32>,
     before: ClusterStatus,
-}
-
-impl Begun {
-    fn window(&self, now: &Duration) -> Window {
-        Window {
-            name: self.operation.as_str(),
-            subject: self.subject.clone(),
-            from: self.from,
-            to: *now,
-            touched: self.led.clone(),
-        }
-    }
 }
 
 /// The leader of a shard, and the replica after it, which is to lead it.
@@ -347,9 +324,4 @@ fn successor(status: &ClusterStatus, shard: u32) -> Result<(String, String)> {
     let next = at.context("the leader is no replica")? + 1;
     let target = &row.replicas[next % row.replicas.len()];
     Ok((status.name(leader), status.name(target.node)))
-}
-
-pub(super) fn print_progress(line: &str) {
-    // Progress output is optional, so a closed stderr is ignored.
-    drop(writeln!(std::io::stderr(), "{line}"));
 }

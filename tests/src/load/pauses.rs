@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use fanfare_checker::{Event, Line};
-use fanfare_workload::shard_of;
+use fanfare_workload::{nanos, shard_of};
 use serde_json::{Value, json};
 
 /// The interval of an operation, from its command until the cluster was stable again.
@@ -27,27 +27,56 @@ impl Window {
     pub const CALM: &'static str = "(none)";
 }
 
-/// The current wait, which starts at the later of the last ack and the first unacked draft.
+/// The waits for acks in one topic or shard.
 #[derive(Debug, Default)]
-pub(super) struct Wait {
-    waiting: u64,
+struct Waits {
+    unacked: u64,
+    /// The start of the current wait: the later of the last ack and the first unacked draft.
     since: Option<u64>,
+    /// The start and end of each wait that is over.
+    spans: Vec<(u64, u64)>,
 }
 
-impl Wait {
-    /// Records the first send of a draft.
-    pub(super) fn sent(&mut self, t: u64) {
-        self.waiting += 1;
-        self.since.get_or_insert(t);
+/// Groups the topics by `key`, and collects the waits of each group.
+fn waits<'a, K: Ord>(lines: &'a [Line], key: impl Fn(&'a str) -> K) -> BTreeMap<K, Waits> {
+    let mut all: BTreeMap<K, Waits> = BTreeMap::new();
+    let mut sent = BTreeSet::new();
+    for line in lines {
+        match &line.event {
+            Event::Publish { draft, topic, .. } if sent.insert(draft) => {
+                let waits = all.entry(key(topic)).or_default();
+                waits.unacked += 1;
+                waits.since.get_or_insert(line.t);
+            }
+            Event::Acked { topic, .. } => {
+                let waits = all.entry(key(topic)).or_default();
+                waits.unacked = waits.unacked.saturating_sub(1);
+                waits.spans.extend(waits.since.map(|since| (since, line.t)));
+                waits.since = (waits.unacked > 0).then_some(line.t);
+            }
+            _ => {}
+        }
     }
+    all
+}
 
-    /// Records an ack and returns the start of the wait that it ends.
-    pub(super) fn acked(&mut self, t: u64) -> Option<u64> {
-        self.waiting = self.waiting.saturating_sub(1);
-        let began = self.since;
-        self.since = (self.waiting > 0).then_some(t);
-        began
+impl Waits {
+    /// Returns the longest wait that overlaps an interval, in full.
+    fn longest(&self, from: Duration, to: Duration) -> Duration {
+        let (from, to) = (nanos(from), nanos(to));
+        let within = self.spans.iter().filter(|(a, b)| *b >= from && *a <= to);
+        Duration::from_nanos(within.map(|(a, b)| b - a).max().unwrap_or(0))
     }
+}
+
+/// Returns the longest wait of each topic, in ascending order.
+pub(super) fn outages(lines: &[Line]) -> Vec<Duration> {
+    let topics = waits(lines, |topic| topic).into_values();
+    let mut longest: Vec<_> = topics
+        .map(|waits| waits.longest(Duration::ZERO, Duration::MAX))
+        .collect();
+    longest.sort_unstable();
+    longest
 }
 
 /// The pauses of one operation of the run.
@@ -68,33 +97,11 @@ impl Pauses {
 
 /// Computes the pauses of each window from lines that are sorted by time.
 pub(crate) fn pauses(lines: &[Line], windows: &[Window], shards: u32) -> Vec<Pauses> {
-    let mut waits: BTreeMap<u32, Wait> = BTreeMap::new();
-    let mut sent = BTreeSet::new();
-    let mut spans: BTreeMap<u32, Vec<(u64, u64)>> = BTreeMap::new();
-    for line in lines {
-        match &line.event {
-            Event::Publish { draft, topic, .. } if sent.insert(draft.as_str()) => {
-                let wait = waits.entry(shard_of(topic, shards)).or_default();
-                wait.sent(line.t);
-            }
-            Event::Acked { topic, .. } => {
-                let shard = shard_of(topic, shards);
-                if let Some(began) = waits.entry(shard).or_default().acked(line.t) {
-                    spans.entry(shard).or_default().push((began, line.t));
-                }
-            }
-            _ => {}
-        }
-    }
+    let mut waits = waits(lines, |topic| shard_of(topic, shards));
+    waits.retain(|_, waits| !waits.spans.is_empty());
     let of = |window: &Window| {
-        let (from, to) = (window.from.as_nanos(), window.to.as_nanos());
-        let longest = |spans: &Vec<(u64, u64)>| {
-            let within = spans.iter();
-            let within = within.filter(|(a, b)| u128::from(*b) >= from && u128::from(*a) <= to);
-            let longest = within.map(|(a, b)| b - a).max().unwrap_or(0);
-            Duration::from_nanos(longest)
-        };
-        let shards = spans.iter().map(|(shard, spans)| (*shard, longest(spans)));
+        let longest = |waits: &Waits| waits.longest(window.from, window.to);
+        let shards = waits.iter().map(|(shard, waits)| (*shard, longest(waits)));
         Pauses {
             window: window.clone(),
             shards: shards.collect(),
@@ -104,6 +111,7 @@ pub(crate) fn pauses(lines: &[Line], windows: &[Window], shards: u32) -> Vec<Pau
 }
 
 /// All windows of one kind, as a line of the table.
+#[derive(Default)]
 struct Row {
     name: &'static str,
     windows: usize,
@@ -128,10 +136,7 @@ impl Table {
             let at = at.unwrap_or_else(|| {
                 rows.push(Row {
                     name,
-                    windows: 0,
-                    longest_window: Duration::ZERO,
-                    touched: Vec::new(),
-                    others: Duration::ZERO,
+                    ..Row::default()
                 });
                 rows.len() - 1
             });

@@ -12,11 +12,12 @@ use serde_json::Value;
 use crate::operator::{CommandOutput, run_with_timeout};
 use crate::process::Processes;
 use crate::wire::http;
+use crate::wire::session::TRANSPORTS;
 
 /// A topic that is separate from those of the load.
 const TOPIC: &str = "promises.kept";
 /// Read-only commands that terminate, with their arguments.
-const LOOKS: [&[&str]; 9] = [
+const READ_COMMANDS: [&[&str]; 9] = [
     &["version"],
     &["errors"],
     &["config", "print", "--name=n", "--data=d", "--insecure-open"],
@@ -27,7 +28,6 @@ const LOOKS: [&[&str]; 9] = [
     &["topic", "show", TOPIC],
     &["top", "--count", "1"],
 ];
-const TRANSPORTS: [&str; 6] = ["ws", "sse", "longpoll", "poll", "tail", "grpc"];
 
 /// One release's command line, and the cluster that it talks to.
 pub(super) struct Release<'a> {
@@ -64,14 +64,14 @@ impl Release<'_> {
             }
             all.insert(format!("command `fanfare {name}`"));
         }
-        for look in LOOKS {
+        for look in READ_COMMANDS {
             let words = look.iter().take_while(|arg| !arg.starts_with("--"));
             let command: Vec<&str> = words.copied().filter(|arg| *arg != TOPIC).collect();
             let command = command.join(" ");
             if all.contains(&format!("flag --json of `fanfare {command}`")) {
-                let said = self.done(&[look, &["--json"]].concat()).await?.stdout;
-                for value in serde_json::Deserializer::from_str(&said).into_iter::<Value>() {
-                    let value = value.with_context(|| said.clone())?;
+                let output = self.done(&[look, &["--json"]].concat()).await?.stdout;
+                for value in serde_json::Deserializer::from_str(&output).into_iter::<Value>() {
+                    let value = value.with_context(|| output.clone())?;
                     if let Some(key) = value["key"].as_str() {
                         all.insert(format!("setting {key}"));
                     }
@@ -95,12 +95,12 @@ impl Release<'_> {
             .await?;
         self.done(&["pub", "promises.made", "kept", "--event", "score"])
             .await?;
-        for transport in TRANSPORTS {
+        for transport in TRANSPORTS.map(|transport| transport.to_string()) {
             let read = ["sub", "promises.made", "--from", "earliest", "--count", "1"];
-            let said = self
-                .done(&[&read[..], &["--json", "--transport", transport]].concat())
+            let output = self
+                .done(&[&read[..], &["--json", "--transport", &transport]].concat())
                 .await?;
-            ensure!(said.stdout.contains("kept"), "{said}");
+            ensure!(output.stdout.contains("kept"), "{output}");
         }
         self.done(&["topic", "delete", "promises.made"]).await?;
         Ok(())

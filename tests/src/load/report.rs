@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use fanfare_bench::{Latency, histogram};
 use fanfare_checker::{Event, Line, Report};
 use fanfare_workload::members;
-use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use super::data::DataReport;
-use super::pauses::{Pauses, Table, Wait, quantile};
+use super::pauses::{Pauses, Table, outages, quantile};
 
 /// The results of a run.
 #[derive(Debug)]
@@ -19,9 +19,9 @@ pub struct Outcome {
     /// For each topic, the longest time without an ack while a draft was waiting.
     pub outages: Vec<Duration>,
     /// The latency from a draft's first send to its ack.
-    pub ack: Histogram<u64>,
+    pub ack: Latency,
     /// The latency from the send that was acked to delivery at a subscriber.
-    pub delivery: Histogram<u64>,
+    pub delivery: Latency,
     /// Subscribers that never reached the head, with what they lack.
     pub behind: Vec<String>,
     /// Write pauses by operation; empty without operations.
@@ -38,51 +38,34 @@ impl Outcome {
     /// Computes the results from lines that are sorted by time.
     pub(super) fn new(lines: &[Line], report: Report, behind: Vec<String>) -> Self {
         let (mut ack, mut delivery) = (histogram(), histogram());
-        let mut first_sent: BTreeMap<&str, (u64, &str)> = BTreeMap::new();
-        let mut drafts: BTreeMap<u64, &str> = BTreeMap::new();
-        let mut outages: BTreeMap<&str, (Wait, u64)> = BTreeMap::new();
+        let mut first_sent: BTreeMap<&str, u64> = BTreeMap::new();
+        // For each attempt, when its draft was first sent.
+        let mut attempts: BTreeMap<u64, u64> = BTreeMap::new();
         let mut gaps = 0;
-        for line in lines {
-            match &line.event {
+        for Line { t, event, .. } in lines {
+            match event {
                 Event::Gap { topic, .. } => gaps += u64::from(!topic.starts_with(members::PREFIX)),
-                Event::Publish {
-                    op, draft, topic, ..
-                } => {
-                    drafts.insert(*op, draft);
-                    let new = !first_sent.contains_key(draft.as_str());
-                    first_sent.entry(draft).or_insert((line.t, topic));
-                    if new {
-                        outages.entry(topic).or_default().0.sent(line.t);
-                    }
+                Event::Publish { op, draft, .. } => {
+                    attempts.insert(*op, *first_sent.entry(draft).or_insert(*t));
                 }
-                Event::Acked { op, topic, .. } => {
-                    let draft = drafts.get(op).copied().unwrap_or_default();
-                    if let Some((sent, _)) = first_sent.get(draft) {
-                        ack.saturating_record(line.t.saturating_sub(*sent) / 1_000);
-                    }
-                    let (wait, longest) = outages.entry(topic).or_default();
-                    if let Some(began) = wait.acked(line.t) {
-                        *longest = (*longest).max(line.t.saturating_sub(began));
+                Event::Acked { op, .. } => {
+                    if let Some(sent) = attempts.get(op) {
+                        ack.saturating_record(t.saturating_sub(*sent) / 1_000);
                     }
                 }
                 Event::Message { draft, .. } => {
-                    if let Some((sent, _)) = first_sent.get(draft.as_str()) {
-                        delivery.saturating_record(line.t.saturating_sub(*sent) / 1_000);
+                    if let Some(sent) = first_sent.get(draft.as_str()) {
+                        delivery.saturating_record(t.saturating_sub(*sent) / 1_000);
                     }
                 }
                 _ => {}
             }
         }
-        let mut outages: Vec<_> = outages
-            .values()
-            .map(|(_, longest)| Duration::from_nanos(*longest))
-            .collect();
-        outages.sort();
         Self {
             report,
-            outages,
-            ack,
-            delivery,
+            outages: outages(lines),
+            ack: Latency::of(&ack),
+            delivery: Latency::of(&delivery),
             behind,
             pauses: Vec::new(),
             data: None,
@@ -106,7 +89,7 @@ impl Outcome {
 
     /// Returns the outcome as JSON.
     pub fn json(&self) -> Value {
-        let latency = |h: &Histogram<u64>| json!({"p50_us": h.value_at_quantile(0.5), "p99_us": h.value_at_quantile(0.99), "max_us": h.max(), "count": h.len()});
+        let latency = |l: &Latency| json!({"p50_us": l.p50, "p99_us": l.p99, "max_us": l.max, "count": l.count});
         json!({
             "clean": self.is_clean(),
             "unjudged": self.unjudged,
@@ -121,23 +104,18 @@ impl Outcome {
     }
 }
 
-/// Creates a histogram for latencies of up to ten minutes in µs.
-pub(crate) fn histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(1, 600_000_000, 3).expect("the bounds are valid")
-}
-
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.report)?;
         let ms = |us: u64| us as f64 / 1_000.0;
-        for (name, h) in [("ack", &self.ack), ("delivery", &self.delivery)] {
+        for (name, latency) in [("ack", &self.ack), ("delivery", &self.delivery)] {
             writeln!(
                 f,
                 "{name:<9} p50 {:8.2} ms   p99 {:8.2} ms   max {:8.2} ms   ({} of them)",
-                ms(h.value_at_quantile(0.5)),
-                ms(h.value_at_quantile(0.99)),
-                ms(h.max()),
-                h.len()
+                ms(latency.p50),
+                ms(latency.p99),
+                ms(latency.max),
+                latency.count
             )?;
         }
         writeln!(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use fanfare_checker::Trouble;
-use fanfare_workload::{EventLog, save};
+use fanfare_workload::save;
 
 use super::clients::ENDLESS;
 use super::data;
@@ -14,8 +14,8 @@ use super::operation::{Operation, Operations};
 use super::pauses::pauses;
 use super::plan::Plan;
 use super::report::Outcome;
-use super::status;
 use super::traffic::{self, Traffic};
+use super::{print_progress, status};
 use crate::process::{Process, Processes};
 use crate::secured;
 use crate::tunnel::Tunnel;
@@ -104,17 +104,13 @@ async fn faults(plan: &Plan, cluster: &mut Processes, traffic: &Traffic) -> Resu
                 down(node, true);
             }
         }
-        progress(traffic.events(), second, plan.seconds);
+        let (acks, messages) = (traffic.events().acks(), traffic.events().messages());
+        let of = plan.seconds;
+        print_progress(format!(
+            "{second:>4}/{of} s   {acks} acks   {messages} messages"
+        ));
     }
     Ok(())
-}
-
-fn progress(events: &EventLog, second: u64, of: u64) {
-    use std::io::Write as _;
-    let (acks, messages) = (events.acks(), events.messages());
-    let line = format!("{second:>4}/{of} s   {acks} acks   {messages} messages\n");
-    // Progress output is optional, so a closed stderr is ignored.
-    drop(std::io::stderr().write_all(line.as_bytes()));
 }
 
 /// Returns the index of the node that leads the most shards, according to the first node.

@@ -1,16 +1,19 @@
 //! The combined view of all running nodes, and whether the cluster is stable.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
 use crate::process::Processes;
+use crate::wait;
 use crate::wire::grpc::{self, pb};
 
 /// The maximum lag of a replica in a stable shard, in entries: a moment's writes under load.
 const NEAR: u64 = 500;
 /// Replicas per shard, if there are enough nodes.
 const REPLICAS: usize = 3;
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A combined view that has, for each shard, the leader of the highest term that any node knows.
 #[derive(Clone, Debug)]
@@ -34,6 +37,17 @@ pub(crate) async fn fetch(endpoints: &[String]) -> Result<ClusterStatus> {
     ClusterStatus::join(views)
 }
 
+/// Waits until `check` succeeds on the combined view of these endpoints, and returns its result.
+pub(crate) async fn until<T>(
+    name: &str,
+    limit: Duration,
+    endpoints: &[String],
+    check: impl Fn(&ClusterStatus) -> Result<T>,
+) -> Result<T> {
+    let probe = || async { check(&fetch(endpoints).await?) };
+    wait::until_every(name, limit, CHECK_INTERVAL, probe).await
+}
+
 impl ClusterStatus {
     fn join(views: Vec<pb::ClusterView>) -> Result<Self> {
         let mut views = views.into_iter();
@@ -44,12 +58,12 @@ impl ClusterStatus {
         for view in views {
             let (a, b) = (first.version, view.version);
             ensure!(a == b, "views of version {a} and of {b}");
-            for (known, told) in shards.iter_mut().zip(view.shards) {
-                join_shard(known, told);
+            for (known, other) in shards.iter_mut().zip(view.shards) {
+                join_shard(known, other);
             }
-            for told in view.nodes {
-                if let Some(known) = nodes.get_mut(&told.id) {
-                    known.alive &= told.alive;
+            for other in view.nodes {
+                if let Some(known) = nodes.get_mut(&other.id) {
+                    known.alive &= other.alive;
                 }
             }
         }
@@ -100,8 +114,8 @@ impl ClusterStatus {
     /// The shards that are led in a later term than they were.
     pub(crate) fn reelected_since(&self, before: &Self) -> BTreeSet<u32> {
         let pairs = (0_u32..).zip(self.shards.iter().zip(&before.shards));
-        let anew = pairs.filter(|(_, (now, then))| now.term > then.term);
-        anew.map(|(id, _)| id).collect()
+        let reelected = pairs.filter(|(_, (now, then))| now.term > then.term);
+        reelected.map(|(id, _)| id).collect()
     }
 
     /// The shards with a replica on a node.
@@ -165,11 +179,11 @@ impl ClusterStatus {
     }
 }
 
-fn join_shard(known: &mut pb::Shard, told: pb::Shard) {
-    let newer = told.leader.is_some() && (known.leader.is_none() || told.term > known.term);
-    let knows_lag = told.term == known.term && told.replicas.iter().any(|r| r.behind.is_some());
+fn join_shard(known: &mut pb::Shard, other: pb::Shard) {
+    let newer = other.leader.is_some() && (known.leader.is_none() || other.term > known.term);
+    let knows_lag = other.term == known.term && other.replicas.iter().any(|r| r.behind.is_some());
     if newer || (knows_lag && known.replicas.iter().all(|r| r.behind.is_none())) {
-        *known = told;
+        *known = other;
     }
 }
 
@@ -199,9 +213,7 @@ mod tests {
                 replicas: (1..=3).zip(behind).map(replica).collect(),
                 leaving: Vec::new(),
             }],
-            readiness: None,
-            metadata: None,
-            remarks: Vec::new(),
+            ..pb::ClusterView::default()
         }
     }
 

@@ -12,8 +12,7 @@ use super::operate::Operator;
 use super::operation::Operation;
 use super::plan::Plan;
 use super::promises::{Offers, Release};
-use super::status;
-use crate::operator;
+use super::{print_progress, status};
 use crate::process::binary;
 use crate::wait;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
@@ -32,14 +31,14 @@ impl Operator<'_> {
         let refusals = Refusals::of(&self.cluster.nodes[0].node).await?;
         for at in 0..self.cluster.nodes.len() {
             self.cluster.nodes[at].runs(None);
-            self.again(Operation::Upgrade, at).await?;
+            self.restart_node(Operation::Upgrade, at).await?;
             if let Some(old) = &refusals {
                 self.refuses_presence(old, at + 1).await?;
             }
         }
         let raised = self.raise().await?;
         // Each shard adopts the level through its own log entry, under load.
-        self.calm().await?;
+        self.until_stable().await?;
         self.has_presence().await?;
         let after = self.epochs().await?;
         ensure!(before == after, "epochs {before:?} became {after:?}");
@@ -55,12 +54,12 @@ impl Operator<'_> {
             self.cluster.nodes[last].start()?;
             self.cluster.nodes[last].ready().await?;
             self.down(&self.cluster.nodes[last].node, true);
-            self.calm().await?;
+            self.until_stable().await?;
         } else {
             // Both binaries know the same levels, so a rollback is possible.
-            self.again(Operation::Upgrade, last).await?;
+            self.restart_node(Operation::Upgrade, last).await?;
             self.cluster.nodes[last].runs(None);
-            self.again(Operation::Upgrade, last).await?;
+            self.restart_node(Operation::Upgrade, last).await?;
         }
         let end = self.epochs().await?;
         ensure!(before == end, "epochs {before:?} became {end:?}");
@@ -94,21 +93,17 @@ impl Operator<'_> {
 
     /// Raises the level as far as the binary supports, and returns the number of steps.
     async fn raise(&self) -> Result<u32> {
-        let endpoints = status::endpoints(self.cluster);
-        let args = ["cluster", "upgrade", "--json"];
         let mut raised = 0;
         loop {
-            let said = operator::fanfare(&args, &endpoints, self.limit())
-                .await?
-                .done()?;
-            let told: serde_json::Value = serde_json::from_str(&said.stdout)?;
-            if told["raised"] != true {
-                ensure!(told["level"] == told["known"], "{said}");
+            let output = self.command(&["cluster", "upgrade", "--json"]).await?;
+            let json: serde_json::Value = serde_json::from_str(&output.stdout)?;
+            if json["raised"] != true {
+                ensure!(json["level"] == json["known"], "{output}");
                 break;
             }
             raised += 1;
         }
-        super::operate::print_progress(&format!("the level was raised by {raised}"));
+        print_progress(format!("the level was raised by {raised}"));
         Ok(raised)
     }
 
@@ -127,7 +122,7 @@ impl Operator<'_> {
         );
         let why = node.tail();
         let why = why.lines().last().unwrap_or_default();
-        super::operate::print_progress(&format!("the older binary does not start: {why}"));
+        print_progress(format!("the older binary does not start: {why}"));
         Ok(())
     }
 

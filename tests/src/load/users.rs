@@ -1,23 +1,18 @@
 //! Simulated users in a few topics, and their observers: followers of `$members.T` and a client
 //! that queries the members. All record their actions and observations for the presence checker.
 
-mod connection;
-mod query;
-mod user;
-
 use std::time::Duration;
 
-use fanfare_checker::{Event, Run};
+use fanfare_checker::Run;
+use fanfare_client::Transport::{Grpc, LongPoll, Poll, Sse, Tail, Ws};
 use fanfare_workload::{
-    Environment, Start, Subscriber, SubscriberOptions, exponential, members, nanos,
+    Environment, Start, Subscriber, SubscriberOptions, User, UserOptions, exponential, members,
+    record_members,
 };
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use user::User;
-
-pub(super) use connection::{Connection, Refused, Visit};
-pub(super) use query::{QueryTransport, query_members};
+use crate::wire::presence::QueryTransport;
 
 const TOPICS: usize = 4;
 /// Followers per topic. One lasts the whole run; the others are replaced after
@@ -28,9 +23,31 @@ const FOLLOWER_LIFETIME: Duration = Duration::from_secs(40);
 const STAY: Duration = Duration::from_secs(20);
 /// The idle timeout after which a client switches nodes.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
-/// The interval between member queries to one node, and their timeout.
+/// The interval between member queries to one node.
 const QUERY_INTERVAL: Duration = Duration::from_secs(1);
-const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+
+const USER: UserOptions = UserOptions {
+    // WebSockets are favoured because only they can leave.
+    transports: &[LongPoll, Poll, Sse, Tail, Grpc, Ws, Ws, Ws, Ws],
+    // With the shortest heartbeat that a node allows, a tab can leave a silent node and rejoin
+    // within the grace period.
+    heartbeat: Some(Duration::from_secs(5)),
+    absence: |rng| match rng.below(10) {
+        // Return within the grace period.
+        0..3 => Duration::from_millis(rng.below(13_000)),
+        3..9 => Duration::from_millis(20_000 + rng.below(40_000)),
+        // Stay away for longer than a stale member may be listed.
+        _ => Duration::from_millis(130_000 + rng.below(30_000)),
+    },
+    reconnect_delay: |rng| match rng.below(4) {
+        // The user's own network is down for a while.
+        0 => Duration::from_millis(1_000 + rng.below(11_000)),
+        _ => Duration::from_millis(rng.below(1_000)),
+    },
+    data_bytes: 8,
+    repeats_data: true,
+    suspends: true,
+};
 
 /// All simulated users and observers.
 #[derive(Default)]
@@ -45,8 +62,15 @@ impl Users {
     pub(crate) fn start(&mut self, count: usize, env: &Environment) {
         for n in 0..count {
             // Every fifth is in two topics, and every seventh is a guest.
-            let topics = (n..=n + usize::from(n % 5 == 0)).map(topic).collect();
-            let user = User::new(n, topics, n % 7 == 6, env, &self.frozen);
+            let user = User {
+                name: format!("m{n}"),
+                topics: (n..=n + usize::from(n % 5 == 0)).map(topic).collect(),
+                is_guest: n % 7 == 6,
+                options: USER,
+                env: env.clone(),
+                frozen: self.frozen.clone(),
+                version: 0.into(),
+            };
             self.users.spawn(user.run());
         }
         if count > 0 {
@@ -123,30 +147,13 @@ async fn follow(n: usize, env: Environment) {
 }
 
 async fn keep_querying(home: usize, env: Environment) {
-    let name = format!("q{home}");
     let mut tick = tokio::time::interval(QUERY_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     for n in home.. {
         tick.tick().await;
-        let Some(node) = env.nodes.at(home) else {
-            continue;
-        };
-        let (topic, way) = (
-            topic(n),
-            [QueryTransport::Http, QueryTransport::Grpc][n / TOPICS % 2],
-        );
-        let asked = nanos(env.events.now());
-        // Some queries are expected to fail during faults.
-        if let Ok(Ok(answer)) =
-            tokio::time::timeout(QUERY_TIMEOUT, query_members(way, &node, &topic)).await
-        {
-            let event = Event::Answer {
-                topic,
-                asked,
-                whole: !answer.more,
-                roll: answer.roll,
-            };
-            env.events.record(&name, event);
+        let via = [QueryTransport::Http, QueryTransport::Grpc][n / TOPICS % 2];
+        if let Some(node) = env.nodes.at(home) {
+            record_members(&env, via, &node, &topic(n)).await;
         }
     }
 }

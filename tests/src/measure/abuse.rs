@@ -14,12 +14,11 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::stalled::narrow;
 use super::testbed::{ensure_descriptors, healthy, ms, run_bench};
 use crate::process::Processes;
 use crate::wait;
 use crate::wire::http;
-use crate::wire::ws::Ws;
+use crate::wire::ws::{self, Ws};
 
 const SECOND: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -71,7 +70,7 @@ const KINDS: [(&str, Abuse); 12] = [
     }),
     ("readers that stop", |edge, n| {
         Box::pin(async move {
-            let stream = narrow(&edge, n as usize % 10).await?;
+            let stream = ws::stalled(&edge, &format!("topic=stalled.{}", n % 10)).await?;
             sleep(TURN).await;
             drop(stream);
             Ok(())
@@ -187,7 +186,7 @@ pub async fn abuse(plan: &AbusePlan) -> Result<String> {
     let next = Arc::new(AtomicU64::new(0));
     let mut load = healthy(node, 20, 20, plan.minutes * 60);
     load.servers.extend(node.pid());
-    let beside = run_bench(load, |progress| {
+    let loaded = run_bench(load, |progress| {
         // The abuse begins once the well-behaved clients are connected, and ends with their load.
         match progress.phase {
             Phase::Measuring if abusers.is_empty() => {
@@ -199,28 +198,23 @@ pub async fn abuse(plan: &AbusePlan) -> Result<String> {
             _ => {}
         }
     });
-    let beside = beside.await?;
+    let loaded = loaded.await?;
     abusers.shutdown().await;
     let left = Instant::now();
     wait::until("readiness", TIMEOUT, || async {
-        let answer = http::get(&node.ops, "/readyz").await?;
-        ensure!(answer.status.is_success(), "{}", answer.text());
+        let response = http::get(&node.ops, "/readyz").await?;
+        ensure!(response.status.is_success(), "{}", response.text());
         http::publish(&edge, "healthy.again", "x").await
     })
     .await?;
-    let most = beside
-        .servers
-        .first()
-        .context("no memory was measured")?
-        .1
-        .resident
-        >> 20;
+    let (_, usage) = loaded.servers.first().context("no memory was measured")?;
+    let most = usage.resident >> 20;
     ensure!(
         most <= plan.memory,
         "the node took {most} MiB, and may take {}",
         plan.memory
     );
-    let (alone, beside) = (alone.delivered.all.latency, beside.delivered.all.latency);
+    let (alone, loaded) = (alone.delivered.all.latency, loaded.delivered.all.latency);
     Ok(format!(
         "{} clients of {} kinds, {} min, {} attempts: at most {most} MiB\n\
          20 subscribers beside them missed nothing: p50 {:.1} ms, p99 {:.1} ms (alone {:.1} and {:.1} ms)\n\
@@ -229,8 +223,8 @@ pub async fn abuse(plan: &AbusePlan) -> Result<String> {
         KINDS.len(),
         plan.minutes,
         next.load(Ordering::Relaxed),
-        ms(beside.p50),
-        ms(beside.p99),
+        ms(loaded.p50),
+        ms(loaded.p99),
         ms(alone.p50),
         ms(alone.p99),
         left.elapsed().as_secs_f64(),

@@ -3,8 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use fanfare_bench::Latency;
-use hdrhistogram::Histogram;
+use fanfare_bench::{Latency, histogram, record_latency};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -51,16 +50,16 @@ async fn slow_client(edge: String, begin: Duration) -> Result<()> {
 
 /// Returns the time from connect to response for each request, in µs.
 async fn time_requests(edge: &str, plan: &HeadersPlan) -> Result<Latency> {
-    let mut took = Histogram::new(3)?;
+    let mut took = histogram();
     let mut tick = interval(SECOND / plan.rate);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let began = Instant::now();
     while began.elapsed() < SECOND * u32::try_from(plan.seconds)? {
         tick.tick().await;
-        let asked = Instant::now();
-        let answer = wait::within("an answer", TIMEOUT, http::get(edge, "/v1/ready")).await??;
-        ensure!(answer.status.is_success(), "{}", answer.text());
-        took.record(u64::try_from(asked.elapsed().as_micros())?)?;
+        let sent = Instant::now();
+        let response = wait::within("a response", TIMEOUT, http::get(edge, "/v1/ready")).await??;
+        ensure!(response.status.is_success(), "{}", response.text());
+        record_latency(&mut took, sent.elapsed());
     }
     Ok(Latency::of(&took))
 }
@@ -85,7 +84,7 @@ pub async fn headers(plan: &HeadersPlan) -> Result<String> {
     }
     // Give all slow clients time to connect.
     sleep(2 * SECOND).await;
-    let beside = time_requests(edge, plan).await?;
+    let loaded = time_requests(edge, plan).await?;
     if let Some(ended) = slow.try_join_next() {
         ended??;
     }
@@ -93,8 +92,8 @@ pub async fn headers(plan: &HeadersPlan) -> Result<String> {
         "connect and answer beside {} clients that send a byte a second: p50 {:.1} ms, p99 {:.1} ms\n\
          alone: p50 {:.1} ms, p99 {:.1} ms",
         plan.clients,
-        ms(beside.p50),
-        ms(beside.p99),
+        ms(loaded.p50),
+        ms(loaded.p99),
         ms(alone.p50),
         ms(alone.p99),
     ))

@@ -4,10 +4,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fanfare_client::Machine;
 use serde_json::json;
 
-use super::testbed::{enable_tls, mib};
+use super::testbed::{configure_tls, mib};
 use crate::process::Process;
 use crate::wait;
 use crate::wire::http;
@@ -31,13 +30,8 @@ pub struct IdlePlan {
 pub async fn idle(plan: &IdlePlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut node = Process::alone(dir.path())?;
-    let (machine, scheme) = match plan.tls {
-        true => (
-            enable_tls(dir.path(), std::slice::from_mut(&mut node))?,
-            "https://",
-        ),
-        false => (Machine::real(), ""),
-    };
+    let (machine, _) = configure_tls(plan.tls, dir.path(), std::slice::from_mut(&mut node))?;
+    let scheme = if plan.tls { "https://" } else { "" };
     let address = format!("{scheme}{}", node.node.edge);
     node.start()?;
     node.ready().await?;
@@ -49,12 +43,9 @@ pub async fn idle(plan: &IdlePlan) -> Result<String> {
     for n in 0..plan.subscribers {
         let stream = machine.connector.connect(&address).await?;
         let mut ws = Ws::over(stream, &node.node.edge, "").await?;
-        ws.send(&json!({"type": "hello"})).await?;
-        ensure!(ws.frame().await?["type"] == "welcome");
-        let topic = format!("idle.{}", n % 100);
-        ws.send(&json!({"type": "subscribe", "id": 1, "topic": topic}))
-            .await?;
-        ensure!(ws.frame().await?["type"] == "subscribed");
+        ws.request(&json!({"type": "hello"}), "welcome").await?;
+        let subscribe = json!({"type": "subscribe", "id": 1, "topic": format!("idle.{}", n % 100)});
+        ws.request(&subscribe, "subscribed").await?;
         open.push(ws);
     }
     let sessions = wait::until("all sessions", Duration::from_secs(30), || async {

@@ -10,7 +10,7 @@ use fanfare_core::attach::{LinkId, Listener, Listeners};
 use fanfare_core::gap::{Answer, Gap, Policy, Resumed};
 use fanfare_core::id::Term;
 use fanfare_core::link::AttachId;
-use fanfare_core::position::{Epoch, Offset, Position};
+use fanfare_core::position::Position;
 use fanfare_core::relay::{Block, Span, Tail};
 use fanfare_core::subscription::{Drained, Phase, Sink, Subscription};
 
@@ -65,10 +65,7 @@ pub fn positions(plan: &PositionsPlan) -> Result<String> {
 }
 
 fn at(offset: u64) -> Position {
-    Position {
-        epoch: Epoch(1),
-        offset: Offset(offset),
-    }
+    Position::new(1, offset)
 }
 
 /// Positions of subscribers, at an edge.

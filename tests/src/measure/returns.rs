@@ -5,15 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fanfare_bench::Latency;
+use fanfare_bench::{Latency, histogram};
 use fanfare_checker::{Event, Line, Run};
-use fanfare_client::{Machine, Transport};
+use fanfare_client::Transport;
 use fanfare_workload::{EventLog, PublisherOptions, Start, SubscriberOptions, verify};
 use tokio::time::sleep;
 
-use super::testbed::{enable_tls, ensure_descriptors, mib, ms};
+use super::testbed::{configure_tls, ensure_descriptors, mib, ms};
 use crate::load::clients::{Clients, ENDLESS};
-use crate::load::histogram;
 use crate::process::{Process, Processes};
 use crate::wait;
 
@@ -44,10 +43,7 @@ pub async fn returns(plan: &ReturnsPlan) -> Result<String> {
     ensure_descriptors(plan.subscribers)?;
     let dir = tempfile::tempdir()?;
     let mut cluster = Processes::laid_out(3, dir.path())?;
-    let (machine, scheme) = match plan.tls {
-        true => (enable_tls(dir.path(), &mut cluster.nodes)?, "https"),
-        false => (Machine::real(), "http"),
-    };
+    let (machine, scheme) = configure_tls(plan.tls, dir.path(), &mut cluster.nodes)?;
     cluster.nodes.iter_mut().try_for_each(Process::start)?;
     cluster.init(SHARDS).await?;
     cluster.ready().await?;

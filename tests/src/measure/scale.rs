@@ -8,9 +8,9 @@ use fanfare_bench::{self as bench, Phase};
 use fanfare_client::Transport;
 
 use super::testbed::{bench_plan, mib, ms, publish_to_each, run_bench};
-use crate::load::status;
+use crate::load::restart::restart;
+use crate::load::status::{self, ClusterStatus};
 use crate::process::{Process, Processes};
-use crate::wait;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Topics per session, which is the maximum allowed.
@@ -93,15 +93,7 @@ pub async fn topics(plan: &TopicsPlan) -> Result<String> {
     let with = cluster.resident()?;
     let idle = shares(&cluster, Duration::from_secs(10)).await?;
 
-    // Restart one node gracefully.
-    let restarted = cluster.nodes.last_mut().context("no node")?;
-    let began = Instant::now();
-    restarted.stop(TIMEOUT).await?;
-    let stopped = began.elapsed();
-    let began = Instant::now();
-    restarted.start()?;
-    restarted.ready().await?;
-    let ready = began.elapsed();
+    let (stopped, ready) = restart(cluster.nodes.last_mut().context("no node")?, TIMEOUT).await?;
     stable(&cluster).await?;
     let after = cluster.resident()?;
     let row = |all: &[u64]| {
@@ -174,6 +166,11 @@ pub async fn failover(plan: &FailoverPlan) -> Result<String> {
 /// Waits until every shard has a leader and all its replicas.
 async fn stable(cluster: &Processes) -> Result<()> {
     let endpoints = status::endpoints(cluster);
-    let is_stable = || async { status::fetch(&endpoints).await?.ensure_stable() };
-    wait::until("a stable cluster", TIMEOUT, is_stable).await
+    status::until(
+        "a stable cluster",
+        TIMEOUT,
+        &endpoints,
+        ClusterStatus::ensure_stable,
+    )
+    .await
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tokio::net::{TcpSocket, TcpStream};
 
 use super::testbed::{healthy, mib, run_bench};
 use crate::process::Processes;
@@ -15,8 +14,6 @@ const TOPICS: usize = 100;
 /// The data sent to each topic, which is far more than a stalled socket can buffer.
 const PIECES: usize = 16;
 const PIECE: usize = 32 << 10;
-/// The receive buffer size of a stalled subscriber.
-const UNREAD: u32 = 4 << 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const SETTLED: Duration = Duration::from_secs(20);
 
@@ -37,18 +34,6 @@ pub struct StalledPlan {
     pub seconds: u64,
 }
 
-/// Opens a subscriber with a small receive buffer.
-pub(super) async fn narrow(edge: &str, topic: usize) -> Result<TcpStream> {
-    let socket = TcpSocket::new_v4()?;
-    socket.set_recv_buffer_size(UNREAD)?;
-    let stream = socket.connect(edge.parse()?).await?;
-    Ok(
-        ws::raw_over(stream, edge, &format!("topic=stalled.{topic}"))
-            .await?
-            .0,
-    )
-}
-
 /// Runs the measurement and returns its report.
 pub async fn stalled(plan: &StalledPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
@@ -64,7 +49,7 @@ pub async fn stalled(plan: &StalledPlan) -> Result<String> {
     let before = node.resident()?;
     let mut open = Vec::with_capacity(plan.subscribers);
     for n in 0..plan.subscribers {
-        open.push(narrow(edge, n % TOPICS).await?);
+        open.push(ws::stalled(edge, &format!("topic=stalled.{}", n % TOPICS)).await?);
     }
     // The memory used for connecting is released after a short delay.
     tokio::time::sleep(SETTLED).await;
@@ -81,7 +66,7 @@ pub async fn stalled(plan: &StalledPlan) -> Result<String> {
         Ok(behind)
     })
     .await?;
-    let beside = run_bench(load(), |_| {}).await?.delivered.all.latency;
+    let loaded = run_bench(load(), |_| {}).await?.delivered.all.latency;
     let stalled = node.resident()?;
     ensure!(
         node.metric("fanfare_sessions").await? >= behind,
@@ -96,10 +81,10 @@ pub async fn stalled(plan: &StalledPlan) -> Result<String> {
         mib(stalled.saturating_sub(before)),
         mib(before),
         plan.healthy,
-        beside.p99,
+        loaded.p99,
         alone.p99,
-        beside.p50,
+        loaded.p50,
         alone.p50,
-        beside.p99 as f64 / alone.p99.max(1) as f64,
+        loaded.p99 as f64 / alone.p99.max(1) as f64,
     ))
 }

@@ -11,6 +11,7 @@ use fanfare_host::descriptor_limit;
 use tokio::sync::watch;
 
 use crate::certificates::Certificates;
+pub(super) use crate::load::mib;
 use crate::process::Process;
 
 /// Fails early if the descriptor limit is too low for this many connections, including the reserve
@@ -27,9 +28,16 @@ pub(super) fn ensure_descriptors(connections: usize) -> Result<()> {
     Ok(())
 }
 
-/// Makes the edges of nodes that are not started yet accept TLS, and returns a machine that trusts
-/// their certificates.
-pub(super) fn enable_tls(dir: &Path, nodes: &mut [Process]) -> Result<Machine> {
+/// With `tls`, makes the edges of nodes that are not started yet accept TLS. Returns a machine that
+/// trusts their certificates, and the scheme of their URLs.
+pub(super) fn configure_tls(
+    tls: bool,
+    dir: &Path,
+    nodes: &mut [Process],
+) -> Result<(Machine, &'static str)> {
+    if !tls {
+        return Ok((Machine::real(), "http"));
+    }
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     let certificates = Certificates::make(&dir.join("certs"), &names)?;
     for node in nodes {
@@ -39,7 +47,8 @@ pub(super) fn enable_tls(dir: &Path, nodes: &mut [Process]) -> Result<Machine> {
         // The publishers use cleartext.
         node.env("FANFARE_EDGE__CLEARTEXT", Path::new("true"));
     }
-    Ok(Machine::real().trusting(&std::fs::read_to_string(certificates.ca())?)?)
+    let authority = std::fs::read_to_string(certificates.ca())?;
+    Ok((Machine::real().trusting(&authority)?, "https"))
 }
 
 /// Returns a plan for `fanfare bench` that publishes to these nodes at a fixed rate.
@@ -98,11 +107,6 @@ pub(super) async fn publish_to_each(node: &Process, topics: &[String], text: &st
         }
     }
     Ok(())
-}
-
-/// Converts bytes to MiB.
-pub(super) fn mib(bytes: u64) -> f64 {
-    bytes as f64 / 1_048_576.0
 }
 
 /// Converts µs to ms.

@@ -148,9 +148,9 @@ impl EventLog {
 
 /// Checks lines that are sorted by time against the contract.
 pub fn verify(lines: &[Line], run: Run) -> Report {
-    let mut judge = ContractChecker::of(run);
-    lines.iter().for_each(|line| judge.see(line));
-    judge.finish()
+    let mut checker = ContractChecker::of(run);
+    lines.iter().for_each(|line| checker.see(line));
+    checker.finish()
 }
 
 /// Writes the lines and the checker's settings to `dir`, so that the run can be verified again.

@@ -1,7 +1,9 @@
-//! Clients that record everything they send and receive, for the checker to verify.
+//! Clients that record everything they send and receive, for the checker to verify, and the
+//! protocol clients in [`wire`].
 //!
-//! The load tests, the chaos tests and the simulation all use them. They connect, read the time and
-//! draw random numbers through a [`Machine`], so a simulation that provides one stays deterministic.
+//! The load tests, the chaos tests and the simulation all use them. The recording clients connect,
+//! read the time and draw random numbers through a [`Machine`], so a simulation that provides one
+//! stays deterministic.
 
 mod balancer;
 mod event_log;
@@ -10,6 +12,8 @@ pub mod members;
 mod publisher;
 mod replicas;
 mod subscriber;
+mod user;
+pub mod wire;
 
 use std::sync::Arc;
 
@@ -21,6 +25,7 @@ pub use event_log::{EventLog, checker_position, nanos, save, verify};
 pub use publisher::{Publisher, PublisherOptions};
 pub use replicas::{Replicas, shard_of};
 pub use subscriber::{Start, Subscriber, SubscriberOptions, exponential};
+pub use user::{User, UserOptions, record_members};
 
 /// What every client of a run needs.
 #[derive(Clone)]

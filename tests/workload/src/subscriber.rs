@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::balancer::Node;
 use crate::event_log::checker_position;
 use crate::publisher::sleep_until_some;
+use crate::wire::session::TRANSPORTS;
 use crate::{Environment, members};
 
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -50,10 +51,9 @@ pub struct SubscriberOptions {
 
 impl Default for SubscriberOptions {
     fn default() -> Self {
-        use Transport::{Grpc, LongPoll, Poll, Sse, Tail, Ws};
         Self {
             start: Start::Earliest,
-            transports: vec![Ws, Sse, LongPoll, Poll, Tail, Grpc],
+            transports: TRANSPORTS.to_vec(),
             scheme: "http",
             heartbeat: Duration::from_secs(25),
             idle_timeout: None,

@@ -1,75 +1,33 @@
 //! One subscriber's session over any transport: opened at a position, read item by item, with the
 //! cursor that the transport gives for a resume.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
-use std::str::FromStr;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use ::http::{Method, StatusCode};
+use ::http::Method;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
-use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use super::grpc::Subscription;
-use super::http;
+use super::http::{self, Answer};
 use super::seen::{Attached, Seen};
 use super::sse::{self, Part};
 use super::ws::{Ws, WsEvent};
 
-pub use fanfare_workload::Node;
+pub use crate::Node;
+pub use fanfare_client::Transport;
 
-/// How a session is carried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Transport {
-    Ws,
-    Sse,
-    LongPoll,
-    ShortPoll,
-    Tail,
-    Grpc,
-}
-
-impl Transport {
-    /// Every transport.
-    pub const ALL: [Self; 6] = [
-        Self::Ws,
-        Self::Sse,
-        Self::LongPoll,
-        Self::ShortPoll,
-        Self::Tail,
-        Self::Grpc,
-    ];
-
-    /// Its name.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Ws => "ws",
-            Self::Sse => "sse",
-            Self::LongPoll => "longpoll",
-            Self::ShortPoll => "poll",
-            Self::Tail => "tail",
-            Self::Grpc => "grpc",
-        }
-    }
-}
-
-impl fmt::Display for Transport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
-
-impl FromStr for Transport {
-    type Err = String;
-
-    fn from_str(raw: &str) -> Result<Self, String> {
-        let found = Self::ALL.into_iter().find(|t| t.as_str() == raw);
-        found.ok_or(format!("no such transport: {raw}"))
-    }
-}
+/// Every transport.
+pub const TRANSPORTS: [Transport; 6] = [
+    Transport::Ws,
+    Transport::Sse,
+    Transport::LongPoll,
+    Transport::Poll,
+    Transport::Tail,
+    Transport::Grpc,
+];
 
 /// Where a subscription starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,19 +55,14 @@ pub struct Session {
 
 enum Kind {
     Ws(Box<Ws>),
-    Sse {
-        body: Incoming,
-        parser: sse::Parser,
-    },
-    Tail {
-        body: Incoming,
-        buffer: Vec<u8>,
-    },
+    Sse(Incoming, sse::Parser),
+    /// The body, and the beginning of its next line.
+    Tail(Incoming, Vec<u8>),
     Poll {
         edge: String,
         next: String,
         wait: bool,
-        told: BTreeMap<String, ()>,
+        attached: BTreeSet<String>,
     },
     Grpc(Box<Subscription>),
 }
@@ -128,35 +81,20 @@ impl Session {
             Transport::Ws => Kind::Ws(Box::new(open_ws(node, topics, begin).await?)),
             Transport::Sse => {
                 let body = stream(node, "/v1/sse", &pairs, "text/event-stream").await?;
-                Kind::Sse {
-                    body,
-                    parser: sse::Parser::default(),
-                }
+                Kind::Sse(body, sse::Parser::default())
             }
             Transport::Tail => {
                 let body = stream(node, "/v1/tail", &pairs, "application/x-ndjson").await?;
-                Kind::Tail {
-                    body,
-                    buffer: Vec::new(),
-                }
+                Kind::Tail(body, Vec::new())
             }
-            Transport::LongPoll => {
-                pairs.push(("wait", "25"));
-                let next = format!("/v1/poll?{}", http::query(&pairs));
+            Transport::LongPoll | Transport::Poll => {
+                let wait = transport == Transport::LongPoll;
+                pairs.extend(wait.then_some(("wait", "25")));
                 Kind::Poll {
                     edge: node.edge.clone(),
-                    next,
-                    wait: true,
-                    told: BTreeMap::new(),
-                }
-            }
-            Transport::ShortPoll => {
-                let next = format!("/v1/poll?{}", http::query(&pairs));
-                Kind::Poll {
-                    edge: node.edge.clone(),
-                    next,
-                    wait: false,
-                    told: BTreeMap::new(),
+                    next: format!("/v1/poll?{}", http::query(&pairs)),
+                    wait,
+                    attached: BTreeSet::new(),
                 }
             }
             Transport::Grpc => Kind::Grpc(Box::new(
@@ -206,8 +144,8 @@ impl Session {
                 WsEvent::Ping => {}
                 WsEvent::Closed { .. } | WsEvent::Cut => return Ok(false),
             },
-            Kind::Sse { body, parser } => {
-                let Some(bytes) = chunk(body).await? else {
+            Kind::Sse(body, parser) => {
+                let Some(bytes) = http::chunk(body).await else {
                     return Ok(false);
                 };
                 for part in parser.push(&bytes)? {
@@ -220,8 +158,8 @@ impl Session {
                     }
                 }
             }
-            Kind::Tail { body, buffer } => {
-                let Some(bytes) = chunk(body).await? else {
+            Kind::Tail(body, buffer) => {
+                let Some(bytes) = http::chunk(body).await else {
                     return Ok(false);
                 };
                 buffer.extend_from_slice(&bytes);
@@ -238,21 +176,15 @@ impl Session {
                 edge,
                 next,
                 wait,
-                told,
+                attached,
             } => {
-                if !*wait && !told.is_empty() {
+                if !*wait && !attached.is_empty() {
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
-                let answer = http::get(edge, next).await?;
-                ensure!(
-                    answer.status == StatusCode::OK,
-                    "{}: {}",
-                    answer.status,
-                    answer.text()
-                );
-                *next = answer.next().context("a poll without `next`")?;
-                let value = answer.json()?;
-                take_poll(&value, told, &mut self.waiting)?;
+                let response = Answer::read(get_ok(edge, next).await?).await?;
+                *next = response.next().context("a poll without `next`")?;
+                let value = response.json()?;
+                take_poll(&value, attached, &mut self.waiting)?;
                 self.cursor = value["cursor"].as_str().map(str::to_owned);
             }
             Kind::Grpc(subscription) => {
@@ -265,10 +197,8 @@ impl Session {
 
 async fn open_ws(node: &Node, topics: &[&str], begin: &Begin) -> Result<Ws> {
     let mut ws = Ws::open(&node.edge, "").await?;
-    ws.send(&json!({"type": "hello", "id": 1, "cursors": true, "client": "tests"}))
-        .await?;
-    let welcome = ws.frame().await?;
-    ensure!(welcome["type"] == "welcome", "no welcome but {welcome}");
+    let hello = json!({"type": "hello", "id": 1, "cursors": true, "client": "tests"});
+    ws.request(&hello, "welcome").await?;
     let (member, value) = begin.pair();
     for (n, topic) in topics.iter().enumerate() {
         let mut frame = json!({"type": "subscribe", "id": n + 2, "topic": topic});
@@ -280,35 +210,15 @@ async fn open_ws(node: &Node, topics: &[&str], begin: &Begin) -> Result<Ws> {
 
 async fn stream(node: &Node, path: &str, pairs: &[(&str, &str)], kind: &str) -> Result<Incoming> {
     let path = format!("{path}?{}", http::query(pairs));
-    let answer = http::open(&node.edge, Method::GET, &path, &[], Bytes::new()).await?;
-    let status = answer.status();
-    if status != StatusCode::OK {
-        let body = answer.into_body().collect().await?.to_bytes();
-        bail!("{status}: {}", String::from_utf8_lossy(&body));
-    }
-    let given = answer
-        .headers()
-        .get("content-type")
-        .and_then(|v| v.to_str().ok());
-    ensure!(
-        given.is_some_and(|g| g.starts_with(kind)),
-        "content type {given:?}"
-    );
-    Ok(answer.into_body())
+    let response = get_ok(&node.edge, &path).await?;
+    let given = response.headers().get("content-type");
+    let is_expected = given.is_some_and(|given| given.as_bytes().starts_with(kind.as_bytes()));
+    ensure!(is_expected, "content type {given:?}");
+    Ok(response.into_body())
 }
 
-/// Returns the next chunk of a body, or `None` if it ended or was interrupted.
-async fn chunk(body: &mut Incoming) -> Result<Option<Bytes>> {
-    loop {
-        match body.frame().await {
-            Some(Ok(frame)) => {
-                if let Ok(bytes) = frame.into_data() {
-                    return Ok(Some(bytes));
-                }
-            }
-            Some(Err(_)) | None => return Ok(None),
-        }
-    }
+async fn get_ok(edge: &str, path: &str) -> Result<::http::Response<Incoming>> {
+    http::ensure_ok(http::open(edge, Method::GET, path, &[], Bytes::new()).await?).await
 }
 
 fn take_frame(
@@ -343,14 +253,14 @@ fn take_frame(
 /// Queues the events of a poll response. A topic counts as attached when it first appears.
 fn take_poll(
     value: &Value,
-    told: &mut BTreeMap<String, ()>,
+    attached: &mut BTreeSet<String>,
     waiting: &mut VecDeque<Seen>,
 ) -> Result<()> {
     for (topic, row) in value["topics"]
         .as_object()
         .context("a poll without topics")?
     {
-        if told.insert(topic.clone(), ()).is_none() {
+        if attached.insert(topic.clone()) {
             waiting.push_back(Seen::Attached(Attached::from_json(topic, row)?));
         }
     }

@@ -5,11 +5,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::refused::Refused;
 
 /// A complete response.
 #[derive(Clone, Debug)]
@@ -20,6 +24,16 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Reads the whole body of a response.
+    pub async fn read(response: Response<Incoming>) -> Result<Self> {
+        let (head, body) = response.into_parts();
+        Ok(Self {
+            status: head.status,
+            headers: head.headers,
+            body: body.collect().await?.to_bytes(),
+        })
+    }
+
     /// A header's text, empty if absent.
     pub fn header(&self, name: &str) -> &str {
         self.headers
@@ -53,14 +67,24 @@ pub async fn open(
     path: &str,
     headers: &[(&str, &str)],
     body: Bytes,
-) -> Result<http::Response<Incoming>> {
+) -> Result<Response<Incoming>> {
     let stream = connect(address).await?;
+    open_over(stream, address, method, path, headers, body).await
+}
+
+/// Like `open`, over an existing connection.
+pub async fn open_over(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    address: &str,
+    method: Method,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: Bytes,
+) -> Result<Response<Incoming>> {
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    spawn(async move {
-        // Connection errors are reported through the body.
-        drop(connection.with_upgrades().await);
-    });
+    // Connection errors are reported through the body.
+    tokio::spawn(connection.with_upgrades());
     let mut request = Request::builder()
         .method(method)
         .uri(path)
@@ -68,8 +92,26 @@ pub async fn open(
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    let answer = sender.send_request(request.body(Full::new(body))?).await?;
-    Ok(answer)
+    Ok(sender.send_request(request.body(Full::new(body))?).await?)
+}
+
+/// Returns the response if its status is 200. Otherwise the error is a [`Refused`].
+pub async fn ensure_ok(response: Response<Incoming>) -> Result<Response<Incoming>> {
+    if response.status() == StatusCode::OK {
+        return Ok(response);
+    }
+    let response = Answer::read(response).await?;
+    let refused = Refused::from_json(&response.json().unwrap_or_default());
+    Err(refused).context(format!("{}: {}", response.status, response.text()))
+}
+
+/// Returns the next chunk of a body, or `None` if it ended or was interrupted.
+pub async fn chunk(body: &mut Incoming) -> Option<Bytes> {
+    loop {
+        if let Ok(bytes) = body.frame().await?.ok()?.into_data() {
+            return Some(bytes);
+        }
+    }
 }
 
 /// Sends a request and reads the whole response.
@@ -80,14 +122,7 @@ pub async fn send(
     headers: &[(&str, &str)],
     body: impl Into<Bytes>,
 ) -> Result<Answer> {
-    let answer = open(address, method, path, headers, body.into()).await?;
-    let (head, body) = answer.into_parts();
-    let body = body.collect().await?.to_bytes();
-    Ok(Answer {
-        status: head.status,
-        headers: head.headers,
-        body,
-    })
+    Answer::read(open(address, method, path, headers, body.into()).await?).await
 }
 
 /// Sends a GET request.
@@ -102,14 +137,8 @@ pub async fn post(
     content_type: &str,
     body: impl Into<Bytes>,
 ) -> Result<Answer> {
-    send(
-        address,
-        Method::POST,
-        path,
-        &[("content-type", content_type)],
-        body,
-    )
-    .await
+    let headers = [("content-type", content_type)];
+    send(address, Method::POST, path, &headers, body).await
 }
 
 /// Publishes text and returns the position. The message has a unique key, so that the node can
@@ -132,15 +161,12 @@ pub async fn publish(address: &str, topic: &str, text: &str) -> Result<String> {
 
 /// Percent-encodes a query's value.
 pub fn encode(raw: &str) -> String {
-    let mut out = String::new();
-    for byte in raw.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'.')
+        .remove(b'~');
+    utf8_percent_encode(raw, RESERVED).to_string()
 }
 
 /// A query string of pairs, encoded.
@@ -167,8 +193,4 @@ pub(super) async fn connect(address: &str) -> Result<tokio::net::TcpStream> {
     let stream = stream.with_context(|| format!("connecting to {address}"))?;
     stream.set_nodelay(true)?;
     Ok(stream)
-}
-
-pub(super) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
-    tokio::spawn(task);
 }

@@ -39,8 +39,7 @@ impl Parser {
             let line: Vec<u8> = self.buffer.drain(..=end).collect();
             let line = std::str::from_utf8(&line[..end])?;
             ensure!(!line.contains('\r'), "a carriage return in {line:?}");
-            let line = line.to_owned();
-            self.line(&line, &mut parts)?;
+            self.line(line, &mut parts)?;
         }
         Ok(parts)
     }

@@ -11,7 +11,7 @@ use tonic::transport::Channel;
 use super::seen::{Attached, Gap, Message, Seen, millis};
 use super::session::Begin;
 
-pub use fanfare_workload::grpc::{METHODS, pb};
+pub use crate::grpc::{METHODS, pb};
 
 use pb::subscriber_client::SubscriberClient;
 use pb::topic_admin_client::TopicAdminClient;
@@ -27,7 +27,7 @@ pub async fn channel(address: &str) -> Result<Channel> {
 
 /// Returns the cluster as a node sees it.
 pub async fn view(address: &str) -> Result<pb::ClusterView> {
-    fanfare_workload::grpc::view(&Machine::real().connector, address).await
+    crate::grpc::view(&Machine::real().connector, address).await
 }
 
 /// Sets the class and the retention of the topics that match `pattern`.
@@ -54,7 +54,7 @@ pub async fn retain(
 }
 
 /// An open `Subscribe` call.
-pub struct Subscription {
+pub(super) struct Subscription {
     stream: tonic::Streaming<pb::SubscribeResponse>,
 }
 
@@ -69,15 +69,12 @@ impl Subscription {
         let start = |topic: &&str| pb::Start {
             topic: (*topic).to_owned(),
             at,
-            min_position: None,
             ..pb::Start::default()
         };
         let request = pb::SubscribeRequest {
             topics: topics.iter().map(start).collect(),
             cursor,
-            heartbeat_ms: 0,
             cursors: true,
-            joins: Vec::new(),
             ..pb::SubscribeRequest::default()
         };
         let stream = client.subscribe(request).await?.into_inner();

@@ -4,6 +4,8 @@
 pub mod grpc;
 pub mod http;
 pub mod plain;
+pub mod presence;
+pub mod refused;
 pub mod seen;
 pub mod session;
 pub mod sse;

@@ -1,14 +1,17 @@
 //! A WebSocket client that sends and receives raw JSON frames.
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_host::{Connector as _, Stream, TcpConnector};
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::Value;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
+
+use super::refused::Refused;
 
 /// An open socket.
 pub struct Ws {
@@ -47,10 +50,10 @@ impl Ws {
         let (socket, answer) =
             tokio_tungstenite::client_async_with_config(request, stream, Some(config)).await?;
         let chosen = answer.headers().get("sec-websocket-protocol");
-        let chosen = chosen.and_then(|v| v.to_str().ok());
-        if chosen != Some("fanfare.v1") {
-            bail!("the subprotocol is {chosen:?}");
-        }
+        ensure!(
+            chosen.is_some_and(|name| name == "fanfare.v1"),
+            "the subprotocol is {chosen:?}"
+        );
         Ok(Self { socket })
     }
 
@@ -108,6 +111,17 @@ impl Ws {
         }
     }
 
+    /// Sends a frame and returns the response. Unless that has the type `expected`, the error is a
+    /// [`Refused`].
+    pub async fn request(&mut self, frame: &Value, expected: &str) -> Result<Value> {
+        self.send(frame).await?;
+        let response = self.frame().await?;
+        if response["type"] != expected {
+            return Err(Refused::from_json(&response)).context(format!("{frame}: {response}"));
+        }
+        Ok(response)
+    }
+
     /// Closes from this side and waits for the echo.
     pub async fn close(mut self) -> Result<()> {
         self.socket.close(None).await?;
@@ -122,13 +136,20 @@ pub async fn raw(address: &str, query: &str) -> Result<(TcpStream, Vec<u8>)> {
     raw_over(super::http::connect(address).await?, address, query).await
 }
 
+/// Opens a subscriber with a small receive buffer, which fills quickly unless it is read.
+pub async fn stalled(address: &str, query: &str) -> Result<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_recv_buffer_size(4 << 10)?;
+    let stream = socket.connect(address.parse()?).await?;
+    Ok(raw_over(stream, address, query).await?.0)
+}
+
 /// Like `raw`, over an existing connection.
 pub async fn raw_over(
     mut stream: TcpStream,
     address: &str,
     query: &str,
 ) -> Result<(TcpStream, Vec<u8>)> {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     let request = format!(
         "GET /v1/ws?{query} HTTP/1.1\r\nHost: {address}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: fanfare.v1\r\n\r\n"
     );
@@ -137,15 +158,14 @@ pub async fn raw_over(
     let mut buffer = vec![0; 4 << 10];
     loop {
         let n = stream.read(&mut buffer).await?;
-        anyhow::ensure!(n > 0, "the handshake was cut");
+        ensure!(n > 0, "the handshake was cut");
         read.extend_from_slice(&buffer[..n]);
         // The subscription is active once its response has arrived.
-        let head = read.windows(4).position(|w| w == b"\r\n\r\n");
-        if let Some(end) = head
+        if let Some(end) = find(&read, b"\r\n\r\n")
             && let Some(answer) = find(&read, b"\"subscribed\"")
             && answer > end
         {
-            anyhow::ensure!(read.starts_with(b"HTTP/1.1 101"), "refused");
+            ensure!(read.starts_with(b"HTTP/1.1 101"), "refused");
             return Ok((stream, read.split_off(end + 4)));
         }
     }
