@@ -182,7 +182,7 @@ impl SimDisk {
 
     /// Describes the first call that blocked a runtime thread, if any.
     pub fn in_the_way(&self) -> Option<String> {
-        self.in_the_way.lock().clone()
+        self.in_the_way.0.lock().clone()
     }
 }
 
@@ -210,15 +210,11 @@ fn micros(time: Duration) -> u64 {
 struct InTheWay(Arc<Mutex<Option<String>>>);
 
 impl InTheWay {
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Option<String>> {
-        self.0.lock()
-    }
-
     fn see(&self, call: &str, path: &Path) {
         if !may_block() {
             let from = Backtrace::force_capture();
             let text = || format!("{call} {} holds up the node:\n{from}", path.display());
-            self.lock().get_or_insert_with(text);
+            self.0.lock().get_or_insert_with(text);
         }
     }
 }
@@ -296,10 +292,6 @@ impl File for Opened {
     }
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.in_the_way.see("cutting", &self.path);
-        self.inner.set_len(len)
     }
 }
 

@@ -62,17 +62,12 @@ impl PeerProxy {
         self.met.load(Ordering::Relaxed)
     }
 
-    fn now(&self) -> Now {
-        let now = self.now.lock();
-        now.clone()
-    }
-
     /// Serves on the calling host until that host stops.
     pub(crate) async fn serve(self: Arc<Self>) -> std::io::Result<()> {
         let listener = TcpListener::bind(("0.0.0.0", PROXY)).await?;
         loop {
             let (caller, from) = listener.accept().await?;
-            let Now { rule, of, over } = self.now();
+            let Now { rule, of, over } = self.now.lock().clone();
             let caller_is = turmoil::reverse_lookup(from.ip());
             let meant = of.is_none() || of == caller_is;
             let rule = if meant { rule } else { Rule::Whole };

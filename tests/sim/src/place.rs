@@ -119,7 +119,7 @@ impl Place {
     /// Cuts the power. This is for `World::kill`, which also stops the host.
     pub(crate) fn power_off(&self) {
         self.desired.send_replace(Desired::Off);
-        self.set_inspector(None);
+        *self.inspector.lock() = None;
         self.disk.power_off();
     }
 
@@ -142,28 +142,24 @@ impl Place {
     pub fn ended(&self) -> Option<String> {
         match self.lacks_data() {
             true => None,
-            false => self.lock_ended().clone(),
+            false => self.ended.lock().clone(),
         }
-    }
-
-    fn lock_taken(&self) -> parking_lot::MutexGuard<'_, Option<Taken>> {
-        self.taken.lock()
     }
 
     /// Returns whether part of the disk is missing.
     pub fn lacks_data(&self) -> bool {
-        self.lock_taken().is_some()
+        self.taken.lock().is_some()
     }
 
     /// Removes part of the disk. The power must be off.
     pub(crate) fn take(&self, part: &str) {
         let taken = self.disk.take(Path::new(part));
-        self.lock_taken().get_or_insert(taken);
+        self.taken.lock().get_or_insert(taken);
     }
 
     /// Restores the part that was removed. The power must be off.
     pub(crate) fn put_back(&self) {
-        if let Some(taken) = self.lock_taken().take() {
+        if let Some(taken) = self.taken.lock().take() {
             self.disk.put_back(taken);
         }
         drop(self.take_ended());
@@ -171,21 +167,12 @@ impl Place {
 
     /// Returns a handle for inspecting the node, if it is running.
     pub fn inspector(&self) -> Option<NodeInspector> {
-        let inspector = self.inspector.lock();
-        inspector.clone()
-    }
-
-    fn set_inspector(&self, inspector: Option<NodeInspector>) {
-        *self.inspector.lock() = inspector;
+        self.inspector.lock().clone()
     }
 
     /// Takes the reason why the node exited by itself.
     pub fn take_ended(&self) -> Option<String> {
-        self.lock_ended().take()
-    }
-
-    fn lock_ended(&self) -> parking_lot::MutexGuard<'_, Option<String>> {
-        self.ended.lock()
+        self.ended.lock().take()
     }
 
     /// The host's main loop, which waits for a start request and runs the node until it ends.
@@ -197,7 +184,7 @@ impl Place {
         let mut desired = self.desired.subscribe();
         loop {
             desired.wait_for(|desired| *desired == Desired::On).await?;
-            *self.lock_ended() = None;
+            *self.ended.lock() = None;
             let node = match self.node().await {
                 Ok(node) => node,
                 Err(why) => {
@@ -205,7 +192,7 @@ impl Place {
                     std::future::pending().await
                 }
             };
-            self.set_inspector(Some(node.inspector()));
+            *self.inspector.lock() = Some(node.inspector());
             let stopped = async {
                 desired
                     .wait_for(|desired| *desired == Desired::Stop)
@@ -216,7 +203,7 @@ impl Place {
                 fatal = node.ended() => Some(fatal),
                 _ = stopped => None,
             };
-            self.set_inspector(None);
+            *self.inspector.lock() = None;
             match fatal {
                 // The process has exited, and the host must be killed before another can start.
                 Some(fatal) => {
@@ -233,7 +220,7 @@ impl Place {
 
     fn note_end(&self, why: &anyhow::Error) {
         if !why.is::<PowerLost>() && !why.is::<Removed>() {
-            *self.lock_ended() = Some(format!("{} ended: {why:#}", self.name));
+            *self.ended.lock() = Some(format!("{} ended: {why:#}", self.name));
         }
     }
 

@@ -98,43 +98,41 @@ mod tests {
         chain: 42,
     };
 
-    /// Returns the verdict on `second` at `node`, after `GOOD` was seen at n1.
-    fn told(node: &str, second: Seen) -> String {
-        let mut safety = Safety::default();
-        safety.see("n1", &[GOOD]).unwrap();
-        let seen = safety.see(node, &[second]);
-        seen.map_or_else(|why| why.to_string(), |()| "good".to_owned())
-    }
-
     #[test]
-    fn each_broken_rule_is_told() {
-        let other = Seen {
+    fn each_violated_invariant_is_reported() {
+        let follower = Seen {
             replica: ReplicaId(2),
             leads: false,
             ..GOOD
         };
-        assert_eq!(told("n2", other), "good");
-        assert!(told("n2", GOOD).contains("have"));
-        assert!(
-            told(
+        let changed = |mut seen: Seen, change: fn(&mut Seen)| {
+            change(&mut seen);
+            seen
+        };
+        for (node, second, expected) in [
+            ("n2", follower, "good"),
+            ("n2", GOOD, "have"),
+            (
                 "n2",
-                Seen {
-                    leads: true,
-                    ..other
-                }
-            )
-            .contains("lead in term")
-        );
-        assert!(told("n2", Seen { chain: 43, ..other }).contains("differ after entry 7"));
-        assert!(
-            told(
+                changed(follower, |it| it.leads = true),
+                "lead in term",
+            ),
+            (
+                "n2",
+                changed(follower, |it| it.chain = 43),
+                "differ after entry 7",
+            ),
+            (
                 "n1",
-                Seen {
-                    term: Term(2),
-                    ..GOOD
-                }
-            )
-            .contains("fell from term")
-        );
+                changed(GOOD, |it| it.term = Term(2)),
+                "fell from term",
+            ),
+        ] {
+            let mut safety = Safety::default();
+            safety.see("n1", &[GOOD]).unwrap();
+            let seen = safety.see(node, &[second]);
+            let verdict = seen.map_or_else(|why| why.to_string(), |()| "good".to_owned());
+            assert!(verdict.contains(expected), "{expected}: {verdict}");
+        }
     }
 }

@@ -19,21 +19,24 @@ use parking_lot::Mutex;
 
 use crate::{leader, secs, terms, three};
 
+/// Breaks the links from the leader to the others with `fault` until it is replaced, three times.
+fn isolate_leaders(world: &mut World, fault: fn(&mut World, usize, usize)) -> Result<()> {
+    for _ in 0..3 {
+        let (old, others) = leader(world)?;
+        others.iter().for_each(|at| fault(world, old, *at));
+        world.pass(secs(10))?;
+        ensure!(world.leader(0, others[0])? != old, "nobody else leads");
+        world.heal_all();
+        world.pass(secs(4))?;
+    }
+    Ok(())
+}
+
 /// F1, F20: an isolated leader acknowledges nothing that the others lack, and delayed requests and
 /// responses from its term do no harm.
 #[test]
 fn a_leader_that_was_held_up_for_long_is_no_leader_any_more() {
-    story(three(1), |world| {
-        for _ in 0..3 {
-            let (old, others) = leader(world)?;
-            others.iter().for_each(|at| world.hold(old, *at));
-            world.pass(secs(10))?;
-            ensure!(world.leader(0, others[0])? != old, "nobody else leads");
-            world.heal_all();
-            world.pass(secs(4))?;
-        }
-        Ok(())
-    });
+    story(three(1), |world| isolate_leaders(world, World::hold));
 }
 
 /// F1: the same, but the traffic is dropped instead of delayed.
@@ -283,15 +286,7 @@ fn a_leader_that_hears_nobody_falls_silent() {
         ..three(13)
     };
     story(plan, |world| {
-        for _ in 0..3 {
-            let (old, others) = leader(world)?;
-            others.iter().for_each(|at| world.cut_one_way(*at, old));
-            world.pass(secs(10))?;
-            ensure!(world.leader(0, others[0])? != old, "nobody else leads");
-            world.heal_all();
-            world.pass(secs(4))?;
-        }
-        Ok(())
+        isolate_leaders(world, |world, old, other| world.cut_one_way(other, old))
     });
 }
 
