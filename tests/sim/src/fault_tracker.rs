@@ -8,6 +8,7 @@ use std::time::Duration;
 use fanfare_checker::{Event, Trouble};
 use fanfare_workload::EventLog;
 
+use crate::client;
 use crate::place::Place;
 
 /// The current faults. Nodes are identified by their index.
@@ -49,7 +50,7 @@ impl FaultTracker {
                     false => self.noted.remove(&(at, what)),
                 };
                 if is_news {
-                    let (node, over) = (place.name.clone(), !is);
+                    let (node, over) = (client::node(&place.name).edge, !is);
                     events.record_at(now, "run", Event::Trouble { node, what, over });
                 }
             }

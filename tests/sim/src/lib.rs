@@ -3,7 +3,6 @@
 
 pub mod client;
 pub mod clock;
-mod connection;
 pub mod disk;
 mod fault_tracker;
 pub mod logs;

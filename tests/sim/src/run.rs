@@ -21,7 +21,7 @@ use crate::client::{connector, machine, node};
 use crate::clock::true_ms;
 use crate::plan::Plan;
 use crate::random_faults;
-use crate::users::{ROOMS, Users};
+use crate::users::{self, ROOMS};
 use crate::world::{Running, World, endpoint};
 
 /// The maximum time to recover after the last fault (C26).
@@ -65,13 +65,9 @@ pub struct Load {
 
 /// Runs a plan. An error is a failure too: a panic, a node that exited, or a timeout.
 pub fn run(plan: Plan) -> Result<Outcome> {
-    let mut world = World::new(plan);
-    world.start().context("the cluster does not begin")?;
-    let load = Load::begin(&mut world)?;
-    world.pass(Duration::from_secs(2))?;
+    let (mut world, load) = start(plan)?;
     random_faults::inject(&mut world)?;
-    let calm = world.plan.calm;
-    world.pass(calm)?;
+    world.pass(world.plan.calm)?;
     // A list that is settling until the end reports no departure, and every run must check at least
     // one.
     let end = world.now() + SETTLE;
@@ -80,7 +76,16 @@ pub fn run(plan: Plan) -> Result<Outcome> {
     while world.plan.people > 0 && world.events.count(is_departure) == 0 && world.now() < end {
         world.pass(Duration::from_secs(1))?;
     }
-    load.judge(world)
+    load.finish(world)
+}
+
+/// Starts the cluster and its load, and lets them run for a moment without faults.
+pub(crate) fn start(plan: Plan) -> Result<(World, Load)> {
+    let mut world = World::new(plan);
+    world.start().context("the cluster does not begin")?;
+    let load = Load::begin(&mut world)?;
+    world.pass(Duration::from_secs(2))?;
+    Ok((world, load))
 }
 
 impl Load {
@@ -106,7 +111,7 @@ impl Load {
     }
 
     /// Stops the load, waits until everything is answered and read, and checks the observations.
-    pub fn judge(self, mut world: World) -> Result<Outcome> {
+    pub fn finish(self, mut world: World) -> Result<Outcome> {
         self.stop_publishing.cancel();
         world.finish("an outcome for each draft", &self.publishers, SETTLE)??;
         world.pass(world.plan.frozen_time + GRACE)?;
@@ -125,7 +130,7 @@ impl Load {
         let report = verify(&world.events.take(), run);
         if report.is_clean() && world.plan.people > 0 {
             let lacks = report.presence.lacks().unwrap_or_default();
-            ensure!(lacks.is_empty(), "no {lacks} were judged\n{report}");
+            ensure!(lacks.is_empty(), "no {lacks} were verified\n{report}");
         }
         Ok(Outcome {
             report,
@@ -204,12 +209,7 @@ fn readers(
 ) -> Running<Result<()>> {
     use Transport::{Grpc, LongPoll, Poll, Sse, Tail, Ws};
     let plan = &world.plan;
-    let users = Users {
-        plan: plan.clone(),
-        nodes: world.places.iter().map(|one| one.name.clone()).collect(),
-        events: Arc::clone(&world.events),
-        frozen: frozen.clone(),
-    };
+    let users = users::run(plan.clone(), environment(world, 1, 0), frozen.clone());
     let options = SubscriberOptions {
         transports: vec![Ws, Grpc, Sse, LongPoll, Tail, Poll],
         heartbeat: Duration::from_secs(5),
@@ -243,7 +243,7 @@ fn readers(
     let both = async {
         tokio::select! { biased;
             ended = all => ended.map(drop),
-            () = users.run() => Ok(()),
+            () = users => Ok(()),
         }
     };
     world.begin("readers", both)
