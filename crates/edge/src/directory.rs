@@ -13,12 +13,11 @@ use fanfare_core::link::Redirect;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{NodeState, ShardRow, View};
-use fanfare_host::Clock;
-use fanfare_rpc::peer::{Peer, Peers};
+use fanfare_rpc::peer::Peer;
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::broadcast;
 
 use crate::config::EdgeDeps;
 
@@ -34,10 +33,7 @@ type Search = Shared<BoxFuture<'static, Option<Redirect>>>;
 
 /// Maps topics to shards, and shards to nodes. Its size is bounded by the number of shards.
 pub struct Directory {
-    node: NodeId,
-    clock: Arc<dyn Clock>,
-    view: watch::Receiver<Arc<View>>,
-    peers: Arc<dyn Peers>,
+    deps: EdgeDeps,
     learnt: Mutex<BTreeMap<ShardId, Redirect>>,
     searches: Mutex<BTreeMap<ShardId, Search>>,
     news: broadcast::Sender<(ShardId, Redirect)>,
@@ -46,10 +42,7 @@ pub struct Directory {
 impl Directory {
     pub fn new(deps: &EdgeDeps) -> Self {
         Self {
-            node: deps.node,
-            clock: deps.clock.clone(),
-            view: deps.view.clone(),
-            peers: deps.peers.clone(),
+            deps: deps.clone(),
             learnt: Mutex::default(),
             searches: Mutex::default(),
             news: broadcast::Sender::new(CHANGES_CAPACITY),
@@ -58,12 +51,12 @@ impl Directory {
 
     /// Returns the shard of a topic, or `None` while the view has no shards.
     pub fn shard_of(&self, topic: &TopicName) -> Option<ShardId> {
-        self.view.borrow().shard_of(topic)
+        self.deps.view.borrow().shard_of(topic)
     }
 
     /// Returns all shards of the view.
     pub fn shards(&self) -> Vec<ShardId> {
-        let view = self.view.borrow();
+        let view = self.deps.view.borrow();
         view.shards.iter().map(|row| row.id).collect()
     }
 
@@ -76,7 +69,7 @@ impl Directory {
     /// Like [`leader`](Self::leader), with the term in which it was reported. Term 0 marks a guess.
     pub fn belief(&self, shard: ShardId) -> Redirect {
         let learnt = self.learnt.lock().get(&shard).copied().unwrap_or_default();
-        let view = self.view.borrow();
+        let view = self.deps.view.borrow();
         let known = learnt.leader.filter(|node| is_member(&view, *node));
         let guess = || {
             let row = view.shard(shard)?;
@@ -139,11 +132,11 @@ impl Directory {
         let mut answers: FuturesUnordered<_> = self
             .readers(shard)
             .into_iter()
-            .filter_map(|node| self.peers.peer(node))
+            .filter_map(|node| self.deps.peers.peer(node))
             .map(|peer| async move { peer.leader(shard).await })
             .collect();
         let mut best: Option<Redirect> = None;
-        let mut end = self.clock.sleep(SEARCH_TIMEOUT);
+        let mut end = self.deps.clock.sleep(SEARCH_TIMEOUT);
         loop {
             let answer = tokio::select! {
                 biased;
@@ -155,7 +148,7 @@ impl Directory {
                 continue;
             }
             if best.is_none() {
-                end = self.clock.sleep(SETTLE_TIME);
+                end = self.deps.clock.sleep(SETTLE_TIME);
             }
             best = Some(answer);
         }
@@ -168,18 +161,18 @@ impl Directory {
     /// Returns the nodes with a replica of the shard: this node, then the leader, then the others.
     pub fn readers(&self, shard: ShardId) -> Vec<NodeId> {
         let leader = self.leader(shard);
-        let view = self.view.borrow();
+        let view = self.deps.view.borrow();
         let Some(row) = view.shard(shard) else {
             return Vec::new();
         };
         let mut nodes: Vec<NodeId> = replicas(&view, row).collect();
-        nodes.sort_by_key(|node| (*node != self.node, Some(*node) != leader, *node));
+        nodes.sort_by_key(|node| (*node != self.deps.node, Some(*node) != leader, *node));
         nodes
     }
 
     /// Returns the client for a node, if the view contains the node.
     pub fn peer(&self, node: NodeId) -> Option<Arc<dyn Peer>> {
-        self.peers.peer(node)
+        self.deps.peers.peer(node)
     }
 }
 

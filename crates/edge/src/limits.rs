@@ -140,11 +140,6 @@ fn is_private(address: IpAddr) -> bool {
 mod tests {
     use super::*;
 
-    const RATE: Rate = Rate {
-        per_second: 10,
-        burst: 3,
-    };
-
     fn ip(text: &str) -> IpAddr {
         text.parse().unwrap()
     }
@@ -169,37 +164,27 @@ mod tests {
 
     #[test]
     fn only_configured_proxies_are_trusted() {
-        let forwarded = "198.51.100.9, 203.0.113.7, 10.0.0.2";
-        let client = |proxies: &[&str], peer: &str| {
+        let client = |proxies: &[&str], peer, forwarded| {
             let proxies = proxies.iter().map(|text| text.parse().unwrap()).collect();
-            Limiter::new(Some(RATE), proxies)
+            let limiter = Limiter::new(Rate::of(10), proxies);
+            limiter
                 .client(Some(ip(peer)), &[forwarded], None)
                 .exclusive_address()
         };
-        assert_eq!(client(&[], "192.0.2.1"), Some(ip("192.0.2.1")));
-        assert_eq!(
-            client(&[], "10.0.0.1"),
-            None,
-            "possibly a proxy that is not configured"
-        );
-        assert_eq!(client(&["10.0.0.0/8"], "10.0.0.1"), Some(ip("203.0.113.7")));
-        assert_eq!(client(&["10.0.0.0/8"], "192.0.2.1"), Some(ip("192.0.2.1")));
-        let forwarded = "203.0.113.7, nonsense";
-        let limiter = Limiter::new(Some(RATE), vec!["10.0.0.0/8".parse().unwrap()]);
-        assert_eq!(
-            limiter
-                .client(Some(ip("10.0.0.1")), &[forwarded], None)
-                .address,
-            Some(ip("10.0.0.1"))
-        );
-    }
-
-    #[test]
-    fn a_client_in_the_proxy_network_keeps_its_own_address() {
-        let forwarded = "10.0.0.9, 10.0.0.2";
-        let limiter = Limiter::new(Some(RATE), vec!["10.0.0.0/8".parse().unwrap()]);
-        let client = limiter.client(Some(ip("10.0.0.1")), &[forwarded], None);
-        assert_eq!(client.exclusive_address(), Some(ip("10.0.0.9")));
+        let chain = "198.51.100.9, 203.0.113.7, 10.0.0.2";
+        assert_eq!(client(&[], "192.0.2.1", chain), Some(ip("192.0.2.1")));
+        // This may be a proxy that is not configured.
+        assert_eq!(client(&[], "10.0.0.1", chain), None);
+        for (peer, forwarded, address) in [
+            ("10.0.0.1", chain, "203.0.113.7"),
+            ("192.0.2.1", chain, "192.0.2.1"),
+            ("10.0.0.1", "203.0.113.7, nonsense", "10.0.0.1"),
+            // A client in the network of the proxies keeps its own address.
+            ("10.0.0.1", "10.0.0.9, 10.0.0.2", "10.0.0.9"),
+        ] {
+            let found = client(&["10.0.0.0/8"], peer, forwarded);
+            assert_eq!(found, Some(ip(address)), "{peer}: {forwarded}");
+        }
     }
 
     #[test]

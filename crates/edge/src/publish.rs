@@ -17,15 +17,13 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::holds::{Holds, Turn};
-use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::id::ShardId;
 use fanfare_core::message::{Ack, Draft};
 use fanfare_core::name::TopicName;
 use fanfare_core::pace::Pace;
-use fanfare_core::pause::Backlog;
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::rule::RuleLayer;
-use fanfare_core::view::View;
-use fanfare_host::Clock;
+use fanfare_host::within;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -34,8 +32,7 @@ use crate::auth::Access;
 use crate::auth::client::Client;
 use crate::config::{EdgeDeps, PublishLimits};
 use crate::directory::{Directory, no_shards};
-use crate::limits::{Pressure, Subjects};
-use crate::metrics::Metrics;
+use crate::limits::Subjects;
 use budget::ByteBudget;
 pub use budget::BytePermit;
 use dispatcher::{Inbox, Input};
@@ -52,21 +49,16 @@ pub struct Publisher {
 }
 
 struct Shared {
-    node: NodeId,
-    clock: Arc<dyn Clock>,
-    view: watch::Receiver<Arc<View>>,
+    deps: EdgeDeps,
     directory: Arc<Directory>,
     draining: watch::Receiver<Option<Duration>>,
     limits: PublishLimits,
     budget: ByteBudget,
     inbox: Arc<Inbox>,
     streams: AtomicU64,
-    metrics: Arc<Metrics>,
     publishers: Publishers,
     subjects: Subjects,
     access: Arc<Access>,
-    backlog: Arc<Backlog>,
-    pressure: Arc<Pressure>,
 }
 
 impl Publisher {
@@ -82,9 +74,7 @@ impl Publisher {
         let dispatcher = dispatcher::run(deps.clone(), directory.clone(), inbox.clone());
         deps.tracker.spawn(dispatcher);
         let shared = Shared {
-            node: deps.node,
-            clock: deps.clock.clone(),
-            view: deps.view.clone(),
+            deps: deps.clone(),
             directory,
             draining,
             subjects: Subjects::new(limits.per_subject, limits.bytes_per_subject),
@@ -92,11 +82,8 @@ impl Publisher {
             limits,
             inbox,
             streams: AtomicU64::new(1),
-            metrics: deps.metrics.clone(),
             publishers: Publishers::default(),
             access,
-            backlog: deps.backlog.clone(),
-            pressure: deps.pressure.clone(),
         };
         Self {
             shared: Arc::new(shared),
@@ -127,7 +114,7 @@ impl Publisher {
 
     /// Returns the recent publishers with their rates.
     pub(crate) fn active(&self) -> Vec<(PublisherId, Pace)> {
-        self.shared.publishers.active(self.shared.clock.now())
+        self.shared.publishers.active(self.shared.deps.clock.now())
     }
 
     /// Returns the bytes of the messages in flight on this node.
@@ -143,7 +130,7 @@ impl Publisher {
 
 impl Shared {
     fn payload_limit(&self) -> u64 {
-        let view = self.view.borrow();
+        let view = self.deps.view.borrow();
         if view.is_bootstrapped() {
             view.payload_limit
         } else {
@@ -153,6 +140,8 @@ impl Shared {
 }
 
 /// An ordered sequence of publishes. Dropping it does not cancel the messages already submitted.
+/// Clones share the same stream.
+#[derive(Clone)]
 pub struct PublishStream {
     opened: Arc<StreamState>,
     shared: Arc<Shared>,
@@ -193,22 +182,10 @@ impl StreamState {
 }
 
 impl PublishStream {
-    /// Returns a handle to the same stream whose messages are attributed to another publisher.
-    #[must_use]
-    pub(crate) fn reattributed(&self, who: PublisherId) -> Self {
-        let again = Self {
-            opened: self.opened.clone(),
-            shared: self.shared.clone(),
-            client: Client::default(),
-            sent: None,
-        };
-        again.attributed_to(who)
-    }
-
     /// Attributes the stream's messages to a publisher.
     #[must_use]
     pub(crate) fn attributed_to(mut self, who: PublisherId) -> Self {
-        let now = self.shared.clock.now();
+        let now = self.shared.deps.clock.now();
         self.client = who.client.clone();
         self.sent = Some(self.shared.publishers.sent_by(now, who));
         self
@@ -274,16 +251,13 @@ impl PublishStream {
         if let Some(found) = room.as_mut().now_or_never() {
             return Ok(found);
         }
-        let found = tokio::select! {
-            biased;
-            found = room => Some(found),
-            () = self.shared.clock.sleep(self.shared.limits.room_wait) => None,
-        };
+        let Shared { deps, limits, .. } = &*self.shared;
+        let found = within(&*deps.clock, limits.room_wait, room).await;
         found.ok_or_else(|| self.overloaded(why))
     }
 
     fn overloaded(&self, why: &str) -> Refusal {
-        self.shared.metrics.overloaded.inc();
+        self.shared.deps.metrics.overloaded.inc();
         Refusal::for_publish(Code::Overloaded, why).retry_after(1_000)
     }
 
@@ -300,9 +274,9 @@ impl PublishStream {
         timeout: Duration,
         in_order: bool,
     ) -> Published {
-        let now = self.shared.clock.now();
+        let now = self.shared.deps.clock.now();
         // While this process was paused, the publisher may have sent the same key to another node.
-        let paused = self.shared.backlog.age(now);
+        let paused = self.shared.deps.backlog.age(now);
         let late = draft.key.is_some() && !paused.is_zero();
         if late {
             let paused = u64::try_from(paused.as_millis()).unwrap_or(u64::MAX);
@@ -353,10 +327,13 @@ impl PublishStream {
         if !self.opened.in_flight.is_clear(&draft.topic) {
             return None;
         }
-        let receipt = shared.directory.peer(shared.node)?.place(shard, draft)?;
-        let took = shared.clock.now().saturating_sub(since);
-        shared.metrics.acked.inc();
-        shared.metrics.acks.add(took);
+        let receipt = shared
+            .directory
+            .peer(shared.deps.node)?
+            .place(shard, draft)?;
+        let took = shared.deps.clock.now().saturating_sub(since);
+        shared.deps.metrics.acked.inc();
+        shared.deps.metrics.acks.add(took);
         Some(match draft.ack {
             Ack::Committed => receipt,
             Ack::None => self.taken(draft),
@@ -390,9 +367,9 @@ impl PublishStream {
             return Err(refuse(Code::Draining, "this node is leaving"));
         }
         let subjects = &self.shared.subjects;
-        let within = subjects.publish(now, rights.subject.as_ref(), draft.cost());
-        within.map_err(|refusal| refusal.topic(topic.clone()))?;
-        if !self.shared.pressure.admit(draft.cost()) {
+        let counted = subjects.publish(now, rights.subject.as_ref(), draft.cost());
+        counted.map_err(|refusal| refusal.topic(topic.clone()))?;
+        if !self.shared.deps.pressure.admit(draft.cost()) {
             let refusal = self.overloaded("this node is low on memory");
             return Err(refusal.topic(topic.clone()));
         }
@@ -404,7 +381,7 @@ impl PublishStream {
 
     /// Returns the receipt for ack `none`. Its class comes from the rules, without asking a leader.
     fn taken(&self, draft: &Draft) -> Receipt {
-        let view = self.shared.view.borrow();
+        let view = self.shared.deps.view.borrow();
         let rules = view.rules.resolve(&draft.topic, &RuleLayer::default());
         Receipt {
             topic: draft.topic.clone(),

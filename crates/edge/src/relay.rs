@@ -193,12 +193,11 @@ impl Relays {
                 }
             }
             for (id, relay) in link.drop_all(late) {
-                tracing::debug!(topic = %relay.topic(), leader = %link.node(), "an attachment got \
-                                                                                no response, or \
-                                                                                its topic was \
-                                                                                missing for a \
-                                                                                long time: \
-                                                                                attaching again");
+                tracing::debug!(
+                    topic = %relay.topic(),
+                    leader = %link.node(),
+                    "an attachment got no response, or its topic was missing for a long time: attaching again"
+                );
                 self.push(&relay, Work::Lost(link.clone(), relay.clone(), id));
             }
         }

@@ -1,10 +1,11 @@
 //! Uses the edge as a protocol adapter does, without a socket.
 
 use fanfare_core::gap::{Item, Since};
+use fanfare_core::testing::draft;
 
 use super::*;
 use crate::session::TopicStart;
-use crate::testing::{Fixture, Subscriber, draft};
+use crate::testing::{Fixture, Subscriber};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,7 +30,7 @@ async fn a_client_subscribes_publishes_and_fetches_without_a_socket() {
     let mut subscriber = subscriber.await.unwrap();
 
     let receipt = edge
-        .publish(&principal, draft("news", "text/plain", "hello"), TIMEOUT)
+        .publish(&principal, draft("news", "hello"), TIMEOUT)
         .await;
     let position = receipt.unwrap().position.unwrap();
     assert_eq!(subscriber.next_line().await, format!("{position} hello"));
@@ -52,7 +53,7 @@ async fn every_operation_checks_the_rights_of_its_principal() {
     let anonymous = edge.authenticate(None, Client::default()).await.unwrap();
     let refusals = [
         edge.authenticate(Some("x"), Client::default()).await.err(),
-        edge.publish(&anonymous, draft("news", "text/plain", "x"), TIMEOUT)
+        edge.publish(&anonymous, draft("news", "x"), TIMEOUT)
             .await
             .err(),
         edge.fetch(&anonymous, &whole_history()).await.err(),

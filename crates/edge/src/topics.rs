@@ -292,22 +292,22 @@ impl TopicAdmin for Topics {
 
     fn delete(&self, caller: Caller, name: TopicName, epoch: Option<Epoch>) -> Reply<()> {
         self.run(caller, move |topics, operator| async move {
-            let held = tokio::select! { biased;
-                row = topics.clone().one(name.clone(), TopicCommand::Get { name: name.clone() }) => row.ok(),
-                () = topics.state.deps.clock.sleep(IMPACT_TIMEOUT) => None,
-            };
+            let get = topics
+                .clone()
+                .one(name.clone(), TopicCommand::Get { name: name.clone() });
+            let held = within(&*topics.state.deps.clock, IMPACT_TIMEOUT, get).await;
             let command = TopicCommand::Delete {
                 name: name.clone(),
                 epoch,
             };
             let deleted = topics.of_topic(name.clone(), command).await.map(drop);
-            let touched = held.map_or_else(
+            let touched = held.and_then(Result::ok).map_or_else(
                 || "not known".to_owned(),
                 |row| format!("{} messages, up to {}", row.retained(), row.head),
             );
             operator.log_action("topic deleted", &name, &touched, &deleted);
             deleted
-})
+        })
     }
 
     fn set_rules(

@@ -7,7 +7,6 @@ use std::task::{Context, Poll};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Rng;
 use fanfare_protocol::json::problem;
@@ -52,14 +51,19 @@ pub(crate) fn with_status(refusal: &Refusal, status: StatusCode, id: &RequestId)
         (header::CONTENT_TYPE, problem::CONTENT_TYPE),
         (header::CACHE_CONTROL, "no-store"),
     ];
-    let mut response = (status, headers, body).into_response();
+    refusal_response(refusal, (status, headers, body).into_response())
+}
+
+/// Adds the headers that every format of a refusal has.
+pub(crate) fn refusal_response(refusal: &Refusal, mut response: Response) -> Response {
     // The context layer counts responses by this extension.
     response.extensions_mut().insert(refusal.code);
+    let is_unauthorized = response.status() == StatusCode::UNAUTHORIZED;
     let headers = response.headers_mut();
     if let Some(ms) = refusal.retry_after_ms {
         headers.insert(header::RETRY_AFTER, ms.div_ceil(1_000).into());
     }
-    if matches!(refusal.code, Code::Unauthenticated | Code::TokenExpired) {
+    if is_unauthorized {
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     }
     response

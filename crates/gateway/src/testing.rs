@@ -16,7 +16,7 @@ use fanfare_edge::config::EdgeConfig;
 use fanfare_host::SeededRng;
 use parking_lot::Mutex;
 
-pub(crate) use self::http::{Answer, NEWS, call, post};
+pub(crate) use self::http::{Answer, NEWS, batch, call, post};
 use crate::config::{GatewayConfig, GatewayDeps, Hosts};
 use crate::{Gateway, GrpcApi};
 pub(crate) use wait_budget::WaitBudget;
@@ -37,6 +37,20 @@ pub(crate) fn gateway(
     Gateway::new(config, edge_config, deps)
 }
 
+/// The settings of a [`Fixture`].
+#[derive(Default)]
+pub(crate) struct Config {
+    pub(crate) edge: EdgeConfig,
+    pub(crate) http: GatewayConfig,
+}
+
+impl Config {
+    /// Accepts only the host `push.example`.
+    pub(crate) fn list_host(&mut self) {
+        self.http.hosts = Hosts::Listed(vec!["push.example".to_owned()]);
+    }
+}
+
 /// The edge's fixture, with the HTTP and gRPC APIs on top.
 pub(crate) struct Fixture {
     inner: fanfare_edge::testing::Fixture,
@@ -50,27 +64,17 @@ pub(crate) struct Fixture {
 impl Fixture {
     /// Starts a gateway with the default settings.
     pub(crate) async fn start() -> Self {
-        Self::open(EdgeConfig::default()).await
+        Self::with(|_| ()).await
     }
 
-    /// Starts a gateway that accepts only the host `push.example`.
-    pub(crate) async fn with_listed_host(config: EdgeConfig) -> Self {
-        let http = GatewayConfig {
-            hosts: Hosts::Listed(vec!["push.example".to_owned()]),
-            ..GatewayConfig::default()
-        };
-        Self::open_with(http, config).await
-    }
-
-    pub(crate) async fn open(config: EdgeConfig) -> Self {
-        Self::open_with(GatewayConfig::default(), config).await
-    }
-
-    pub(crate) async fn open_with(http: GatewayConfig, config: EdgeConfig) -> Self {
+    /// Starts a gateway whose settings differ from the default ones by `change`.
+    pub(crate) async fn with(change: impl FnOnce(&mut Config)) -> Self {
+        let mut config = Config::default();
+        change(&mut config);
         let readiness = Arc::new(Mutex::new(Ok(())));
         let current = readiness.clone();
-        let gateway = gateway(http, &config, move || *current.lock());
-        let inner = fanfare_edge::testing::Fixture::open(config).await;
+        let gateway = gateway(config.http, &config.edge, move || *current.lock());
+        let inner = fanfare_edge::testing::Fixture::open(config.edge).await;
         gateway.start(inner.edge.clone());
         Self {
             router: gateway.router(),

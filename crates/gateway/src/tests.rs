@@ -2,11 +2,10 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "tests fail by panicking")]
 
-mod again;
 mod burst;
 mod client;
 mod closing;
-mod connections;
+
 mod crowd;
 mod first;
 mod grpc;
@@ -35,9 +34,10 @@ use std::time::Duration;
 
 use fanfare_core::position::Position;
 use fanfare_core::rule::Slow;
-use fanfare_edge::config::EdgeConfig;
+use fanfare_core::testing::{retain, topic};
 use fanfare_edge::testing::NODES;
 use fanfare_protocol::json::server_frame::ServerFrame;
+use http::Request;
 
 use self::client::*;
-use crate::testing::{Answer, Fixture, NEWS, WaitBudget, assert_contains, post};
+use crate::testing::{Answer, Config, Fixture, NEWS, assert_contains, batch, post};

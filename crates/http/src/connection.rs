@@ -107,18 +107,20 @@ impl Connection {
     /// stopped, or an HTTP/2 connection has had no stream for `idle`. hyper has its own idle timer
     /// for HTTP/1.1.
     pub(crate) async fn shutdown_due(&self, idle: Duration) {
+        let is_idle =
+            || self.http2.load(Ordering::Relaxed) && self.streams.load(Ordering::Relaxed) == 0;
         tokio::select! { biased;
             () = self.context.stop.cancelled() => {}
-            () = self.http2_idle(idle) => {}
+            () = self.idle_for(idle, is_idle) => {}
         }
     }
 
-    async fn http2_idle(&self, idle: Duration) {
+    /// Completes once `is_idle` holds and there has been no activity for `idle`. The future rereads
+    /// the time of the last activity, so one instance serves the whole connection.
+    pub(crate) async fn idle_for(&self, idle: Duration, is_idle: impl Fn() -> bool) {
         let clock = &*self.context.clock;
         loop {
-            let is_idle =
-                self.http2.load(Ordering::Relaxed) && self.streams.load(Ordering::Relaxed) == 0;
-            let since = match is_idle {
+            let since = match is_idle() {
                 true => Duration::from_millis(self.idle_since.load(Ordering::Relaxed)),
                 false => clock.now(),
             };
@@ -135,20 +137,6 @@ impl Connection {
         self.http1.store(true, Ordering::Relaxed);
         let now = millis(self.context.clock.now());
         self.idle_since.store(now, Ordering::Relaxed);
-    }
-
-    /// Completes once the fast path has sent no response for `idle`. The future rereads the time of
-    /// the last response, so one instance serves the whole connection.
-    pub(crate) async fn fast_path_idle(&self, idle: Duration) {
-        let clock = &*self.context.clock;
-        loop {
-            let since = Duration::from_millis(self.idle_since.load(Ordering::Relaxed));
-            let deadline = since.saturating_add(idle);
-            if deadline <= clock.now() {
-                return;
-            }
-            clock.sleep_until(deadline).await;
-        }
     }
 
     /// Returns true if the client may still be sending or has yet to read an HTTP/2 GOAWAY, so that
@@ -189,15 +177,13 @@ mod tests {
     use futures_util::future::FutureExt as _;
 
     use super::*;
-    use crate::testing::manual_context;
+    use crate::testing::manual_connection;
 
     const IDLE: Duration = Duration::from_secs(620);
 
     #[tokio::test]
     async fn the_header_timeout_is_extended_while_the_runtime_is_overloaded() {
-        let (clock, context) = manual_context();
-        let from = ([127, 0, 0, 1], 1).into();
-        let connection = Arc::new(Connection::new(from, &Arc::new(context), true));
+        let (clock, connection) = manual_connection();
         let mut header_timeout = std::pin::pin!(connection.header_timeout(Duration::from_secs(5)));
         assert!(header_timeout.as_mut().now_or_never().is_none());
         // The timer fires about a second late three times, and then on time.
@@ -211,9 +197,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_with_an_open_stream_is_not_idle() {
-        let (clock, context) = manual_context();
-        let from = ([127, 0, 0, 1], 1).into();
-        let connection = Arc::new(Connection::new(from, &Arc::new(context), true));
+        let (clock, connection) = manual_connection();
         connection.on_http2_preface().unwrap();
         let stream = connection.open_stream();
         let mut shutdown_due = std::pin::pin!(connection.shutdown_due(IDLE));

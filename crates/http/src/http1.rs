@@ -57,7 +57,7 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
     let socket = Arc::clone(stream.socket());
     let context = &*connection.context;
     let mut stopped = pin!(context.stop.cancelled());
-    let mut idle = pin!(connection.fast_path_idle(idle_timeout));
+    let mut idle = pin!(connection.idle_for(idle_timeout, || true));
     // Bytes that arrived while the previous request was being served.
     let mut early = Vec::new();
     let mut polls = RepeatedPolls::<P>::default();
@@ -160,21 +160,13 @@ async fn read(socket: &dyn Socket) -> io::Result<Bytes> {
 /// If the client sends more instead, those bytes start its next request and go into `early`. The
 /// client then expects both responses even if it closes its side, so this never completes.
 async fn disconnected(socket: &dyn Socket, early: &mut Vec<u8>) {
-    poll_fn(|cx| {
-        while early.is_empty() {
-            if ready!(socket.poll_read_ready(cx)).is_err() {
-                return Poll::Ready(());
-            }
-            let mut buffer = [0; MAX_REQUEST_BYTES];
-            match socket.try_read(&mut buffer) {
-                Ok(count @ 1..) => early.extend_from_slice(&buffer[..count]),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Ok(0) | Err(_) => return Poll::Ready(()),
-            }
+    if early.is_empty() {
+        match read(socket).await {
+            Ok(input) if !input.is_empty() => *early = input.into(),
+            Ok(_) | Err(_) => return,
         }
-        Poll::Pending
-    })
-    .await;
+    }
+    std::future::pending().await
 }
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ mod tests {
 
     use super::*;
     use crate::fake_service::test_limits;
-    use crate::testing::{Endpoint, manual_context};
+    use crate::testing::{Endpoint, manual_connection};
 
     #[tokio::test]
     async fn resetting_a_stalled_stream_leaves_the_others_open() {
@@ -87,9 +87,7 @@ mod tests {
                 Ok::<_, Infallible>(Response::new(Body::from_stream(endless)))
             }
         });
-        let (_hands, context) = manual_context();
-        let from = ([127, 0, 0, 1], 1).into();
-        let connection = Arc::new(Connection::new(from, &Arc::new(context), true));
+        let (_clock, connection) = manual_connection();
         tracker.spawn(async move {
             let builder = auto::Builder::new(StreamExecutor::new(&connection));
             let served = builder.serve_connection_with_upgrades(TokioIo::new(server), service);
@@ -145,12 +143,8 @@ mod tests {
         let body = response.into_body().collect().await.unwrap().to_bytes();
         assert_eq!(body, "true");
 
-        let stream = TokioIo::new(TcpConnector.connect(&address).await.unwrap());
-        let handshake = hyper::client::conn::http1::handshake::<_, Body>(stream);
-        let (mut requests, connection) = handshake.await.unwrap();
-        tracker.spawn(async move { drop(connection.await) });
-        let response = requests.send_request(request().unwrap()).await.unwrap();
-        let body = response.into_body().collect().await.unwrap().to_bytes();
-        assert_eq!(body, "false");
+        let mut client = endpoint.connect().await;
+        client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        client.read_to("false").await;
     }
 }

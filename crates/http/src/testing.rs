@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::sync::DropGuard;
 
 use crate::accept::accept;
-use crate::context::ListenerContext;
+use crate::connection::Connection;
 use crate::fake_service::{NoShortcut, test_context};
 use crate::limits::Limits;
 use crate::manual_clock::ManualClock;
@@ -18,10 +18,12 @@ use crate::service::HttpService;
 /// Far longer than any step of a test takes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns a context with a manual clock, and that clock.
-pub(crate) fn manual_context() -> (ManualClock, ListenerContext) {
+/// Returns a connection with a manual clock, and that clock.
+pub(crate) fn manual_connection() -> (ManualClock, Arc<Connection>) {
     let clock = ManualClock::default();
-    (clock.clone(), test_context(Arc::new(clock)))
+    let context = Arc::new(test_context(Arc::new(clock.clone())));
+    let from = ([127, 0, 0, 1], 1).into();
+    (clock, Arc::new(Connection::new(from, &context, true)))
 }
 
 /// An accept loop on a loopback port.
@@ -33,18 +35,13 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     pub(crate) async fn open(limits: Limits, service: impl HttpService) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = Box::new(TcpListener::bind("127.0.0.1:0").await.unwrap());
         let address = listener.local_addr().unwrap();
-        let (clock, context) = manual_context();
+        let clock = ManualClock::default();
+        let context = test_context(Arc::new(clock.clone()));
         let _abort = context.abort.clone().drop_guard();
-        let tracker = context.tracker.clone();
-        tracker.spawn(accept::<_, NoShortcut>(
-            "test",
-            Box::new(listener),
-            service,
-            limits,
-            context,
-        ));
+        let accepting = accept::<_, NoShortcut>("test", listener, service, limits, context.clone());
+        context.tracker.spawn(accepting);
         Self {
             address,
             clock,

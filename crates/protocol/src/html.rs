@@ -113,32 +113,17 @@ pub fn put_item(out: &mut Vec<u8>, item: &Item, html: Html) {
     }
 }
 
-/// Appends the element that polls `url` and is replaced by each response. With `wait`, the poll is
-/// sent immediately, and again if its response is lost.
-pub fn put_poller(out: &mut Vec<u8>, url: &str, follow: Duration, wait: Duration) {
-    put_poller_begin(out, url, follow, wait);
-    out.extend_from_slice(b"</div>");
-}
-
-/// Like [`put_poller`], around content that each response replaces too.
-pub fn put_poller_around(
-    out: &mut Vec<u8>,
-    url: &str,
-    follow: Duration,
-    inside: impl FnOnce(&mut Vec<u8>),
-) {
-    put_poller_begin(out, url, follow, Duration::ZERO);
-    inside(out);
-    out.extend_from_slice(b"</div>");
-}
-
-fn put_poller_begin(out: &mut Vec<u8>, url: &str, follow: Duration, wait: Duration) {
+/// Appends the element that polls `url` and is replaced by each response, together with `inside`.
+/// With `wait`, the poll is sent immediately, and again if its response is lost.
+pub fn put_poller(out: &mut Vec<u8>, url: &str, follow: Duration, wait: Duration, inside: &[u8]) {
     out.extend_from_slice(b"<div class=\"fanfare-poller\"");
     put_attribute(out, "hx-get", url);
     let seconds = follow.as_secs() + wait.as_secs();
     let load = if wait.is_zero() { "" } else { "load, " };
     put_plain(out, format_args!(" hx-trigger=\"{load}every {seconds}s\""));
     out.extend_from_slice(b" hx-swap=\"outerHTML\">");
+    out.extend_from_slice(inside);
+    out.extend_from_slice(b"</div>");
 }
 
 /// Appends a refusal.
@@ -155,91 +140,62 @@ pub fn put_error(out: &mut Vec<u8>, refusal: &Refusal) {
 #[cfg(test)]
 mod tests {
     use fanfare_core::code::Code;
-    use fanfare_core::gap::{GapReason, TrimmedBy};
+
     use fanfare_core::position::Position;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::testing::{message, topic};
+    use crate::testing::{message, shown, topic, trimmed};
 
-    fn shown(content_type: &str, payload: &[u8], html: Html) -> String {
-        let sent = message(
-            Position::new(7, 42),
-            content_type,
-            payload,
-            Some("score"),
-            &[],
-        );
-        let mut out = Vec::new();
-        put_message(&mut out, &topic("news"), &sent, html);
-        String::from_utf8(out).unwrap()
-    }
-
+    /// Returns what the `article` of a message contains.
     fn inside(content_type: &str, payload: &[u8], html: Html) -> String {
-        let all = shown(content_type, payload, html);
+        let sent = message(Position::new(7, 42), content_type, payload);
+        let all = shown(|out| put_message(out, &topic("news"), &sent, html));
         let (_, rest) = all.split_once('>').unwrap();
         rest.strip_suffix("</article>").unwrap().to_owned()
     }
 
     #[test]
-    fn an_article_matches_the_protocol_example() {
-        assert_eq!(
-            shown("text/plain", b"2 < 3", Html::Escape),
-            r#"<article class="fanfare-message" data-topic="news" data-position="7-42" data-event="score" data-time="2026-03-01T10:15:30.123Z"><p>2 &lt; 3</p></article>"#
-        );
-    }
-
-    #[test]
-    fn payloads_are_shown_by_their_type() {
-        let escape = |content_type, payload| inside(content_type, payload, Html::Escape);
-        assert_eq!(
-            escape("application/json", br#"{"a":'"#),
-            "<p>[application/json, 6 bytes]</p>"
-        );
-        assert_eq!(
-            escape("application/json", br#"{"a":1}"#),
-            "<pre>{&quot;a&quot;:1}</pre>"
-        );
-        assert_eq!(
-            escape("image/png", &[0; 312]),
-            "<p>[image/png, 312 bytes]</p>"
-        );
-        assert_eq!(
-            escape("text/plain", b"\xff"),
-            "<p>[text/plain, 1 bytes]</p>"
-        );
-        assert_eq!(
-            escape("text/html", b"<b>&'</b>"),
-            "<p>&lt;b&gt;&amp;&#39;&lt;/b&gt;</p>"
-        );
-    }
-
-    #[test]
-    fn only_html_on_a_verbatim_topic_is_embedded_as_it_is() {
-        let verbatim = |content_type, payload| inside(content_type, payload, Html::Verbatim);
-        assert_eq!(
-            verbatim("text/html; charset=utf-8", b"<b>x</b>"),
-            "<b>x</b>"
-        );
-        assert_eq!(verbatim("text/plain", b"<b>"), "<p>&lt;b&gt;</p>");
-        assert_eq!(
-            verbatim("text/html", b"\xff"),
-            "<p>[text/html, 1 bytes]</p>"
-        );
+    fn payloads_are_shown_by_their_type_and_only_verbatim_html_is_not_escaped() {
+        use Html::{Escape, Verbatim};
+        const JSON: &str = "application/json";
+        for (html, kind, payload, expected) in [
+            (
+                Escape,
+                JSON,
+                &b"{'"[..],
+                "<p>[application/json, 2 bytes]</p>",
+            ),
+            (Escape, JSON, br#"{"a":1}"#, "<pre>{&quot;a&quot;:1}</pre>"),
+            (Escape, "image/png", &[0; 9], "<p>[image/png, 9 bytes]</p>"),
+            (
+                Escape,
+                "text/plain",
+                b"\xff",
+                "<p>[text/plain, 1 bytes]</p>",
+            ),
+            (Escape, "text/html", b"<b>&'", "<p>&lt;b&gt;&amp;&#39;</p>"),
+            (Verbatim, "text/html; charset=utf-8", b"<b>x", "<b>x"),
+            (Verbatim, "text/plain", b"<b>", "<p>&lt;b&gt;</p>"),
+            (
+                Verbatim,
+                "text/html",
+                b"\xff",
+                "<p>[text/html, 1 bytes]</p>",
+            ),
+        ] {
+            assert_eq!(inside(kind, payload, html), expected, "{kind}");
+        }
     }
 
     #[test]
     fn a_gap_says_how_many_are_left_out() {
         let shown = |missed| {
             let gap = Gap {
-                reason: GapReason::Trimmed(TrimmedBy::Age),
-                from: Position::new(7, 42),
-                to: Position::new(7, 100),
                 missed,
+                ..trimmed()
             };
-            let mut out = Vec::new();
-            put_gap(&mut out, &topic("a\"b"), &gap);
-            String::from_utf8(out).unwrap()
+            shown(|out| put_gap(out, &topic("a\"b"), &gap))
         };
         assert_eq!(
             shown(Some(58)),
@@ -251,17 +207,9 @@ mod tests {
 
     #[test]
     fn the_poller_matches_the_protocol_example() {
-        let poller = |wait| {
-            let mut out = Vec::new();
-            let url = "/v1/poll?topic=news&format=html&follow=5&cursor=C42";
-            put_poller(
-                &mut out,
-                url,
-                Duration::from_secs(5),
-                Duration::from_secs(wait),
-            );
-            String::from_utf8(out).unwrap()
-        };
+        let url = "/v1/poll?topic=news&format=html&follow=5&cursor=C42";
+        let secs = Duration::from_secs;
+        let poller = |wait| shown(|out| put_poller(out, url, secs(5), secs(wait), b""));
         assert_eq!(
             poller(0),
             r#"<div class="fanfare-poller" hx-get="/v1/poll?topic=news&amp;format=html&amp;follow=5&amp;cursor=C42" hx-trigger="every 5s" hx-swap="outerHTML"></div>"#
@@ -272,10 +220,8 @@ mod tests {
     #[test]
     fn polling_ends_on_permanent_errors() {
         let refusal = Refusal::new(Code::Forbidden, "no grant for \"vault\"");
-        let mut out = Vec::new();
-        put_error(&mut out, &refusal);
         assert_eq!(
-            String::from_utf8(out).unwrap(),
+            shown(|out| put_error(out, &refusal)),
             r#"<aside class="fanfare-error" data-code="forbidden" data-advice="give_up">no grant for &quot;vault&quot;</aside>"#
         );
         assert!(!refusal.is_retryable());

@@ -31,6 +31,8 @@ pub use members::MembersQuery;
 
 /// The parameters of every route that reads topics.
 const READ: &[&str] = &["topic", "cursor", "from", "min_position"];
+/// The parameters for presence, which a WebSocket has frames for.
+const JOIN: &[&str] = &["join", "member", "guest", "data", "data_age_ms"];
 const PUBLISH: &[&str] = &["topic", "ack", "event", "tag", "expect", "timeout"];
 const BATCH: &[&str] = &["timeout"];
 
@@ -44,42 +46,20 @@ pub enum ReadRoute {
 }
 
 impl ReadRoute {
-    /// The parameters that it supports in addition to [`READ`].
-    fn parameters(self) -> &'static [&'static str] {
-        match self {
-            Self::Ws => &["heartbeat", "cursors", "token"],
-            Self::Sse => &[
-                "heartbeat",
-                "heartbeats",
-                "format",
-                "token",
-                "join",
-                "member",
-                "guest",
-                "data",
-                "data_age_ms",
-            ],
-            Self::Tail => &[
-                "heartbeat",
-                "join",
-                "member",
-                "guest",
-                "data",
-                "data_age_ms",
-            ],
+    /// Returns the parameters that it supports.
+    fn parameters(self) -> impl Iterator<Item = &'static &'static str> {
+        let groups: &[&[&str]] = match self {
+            Self::Ws => &[READ, &["heartbeat", "cursors", "token"]],
+            Self::Sse => &[READ, &["heartbeat", "heartbeats", "format", "token"], JOIN],
+            Self::Tail => &[READ, &["heartbeat"], JOIN],
             Self::Poll => &[
-                "format",
-                "limit",
-                "wait",
-                "follow",
-                "join",
-                "member",
-                "guest",
-                "data",
-                "data_age_ms",
-                "stay",
+                READ,
+                &["format", "limit", "wait", "follow"],
+                JOIN,
+                &["stay"],
             ],
-        }
+        };
+        groups.iter().copied().flatten()
     }
 }
 
@@ -148,7 +128,6 @@ impl ReadQuery {
         accept: Option<&str>,
         limits: &Limits,
     ) -> Result<Self, Refusal> {
-        let known = route.parameters();
         let mut topics: Vec<TopicName> = Vec::new();
         let (mut from, mut joins) = (Vec::new(), Vec::new());
         let mut given = SingleParameters::default();
@@ -161,14 +140,14 @@ impl ReadQuery {
                 from.push(read_since(&value)?);
             } else if name == "join" && route != ReadRoute::Ws {
                 joins.push(value);
-            } else if READ.contains(&&*name) || known.contains(&&*name) {
+            } else if route.parameters().any(|known| *known == name) {
                 given.put(name, value)?;
             } else if route == ReadRoute::Sse && extra::is_last_event_id(&name) {
                 // A polyfill appends this to a URL that may already have it, so the last one is the
                 // newest.
                 last_event_id = read_cursor(&value, &clip(&name))?.or(last_event_id);
             } else {
-                return Err(unknown(&name, READ.iter().chain(known)));
+                return Err(unknown(&name, route.parameters()));
             }
         }
         if topics.is_empty() && joins.is_empty() && route != ReadRoute::Ws {

@@ -1,12 +1,9 @@
 //! Fixtures for this crate's tests.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
 use fanfare_core::code::Code;
-use fanfare_core::cursor::Cursor;
+
 use fanfare_core::gap::{Gap, TrimmedBy};
-use fanfare_core::message::{Content, Message, Meta, Tags};
+use fanfare_core::message::{ContentType, Draft, Message};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 pub(crate) use fanfare_core::testing::topic;
@@ -14,11 +11,16 @@ pub(crate) use fanfare_core::testing::topic;
 /// 2026-03-01T10:15:30.123Z, the time of the protocol's examples.
 pub(crate) const NOON_MS: u64 = 1_772_360_130_123;
 
-/// Returns the text that `write` produces.
-pub(crate) fn shown(write: impl FnOnce(&mut Vec<u8>)) -> String {
+/// Returns the bytes that `write` produces.
+pub(crate) fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut out = Vec::new();
     write(&mut out);
-    String::from_utf8(out).unwrap()
+    out
+}
+
+/// Returns the text that `write` produces.
+pub(crate) fn shown(write: impl FnOnce(&mut Vec<u8>)) -> String {
+    String::from_utf8(written(write)).unwrap()
 }
 
 /// Returns the code of a refusal and the field that it names.
@@ -32,41 +34,19 @@ pub(crate) fn trimmed() -> Gap {
     fanfare_core::testing::trimmed(TrimmedBy::Age, from, to)
 }
 
-pub(crate) fn message(
-    position: Position,
-    content_type: &str,
-    payload: &[u8],
-    event: Option<&str>,
-    tags: &[(&str, &str)],
-) -> Message {
-    let pairs = tags.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
+pub(crate) fn message(position: Position, content_type: &str, payload: &[u8]) -> Message {
+    let draft = Draft::new(
+        topic("news"),
+        content_type.parse().unwrap(),
+        payload.to_vec(),
+    );
     Message {
         position,
         wall_ms: NOON_MS,
-        content: Content {
-            payload: Bytes::copy_from_slice(payload),
-            meta: Arc::new(Meta {
-                content_type: content_type.parse().unwrap(),
-                event: event.map(|e| e.parse().unwrap()),
-                tags: Tags::new(pairs).unwrap(),
-            }),
-        },
+        content: draft.content,
     }
 }
 
 pub(crate) fn text_message(position: Position, text: &str) -> Message {
-    message(
-        position,
-        "text/plain; charset=utf-8",
-        text.as_bytes(),
-        None,
-        &[],
-    )
-}
-
-/// The cursor of one topic.
-pub(crate) fn cursor(name: &str, position: Position) -> Cursor {
-    let mut cursor = Cursor::default();
-    cursor.set(topic(name).hash64(), position);
-    cursor
+    message(position, ContentType::TEXT, text.as_bytes())
 }

@@ -41,26 +41,13 @@ pub fn put_length(out: &mut Vec<u8>, masked: u8, len: u64) {
     }
 }
 
-/// Appends a text frame.
-pub fn put_text(out: &mut Vec<u8>, payload: &[u8]) {
-    put_text_header(out, payload.len());
-    out.extend_from_slice(payload);
-}
-
 /// Appends a text frame whose payload `write` appends.
 pub fn put_text_with(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let begin = out.len();
-    // Space for the longest header is reserved, and the payload is moved back if the header is
-    // shorter.
-    out.resize(begin + 10, 0);
     write(out);
-    let payload = out.len() - begin - 10;
     let mut header = Vec::with_capacity(10);
-    put_text_header(&mut header, payload);
-    let spare = 10 - header.len();
-    out.copy_within(begin + 10.., begin + header.len());
-    out[begin..begin + header.len()].copy_from_slice(&header);
-    out.truncate(out.len() - spare);
+    put_text_header(&mut header, out.len() - begin);
+    out.splice(begin..begin, header);
 }
 
 /// Appends a Ping without payload.
@@ -70,35 +57,17 @@ pub fn put_ping(out: &mut Vec<u8>) {
 
 /// Appends a Close frame with `status`, and as much of `reason` as fits.
 pub fn put_close(out: &mut Vec<u8>, status: u16, reason: &str) {
-    put_control(out, CLOSE, &close_payload(status, reason));
+    let reason = &reason[..reason.floor_char_boundary(CONTROL - 2)];
+    out.push(FIN | CLOSE);
+    put_length(out, 0, 2 + reason.len() as u64);
+    out.extend_from_slice(&status.to_be_bytes());
+    out.extend_from_slice(reason.as_bytes());
 }
 
 /// Appends the Close frame for a code, with its name as the reason. A code that never ends a
 /// session gets the status of `internal`.
 pub fn put_close_of(out: &mut Vec<u8>, code: Code) {
-    put_close(out, close_status(code), code.as_str());
-}
-
-/// Returns the close code of a session that ends with `code`.
-pub fn close_status(code: Code) -> u16 {
-    code.ws().unwrap_or(1011)
-}
-
-/// Returns the payload of a Close frame, which has at most 125 bytes.
-pub fn close_payload(status: u16, reason: &str) -> Vec<u8> {
-    let mut end = reason.len().min(CONTROL - 2);
-    while !reason.is_char_boundary(end) {
-        end -= 1;
-    }
-    let mut payload = status.to_be_bytes().to_vec();
-    payload.extend_from_slice(&reason.as_bytes()[..end]);
-    payload
-}
-
-fn put_control(out: &mut Vec<u8>, opcode: u8, payload: &[u8]) {
-    out.push(FIN | opcode);
-    out.push(u8::try_from(payload.len()).unwrap_or(0));
-    out.extend_from_slice(payload);
+    put_close(out, code.ws().unwrap_or(1011), code.as_str());
 }
 
 /// What a client should do after a close code (protocol section 9).
@@ -130,7 +99,8 @@ mod tests {
 
     fn text(len: usize) -> Vec<u8> {
         let mut out = Vec::new();
-        put_text(&mut out, &vec![b'x'; len]);
+        put_text_header(&mut out, len);
+        out.resize(out.len() + len, b'x');
         out
     }
 
@@ -157,9 +127,10 @@ mod tests {
         let mut out = Vec::new();
         put_close_of(&mut out, Code::Draining);
         assert_eq!(out, b"\x88\x0a\x03\xf4draining");
-        let long = close_payload(4600, &"é".repeat(100));
-        assert_eq!(long.len(), 124);
-        assert!(std::str::from_utf8(&long[2..]).is_ok());
+        let mut long = Vec::new();
+        put_close(&mut long, 4600, &"é".repeat(100));
+        assert_eq!((long[1], long.len()), (124, 126));
+        assert!(std::str::from_utf8(&long[4..]).is_ok());
     }
 
     #[test]

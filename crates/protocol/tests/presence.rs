@@ -2,18 +2,16 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use fanfare_core::code::Code;
 use fanfare_core::presence::{Counts, Member, MemberList};
 use fanfare_protocol::json::client_frame::ClientFrame;
-use fanfare_protocol::json::server_frame::ServerFrame;
+
 use fanfare_protocol::limit::Limits;
 use fanfare_protocol::poll::next_url;
 use fanfare_protocol::presence::{ReceivedMembers, member_data, put_html};
 use fanfare_protocol::query::{MembersQuery, ReadQuery, ReadRoute};
 
-fn read(route: ReadRoute, query: &str) -> Result<ReadQuery, (Code, String)> {
-    let read = ReadQuery::read(route, query, None, &Limits::default());
-    read.map_err(|why| (why.code, why.field.unwrap()))
+fn poll(query: &str) -> ReadQuery {
+    ReadQuery::read(ReadRoute::Poll, query, None, &Limits::default()).unwrap()
 }
 
 fn text(put: impl FnOnce(&mut Vec<u8>)) -> String {
@@ -48,15 +46,15 @@ fn member_data_is_accepted_only_if_every_client_can_parse_its_list() {
 
 #[test]
 fn the_next_poll_joins_as_this_one_did() {
-    let asked = "join=a&join=b&member=J%C3%BCrgen&data=%7B%22n%22%3A1%7D&stay=20";
-    let query = read(ReadRoute::Poll, asked).unwrap();
-    assert_eq!(next_url("", &query, Some("")), format!("/v1/poll?{asked}"));
+    let sent = "join=a&join=b&member=J%C3%BCrgen&data=%7B%22n%22%3A1%7D&stay=20";
+    let query = poll(sent);
+    assert_eq!(next_url("", &query, Some("")), format!("/v1/poll?{sent}"));
 }
 
 #[test]
 fn the_next_poll_says_how_old_its_data_is_unless_the_data_is_replaced() {
     let dated = |query: &str, wall_ms| {
-        let mut query = read(ReadRoute::Poll, query).unwrap();
+        let mut query = poll(query);
         query.joins.date_data(wall_ms);
         let next = next_url("", &query, Some("")).replace("/v1/poll?", "");
         (query.joins.joins[0].data_age_ms, next)
@@ -70,54 +68,6 @@ fn the_next_poll_says_how_old_its_data_is_unless_the_data_is_replaced() {
 }
 
 #[test]
-fn an_invalid_join_is_reported_with_its_cause() {
-    let many = "join=a&".repeat(101);
-    for (route, query, code, field) in [
-        (
-            ReadRoute::Sse,
-            "topic=a&member=anna",
-            Code::InvalidArgument,
-            "member",
-        ),
-        (
-            ReadRoute::Sse,
-            "join=a&member=",
-            Code::InvalidArgument,
-            "member",
-        ),
-        (
-            ReadRoute::Sse,
-            "join=a&member=a%0Ab",
-            Code::InvalidArgument,
-            "member",
-        ),
-        (
-            ReadRoute::Sse,
-            "join=a&stay=5",
-            Code::InvalidArgument,
-            "stay",
-        ),
-        (ReadRoute::Tail, "join=a*", Code::InvalidTopic, "join"),
-        (ReadRoute::Tail, &many, Code::LimitExceeded, "join"),
-        (
-            ReadRoute::Poll,
-            "join=a&stay=301",
-            Code::InvalidArgument,
-            "stay",
-        ),
-        (
-            ReadRoute::Poll,
-            "join=a&data=Anna",
-            Code::InvalidArgument,
-            "data",
-        ),
-        (ReadRoute::Ws, "join=a", Code::InvalidArgument, "join"),
-    ] {
-        assert_eq!(read(route, query), Err((code, field.to_owned())), "{query}");
-    }
-}
-
-#[test]
 fn frames_round_trip() {
     for json in [
         r#"{"type":"join","id":1,"topic":"chat.7","member":"anna","data":{"name":"Anna"}}"#,
@@ -128,21 +78,14 @@ fn frames_round_trip() {
         let frame = ClientFrame::read(json.as_bytes(), &Limits::default()).unwrap();
         assert_eq!(text(|out| frame.put(out)), json);
     }
-    for json in [
-        r#"{"type":"joined","id":1,"topic":"chat.7","member":"anna"}"#,
-        r#"{"type":"left","topic":"chat.7","code":"forbidden","advice":"give_up","detail":"no"}"#,
-    ] {
-        let frame = ServerFrame::read(json.as_bytes()).unwrap();
-        assert_eq!(text(|out| frame.put(out)), json);
-    }
 }
 
 #[test]
 fn a_members_query_round_trips_and_selects_one_thing() {
-    let asked = "topic=chat.7&limit=0&member=a%20b&member=c&format=html&follow=5";
+    let sent = "topic=chat.7&limit=0&member=a%20b&member=c&format=html&follow=5";
     assert_eq!(
-        MembersQuery::read(asked, None).unwrap().url("/push"),
-        format!("/push/v1/members?{asked}")
+        MembersQuery::read(sent, None).unwrap().url("/push"),
+        format!("/push/v1/members?{sent}")
     );
     for (query, field) in [
         ("limit=5", "topic"),

@@ -16,30 +16,20 @@ fn leads(node: NodeId, term: u64) -> Redirect {
 async fn the_leader_with_the_newest_term_is_used() {
     let Fixture { edge, .. } = Fixture::start().await;
     let directory = edge.directory();
-    assert_eq!(
-        directory.leader(SHARD),
-        Some(NODES[0]),
-        "the preferred one is a guess"
-    );
-    assert!(directory.learn(SHARD, leads(NODES[1], 3)));
-    assert!(
-        !directory.learn(SHARD, leads(NODES[2], 2)),
-        "an older term is ignored"
-    );
-    assert!(!directory.learn(SHARD, leads(NODES[1], 3)));
-    assert_eq!(directory.belief(SHARD), leads(NODES[1], 3));
-    assert!(directory.learn(
-        SHARD,
-        Redirect {
-            leader: None,
-            term: Term(4)
-        }
-    ));
-    assert!(
-        directory.learn(SHARD, leads(NODES[2], 4)),
-        "its term had no leader yet"
-    );
-    assert_eq!(directory.leader(SHARD), Some(NODES[2]));
+    // The preferred node is the first guess.
+    assert_eq!(directory.leader(SHARD), Some(NODES[0]));
+    for (leader, term, is_news, belief) in [
+        (Some(NODES[1]), Term(3), true, leads(NODES[1], 3)),
+        (Some(NODES[2]), Term(2), false, leads(NODES[1], 3)),
+        (Some(NODES[1]), Term(3), false, leads(NODES[1], 3)),
+        // A term begins without a leader, and gets one later.
+        (None, Term(4), true, leads(NODES[0], 0)),
+        (Some(NODES[2]), Term(4), true, leads(NODES[2], 4)),
+    ] {
+        let redirect = Redirect { leader, term };
+        assert_eq!(directory.learn(SHARD, redirect), is_news, "{redirect:?}");
+        assert_eq!(directory.belief(SHARD), belief, "{redirect:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

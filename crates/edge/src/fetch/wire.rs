@@ -4,7 +4,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use fanfare_core::gap::{Gap, Item};
-use fanfare_core::relay::Span;
 
 use super::FetchedItem;
 use crate::relay::EdgeRun;
@@ -64,13 +63,7 @@ impl Wire for PollWire {
         0
     }
 
-    fn queue_run(
-        &mut self,
-        target: &Target<'_>,
-        _span: &Span,
-        run: &Arc<EdgeRun>,
-        range: Range<u32>,
-    ) -> u32 {
+    fn queue_run(&mut self, target: &Target<'_>, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
         let mut taken = 0;
         let max_count = (range.end - range.start) as usize;
         let messages = run.run().messages.iter();
@@ -118,10 +111,10 @@ impl Wire for PollWire {
 mod tests {
     use fanfare_core::cursor::Cursor;
     use fanfare_core::link::Run;
-    use fanfare_core::message::{Content, Message, Meta, Tags};
-    use fanfare_core::name::TopicName;
+    use fanfare_core::message::{Meta, Tags};
     use fanfare_core::position::Position;
     use fanfare_core::rule::Html;
+    use fanfare_core::testing;
 
     use super::*;
 
@@ -130,26 +123,21 @@ mod tests {
 
     #[test]
     fn a_page_of_tiny_messages_with_long_tags_fits_into_a_message() {
-        let topic: TopicName = "news".parse().unwrap();
+        let topic = testing::topic("news");
         let tags = (0..16).map(|n| (format!("tag-{n}"), "x".repeat(256)));
         let meta = Arc::new(Meta {
             tags: Tags::new(tags).unwrap(),
             ..Meta::default()
         });
         let message = |offset| {
-            let payload = bytes::Bytes::from_static(b"1");
-            let meta = Arc::clone(&meta);
-            Arc::new(Message {
-                position: Position::new(1, offset),
-                wall_ms: 0,
-                content: Content { payload, meta },
-            })
+            let mut message = testing::message(Position::new(1, offset), "1");
+            Arc::make_mut(&mut message).content.meta = Arc::clone(&meta);
+            message
         };
         let run = Run {
             after: Position::NONE,
             messages: (1..=1_000).map(message).collect(),
         };
-        let span = Span::of(&run).unwrap();
         let run = Arc::new(EdgeRun::new(topic.clone(), run));
         let target = Target {
             topic: &topic,
@@ -160,7 +148,7 @@ mod tests {
             cursor: &mut Cursor::default(),
         };
         let mut wire = PollWire::new(1_000);
-        let taken = wire.queue_run(&target, &span, &run, 0..span.count) as usize;
+        let taken = wire.queue_run(&target, &run, 0..1_000) as usize;
         assert!(taken > 100 && wire.is_full(), "{taken}");
         let encoded = fanfare_rpc::items::encode_run(&topic, run.run());
         assert!(encoded.cut(0, 1_000).len() > MESSAGE);

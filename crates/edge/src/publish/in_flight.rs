@@ -93,11 +93,9 @@ impl Refused {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use fanfare_core::testing::topic;
 
-    fn topic(name: &str) -> TopicName {
-        name.parse().unwrap()
-    }
+    use super::*;
 
     #[test]
     fn nothing_overtakes_a_draft_in_flight() {
@@ -118,8 +116,8 @@ mod tests {
         stream.answered(&news, first, true, true);
         assert!(!stream.is_clear(&news), "the second may hold others");
         assert!(stream.is_clear(&topic("chat")));
-        let unheard = stream.sent(&news);
-        stream.answered(&news, unheard, true, false);
+        let unacked = stream.sent(&news);
+        stream.answered(&news, unacked, true, false);
         assert!(!stream.is_clear(&news), "it was not held itself");
         let next = stream.sent(&news);
         stream.answered(&news, next, true, true);

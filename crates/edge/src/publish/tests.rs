@@ -7,6 +7,8 @@ use fanfare_core::code::Outcome;
 use fanfare_core::grant::Grants;
 use fanfare_core::message::Key;
 use fanfare_core::position::Position;
+use fanfare_core::testing::{draft, keyed, topic};
+use fanfare_core::view::View;
 
 use super::*;
 use crate::config::EdgeConfig;
@@ -14,11 +16,8 @@ use crate::testing::{FakeCluster, Fixture, LeaderBehavior, NODES};
 
 const SECONDS: fn(u64) -> Duration = Duration::from_secs;
 
-fn draft(text: &str, key: Option<&str>) -> Draft {
-    Draft {
-        key: key.map(|key| Key::new(Bytes::copy_from_slice(key.as_bytes())).unwrap()),
-        ..crate::testing::draft("news", "text/plain", text)
-    }
+fn news(text: &str) -> Draft {
+    draft("news", text)
 }
 
 /// Starts an edge, and opens a publish stream on it.
@@ -38,9 +37,9 @@ fn submit(stream: &PublishStream, draft: Draft) -> Published {
 }
 
 fn submit_for(stream: &PublishStream, draft: Draft, time: Duration) -> Published {
-    let cost = draft.cost();
-    let room = stream.reserve(cost);
-    let room = futures_util::FutureExt::now_or_never(room)
+    let room = stream
+        .reserve(draft.cost())
+        .now_or_never()
         .unwrap()
         .unwrap();
     stream.submit(&open(), room, draft, time, false)
@@ -67,6 +66,10 @@ fn code(result: Result<impl std::fmt::Debug, Refusal>) -> (Code, Outcome) {
     (refusal.code, refusal.outcome)
 }
 
+async fn refusal(stream: &PublishStream, draft: Draft) -> Code {
+    submit(stream, draft).await.unwrap_err().code
+}
+
 /// Waits until the cluster has received the given number of drafts.
 async fn reached(cluster: &FakeCluster, count: usize) {
     while cluster.received() < count {
@@ -78,7 +81,7 @@ async fn reached(cluster: &FakeCluster, count: usize) {
 async fn drafts_of_a_stream_are_placed_in_the_order_of_submission() {
     let (_fixture, cluster, stream) = start().await;
     let sent: Vec<Published> = (0..600)
-        .map(|n| submit(&stream, draft(&n.to_string(), None)))
+        .map(|n| submit(&stream, news(&n.to_string())))
         .collect();
     drop(stream);
     for (n, published) in (1..).zip(sent) {
@@ -91,7 +94,7 @@ async fn drafts_of_a_stream_are_placed_in_the_order_of_submission() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_low_on_memory_accepts_only_its_allowance() {
     let (fixture, cluster, stream) = start().await;
-    let publish = |text| submit(&stream, draft(text, None));
+    let publish = |text| submit(&stream, news(text));
     fixture.deps.pressure.allow(Some(1));
     assert_eq!(offset(publish("a").await), 1);
     let refused = code(publish("b").await);
@@ -104,31 +107,24 @@ async fn a_node_that_is_low_on_memory_accepts_only_its_allowance() {
 #[tokio::test(start_paused = true)]
 async fn a_moved_leader_is_followed_in_order() {
     let (fixture, cluster, stream) = start().await;
-    assert_eq!(offset(submit(&stream, draft("a", None)).await), 1);
+    assert_eq!(offset(submit(&stream, news("a")).await), 1);
     cluster.elect(Some(NODES[2]));
-    let sent = ["b", "c", "d"].map(|text| submit(&stream, draft(text, None)));
+    let sent = ["b", "c", "d"].map(|text| submit(&stream, news(text)));
     for (n, published) in (2..).zip(sent) {
         assert_eq!(offset(published.await), n);
     }
     assert_eq!(cluster.placed("news"), ["a", "b", "c", "d"]);
-    let shard = fixture
-        .edge
-        .directory()
-        .shard_of(&"news".parse().unwrap())
-        .unwrap();
-    assert_eq!(
-        fixture.edge.directory().leader(shard),
-        Some(NODES[2]),
-        "and the leader is cached"
-    );
+    let directory = fixture.edge.directory();
+    let shard = directory.shard_of(&topic("news")).unwrap();
+    assert_eq!(directory.leader(shard), Some(NODES[2]), "it is cached");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_link_resends_only_keyed_drafts() {
     let (_fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::ApplySilently);
-    let keyed = submit(&stream, draft("keyed", Some("k")));
-    let plain = submit(&stream, draft("plain", None));
+    let keyed = submit(&stream, keyed("news", "keyed", "k"));
+    let plain = submit(&stream, news("plain"));
     reached(&cluster, 2).await;
     cluster.set_behavior(LeaderBehavior::Serve);
     cluster.elect(Some(NODES[1]));
@@ -148,7 +144,7 @@ async fn a_broken_link_resends_only_keyed_drafts() {
 async fn a_leader_that_fell_silent_is_left_for_the_new_one() {
     let (fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
-    let stuck = submit(&stream, draft("stuck", Some("k")));
+    let stuck = submit(&stream, keyed("news", "stuck", "k"));
     reached(&cluster, 1).await;
     cluster.set_behavior(LeaderBehavior::Serve);
     cluster.elect(Some(NODES[1]));
@@ -161,25 +157,25 @@ async fn a_leader_that_fell_silent_is_left_for_the_new_one() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_silent_on_one_link_is_retried_on_another() {
     let (fixture, cluster, stream) = start().await;
-    assert_eq!(offset(submit(&stream, draft("heard", None)).await), 1);
+    assert_eq!(offset(submit(&stream, news("first")).await), 1);
     cluster.hush();
     let begin = fixture.now();
-    let keyed = submit_for(&stream, draft("keyed", Some("k")), SECONDS(30));
-    let plain = submit_for(&stream, draft("plain", None), SECONDS(30));
+    let keyed = submit_for(&stream, keyed("news", "keyed", "k"), SECONDS(30));
+    let plain = submit_for(&stream, news("plain"), SECONDS(30));
     assert_eq!(code(plain.await), (Code::OutcomeUnknown, Outcome::Unknown));
     assert_eq!(offset(keyed.await), 2);
     let took = fixture.now() - begin;
     assert!(took < SECONDS(7), "{took:?}");
-    assert_eq!(offset(submit(&stream, draft("next", None)).await), 3);
+    assert_eq!(offset(submit(&stream, news("next")).await), 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn sequential_drafts_with_short_deadlines_also_replace_a_silent_link() {
     let (fixture, cluster, stream) = start().await;
-    assert_eq!(offset(submit(&stream, draft("heard", None)).await), 1);
+    assert_eq!(offset(submit(&stream, news("first")).await), 1);
     cluster.hush();
     let begin = fixture.now();
-    while submit_for(&stream, draft("again", None), SECONDS(1) / 2)
+    while submit_for(&stream, news("again"), SECONDS(1) / 2)
         .await
         .is_err()
     {
@@ -193,11 +189,11 @@ async fn a_link_with_other_responses_is_kept_while_one_draft_waits() {
     let (fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
     let other = fixture.edge.publisher().stream();
-    let stuck = submit_for(&other, draft("stuck", None), SECONDS(20));
+    let stuck = submit_for(&other, news("stuck"), SECONDS(20));
     reached(&cluster, 1).await;
     cluster.set_behavior(LeaderBehavior::Serve);
     for n in 1..15 {
-        assert_eq!(offset(submit(&stream, draft("others", None)).await), n);
+        assert_eq!(offset(submit(&stream, news("others")).await), n);
         fixture.sleep_secs(1).await;
     }
     assert_eq!(fixture.deps.metrics.publish_links_lost.get(), 0);
@@ -209,11 +205,11 @@ async fn without_a_leader_a_draft_ends_in_a_definite_failure_at_its_deadline() {
     let (fixture, cluster, stream) = start().await;
     cluster.elect(None);
     let begin = fixture.now();
-    let lost = submit(&stream, draft("lost", None));
+    let lost = submit(&stream, news("lost"));
     assert_eq!(code(lost.await), (Code::NoQuorum, Outcome::NotPlaced));
     assert_eq!(fixture.now() - begin, SECONDS(5));
     cluster.elect(Some(NODES[1]));
-    assert_eq!(offset(submit(&stream, draft("next", None)).await), 1);
+    assert_eq!(offset(submit(&stream, news("next")).await), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -221,7 +217,7 @@ async fn a_leader_elected_in_time_serves_the_waiting_drafts() {
     let (fixture, cluster, stream) = start().await;
     cluster.elect(None);
     cluster.mute(NODES[1]);
-    let waits = submit(&stream, draft("waits", None));
+    let waits = submit(&stream, news("waits"));
     fixture.sleep_secs(2).await;
     cluster.elect(Some(NODES[2]));
     assert_eq!(offset(waits.await), 1);
@@ -231,7 +227,7 @@ async fn a_leader_elected_in_time_serves_the_waiting_drafts() {
 async fn an_unanswered_draft_is_unknown_at_its_deadline() {
     let (_fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
-    let lost = submit(&stream, draft("lost", Some("k")));
+    let lost = submit(&stream, keyed("news", "lost", "k"));
     assert_eq!(code(lost.await), (Code::OutcomeUnknown, Outcome::Unknown));
 }
 
@@ -242,7 +238,7 @@ async fn too_many_bytes_in_flight_cause_overload_until_they_are_released() {
     let Fixture { cluster, edge, .. } = Fixture::open(config).await;
     cluster.set_behavior(LeaderBehavior::Ignore);
     let stream = edge.publisher().stream();
-    let first = submit(&stream, draft(&"x".repeat(700), None));
+    let first = submit(&stream, news(&"x".repeat(700)));
     let room = stream.reserve(900).await;
     assert_eq!(code(room), (Code::Overloaded, Outcome::NotPlaced));
     assert_eq!(code(first.await).0, Code::OutcomeUnknown);
@@ -260,31 +256,21 @@ async fn a_locally_refused_draft_never_reaches_a_leader() {
         let room = stream.reserve(1).await.unwrap();
         stream.submit(rights, room, draft, SECONDS(1), false).await
     };
-    let system = Draft {
-        topic: "$sys.a".parse().unwrap(),
-        ..draft("x", None)
-    };
-    let ends = submit_as(&open(), system).await;
+    let ends = submit_as(&open(), draft("$sys.a", "x")).await;
     assert_eq!(code(ends), (Code::InvalidTopic, Outcome::NotPlaced));
     let nobody = Rights {
         subject: Some(Arc::from("nobody")),
         ..Rights::default()
     };
-    let ends = submit_as(&nobody, draft("x", None)).await;
+    let ends = submit_as(&nobody, news("x")).await;
     assert_eq!(code(ends), (Code::Forbidden, Outcome::NotPlaced));
-    let large = draft(&"x".repeat((64 << 10) + 1), None);
-    assert_eq!(code(submit(&stream, large).await).0, Code::PayloadTooLarge);
+    let large = news(&"x".repeat((64 << 10) + 1));
+    assert_eq!(refusal(&stream, large).await, Code::PayloadTooLarge);
     fixture.view.send_replace(Arc::new(View::empty()));
-    assert_eq!(
-        code(submit(&stream, draft("x", None)).await).0,
-        Code::NotReady
-    );
+    assert_eq!(refusal(&stream, news("x")).await, Code::NotReady);
     fixture.view.send_replace(Arc::new(crate::testing::view()));
     fixture.edge.drain(SECONDS(1)).await;
-    assert_eq!(
-        code(submit(&stream, draft("x", None)).await).0,
-        Code::Draining
-    );
+    assert_eq!(refusal(&stream, news("x")).await, Code::Draining);
     assert_eq!(cluster.received(), 0);
 }
 
@@ -292,11 +278,11 @@ async fn a_locally_refused_draft_never_reaches_a_leader() {
 async fn a_stopping_node_responds_to_drafts_in_flight() {
     let (fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
-    let sent = submit(&stream, draft("sent", Some("k")));
+    let sent = submit(&stream, keyed("news", "sent", "k"));
     reached(&cluster, 1).await;
     fixture.deps.stop.cancel();
     assert_eq!(code(sent.await), (Code::OutcomeUnknown, Outcome::Unknown));
-    let late = submit(&stream, draft("late", None));
+    let late = submit(&stream, news("late"));
     assert_eq!(code(late.await).1, Outcome::Unknown, "nothing hangs");
 }
 
@@ -305,7 +291,7 @@ async fn a_draft_does_not_retain_the_read_buffer() {
     let (_fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::ApplySilently);
     let read = Bytes::from(b"POST /v1/publish?topic=news k1 hello".to_vec());
-    let mut sliced = draft("", None);
+    let mut sliced = news("");
     sliced.content.payload = read.slice(31..);
     sliced.key = Some(Key::new(read.slice(28..30)).unwrap());
     let waiting = submit(&stream, sliced);
@@ -323,23 +309,19 @@ async fn a_process_pause_counts_towards_the_age_of_a_draft() {
     let expired = Refusal::for_publish(Code::IdempotencyExpired, "too old");
     cluster.set_behavior(LeaderBehavior::Refuse(expired));
     fixture.deps.backlog.record_tick(fixture.now() + SECONDS(1));
-    let judged = submit(&stream, draft("x", Some("k"))).await;
-    assert_eq!(code(judged).0, Code::IdempotencyExpired);
+    let early = refusal(&stream, keyed("news", "x", "k")).await;
+    assert_eq!(early, Code::IdempotencyExpired);
     fixture.sleep_secs(150).await;
-    let (keyed, bare) = (draft("x", Some("k")), draft("x", None));
-    let late = submit(&stream, keyed).await;
+    let late = submit(&stream, keyed("news", "x", "k")).await;
     assert_eq!(code(late), (Code::NotReady, Outcome::NotPlaced));
     assert!(cluster.key_age() >= SECONDS(149));
-    assert_eq!(
-        code(submit(&stream, bare).await).0,
-        Code::IdempotencyExpired
-    );
+    assert_eq!(refusal(&stream, news("x")).await, Code::IdempotencyExpired);
 }
 
 #[tokio::test(start_paused = true)]
 async fn nothing_overtakes_a_temporarily_refused_draft() {
     let (_fixture, cluster, stream) = start().await;
-    let send = async |text: &str, in_order| submit_next(&stream, draft(text, None), in_order).await;
+    let send = async |text: &str, in_order| submit_next(&stream, news(text), in_order).await;
     let full = Refusal::for_publish(Code::StorageFull, "no room");
     cluster.set_behavior(LeaderBehavior::Refuse(full));
     let first = send("1", true).await;
@@ -363,10 +345,7 @@ async fn nothing_overtakes_a_temporarily_refused_draft() {
 #[tokio::test(start_paused = true)]
 async fn the_fast_path_overtakes_nothing() {
     let (_fixture, cluster, stream) = start().await;
-    let live = |text: &str| Draft {
-        topic: "live.a".parse().unwrap(),
-        ..draft(text, None)
-    };
+    let live = |text: &str| draft("live.a", text);
     assert_eq!(offset(submit(&stream, live("1")).await), 1);
     assert_eq!(cluster.received(), 0, "no link was used");
     cluster.elect(Some(NODES[1]));

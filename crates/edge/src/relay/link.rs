@@ -320,12 +320,7 @@ impl Link {
 
 impl LinkEnd for Link {
     fn detach(&self, id: AttachId) {
-        let mut state = self.state.lock();
-        if state.following.detach_locally(id).is_some() {
-            state.detach.push(id);
-        }
-        drop(state);
-        self.news.notify_one();
+        self.drop_all(vec![id]);
     }
 
     fn credit(&self, bytes: u64) {

@@ -134,25 +134,14 @@ impl List {
 
 #[cfg(test)]
 mod tests {
+    use super::super::tests::failing_reader;
     use super::*;
 
-    struct NoopReader;
-
-    impl LiveReader for NoopReader {
-        fn offer(&self, _: u64, _: &[Block], _: bool) {}
-        fn rule(&self, _: u64, _: Policy) {}
-        fn lost(&self, _: u64, _: &Refusal) {}
-    }
-
     fn here(members: &Members) -> Vec<u64> {
-        let lists = (0..members.lists()).map(|list| members.list(list));
-        let mut here: Vec<u64> = lists
-            .flat_map(|list| {
-                list.iter()
-                    .filter_map(|m| Some(m.reach()?.0))
-                    .collect::<Vec<_>>()
-            })
-            .collect();
+        let mut here = Vec::new();
+        for list in 0..members.lists() {
+            here.extend(members.list(list).iter().filter_map(|m| Some(m.reach()?.0)));
+        }
         here.sort_unstable();
         here
     }
@@ -160,9 +149,9 @@ mod tests {
     #[test]
     fn a_removed_subscriber_is_not_notified_and_its_slot_is_freed() {
         let mut members = Members::default();
-        let deaf: Arc<dyn LiveReader> = Arc::new(NoopReader);
+        let reader = failing_reader();
         let places: Vec<MemberKey> = (0..100)
-            .map(|sub| members.join(sub, Arc::downgrade(&deaf), 4))
+            .map(|sub| members.join(sub, Arc::downgrade(&reader), 4))
             .collect();
         for sub in (0..100).filter(|sub| sub % 3 != 0) {
             members.leave(places[sub]);
@@ -171,7 +160,7 @@ mod tests {
         let kept: Vec<u64> = (0..100).filter(|sub| sub % 3 == 0).collect();
         assert_eq!(here(&members), kept);
         assert!(members.list(0).len() < 2 * kept.len());
-        let late = members.join(100, Arc::downgrade(&deaf), 4);
+        let late = members.join(100, Arc::downgrade(&reader), 4);
         for sub in kept {
             members.leave(places[usize::try_from(sub).unwrap()]);
         }
@@ -183,19 +172,18 @@ mod tests {
     #[test]
     fn large_audiences_use_all_workers_and_small_ones_use_one() {
         let mut members = Members::default();
-        let deaf: Arc<dyn LiveReader> = Arc::new(NoopReader);
+        let reader = failing_reader();
         let crowd = 10 * SPLIT_AT as u64;
         let mut places = Vec::new();
         for sub in 0..crowd {
             let few = sub <= SPLIT_AT as u64;
             assert!(members.lists() <= 1 || !few, "{sub} need one worker");
-            places.push(members.join(sub, Arc::downgrade(&deaf), 4));
+            places.push(members.join(sub, Arc::downgrade(&reader), 4));
         }
-        let shares = (0..4).map(|list| members.list(list).len());
+        let shares = [0, 1, 2, 3].map(|list| members.list(list).len());
         assert!(
-            shares.clone().all(|share| share >= 2 * SPLIT_AT),
-            "{:?}",
-            shares.collect::<Vec<_>>()
+            shares.iter().all(|share| *share >= 2 * SPLIT_AT),
+            "{shares:?}"
         );
         assert_eq!(here(&members), (0..crowd).collect::<Vec<_>>());
         places.into_iter().for_each(|place| members.leave(place));

@@ -138,16 +138,15 @@ struct Pass {
 
 impl Rounds {
     pub(super) fn add(&mut self, relay: Arc<Relay>, update: Update) {
-        let key = key(&relay);
-        if let Some(topic) = self.topics.get_mut(&key) {
+        if let Some(topic) = self.topics.get_mut(&key(&relay)) {
             return topic.next.add(update);
         }
-        let topic = Topic {
-            relay,
-            pass: None,
-            next: update,
-        };
-        self.topics.insert(key, topic);
+        self.enqueue(relay, None, update);
+    }
+
+    fn enqueue(&mut self, relay: Arc<Relay>, pass: Option<Pass>, next: Update) {
+        let key = key(&relay);
+        self.topics.insert(key, Topic { relay, pass, next });
         self.line.push_back(key);
     }
 
@@ -168,14 +167,7 @@ impl Rounds {
         if pass.members.len() <= SMALL_AUDIENCE {
             return pass.go(SMALL_AUDIENCE).max(1);
         }
-        let key = key(&relay);
-        let topic = Topic {
-            relay,
-            pass: Some(pass),
-            next: Update::default(),
-        };
-        self.topics.insert(key, topic);
-        self.line.push_back(key);
+        self.enqueue(relay, Some(pass), Update::default());
         0
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fanfare_core::gap::Policy;
-use fanfare_core::name::TopicName;
+
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::Follow as _;
@@ -13,8 +13,7 @@ use parking_lot::Mutex;
 use super::rounds::SESSIONS_PER_ROUND;
 use super::{Block, Lease, LiveReader};
 use crate::config::EdgeConfig;
-use crate::testing::Fixture;
-use crate::testing::NODES;
+use crate::testing::{Fixture, NODES};
 
 /// A subscriber that shares a counter with all the others.
 #[derive(Default)]
@@ -73,9 +72,8 @@ fn crowd(relay: &Lease, all: &Arc<AtomicUsize>, count: u64) -> Vec<Arc<Listener>
 async fn a_large_audience_does_not_block_the_other_topics_of_its_worker() {
     let fixture = Fixture::start().await;
     let relays = fixture.sessions().relays().clone();
-    let large = relays.lease(&"crowd".parse().unwrap());
-    let names = (0..1_000).map(|n| format!("quiet.{n}").parse::<TopicName>().unwrap());
-    let mut quiet = names.map(|name| relays.lease(&name));
+    let large = fixture.lease("crowd");
+    let mut quiet = (0..1_000).map(|n| fixture.lease(&format!("quiet.{n}")));
     let quiet = quiet.find(|row| row.worker() == large.worker()).unwrap();
     fixture
         .until("both are attached", || {
@@ -199,15 +197,8 @@ async fn a_silent_leader_of_an_older_term_is_abandoned() {
     let directory = &fixture.sessions().state.directory;
     let shard = directory.shard_of(relay.topic()).unwrap();
     assert!(directory.learn(shard, newer));
-    fixture
-        .until("the topic is attached at the new leader", || {
-            fixture
-                .cluster
-                .asked()
-                .last()
-                .is_some_and(|row| row.0 == NODES[1])
-        })
-        .await;
+    fixture.until_attach_requests(2).await;
+    assert_eq!(fixture.cluster.asked()[1].0, NODES[1]);
     drop(relay);
     fixture.close().await;
 }

@@ -48,9 +48,8 @@ pub(crate) trait SessionOutput: LiveReader {
     );
     /// Puts a client's position into the cursor while its topic is still being attached.
     fn present(&self, topic: &TopicName, at: Position);
-    /// Stops delivering a topic and removes it from the cursor. Returns false if delivery had not
-    /// begun.
-    fn end(&self, topic: &TopicName) -> bool;
+    /// Stops delivering a topic and removes it from the cursor.
+    fn end(&self, topic: &TopicName);
     /// Stops delivering a topic but keeps it in the cursor, because the client will subscribe
     /// again.
     fn leave(&self, topic: &TopicName);
@@ -403,11 +402,10 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         }
     }
 
-    fn end(&self, topic: &TopicName) -> bool {
+    fn end(&self, topic: &TopicName) {
         let mut state = self.state.lock();
         state.cursor.remove(topic.hash64());
-        let at = state.subs.iter().position(|sub| sub.topic == *topic);
-        at.map(|at| state.subs.remove(at)).is_some()
+        state.subs.retain(|sub| sub.topic != *topic);
     }
 
     fn leave(&self, topic: &TopicName) {

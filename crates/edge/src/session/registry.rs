@@ -62,6 +62,15 @@ struct Row {
     stats: Arc<SessionStats>,
 }
 
+impl Row {
+    /// Sends the actor a tick, unless one is already in its mailbox.
+    fn tick(&self) {
+        if !self.stats.ticked.swap(true, Ordering::AcqRel) {
+            self.actor.send(Msg::Tick);
+        }
+    }
+}
+
 impl Sessions {
     /// Starts the relays and the registry's tasks on the node's tracker.
     pub(crate) async fn start(state: Arc<EdgeState>) -> Result<Self, SpawnErr> {
@@ -90,8 +99,9 @@ impl Sessions {
         };
         let tracker = sessions.state.deps.tracker.clone();
         tracker.spawn(sessions.clone().run_timers(relay_supervisor));
-        tracker.spawn(sessions.clone().disconnect_on_drain());
-        tracker.spawn(sessions.clone().recheck_rights());
+        let stop = || sessions.state.deps.stop.clone();
+        tracker.spawn(stop().run_until_cancelled_owned(sessions.clone().disconnect_on_drain()));
+        tracker.spawn(stop().run_until_cancelled_owned(sessions.clone().recheck_rights()));
         Ok(sessions)
     }
 
@@ -209,8 +219,8 @@ impl Sessions {
             for row in self.shared.slots[at].lock().values() {
                 behind.add(row.output.lag());
                 let due = row.stats.may_be_due(now, wall_ms, stall, &*row.output);
-                if due && !row.stats.ticked.swap(true, Ordering::AcqRel) {
-                    row.actor.send(Msg::Tick);
+                if due {
+                    row.tick();
                 }
             }
             at = (at + 1) % SLOTS;
@@ -230,22 +240,10 @@ impl Sessions {
         let deps = self.state.deps.clone();
         let mut withdrawals = self.state.access.withdrawals();
         loop {
-            tokio::select! {
-                biased;
-                () = deps.stop.cancelled() => return,
-                () = withdrawals.next() => {}
-            }
+            withdrawals.next().await;
             for slot in self.shared.slots.iter() {
-                for row in slot.lock().values() {
-                    if !row.stats.ticked.swap(true, Ordering::AcqRel) {
-                        row.actor.send(Msg::Tick);
-                    }
-                }
-                tokio::select! {
-                    biased;
-                    () = deps.stop.cancelled() => return,
-                    () = deps.clock.sleep(TICK_INTERVAL / SLOTS as u32) => {}
-                }
+                slot.lock().values().for_each(Row::tick);
+                deps.clock.sleep(TICK_INTERVAL / SLOTS as u32).await;
             }
         }
     }
@@ -254,12 +252,7 @@ impl Sessions {
     async fn disconnect_on_drain(self) {
         let deps = self.state.deps.clone();
         let mut draining = self.state.draining.clone();
-        let drain = tokio::select! {
-            biased;
-            () = deps.stop.cancelled() => None,
-            drain = draining.wait_for(Option::is_some) => drain.ok().and_then(|drain| *drain),
-        };
-        let Some(spread) = drain else {
+        let Ok(Some(spread)) = draining.wait_for(Option::is_some).await.map(|drain| *drain) else {
             return;
         };
         let mut rows: Vec<(u64, Row)> = Vec::new();
@@ -272,11 +265,7 @@ impl Sessions {
         let begin = deps.clock.now();
         for (random, row) in rows {
             let share = random as f64 / (1_u64 << 32) as f64;
-            tokio::select! {
-                biased;
-                () = deps.stop.cancelled() => return,
-                () = deps.clock.sleep_until(begin + spread.mul_f64(share)) => {}
-            }
+            deps.clock.sleep_until(begin + spread.mul_f64(share)).await;
             let retry = 100 + deps.rng.below(400);
             let why = leaving().retry_after(retry);
             row.actor.send(Msg::End(why));
@@ -335,13 +324,7 @@ impl Drop for Registration {
             .remove(&self.id);
         self.row.output.close();
         self.row.actor.end();
-        let lived = self
-            .sessions
-            .state
-            .deps
-            .clock
-            .now()
-            .saturating_sub(self.row.stats.opened);
+        let now = self.sessions.state.deps.clock.now();
         let name = self.row.stats.name();
         let client = name.as_deref().map(fanfare_host::escape_controls);
         tracing::info!(
@@ -352,7 +335,7 @@ impl Drop for Registration {
             code = self.row.output.ended_by().map_or("client", Code::as_str),
             delivered = self.row.output.delivered(),
             resumed = self.row.stats.resumed.load(Ordering::Relaxed),
-            lived_ms = millis(lived),
+            lived_ms = millis(now.saturating_sub(self.row.stats.opened)),
             "session ended"
         );
     }

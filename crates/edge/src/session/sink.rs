@@ -70,7 +70,10 @@ impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
             self.counts.metrics.held_back.inc();
             return 0;
         }
-        let taken = self.wire.queue_run(&self.target, span, run, range);
+        if !self.wire.has_room() {
+            return 0;
+        }
+        let taken = self.wire.queue_run(&self.target, run, range);
         if taken > 0 {
             let last = span.position(skip + taken - 1);
             self.target.cursor.set(self.target.hash, last);
@@ -81,7 +84,7 @@ impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
     }
 
     fn gap(&mut self, gap: &Gap) -> bool {
-        let taken = self.wire.queue_gap(&self.target, gap);
+        let taken = self.wire.has_room() && self.wire.queue_gap(&self.target, gap);
         if taken {
             self.target.cursor.set(self.target.hash, gap.to);
             self.counts.metrics.gaps.inc();

@@ -7,7 +7,6 @@ use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::Gap;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
-use fanfare_core::relay::Span;
 use fanfare_core::rule::Html;
 
 use super::event::Event;
@@ -55,15 +54,9 @@ pub enum Flush {
 pub trait Wire: Send + 'static {
     /// Queues the messages in `range`, which is not empty, or as many of the first ones as fit.
     /// Returns how many it took. Use [`EdgeRun::encoded`] to share the encoding between sessions.
-    fn queue_run(
-        &mut self,
-        target: &Target<'_>,
-        span: &Span,
-        run: &Arc<EdgeRun>,
-        range: Range<u32>,
-    ) -> u32;
+    fn queue_run(&mut self, target: &Target<'_>, run: &Arc<EdgeRun>, range: Range<u32>) -> u32;
 
-    /// Queues a gap, or returns false if there is no room.
+    /// Queues a gap, or returns false if it does not fit.
     fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool;
 
     /// Queues an event even if there is no room. Requests and timers bound the number of events.
@@ -72,7 +65,7 @@ pub trait Wire: Send + 'static {
     /// Passes queued data on to the transport. The flag is true if any data was passed on.
     fn flush(&mut self) -> (bool, Flush);
 
-    /// Returns true if the wire accepts more messages now.
+    /// Returns true if the wire accepts more messages now. Otherwise it is offered no run or gap.
     fn has_room(&self) -> bool;
 
     /// Returns the number of queued bytes.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use fanfare_core::attach::{LinkId, Listener, Listeners, Notice, Outbox};
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Page, Resumed, Since};
-use fanfare_core::id::{NodeId, ShardId, Term};
+use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::leader::verdict;
 use fanfare_core::link::{
     Attach, EdgeMessage, Ended, LeaderMessage, PageRequest, PublishAnswer, PublishRequest,
@@ -27,7 +27,7 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::rule::{Class, RuleLayer, RuleTable, Slow};
 use fanfare_core::shard::{
-    At, Batch, Command, Effects, Entry, Outcome, RuleChange, Secret, Shard, Toll,
+    At, Batch, Command, Effects, Entry, Outcome, RuleChange, Secret, Shard, Toll, Unreadable,
 };
 use fanfare_host::Tasks;
 use fanfare_rpc::peer::{Peer, Peers};
@@ -87,8 +87,8 @@ struct Inner {
     key_age: Duration,
     /// The nodes that do not respond to resume requests and leader searches.
     mute: Vec<NodeId>,
-    /// The number of resume requests that are still to panic.
-    crashes: usize,
+    /// True if the next resume request panics.
+    crashes: bool,
     /// The topics whose attachments get no response.
     ignored: Vec<TopicName>,
     tracker: Tasks,
@@ -104,20 +104,15 @@ impl FakeCluster {
     pub(super) fn new() -> Self {
         let mut inner = Inner {
             shards: (0..2).map(|id| (ShardId(id), Shard::new(2))).collect(),
-            lead: Redirect {
-                leader: Some(NODES[0]),
-                term: Term(1),
-            },
             ..Inner::default()
         };
-        for shard in [ShardId(0), ShardId(1)] {
-            let begin = Command::Begin {
-                epoch_counter: 100,
-                secret: Secret([7; 32]),
-                level: fanfare_core::level::KNOWN,
-            };
-            inner.apply(shard, begin);
-        }
+        inner.begin_term(Some(NODES[0]));
+        let begin = Command::Begin {
+            epoch_counter: 100,
+            secret: Secret([7; 32]),
+            level: fanfare_core::level::KNOWN,
+        };
+        inner.apply_to_all(0, &begin);
         Self(Arc::new(Mutex::new(inner)))
     }
 
@@ -153,9 +148,7 @@ impl FakeCluster {
 
     /// Advances the shards' running time by an hour.
     pub fn pass_an_hour(&self) {
-        for shard in [ShardId(0), ShardId(1)] {
-            self.with(|inner| inner.later(shard, 3_600_000, Command::Tick));
-        }
+        self.with(|inner| inner.apply_to_all(3_600_000, &Command::Tick));
     }
 
     /// Deletes a topic.
@@ -170,9 +163,7 @@ impl FakeCluster {
         let mut table = RuleTable::default();
         table.version = self.with(|inner| inner.index);
         assert!(table.put(pattern.parse().unwrap(), rules));
-        for shard in [ShardId(0), ShardId(1)] {
-            self.with(|inner| inner.apply(shard, Command::SetRules(table.clone())));
-        }
+        self.with(|inner| inner.apply_to_all(0, &Command::SetRules(table)));
         // Edges receive the new rules when they attach again.
         self.with(|inner| inner.end_all(&Ended::StreamEnded));
     }
@@ -192,23 +183,14 @@ impl FakeCluster {
     /// Changes the leader of all shards. The old leader redirects its edges.
     pub fn elect(&self, leader: Option<NodeId>) {
         self.with(|inner| {
-            inner.lead = Redirect {
-                leader,
-                term: Term(inner.lead.term.0 + 1),
-            };
-            inner.end_all(&Ended::NotLeader(inner.lead));
+            let lead = inner.begin_term(leader);
+            inner.end_all(&Ended::NotLeader(lead));
         });
     }
 
     /// Changes the leader without the old one noticing.
     pub fn replace_leader_silently(&self, leader: NodeId) -> Redirect {
-        self.with(|inner| {
-            inner.lead = Redirect {
-                leader: Some(leader),
-                term: Term(inner.lead.term.0 + 1),
-            };
-            inner.lead
-        })
+        self.with(|inner| inner.begin_term(Some(leader)))
     }
 
     /// Sets how the leader handles publishes and topic commands.
@@ -261,7 +243,7 @@ impl FakeCluster {
 
     /// Makes the next resume request panic in its caller's task.
     pub fn crash(&self) {
-        self.with(|inner| inner.crashes += 1);
+        self.with(|inner| inner.crashes = true);
     }
 
     /// Stops responding to the attachments of a topic.
@@ -285,6 +267,19 @@ impl FakeCluster {
 }
 
 impl Inner {
+    fn begin_term(&mut self, leader: Option<NodeId>) -> Redirect {
+        self.lead.leader = leader;
+        self.lead.term.0 += 1;
+        self.lead
+    }
+
+    /// Applies a command to every shard, `ms` after its last one.
+    fn apply_to_all(&mut self, ms: u64, command: &Command) {
+        for shard in [ShardId(0), ShardId(1)] {
+            self.later(shard, ms, command.clone());
+        }
+    }
+
     fn apply(&mut self, shard: ShardId, command: Command) -> Outcome {
         self.later(shard, 0, command)
     }
@@ -343,6 +338,23 @@ impl Inner {
         verdict(&topic, outcomes.last().unwrap(), Class::Durable).unwrap()
     }
 
+    fn resume(
+        &self,
+        node: NodeId,
+        shard: ShardId,
+        request: &ResumeRequest,
+    ) -> Result<Resumed, ReadError> {
+        let state = self.reads(node, shard)?;
+        let resumed =
+            state.resume_from(&request.topic, request.since, request.poll, self.lead.term);
+        let resumed = resumed.map_err(unread)?;
+        if request.min_position.is_some_and(|min| resumed.head < min) {
+            let refusal = Refusal::new(Code::NotReady, "below `min_position`");
+            return Err(ReadError::Refused(refusal));
+        }
+        Ok(resumed)
+    }
+
     fn reads(&self, node: NodeId, shard: ShardId) -> Result<&Shard, ReadError> {
         if self.lead.leader == Some(node) {
             Ok(&self.shards[&shard])
@@ -365,12 +377,10 @@ pub fn neighbour(topic: &str) -> String {
     names.find(|name| home(name) == home(topic)).unwrap()
 }
 
-fn unread(why: fanfare_core::shard::Unreadable) -> ReadError {
+fn unread(why: Unreadable) -> ReadError {
     let code = match why {
-        fanfare_core::shard::Unreadable::TopicNotFound => Code::TopicNotFound,
-        fanfare_core::shard::Unreadable::Ephemeral | fanfare_core::shard::Unreadable::NotBegun => {
-            Code::NotReady
-        }
+        Unreadable::TopicNotFound => Code::TopicNotFound,
+        Unreadable::Ephemeral | Unreadable::NotBegun => Code::NotReady,
     };
     ReadError::Refused(Refusal::new(code, why.to_string()))
 }

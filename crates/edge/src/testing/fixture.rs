@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId};
-use fanfare_core::view::{Addresses, Node, NodeState, Replica, ShardRow, StoreState, View};
+use fanfare_core::testing::running_cluster;
+use fanfare_core::view::View;
 use fanfare_host::{Clock, RealClock, SeededRng, Tasks};
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
@@ -19,14 +19,6 @@ use crate::session::registry::Sessions;
 struct PausedClock {
     inner: RealClock,
     origin_ms: u64,
-}
-
-impl PausedClock {
-    fn new() -> Self {
-        let inner = RealClock::new();
-        let origin_ms = inner.wall_ms();
-        Self { inner, origin_ms }
-    }
 }
 
 impl Clock for PausedClock {
@@ -61,8 +53,10 @@ impl Fixture {
     pub async fn open(config: EdgeConfig) -> Self {
         let cluster = FakeCluster::new();
         let (view, receiver) = watch::channel(Arc::new(view()));
+        let inner = RealClock::new();
+        let origin_ms = inner.wall_ms();
         let deps = EdgeDeps {
-            clock: Arc::new(PausedClock::new()),
+            clock: Arc::new(PausedClock { inner, origin_ms }),
             rng: Arc::new(SeededRng::new(7)),
             node: NODES[0],
             view: receiver,
@@ -110,6 +104,12 @@ impl Fixture {
         self.until("the relays are attached", attached).await;
     }
 
+    /// Waits until the leaders have received this many requests to attach.
+    pub async fn until_attach_requests(&self, count: usize) {
+        let arrived = || self.cluster.asked().len() == count;
+        self.until("requests to attach", arrived).await;
+    }
+
     pub async fn until_no_sessions(&self) {
         self.until("no session is left", || self.edge.sessions() == 0)
             .await;
@@ -145,38 +145,9 @@ impl Fixture {
 
 /// Returns a view with three nodes, two shards with a replica on each of them, and no rules.
 pub fn view() -> View {
-    let node = |id: NodeId| Node {
-        id,
-        name: format!("n{id}"),
-        generation: Generation(1),
-        level: fanfare_core::level::KNOWN,
-        disk: DiskId(u128::from(id.0)),
-        store: StoreState::ReadWrite,
-        state: NodeState::Active,
-        addresses: Addresses::default(),
-        history_budget: 0,
-    };
-    let replicas = |base: u64| {
-        NODES.iter().map(move |id| Replica {
-            id: ReplicaId(base + id.0),
-            node: *id,
-        })
-    };
-    let shard = |id: u32| ShardRow {
-        id: ShardId(id),
-        replicas: replicas(u64::from(id) * 10).collect(),
-        leaving: Vec::new(),
-        repaired: None,
-        preferred: Some(NODES[0]),
-        begun: true,
-    };
-    View {
-        version: 1,
-        cluster: ClusterId(1),
-        level: fanfare_core::level::KNOWN,
-        nodes: NODES.iter().map(|id| (*id, node(*id))).collect(),
-        shards: vec![shard(0), shard(1)],
-        payload_limit: 64 << 10,
-        ..View::empty()
+    let mut view = running_cluster(3, 2);
+    for shard in &mut view.shards {
+        shard.preferred = Some(NODES[0]);
     }
+    view
 }

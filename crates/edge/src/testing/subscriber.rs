@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use fanfare_core::gap::Gap;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::relay::Span;
 
 use crate::auth::Principal;
 use crate::session::{
@@ -61,13 +60,7 @@ impl Subscriber {
 struct Recorder(VecDeque<String>);
 
 impl Wire for Recorder {
-    fn queue_run(
-        &mut self,
-        _: &Target<'_>,
-        _: &Span,
-        run: &Arc<EdgeRun>,
-        range: Range<u32>,
-    ) -> u32 {
+    fn queue_run(&mut self, _: &Target<'_>, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
         for message in &run.run().messages[range.start as usize..range.end as usize] {
             let payload = String::from_utf8_lossy(&message.content.payload);
             self.0.push_back(format!("{} {payload}", message.position));

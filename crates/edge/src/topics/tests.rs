@@ -1,10 +1,11 @@
 //! Tests of how topic commands and rule changes are routed to the right leader.
 
 use fanfare_core::code::Outcome;
+use fanfare_core::testing::{retain, topic};
 use parking_lot::Mutex;
 
 use super::*;
-use crate::Edge;
+
 use crate::testing::{Fixture, LeaderBehavior, NODES};
 
 #[derive(Default)]
@@ -22,171 +23,117 @@ impl RuleProposer for Keeper {
     }
 }
 
-fn admin(edge: &Edge, keeper: &Arc<Keeper>) -> Arc<dyn TopicAdmin> {
+/// Starts an edge, and returns its service and the record of the rules that it has proposed.
+async fn start() -> (Fixture, Arc<dyn TopicAdmin>, Arc<Keeper>) {
     let gate = |caller: &Caller| match caller.authorization {
         None => Ok(Operator::default()),
         Some(_) => Err(Refusal::new(Code::Unauthenticated, "an unknown token")),
     };
-    edge.topic_admin(Arc::new(gate), keeper.clone())
+    let (fixture, keeper) = (Fixture::start().await, Arc::<Keeper>::default());
+    let admin = fixture.edge.topic_admin(Arc::new(gate), keeper.clone());
+    (fixture, admin, keeper)
 }
 
-fn count(count: u64) -> RuleLayer {
-    RuleLayer {
-        retain_count: Some(count),
-        ..RuleLayer::default()
-    }
+fn caller() -> Caller {
+    Caller::default()
+}
+
+/// Returns the code of a call's refusal.
+async fn code<T>(call: Reply<T>) -> Code {
+    call.await.map(drop).unwrap_err().code
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_is_created_described_listed_and_deleted_on_its_leader() {
-    let Fixture { cluster, edge, .. } = Fixture::start().await;
-    cluster.elect(Some(NODES[2]));
-    let admin = admin(&edge, &Arc::default());
-    let caller = Caller::default;
-    let news: TopicName = "news".parse().unwrap();
-    let made = admin
-        .create(caller(), news.clone(), count(5))
-        .await
-        .unwrap();
-    assert_eq!(made.info.rules.retain_count, 5);
-    let other = admin
-        .create(caller(), news.clone(), count(6))
-        .await
-        .unwrap_err();
-    assert_eq!(
-        (other.code, other.topic),
-        (Code::TopicExists, Some(news.clone()))
-    );
+    let (fixture, admin, _) = start().await;
+    fixture.cluster.elect(Some(NODES[2]));
+    let create = |name, count| admin.create(caller(), topic(name), retain(count));
+    assert_eq!(create("news", 5).await.unwrap().info.rules.retain_count, 5);
+    let other = create("news", 6).await.unwrap_err();
+    assert_eq!(other.code, Code::TopicExists);
+    assert_eq!(other.topic, Some(topic("news")));
     for name in ["d", "b", "c", "a"] {
-        admin
-            .create(caller(), name.parse().unwrap(), RuleLayer::default())
-            .await
-            .unwrap();
+        create(name, 5).await.unwrap();
     }
     let list = ListTopics {
         pattern: None,
-        after: Some("a".parse().unwrap()),
+        after: Some(topic("a")),
         limit: 3,
     };
     let rows = admin.list(caller(), list).await.unwrap();
     let names: Vec<&str> = rows.iter().map(|row| row.info.name.as_str()).collect();
     assert_eq!(names, ["b", "c", "d"], "over all shards, in order");
-    admin.delete(caller(), news.clone(), None).await.unwrap();
-    assert_eq!(
-        admin.get(caller(), news).await.unwrap_err().code,
-        Code::TopicNotFound
-    );
+    admin.delete(caller(), topic("news"), None).await.unwrap();
+    let gone = admin.get(caller(), topic("news"));
+    assert_eq!(code(gone).await, Code::TopicNotFound);
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_a_leader_there_is_no_quorum_after_a_while() {
-    let fixture = Fixture::start().await;
+    let (fixture, admin, _) = start().await;
     fixture.cluster.elect(None);
     let start = fixture.now();
-    let get = admin(&fixture.edge, &Arc::default()).get(Caller::default(), "news".parse().unwrap());
-    assert_eq!(get.await.unwrap_err().code, Code::NoQuorum);
+    let get = admin.get(caller(), topic("news"));
+    assert_eq!(code(get).await, Code::NoQuorum);
     assert!(fixture.now() - start < LEADER_TIMEOUT * 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_change_without_a_response_from_the_leader_is_not_reported_as_failed() {
-    let Fixture { cluster, edge, .. } = Fixture::start().await;
-    let admin = admin(&edge, &Arc::default());
-    let news: TopicName = "news".parse().unwrap();
+    let (Fixture { cluster, .. }, admin, _) = &start().await;
+    let get = || admin.get(caller(), topic("news"));
     cluster.set_behavior(LeaderBehavior::ApplySilently);
-    let made = admin.create(Caller::default(), news.clone(), count(5));
-    let unknown = made.await.unwrap_err();
-    let told = (Code::OutcomeUnknown, Outcome::Unknown);
-    assert_eq!((unknown.code, unknown.outcome), told);
-    let read = admin.get(Caller::default(), news.clone()).await;
-    assert_eq!(read.unwrap_err().code, Code::NoQuorum);
+    let made = admin.create(caller(), topic("news"), retain(5));
+    let refusal = made.await.unwrap_err();
+    assert_eq!(refusal.code, Code::OutcomeUnknown);
+    assert_eq!(refusal.outcome, Outcome::Unknown);
+    assert_eq!(code(get()).await, Code::NoQuorum);
     cluster.set_behavior(LeaderBehavior::Serve);
-    let there = admin.get(Caller::default(), news.clone()).await.unwrap();
-    assert_eq!(there.rules.retain_count, 5);
+    assert_eq!(get().await.unwrap().rules.retain_count, 5);
 
     cluster.set_behavior(LeaderBehavior::ApplySilently);
-    let ended = admin.delete(Caller::default(), news.clone(), None).await;
+    let ended = admin.delete(caller(), topic("news"), None).await;
     assert_eq!(ended.unwrap_err().outcome, Outcome::Unknown);
     cluster.set_behavior(LeaderBehavior::Serve);
-    let gone = admin.get(Caller::default(), news).await;
-    assert_eq!(gone.unwrap_err().code, Code::TopicNotFound);
+    assert_eq!(code(get()).await, Code::TopicNotFound);
 }
 
 #[tokio::test(start_paused = true)]
-async fn rules_are_checked_and_then_kept() {
-    let Fixture { edge, .. } = Fixture::start().await;
-    let keeper = Arc::<Keeper>::default();
-    let admin = admin(&edge, &keeper);
-    let pattern: TopicPattern = "chat.>".parse().unwrap();
-    let bad = admin
-        .put_rule(Caller::default(), pattern.clone(), count(0).into())
-        .await
-        .unwrap_err();
-    assert_eq!(
-        (bad.code, bad.field.as_deref()),
-        (Code::InvalidArgument, Some("retain_count"))
-    );
-    assert!(keeper.0.lock().is_empty());
-    admin
-        .put_rule(Caller::default(), pattern.clone(), count(9).into())
-        .await
-        .unwrap();
-    assert_eq!(*keeper.0.lock(), std::slice::from_ref(&pattern));
-    admin.delete_rule(Caller::default(), pattern).await.unwrap();
-    assert!(keeper.0.lock().is_empty());
-    let anonymous_caller = Caller {
-        authorization: Some("Bearer x".to_owned()),
-        ..Caller::default()
-    };
-    assert_eq!(
-        admin.list_rules(anonymous_caller).await.unwrap_err().code,
-        Code::Unauthenticated
-    );
-    assert!(
-        admin
-            .list_rules(Caller::default())
-            .await
-            .unwrap()
-            .is_empty()
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rule_too_large_for_any_shard_is_refused_with_the_limit() {
-    let Fixture { edge, view, .. } = Fixture::start().await;
-    view.send_modify(|view| {
+async fn rules_are_checked_against_the_budget_of_each_shard_and_then_kept() {
+    let (fixture, admin, keeper) = start().await;
+    fixture.view.send_modify(|view| {
         for node in Arc::make_mut(view).nodes.values_mut() {
             node.history_budget = 1 << 20;
         }
     });
-    let keeper = Arc::<Keeper>::default();
-    let admin = admin(&edge, &keeper);
     let bytes = |bytes| RuleLayer {
         retain_bytes: Some(bytes),
         ..RuleLayer::default()
     };
-    let caller = Caller::default;
     // Two shards on each node.
     let fits = 1 << 19;
     let pattern: TopicPattern = "chat.>".parse().unwrap();
-    let bad = admin
-        .put_rule(caller(), pattern.clone(), bytes(fits + 1).into())
-        .await
-        .unwrap_err();
-    assert_eq!(
-        (bad.code, bad.field.as_deref()),
-        (Code::InvalidArgument, Some("retain_bytes"))
-    );
-    assert!(bad.detail.contains("at most 512 KiB"), "{}", bad.detail);
-    let name: TopicName = "chat.7".parse().unwrap();
-    let bad = admin
-        .create(caller(), name, bytes(fits + 1))
-        .await
-        .unwrap_err();
-    assert_eq!(bad.field.as_deref(), Some("retain_bytes"));
+    let put = |rules: RuleLayer| admin.put_rule(caller(), pattern.clone(), rules.into());
+    for (rules, field, detail) in [
+        (retain(0), "retain_count", ""),
+        (bytes(fits + 1), "retain_bytes", "at most 512 KiB"),
+    ] {
+        let create = admin.create(caller(), topic("chat.7"), rules.clone());
+        for bad in [put(rules).await.unwrap_err(), create.await.unwrap_err()] {
+            assert_eq!(bad.code, Code::InvalidArgument, "{field}");
+            assert_eq!(bad.field.as_deref(), Some(field));
+            assert!(bad.detail.contains(detail), "{}", bad.detail);
+        }
+    }
     assert!(keeper.0.lock().is_empty());
-    admin
-        .put_rule(caller(), pattern, bytes(fits).into())
-        .await
-        .unwrap();
+    put(bytes(fits)).await.unwrap();
+    assert_eq!(*keeper.0.lock(), std::slice::from_ref(&pattern));
+    admin.delete_rule(caller(), pattern).await.unwrap();
+    assert!(keeper.0.lock().is_empty());
+    let unknown = Caller {
+        authorization: Some("Bearer x".to_owned()),
+        ..caller()
+    };
+    assert_eq!(code(admin.list_rules(unknown)).await, Code::Unauthenticated);
+    assert!(admin.list_rules(caller()).await.unwrap().is_empty());
 }

@@ -14,7 +14,6 @@ use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::presence::Join;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::relay::Span;
 use fanfare_edge::session::{
     Event, Flush, Mode, Precedence, Pumped, Session, SubscribeRequest, Target, TopicStart, Wire,
 };
@@ -163,27 +162,16 @@ impl Wire for GrpcWire {
         sizes.sum()
     }
 
-    fn queue_run(
-        &mut self,
-        target: &Target<'_>,
-        span: &Span,
-        run: &Arc<EdgeRun>,
-        range: Range<u32>,
-    ) -> u32 {
-        if !self.has_room() {
-            return 0;
-        }
+    fn queue_run(&mut self, target: &Target<'_>, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
         let count = range.end - range.start;
         let encoded = run.encoded(ProtobufEncoder);
         let encoded = encoded.cut(range.start as usize, count as usize);
-        self.push_items(target, encoded, span.position(range.end - 1));
+        let last = &run.run().messages[range.end as usize - 1];
+        self.push_items(target, encoded, last.position);
         count
     }
 
     fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
-        if !self.has_room() {
-            return false;
-        }
         self.push_items(target, items::encode_gap(target.topic, gap), gap.to);
         true
     }

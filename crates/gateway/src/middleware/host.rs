@@ -24,7 +24,7 @@ pub(super) fn wrong_host<B>(request: &Request<B>, hosts: &Hosts) -> Option<Refus
 ///
 /// Such an attack always sends a name. IP addresses and a missing host are allowed, because load
 /// balancers and monitors send those.
-pub(super) fn host_allowed<B>(request: &Request<B>, hosts: &Hosts) -> bool {
+fn host_allowed<B>(request: &Request<B>, hosts: &Hosts) -> bool {
     let Hosts::Listed(listed) = hosts else {
         return true;
     };
@@ -83,51 +83,36 @@ pub(super) fn address(host: &str) -> Option<IpAddr> {
 mod tests {
     use super::*;
 
-    fn request(host: &str) -> Request<()> {
-        let request = Request::builder().uri("/v1/sse").header("host", host);
-        request.body(()).unwrap()
-    }
-
     #[test]
     fn a_foreign_host_name_is_treated_as_dns_rebinding() {
-        let hosts = Hosts::Listed(vec!["push.example".to_owned()]);
-        for ours in [
-            "push.example",
-            "PUSH.example:8080",
-            "localhost:1",
-            "push.example.",
-            "127.0.0.1",
-            "[::1]:80",
+        let hosts = Hosts::Listed(vec!["push.example".to_owned(), "*.shop.example".to_owned()]);
+        for (host, expected) in [
+            ("push.example", true),
+            ("PUSH.example:8080", true),
+            ("push.example.", true),
+            ("eu.shop.example:8443", true),
+            ("localhost:1", true),
+            // A health check may use an IP address or no host.
+            ("10.0.3.7", true),
+            ("10.0.3.7:8080", true),
+            ("[fd00::7]:8080", true),
+            ("", true),
+            ("evil.example", false),
+            ("10.0.3.7.evil.example", false),
+            ("127.1.example:80", false),
+            ("push.example.evil", false),
+            ("eu.shop.example.org", false),
+            ("167772167", false),
+            ("a b", false),
         ] {
-            assert!(host_allowed(&request(ours), &hosts), "{ours}");
+            let request = Request::get("/").header("host", host).body(()).unwrap();
+            assert_eq!(host_allowed(&request, &hosts), expected, "{host}");
+            assert!(host_allowed(&request, &Hosts::Any));
         }
-        for foreign in [
-            "evil.example",
-            "10.0.3.7.evil.example",
-            "127.1.example:80",
-            "push.example.evil",
-            "167772167",
-            "a b",
-        ] {
-            assert!(!host_allowed(&request(foreign), &hosts), "{foreign}");
-        }
-        assert!(host_allowed(&request("evil.example"), &Hosts::Any));
-        let h2 = Request::builder()
-            .uri("http://evil.example/v1/sse")
-            .body(())
-            .unwrap();
-        assert!(!host_allowed(&h2, &hosts));
-    }
-
-    #[test]
-    fn a_health_check_may_use_an_ip_address_or_no_host() {
-        let hosts = Hosts::Listed(vec!["push.example".to_owned()]);
-        for address in ["10.0.3.7:8080", "10.0.3.7", "[fd00::7]:8080", ""] {
-            assert!(host_allowed(&request(address), &hosts), "{address}");
-        }
-        let unnamed = Request::builder().uri("/").body(()).unwrap();
-        assert!(host_allowed(&unnamed, &hosts));
-        let twice = Request::builder().uri("/").header("host", "10.0.3.7");
+        let http2 = Request::get("http://evil.example/").body(()).unwrap();
+        assert!(!host_allowed(&http2, &hosts));
+        assert!(host_allowed(&Request::get("/").body(()).unwrap(), &hosts));
+        let twice = Request::get("/").header("host", "10.0.3.7");
         let twice = twice.header("host", "evil.example").body(()).unwrap();
         for hosts in [&hosts, &Hosts::Any] {
             let wrong = wrong_host(&twice, hosts).map(|refusal| refusal.code);

@@ -212,20 +212,11 @@ fn is_loopback(host: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::host::host_allowed;
     use super::*;
-    use crate::config::Hosts;
 
-    fn request(host: &str, origin: Option<&str>) -> Request<()> {
-        let mut request = Request::builder().uri("/v1/sse").header("host", host);
-        if let Some(origin) = origin {
-            request = request.header("origin", origin);
-        }
-        request.body(()).unwrap()
-    }
-
-    fn allowed(origins: &Origins, host: &str, origin: &str) -> bool {
-        Origin::of(&request(host, Some(origin)), origins) != Origin::Refused
+    fn request(host: &str, origin: &str) -> Request<()> {
+        let request = Request::get("/v1/sse").header("host", host);
+        request.header("origin", origin).body(()).unwrap()
     }
 
     #[test]
@@ -239,77 +230,55 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_origin_is_allowed_by_default() {
-        let same = Origins::SameHost;
-        assert!(allowed(&same, "a.example:8080", "http://a.example:8080"));
-        assert!(allowed(&same, "a.example", "https://a.example"));
-        assert!(allowed(&same, "a.example:443", "https://A.example"));
-        for page in [
-            "http://a.example",
-            "http://b.example:8080",
-            "null",
-            "a.example:8080",
-            "",
-        ] {
-            assert!(!allowed(&same, "a.example:8080", page), "{page}");
-        }
-    }
-
-    #[test]
-    fn loopback_pages_may_come_from_any_port() {
-        let loopback = Origins::Loopback;
-        for page in [
-            "http://localhost:3000",
-            "http://127.0.0.1:1",
-            "http://[::1]:5173",
-        ] {
-            assert!(allowed(&loopback, "localhost:8080", page), "{page}");
-        }
-        assert!(allowed(
-            &loopback,
-            "192.0.2.5:8081",
-            "http://192.0.2.5:8080"
-        ));
-        assert!(!allowed(
-            &loopback,
-            "localhost:8080",
-            "http://localhost.evil.example"
-        ));
-    }
-
-    #[test]
-    fn listed_origins_are_exact() {
-        let listed = Origins::Listed(vec!["https://app.example".to_owned()]);
-        assert!(allowed(&listed, "x", "https://app.example"));
-        assert!(!allowed(&listed, "x", "http://app.example"));
-        assert!(!allowed(&listed, "x", "https://app.example.evil.example"));
-    }
-
-    #[test]
-    fn apps_and_subdomains_can_be_listed() {
-        let entries = ["capacitor://localhost", "https://*.app.example"];
-        let listed = Origins::Listed(entries.map(str::to_owned).to_vec());
-        for page in ["capacitor://localhost", "https://pr-7.eu.app.example"] {
-            assert!(allowed(&listed, "x", page), "{page}");
-        }
-        for page in [
-            "tauri://localhost",
+    fn a_page_is_allowed_by_its_host_or_by_the_configuration() {
+        let entries = [
             "https://app.example",
-            "https://otherapp.example",
-            "http://a.app.example",
-            "https://a.app.example:8443",
-            "https://a.app.example.other.example",
+            "capacitor://localhost",
+            "https://*.shop.example",
+        ];
+        let listed = &Origins::Listed(entries.map(str::to_owned).to_vec());
+        let (same, loopback) = (&Origins::SameHost, &Origins::Loopback);
+        for (origins, host, page, expected) in [
+            (same, "a.example:8080", "http://a.example:8080", true),
+            (same, "a.example", "https://a.example", true),
+            (same, "a.example:443", "https://A.example", true),
+            (same, "a.example:8080", "http://a.example", false),
+            (same, "a.example:8080", "http://b.example:8080", false),
+            (same, "a.example:8080", "null", false),
+            (same, "a.example:8080", "a.example:8080", false),
+            (same, "a.example:8080", "", false),
+            (loopback, "localhost:8080", "http://localhost:3000", true),
+            (loopback, "localhost:8080", "http://127.0.0.1:1", true),
+            (loopback, "localhost:8080", "http://[::1]:5173", true),
+            (loopback, "192.0.2.5:8081", "http://192.0.2.5:8080", true),
+            (
+                loopback,
+                "localhost",
+                "http://localhost.evil.example",
+                false,
+            ),
+            (listed, "x", "https://app.example", true),
+            (listed, "x", "http://app.example", false),
+            (listed, "x", "https://app.example.evil.example", false),
+            (listed, "x", "capacitor://localhost", true),
+            (listed, "x", "tauri://localhost", false),
+            (listed, "x", "https://pr-7.eu.shop.example", true),
+            (listed, "x", "https://shop.example", false),
+            (listed, "x", "https://othershop.example", false),
+            (listed, "x", "http://a.shop.example", false),
+            (listed, "x", "https://a.shop.example:8443", false),
+            (listed, "x", "https://a.shop.example.other.example", false),
         ] {
-            assert!(!allowed(&listed, "x", page), "{page}");
+            let is_allowed = Origin::of(&request(host, page), origins) != Origin::Refused;
+            assert_eq!(is_allowed, expected, "{page} at {host} with {origins:?}");
         }
-        let only = Origins::Listed(vec![entries[1].to_owned()]);
-        assert_eq!(
-            every_page(&only),
-            Origin::Allowed(HeaderValue::from_static("*"))
-        );
-        let hosts = Hosts::Listed(vec!["*.example".to_owned()]);
-        assert!(host_allowed(&request("push.example:8443", None), &hosts));
-        assert!(!host_allowed(&request("push.example.org", None), &hosts));
+    }
+
+    #[test]
+    fn a_shared_response_for_subdomains_allows_every_origin() {
+        let only = Origins::Listed(vec!["https://*.app.example".to_owned()]);
+        let every = Origin::Allowed(HeaderValue::from_static("*"));
+        assert_eq!(every_page(&only), every);
     }
 
     #[test]
@@ -326,7 +295,7 @@ mod tests {
     fn an_allowed_page_may_send_the_headers_it_asks_for() {
         let listed = Origins::Listed(vec!["https://app.example".to_owned()]);
         let preflight = |page: &str| {
-            let mut request = request("x", Some(page));
+            let mut request = request("x", page);
             let headers = request.headers_mut();
             for value in [
                 "traceparent,baggage",

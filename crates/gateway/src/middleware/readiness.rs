@@ -35,65 +35,46 @@ pub(super) fn check(
 
 #[cfg(test)]
 mod tests {
-    use axum::body::Body;
+
     use fanfare_core::readiness::Reason;
     use fanfare_edge::config::EdgeConfig;
 
     use super::*;
     use crate::config::GatewayConfig;
-    use crate::testing::{Answer, call, gateway};
-
-    async fn respond_to(method: &str, uri: &str) -> (u16, String, String) {
-        let (config, edge_config) = (GatewayConfig::default(), EdgeConfig::default());
-        let router = gateway(config, &edge_config, || Err(Reason::Recovering)).router();
-        let request = Request::builder().method(method).uri(uri);
-        let answer = Answer::read(call(&router, request, Body::empty()).await).await;
-        (
-            answer.status,
-            answer.header("retry-after").to_owned(),
-            answer.body,
-        )
-    }
+    use crate::testing::{Answer, NEWS, assert_contains, call, gateway, post};
 
     #[tokio::test]
     async fn each_route_asks_for_a_retry_in_its_own_format() {
-        for (method, uri, outcome) in [
-            (
-                "POST",
-                "/v1/publish?topic=news",
-                "\"outcome\":\"not_placed\"",
-            ),
-            ("POST", "/v1/publish/batch", "\"outcome\":\"not_placed\""),
-            ("GET", "/v1/poll?topic=news", "reroute"),
-            ("GET", "/v1/tail?topic=news", "reroute"),
-            ("GET", "/v1/ws?topic=news", "reroute"),
+        let (config, edge_config) = (GatewayConfig::default(), EdgeConfig::default());
+        let router = gateway(config, &edge_config, || Err(Reason::Recovering)).router();
+        let send = async |request| Answer::read(call(&router, request, "").await).await;
+        for (request, outcome) in [
+            (post(NEWS), "not_placed"),
+            (post("/v1/publish/batch"), "not_placed"),
+            (Request::get("/v1/poll?topic=news"), "none"),
+            (Request::get("/v1/tail?topic=news"), "none"),
+            (Request::get("/v1/ws?topic=news"), "none"),
+            // Load balancers probe either this path or `/v1/ready`.
+            (Request::get("/"), "none"),
         ] {
-            let (status, after, body) = respond_to(method, uri).await;
-            assert_eq!((status, after.as_str()), (503, "1"), "{uri}: {body}");
-            assert!(
-                body.contains("\"not_ready\"") && body.contains(outcome),
-                "{body}"
-            );
+            let answer = send(request).await;
+            assert_eq!(answer.problem(), format!("503 not_ready {outcome} reroute"));
+            assert_eq!(answer.header("retry-after"), "1");
         }
-        // A browser's EventSource tries again only after a stream.
-        let (status, _, body) = respond_to("GET", "/v1/sse?topic=news").await;
-        assert!(
-            status == 200 && body.contains("not_ready"),
-            "{status} {body}"
-        );
-        // A page that is polling keeps polling.
-        let page = "/v1/poll?topic=news&format=html&follow=5";
-        let (status, _, body) = respond_to("GET", page).await;
-        assert!(status == 200 && body.contains("hx-get"), "{status} {body}");
-        // Balancers leave it alone, whichever of the two they ask for.
-        let (status, after, _) = respond_to("GET", "/").await;
-        assert_eq!((status, after.as_str()), (503, "1"));
-        let (status, _, body) = respond_to("GET", "/v1/ready").await;
-        let why = Reason::Recovering;
-        assert_eq!((status, body), (503, format!("not ready: {why}\n")));
-        let (status, _, body) = respond_to("GET", "/v1/errors/not_ready").await;
-        assert!(status == 200 && body.contains("not_ready"), "{body}");
-        let (status, _, body) = respond_to("GET", "/v1/client/index.js").await;
-        assert!(status == 200 && body.contains("export"), "{body}");
+        let answer = send(Request::get("/v1/ready")).await;
+        let body = format!("not ready: {}\n", Reason::Recovering);
+        assert_eq!((answer.status, answer.body), (503, body));
+        for (uri, part) in [
+            // A browser's EventSource tries again only after a stream.
+            ("/v1/sse?topic=news", "not_ready"),
+            // A page that is polling keeps polling.
+            ("/v1/poll?topic=news&format=html&follow=5", "hx-get"),
+            ("/v1/errors/not_ready", "not_ready"),
+            ("/v1/client/index.js", "export"),
+        ] {
+            let answer = send(Request::get(uri)).await;
+            assert_eq!(answer.status, 200, "{uri}");
+            assert_contains(&answer.body, part);
+        }
     }
 }

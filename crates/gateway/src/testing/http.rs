@@ -22,6 +22,10 @@ pub(crate) fn post(uri: &str) -> request::Builder {
     http::Request::post(uri)
 }
 
+pub(crate) fn batch() -> request::Builder {
+    post("/v1/publish/batch").header("Content-Type", "application/x-ndjson")
+}
+
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,

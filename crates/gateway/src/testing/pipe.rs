@@ -11,8 +11,9 @@ use parking_lot::Mutex;
 #[derive(Default)]
 struct Direction {
     bytes: VecDeque<u8>,
+    /// True once the writer has shut down, or either end has been dropped.
     ended: bool,
-    gone: bool,
+
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -25,10 +26,7 @@ struct End {
 
 /// Returns two connected streams that each buffer `capacity` bytes.
 pub(crate) fn pipe(capacity: usize) -> (Stream, Stream) {
-    let (one, two) = (
-        Arc::<Mutex<Direction>>::default(),
-        Arc::<Mutex<Direction>>::default(),
-    );
+    let [one, two]: [Arc<Mutex<Direction>>; 2] = Default::default();
     let end = |from: &Arc<Mutex<Direction>>, to: &Arc<Mutex<Direction>>| {
         Stream::new(Arc::new(End {
             from: from.clone(),
@@ -49,7 +47,7 @@ impl Direction {
 impl Socket for End {
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut way = self.from.lock();
-        if way.bytes.is_empty() && !way.ended && !way.gone {
+        if way.bytes.is_empty() && !way.ended {
             way.reader = Some(cx.waker().clone());
             return Poll::Pending;
         }
@@ -59,11 +57,10 @@ impl Socket for End {
     fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
         let mut way = self.from.lock();
         if way.bytes.is_empty() {
-            return if way.ended || way.gone {
-                Ok(0)
-            } else {
-                Err(io::ErrorKind::WouldBlock.into())
-            };
+            return way
+                .ended
+                .then_some(0)
+                .ok_or(io::ErrorKind::WouldBlock.into());
         }
         let count = buf.len().min(way.bytes.len());
         for (slot, byte) in buf.iter_mut().zip(way.bytes.drain(..count)) {
@@ -75,7 +72,7 @@ impl Socket for End {
 
     fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut way = self.to.lock();
-        if way.bytes.len() >= self.capacity && !way.gone {
+        if way.bytes.len() >= self.capacity && !way.ended {
             way.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
@@ -84,7 +81,7 @@ impl Socket for End {
 
     fn try_write(&self, buf: &[u8]) -> io::Result<usize> {
         let mut way = self.to.lock();
-        if way.gone || way.ended {
+        if way.ended {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
         let room = self.capacity - way.bytes.len().min(self.capacity);
@@ -98,20 +95,8 @@ impl Socket for End {
     }
 
     fn try_write_vectored(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        let mut written = 0;
-        for buf in bufs {
-            match self.try_write(buf) {
-                Ok(count) => {
-                    written += count;
-                    if count < buf.len() {
-                        break;
-                    }
-                }
-                Err(_) if written > 0 => break,
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(written)
+        let bufs: Vec<&[u8]> = bufs.iter().map(|buf| &**buf).collect();
+        self.try_write(&bufs.concat())
     }
 
     fn shutdown_write(&self) -> io::Result<()> {
@@ -126,7 +111,7 @@ impl Drop for End {
     fn drop(&mut self) {
         for way in [&self.from, &self.to] {
             let mut way = way.lock();
-            way.gone = true;
+            way.ended = true;
             way.wake();
         }
     }

@@ -20,11 +20,7 @@ fn burst(fixture: &Fixture, topic: &str) -> Position {
     Position::new(last.epoch.0, last.offset.0 + 1 - BURST)
 }
 
-async fn has_all(socket: &mut Socket, first: Position) {
-    has(socket, first, BURST).await;
-}
-
-async fn has(socket: &mut Socket, first: Position, count: u64) {
+async fn assert_receives(socket: &mut Socket, first: Position, count: u64) {
     for offset in first.offset.0..first.offset.0 + count {
         assert_at(&socket.one_item().await, first.epoch.0, offset);
     }
@@ -39,7 +35,7 @@ async fn a_burst_is_delivered_without_delay() {
         let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", room).await;
         for _ in 0..3 {
             let first = burst(&fixture, "news");
-            has_all(&mut socket, first).await;
+            assert_receives(&mut socket, first, BURST).await;
         }
         socket.close().await;
     }
@@ -55,15 +51,15 @@ async fn a_resuming_client_gets_all_missed_messages_at_once() {
     let first = burst(&fixture, "news");
     // This is read from history pages, because there is no tail yet.
     let mut keeper = Socket::listen_with_room(&fixture, &uri, LARGE_BUFFER).await;
-    has_all(&mut keeper, first).await;
+    assert_receives(&mut keeper, first, BURST).await;
     // This is read from the tail, which holds most of the second burst.
     let second = burst(&fixture, "news");
-    has_all(&mut keeper, second).await;
+    assert_receives(&mut keeper, second, BURST).await;
     let pages = fixture.cluster.reads().1;
     let inside = Position::new(second.epoch.0, second.offset.0 + BURST / 2);
     let uri = format!("/v1/ws?topic=news&from={}", inside.before());
     let mut back = Socket::listen_with_room(&fixture, &uri, LARGE_BUFFER).await;
-    has(&mut back, inside, BURST / 2).await;
+    assert_receives(&mut back, inside, BURST / 2).await;
     assert_eq!(fixture.cluster.reads().1, pages, "the tail has it");
     keeper.close().await;
     back.close().await;
@@ -78,16 +74,11 @@ async fn topics_behind_a_burst_do_not_wait_for_it() {
         Socket::listen_with_room(&fixture, "/v1/ws?topic=news&topic=chat", LARGE_BUFFER).await;
     burst(&fixture, "news");
     burst(&fixture, "chat");
-    let (mut news, mut chat) = (0, 0);
-    while news + chat < 2 * BURST {
-        let item = socket.one_item().await;
-        *(if item.contains(" news ") {
-            &mut news
-        } else {
-            &mut chat
-        }) += 1;
+    let items = socket.take(2 * BURST as usize).await;
+    for topic in [" news ", " chat "] {
+        let count = items.iter().filter(|item| item.contains(topic)).count();
+        assert_eq!(count as u64, BURST, "{topic}");
     }
-    assert_eq!((news, chat), (BURST, BURST));
     socket.close().await;
     fixture.close().await;
 }
@@ -129,9 +120,7 @@ async fn a_client_resumes_mid_burst_after_its_last_frame() {
     let payload = "x".repeat(500);
     // One run that needs several frames.
     let last = fixture.cluster.publish_all("news", &[&*payload; 60]);
-    let ServerFrame::Items { items, cursor } = socket.answer().await else {
-        panic!("no items")
-    };
+    let (items, cursor) = socket.items().await;
     let (had, cursor) = (items.len(), cursor.expect("asked for"));
     drop(socket);
     let mut back = Socket::open(&fixture, &format!("{uri}&cursor={cursor}")).await;

@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use axum::body::Body;
 use fanfare_core::cursor::Cursor;
-use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
-use fanfare_http::StreamReset;
+use fanfare_core::testing::topic;
 use fanfare_protocol::json::Received;
 use fanfare_protocol::json::problem::Problem;
-use fanfare_protocol::json::server_frame::{ServerFrame, Subscribed, Welcome};
+use fanfare_protocol::json::server_frame::{Disconnect, ServerFrame, Subscribed, Welcome};
+use fanfare_protocol::spelling::Spelled as _;
 use fanfare_protocol::sse::{Event, Parser, SseItem};
 use futures_util::{SinkExt as _, StreamExt as _};
-use http::{HeaderMap, Request};
+use http::request::Builder;
+use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt as _;
 use tokio::io::AsyncWriteExt as _;
 use tokio_tungstenite::WebSocketStream;
@@ -26,47 +27,33 @@ use crate::testing::{Answer, Fixture, WaitBudget, call};
 /// themselves.
 const QUIET: usize = 10;
 
+pub(super) const HELLO: &str = r#"{"type":"hello"}"#;
+
 /// Sends a request without a body and reads the whole response.
 pub(super) async fn get(fixture: &Fixture, uri: &str) -> Answer {
     get_with(fixture, uri, &[]).await
 }
 
 pub(super) async fn get_with(fixture: &Fixture, uri: &str, headers: &[(&str, &str)]) -> Answer {
-    send(fixture, "GET", uri, headers).await
+    let response = Answer::read(respond(fixture, request(uri, headers)).await);
+    fixture.wait_budget.soon("a whole body", response).await
 }
 
-pub(super) async fn send(
-    fixture: &Fixture,
-    method: &str,
-    uri: &str,
-    headers: &[(&str, &str)],
-) -> Answer {
-    let response = answered(fixture, request(method, uri, headers)).await;
-    fixture
-        .wait_budget
-        .soon("the end of a body", Answer::read(response))
-        .await
-}
-
-pub(super) fn request(method: &str, uri: &str, headers: &[(&str, &str)]) -> http::request::Builder {
-    let mut request = Request::builder().method(method).uri(uri);
+pub(super) fn request(uri: &str, headers: &[(&str, &str)]) -> Builder {
+    let mut request = Request::get(uri);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
     request
 }
 
-pub(super) async fn answered(
-    fixture: &Fixture,
-    request: http::request::Builder,
-) -> http::Response<Body> {
+pub(super) async fn respond(fixture: &Fixture, request: Builder) -> Response<Body> {
     let answer = call(&fixture.router, request, Body::empty());
-    fixture.wait_budget.soon("an answer", answer).await
+    fixture.wait_budget.soon("a response", answer).await
 }
 
-/// An EventSource.
+/// An EventSource. It reads each line of an NDJSON stream as the data of an event.
 pub(super) struct Events {
-    pub(super) status: u16,
     pub(super) headers: HeaderMap,
     body: Body,
     parser: Parser,
@@ -76,37 +63,26 @@ pub(super) struct Events {
 
 impl Events {
     pub(super) async fn open(fixture: &Fixture, uri: &str, headers: &[(&str, &str)]) -> Self {
-        Self::of(
-            fixture,
-            answered(fixture, request("GET", uri, headers)).await,
-        )
+        Self::of(fixture, request(uri, headers)).await
     }
 
     /// Opens an EventSource, and reads the `subscribed` frames of the topics in its URI.
     pub(super) async fn listen(fixture: &Fixture, uri: &str) -> Self {
         let mut events = Self::open(fixture, uri, &[]).await;
         for _ in uri.matches("topic=") {
-            subscribed(events.frame().await);
+            events.subscribed().await;
         }
         events
     }
 
-    /// Opens an EventSource over a stream that the server can reset.
-    pub(super) async fn open_resettable(fixture: &Fixture, uri: &str, cut: StreamReset) -> Self {
-        let request = request("GET", uri, &[]).extension(cut);
-        Self::of(fixture, answered(fixture, request).await)
-    }
-
-    fn of(fixture: &Fixture, response: http::Response<Body>) -> Self {
-        let (parts, body) = response.into_parts();
-        let status = parts.status.as_u16();
-        let ready = VecDeque::new();
+    pub(super) async fn of(fixture: &Fixture, request: Builder) -> Self {
+        let (parts, body) = respond(fixture, request).await.into_parts();
+        assert_eq!(parts.status, 200);
         Self {
-            status,
             headers: parts.headers,
             body,
             parser: Parser::new(1 << 20),
-            ready,
+            ready: VecDeque::new(),
             wait_budget: fixture.wait_budget.clone(),
         }
     }
@@ -115,7 +91,11 @@ impl Events {
     pub(super) async fn item(&mut self) -> Option<SseItem> {
         while self.ready.is_empty() {
             let frame = self.wait_budget.soon("an event", self.body.frame()).await?;
-            let piece = frame.unwrap().into_data().unwrap();
+            let mut piece = frame.unwrap().into_data().unwrap();
+            if self.headers["content-type"] == "application/x-ndjson" {
+                let lines = str::from_utf8(&piece).unwrap().split_inclusive('\n');
+                piece = String::from_iter(lines.map(|line| format!("data: {line}\n"))).into();
+            }
             let mut items = Vec::new();
             self.parser.push(&piece, &mut items).unwrap();
             self.ready.extend(items);
@@ -144,6 +124,16 @@ impl Events {
         one(self.frame().await)
     }
 
+    pub(super) async fn subscribed(&mut self) -> Start {
+        subscribed(self.frame().await)
+    }
+
+    /// Publishes a message to `news`, and asserts that it is the next item.
+    pub(super) async fn assert_delivers(&mut self, fixture: &Fixture, text: &str) {
+        let at = fixture.cluster.publish("news", text);
+        assert_eq!(self.one_item().await, format!("{at} {text}"));
+    }
+
     pub(super) fn last_id(&self) -> &str {
         self.parser.last_id().unwrap()
     }
@@ -153,13 +143,21 @@ impl Events {
 pub(super) struct Socket {
     socket: WebSocketStream<fanfare_host::Stream>,
     /// Items of the last frame that have not been returned yet.
-    ready: VecDeque<Received>,
+    ready: VecDeque<String>,
     wait_budget: Arc<WaitBudget>,
 }
 
 impl Socket {
     pub(super) async fn open(fixture: &Fixture, uri: &str) -> Self {
         Self::with_room(fixture, uri, 64 << 10).await
+    }
+
+    /// Opens a socket without topics, and completes `hello`.
+    pub(super) async fn greeted(fixture: &Fixture, hello: &str) -> Self {
+        let mut socket = Self::open(fixture, "/v1/ws").await;
+        socket.send_json(hello).await;
+        socket.welcome().await;
+        socket
     }
 
     /// Opens a socket, and reads `welcome` and the `subscribed` frames of the topics in its URI.
@@ -217,14 +215,20 @@ impl Socket {
             .ok()
     }
 
-    /// Returns the next protocol frame, skipping pings.
-    pub(super) async fn frame(&mut self) -> ServerFrame {
+    /// Returns the next message that is not a Ping or Pong.
+    async fn next_data(&mut self) -> Message {
         loop {
             match self.next().await.expect("the connection is open") {
-                Message::Text(text) => return ServerFrame::read(text.as_bytes()).unwrap(),
                 Message::Ping(_) | Message::Pong(_) => {}
-                other => panic!("not a frame of the protocol: {other:?}"),
+                message => return message,
             }
+        }
+    }
+
+    pub(super) async fn frame(&mut self) -> ServerFrame {
+        match self.next_data().await {
+            Message::Text(text) => ServerFrame::read(text.as_bytes()).unwrap(),
+            other => panic!("not a frame of the protocol: {other:?}"),
         }
     }
 
@@ -251,52 +255,42 @@ impl Socket {
     }
 
     /// The code of `disconnect` and of the Close that follows.
-    pub(super) async fn ending(&mut self) -> (String, u16) {
-        let ServerFrame::Disconnect(disconnect) = self.frame().await else {
-            panic!("not the end")
+    pub(super) async fn ending(&mut self) -> (&'static str, u16) {
+        let code = disconnect(self.frame().await)
+            .code
+            .known()
+            .unwrap()
+            .as_str();
+        let Message::Close(Some(close)) = self.next_data().await else {
+            panic!("no Close after {code}")
         };
-        loop {
-            match self.next().await.expect("a Close comes") {
-                Message::Close(Some(close)) => {
-                    assert_eq!(close.reason.as_str(), disconnect.code.as_str());
-                    return (disconnect.code.as_str().to_owned(), close.code.into());
-                }
-                Message::Ping(_) | Message::Pong(_) => {}
-                other => panic!("not a Close: {other:?}"),
-            }
-        }
+        assert_eq!(close.reason.as_str(), code);
+        (code, close.code.into())
     }
 
-    /// Reads the given number of items. Returns their messages and the cursor after the last.
-    pub(super) async fn items(&mut self, count: usize) -> (Vec<Received>, Option<String>) {
-        let (mut all, mut last, mut beats) = (Vec::new(), None, 0);
-        while all.len() < count {
-            match self.frame().await {
-                ServerFrame::Items { items, cursor } => {
-                    all.extend(items);
-                    last = cursor;
-                }
-                ServerFrame::Heartbeat if beats < QUIET => beats += 1,
-                other => panic!("not items: {other:?}"),
-            }
+    /// Returns a summary of each item of the next frame, and its cursor.
+    pub(super) async fn items(&mut self) -> (Vec<String>, Option<String>) {
+        match self.answer().await {
+            ServerFrame::Items { items, cursor } => (briefs(&items), cursor),
+            other => panic!("not items: {other:?}"),
         }
-        assert_eq!(all.len(), count);
-        (all, last)
     }
 
     /// Returns a summary of the next item.
     pub(super) async fn one_item(&mut self) -> String {
-        for _ in 0..QUIET {
-            if let Some(item) = self.ready.pop_front() {
-                return brief(&item);
-            }
-            match self.frame().await {
-                ServerFrame::Items { items, .. } => self.ready.extend(items),
-                ServerFrame::Heartbeat => {}
-                other => panic!("not items: {other:?}"),
-            }
+        while self.ready.is_empty() {
+            self.ready = self.items().await.0.into();
         }
-        panic!("the session sends only heartbeats")
+        self.ready.pop_front().unwrap()
+    }
+
+    /// Returns a summary of the next `count` items.
+    pub(super) async fn take(&mut self, count: usize) -> Vec<String> {
+        let mut items = Vec::new();
+        while items.len() < count {
+            items.push(self.one_item().await);
+        }
+        items
     }
 
     /// Returns the next frame that is not a heartbeat.
@@ -310,17 +304,8 @@ impl Socket {
         panic!("the session sends only heartbeats")
     }
 
-    /// Sends a Ping of 100 bytes. Returns false if the socket buffer is full.
-    pub(super) async fn ping_soon(&mut self) -> bool {
-        self.send_soon(Message::Ping(vec![7; 100].into())).await
-    }
-
-    /// Sends a frame. Returns false if the socket buffer is full.
-    pub(super) async fn text_soon(&mut self, json: &str) -> bool {
-        self.send_soon(Message::text(json)).await
-    }
-
-    async fn send_soon(&mut self, message: Message) -> bool {
+    /// Sends a message. Returns false if the socket buffer is full.
+    pub(super) async fn try_send(&mut self, message: Message) -> bool {
         let sent = self.socket.send(message);
         tokio::time::timeout(Duration::from_millis(500), sent)
             .await
@@ -360,6 +345,13 @@ pub(super) fn briefs(items: &[Received]) -> Vec<String> {
     items.iter().map(brief).collect()
 }
 
+impl Answer {
+    /// Returns a summary of each item of a successful poll.
+    pub(super) fn items(&self) -> Vec<String> {
+        briefs(&self.poll().items)
+    }
+}
+
 /// Returns the only item of a frame.
 pub(super) fn one(frame: ServerFrame) -> String {
     match frame {
@@ -368,13 +360,20 @@ pub(super) fn one(frame: ServerFrame) -> String {
     }
 }
 
-/// Returns the `answer`, `from` and `head` of a `subscribed` frame.
-pub(super) fn subscribed(frame: ServerFrame) -> (String, Option<Position>, Position) {
+/// The `answer`, `from` and `head` of a `subscribed` frame.
+pub(super) type Start = (&'static str, Option<Position>, Position);
+
+pub(super) fn subscribed(frame: ServerFrame) -> Start {
     match frame {
-        ServerFrame::Subscribed(answer) => {
-            (answer.answer.as_str().to_owned(), answer.from, answer.head)
-        }
-        other => panic!("not a response: {other:?}"),
+        ServerFrame::Subscribed(it) => (it.answer.known().unwrap().spelling(), it.from, it.head),
+        other => panic!("not subscribed: {other:?}"),
+    }
+}
+
+pub(super) fn disconnect(frame: ServerFrame) -> Disconnect {
+    match frame {
+        ServerFrame::Disconnect(disconnect) => disconnect,
+        other => panic!("not the end: {other:?}"),
     }
 }
 
@@ -387,8 +386,8 @@ pub(super) fn assert_at(item: &str, epoch: u64, offset: u64) {
 
 pub(super) fn cursor_of(positions: &[(&str, Position)]) -> Cursor {
     let mut cursor = Cursor::default();
-    for (topic, at) in positions {
-        cursor.set(topic.parse::<TopicName>().unwrap().hash64(), *at);
+    for (name, at) in positions {
+        cursor.set(topic(name).hash64(), *at);
     }
     cursor
 }

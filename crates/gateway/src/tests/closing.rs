@@ -1,8 +1,7 @@
-//! Publishes that were sent before a WebSocket closed are still published.
+//! How a WebSocket closes. Publishes that were sent before that are still published.
 
 use tokio_tungstenite::tungstenite::Message;
 
-use super::ws::open_with_hello;
 use super::*;
 
 const TEXT: u8 = 1;
@@ -18,7 +17,7 @@ fn frame(opcode: u8, payload: &[u8]) -> Vec<u8> {
 
 /// A socket that has written its publishes and then `last`, all at once.
 async fn publish(fixture: &Fixture, last: &[u8]) -> Socket {
-    let mut socket = open_with_hello(fixture).await;
+    let mut socket = Socket::greeted(fixture, HELLO).await;
     let json = |n| format!(r#"{{"type":"publish","id":{n},"topic":"bye","data":"{n}"}}"#);
     let frames = (1..=COUNT).flat_map(|n| frame(TEXT, json(n).as_bytes()));
     socket
@@ -38,12 +37,8 @@ async fn close_code(socket: &mut Socket) -> u16 {
 async fn assert_all_published(fixture: Fixture) {
     fixture.until_no_sessions().await;
     fixture.edge.publisher().idle().await;
-    let response = get(&fixture, "/v1/poll?topic=bye&from=first&limit=1000").await;
-    let items = briefs(&response.poll().items);
-    let numbers = items
-        .iter()
-        .map(|item| item.split_once(' ').unwrap().1.parse::<u64>().unwrap());
-    assert!(numbers.eq(1..=COUNT), "{items:?}");
+    let numbers = Vec::from_iter((1..=COUNT).map(|n| n.to_string()));
+    assert_eq!(fixture.cluster.placed("bye"), numbers);
     fixture.close().await;
 }
 
@@ -72,11 +67,23 @@ async fn publishes_of_a_client_that_is_gone_are_published() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_close_whose_reason_is_not_utf8_gets_1007() {
+async fn a_websocket_violation_is_named_in_the_close() {
+    const CONTINUATION: u8 = 0;
+    const RESERVED_BIT: u8 = 0x40;
     let fixture = Fixture::start().await;
-    let mut socket = open_with_hello(&fixture).await;
-    socket.raw(&frame(CLOSE, b"\x03\xe8\xff")).await;
-    assert_eq!(close_code(&mut socket).await, 1_007);
-    drop(socket);
+    for (bytes, code) in [
+        (frame(TEXT, b"{\xff"), 1007),
+        (frame(CLOSE, b"\x03\xe8\xff"), 1007),
+        (frame(TEXT | RESERVED_BIT, b"{}"), 1002),
+        (frame(CONTINUATION, b"{}"), 1002),
+    ] {
+        let mut socket = Socket::open(&fixture, "/v1/ws").await;
+        socket.raw(&bytes).await;
+        let Some(Message::Close(Some(close))) = socket.next().await else {
+            panic!("no Close after {bytes:?}")
+        };
+        assert_eq!(u16::from(close.code), code, "{bytes:?}");
+        assert!(!close.reason.is_empty());
+    }
     fixture.close().await;
 }

@@ -9,9 +9,7 @@ const ITEM: u64 = 8 << 10;
 
 #[tokio::test(start_paused = true)]
 async fn output_queued_for_slow_readers_is_bounded_and_nothing_is_lost() {
-    let mut config = EdgeConfig::default();
-    config.sessions.waiting_bytes = BOUND;
-    let fixture = Fixture::open(config).await;
+    let fixture = Fixture::with(|config| config.edge.sessions.waiting_bytes = BOUND).await;
     fixture.cluster.retain_all(Slow::CatchUp);
     let metrics = fixture.deps.metrics.clone();
     let mut slow = Vec::new();

@@ -1,21 +1,15 @@
 //! `from=first` reads a topic from its first message, or reports a gap if that is gone.
 
 use fanfare_core::gap::{Answer, Since};
-use fanfare_core::rule::RuleLayer;
 use fanfare_rpc::public::Event;
 
 use super::grpc::{page, request, start, subscribe};
-use super::ws::open_with_hello;
 use super::*;
 
 /// `whole` has both its messages. `cut` has only the last of three.
 async fn topics() -> (Fixture, Position, Position) {
     let fixture = Fixture::start().await;
-    let layer = RuleLayer {
-        retain_count: Some(1),
-        ..RuleLayer::default()
-    };
-    fixture.cluster.set_rules("cut", layer);
+    fixture.cluster.set_rules("cut", retain(1));
     let whole = fixture.cluster.publish_all("whole", &["1", "2"]);
     let cut = fixture.cluster.publish_all("cut", &["1", "2", "3"]);
     (fixture, whole, cut)
@@ -26,41 +20,27 @@ fn gap_and_rest(cut: Position) -> [String; 2] {
     [gap, format!("{cut} 3")]
 }
 
-async fn poll(fixture: &Fixture, query: &str) -> (String, Vec<String>) {
+/// Asserts the `answer` of a poll's first topic, and its items.
+async fn assert_polls(fixture: &Fixture, query: &str, answer: &str, items: &[String]) {
     let response = get(fixture, &format!("/v1/poll?from=first&{query}")).await;
-    let body = response.poll();
-    (
-        body.topics[0].answer.as_str().to_owned(),
-        briefs(&body.items),
-    )
+    assert_eq!(response.poll().topics[0].answer.as_str(), answer, "{query}");
+    assert_eq!(response.items(), items, "{query}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn polls_start_at_the_first_message_or_with_a_gap() {
     let (fixture, whole, cut) = topics().await;
+    let all = [format!("{} 1", whole.before()), format!("{whole} 2")];
     for wait in [0, 25] {
-        let all = vec![format!("{} 1", whole.before()), format!("{whole} 2")];
-        let polled = poll(&fixture, &format!("topic=whole&wait={wait}")).await;
-        assert_eq!(polled, ("recovered".to_owned(), all));
-        let polled = poll(&fixture, &format!("topic=cut&wait={wait}")).await;
-        assert_eq!(polled, ("gap".to_owned(), gap_and_rest(cut).to_vec()));
+        let query = |topic| format!("topic={topic}&wait={wait}");
+        assert_polls(&fixture, &query("whole"), "recovered", &all).await;
+        assert_polls(&fixture, &query("cut"), "gap", &gap_and_rest(cut)).await;
     }
-    assert_eq!(
-        poll(&fixture, "topic=none").await,
-        ("latest".to_owned(), vec![])
-    );
-    assert_eq!(
-        poll(&fixture, "topic=whole&topic=cut&topic=none")
-            .await
-            .1
-            .len(),
-        4
-    );
-    let page = get(
-        &fixture,
-        "/v1/poll?topic=cut&from=first&format=html&follow=5",
-    )
-    .await;
+    assert_polls(&fixture, "topic=none", "latest", &[]).await;
+    let uri = "/v1/poll?topic=whole&topic=cut&topic=none&from=first";
+    assert_eq!(get(&fixture, uri).await.items().len(), 4);
+    let uri = "/v1/poll?topic=cut&from=first&format=html&follow=5";
+    let page = get(&fixture, uri).await;
     assert_contains(&page.body, "data-missed=\"2\"");
     fixture.close().await;
 }
@@ -70,35 +50,31 @@ async fn an_expired_topic_is_a_gap_and_a_recreated_one_starts_again() {
     let (fixture, whole, _) = topics().await;
     fixture.cluster.pass_an_hour();
     let gap = format!("trimmed {}..{whole}", whole.stream_start());
-    assert_eq!(
-        poll(&fixture, "topic=whole").await,
-        ("gap".to_owned(), vec![gap])
-    );
+    assert_polls(&fixture, "topic=whole", "gap", &[gap]).await;
     fixture.cluster.delete("whole");
-    assert_eq!(
-        poll(&fixture, "topic=whole").await,
-        ("latest".to_owned(), vec![])
-    );
+    assert_polls(&fixture, "topic=whole", "latest", &[]).await;
     let new = format!("{} new", fixture.cluster.publish("whole", "new"));
-    assert_eq!(
-        poll(&fixture, "topic=whole").await,
-        ("recovered".to_owned(), vec![new])
-    );
+    assert_polls(&fixture, "topic=whole", "recovered", &[new]).await;
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn streams_start_with_the_gap_also_while_others_follow_the_topic() {
     let (fixture, _, cut) = topics().await;
-    let answer = ("gap".to_owned(), Some(cut.stream_start()), cut);
-    let mut events = Events::open(&fixture, "/v1/sse?topic=cut&from=first", &[]).await;
-    assert_eq!(subscribed(events.frame().await), answer);
-    assert_eq!(
-        [events.one_item().await, events.one_item().await],
-        gap_and_rest(cut)
-    );
+    let answer = ("gap", Some(cut.stream_start()), cut);
+    let mut streams = Vec::new();
+    // A position that was trimmed gives the same gap.
+    for from in [cut.stream_start().to_string(), "first".to_owned()] {
+        let uri = format!("/v1/sse?topic=cut&from={from}");
+        let mut events = Events::open(&fixture, &uri, &[]).await;
+        assert_eq!(events.subscribed().await, answer);
+        for item in gap_and_rest(cut) {
+            assert_eq!(events.one_item().await, item);
+        }
+        streams.push(events);
+    }
 
-    let mut by_frame = open_with_hello(&fixture).await;
+    let mut by_frame = Socket::greeted(&fixture, HELLO).await;
     by_frame
         .send_json(r#"{"type":"subscribe","id":2,"topic":"cut","from":"first"}"#)
         .await;
@@ -106,10 +82,10 @@ async fn streams_start_with_the_gap_also_while_others_follow_the_topic() {
     by_url.frame().await;
     for mut socket in [by_frame, by_url] {
         assert_eq!(subscribed(socket.frame().await), answer);
-        assert_eq!(briefs(&socket.items(2).await.0), gap_and_rest(cut));
+        assert_eq!(socket.take(2).await, gap_and_rest(cut));
         socket.close().await;
     }
-    drop(events);
+    drop(streams);
     fixture.close().await;
 }
 

@@ -2,7 +2,6 @@
 
 use fanfare_core::gap::{Answer, Since};
 use fanfare_core::presence::Join;
-use fanfare_core::rule::RuleLayer;
 use fanfare_rpc::items;
 use fanfare_rpc::public::{
     Caller, Event, History as _, HistoryPage, HistoryRequest, Start, SubscribeRequest,
@@ -60,26 +59,24 @@ async fn a_call_receives_responses_items_and_the_end() {
     };
     assert_eq!((answer.answer, answer.head), (Answer::Latest, head));
     let at = fixture.cluster.publish("news", "2");
-    let Some(Event::Items(heard)) = next(&fixture, &mut events).await else {
+    let Some(Event::Items(items)) = next(&fixture, &mut events).await else {
         panic!()
     };
-    assert!(heard.cursor.is_some());
-    let payload = b"2";
-    assert!(heard.encoded.windows(1).any(|window| window == payload));
-    let topic = "news".parse().unwrap();
+    assert!(items.cursor.is_some());
     let page = page(&fixture, request("news", Some(head))).await.page;
-    let expected = items::encode_messages(&topic, page.messages.iter().map(AsRef::as_ref));
-    assert_eq!(heard.encoded, *expected.bytes());
+    let expected = items::encode_messages(&topic("news"), page.messages.iter().map(AsRef::as_ref));
+    assert_eq!(items.encoded, *expected.bytes());
     assert_eq!(page.messages[0].position, at);
+    assert_eq!(page.messages[0].content.payload, "2");
 
-    let told = async {
+    let ended = async {
         let Some(Event::Disconnect(end)) = next(&fixture, &mut events).await else {
             panic!()
         };
         assert_eq!(end.code.as_str(), "draining");
         assert_eq!(next(&fixture, &mut events).await, None);
     };
-    tokio::join!(fixture.edge.drain(Duration::from_secs(1)), told);
+    tokio::join!(fixture.edge.drain(Duration::from_secs(1)), ended);
     fixture.close().await;
 }
 
@@ -93,13 +90,13 @@ async fn an_unread_call_loses_nothing_and_a_dropped_one_is_cleaned_up() {
         fixture.deps.clock.sleep(Duration::from_millis(1)).await;
     }
     let last = fixture.cluster.publish("news", "last");
-    let topic: fanfare_core::name::TopicName = "news".parse().unwrap();
+
     let mut at = Position::NONE;
     while at < last {
         match next(&fixture, &mut events).await.unwrap() {
             Event::Items(items) => {
                 let cursor: fanfare_core::cursor::Cursor = items.cursor.unwrap().parse().unwrap();
-                at = cursor.get(&topic).unwrap();
+                at = cursor.get(&topic("news")).unwrap();
                 cursors.push(at);
             }
             Event::Subscribed(_) | Event::Heartbeat => {}
@@ -150,18 +147,12 @@ async fn history_comes_in_pages_and_waits_if_asked() {
 #[tokio::test(start_paused = true)]
 async fn a_waiting_page_reports_the_current_start_of_the_history() {
     let fixture = Fixture::start().await;
-    let three = RuleLayer {
-        retain_count: Some(3),
-        ..RuleLayer::default()
-    };
-    fixture.cluster.set_rules("news", three);
+    fixture.cluster.set_rules("news", retain(3));
     fixture.cluster.publish("news", "1");
     // This node has had a reader of the topic since then.
     let mut events = subscribe(&fixture, vec![start("news", None)]).await;
     next(&fixture, &mut events).await.unwrap();
-    let seen = fixture
-        .cluster
-        .publish_all("news", &["2", "3", "4", "5", "6", "7", "8"]);
+    let seen = fixture.cluster.publish_numbers("news", 2..=8);
     next(&fixture, &mut events).await.unwrap();
     let head = fixture.cluster.publish("news", "9");
     next(&fixture, &mut events).await.unwrap();
@@ -194,7 +185,7 @@ async fn a_forbidden_topic_is_refused_before_anything_is_attached() {
 
 #[tokio::test(start_paused = true)]
 async fn a_forbidden_topic_is_reported_before_invalid_join_data() {
-    let user = SignedIn::open(EdgeConfig::default()).await;
+    let user = SignedIn::start().await;
     for (topic, code) in [("secrets", "forbidden"), ("news", "invalid_argument")] {
         let join = Join {
             topic: topic.parse().unwrap(),

@@ -2,24 +2,26 @@
 
 use std::net::SocketAddr;
 
-use crate::config::{GatewayConfig, Origins};
 use axum::extract::ConnectInfo;
 use fanfare_edge::limits::Rate;
-use http::Request;
 
 use super::*;
+use crate::config::Origins;
+use crate::testing::call;
+
+const FOREIGN: &str = "403 origin_not_allowed not_placed give_up";
+
+async fn publish_with(fixture: &Fixture, name: &str, value: &str) -> Answer {
+    fixture.send(post(NEWS).header(name, value), "x").await
+}
 
 #[tokio::test(start_paused = true)]
 async fn an_open_node_refuses_credentials_it_cannot_check() {
     let fixture = Fixture::start().await;
     for value in ["Bearer eyJ", "Bearer ffk_1", "Bearer"] {
-        let answer = fixture
-            .send(post(NEWS).header("Authorization", value), "x")
-            .await;
-        assert_eq!(
-            answer.problem(),
-            "401 unauthenticated not_placed reauthenticate"
-        );
+        let answer = publish_with(&fixture, "Authorization", value).await;
+        let problem = "401 unauthenticated not_placed reauthenticate";
+        assert_eq!(answer.problem(), problem);
         assert_eq!(answer.header("www-authenticate"), "Bearer");
         assert!(!answer.body.contains("eyJ"));
     }
@@ -27,18 +29,13 @@ async fn an_open_node_refuses_credentials_it_cannot_check() {
     let answer = fixture.send(both, "").await;
     assert_contains(&answer.problem(), "400 ");
     assert_eq!(answer.json()["field"], "token");
-    let password = post(NEWS).header("Authorization", "Basic YW5uYTpi");
-    assert_eq!(
-        fixture.send(password, "x").await.status,
-        200,
-        "it is for a proxy on the way"
-    );
-    let cookie = post(NEWS).header("Cookie", "fanfare_token=eyJ");
-    assert_eq!(
-        fixture.send(cookie, "x").await.status,
-        200,
-        "a cookie never publishes"
-    );
+    // A password is meant for a proxy, and a cookie never applies to a publish.
+    for (name, value) in [
+        ("Authorization", "Basic YW5uYTpi"),
+        ("Cookie", "fanfare_token=eyJ"),
+    ] {
+        assert_eq!(publish_with(&fixture, name, value).await.status, 200);
+    }
     let misplaced = fixture
         .send(post("/v1/publish?topic=news&token=eyJ"), "x")
         .await;
@@ -72,12 +69,8 @@ async fn unknown_paths_and_methods_get_an_error() {
 #[tokio::test(start_paused = true)]
 async fn pages_of_other_origins_neither_publish_nor_read() {
     let fixture = Fixture::start().await;
-    let foreign = || post(NEWS).header("Origin", "https://evil.example");
-    let answer = fixture.send(foreign(), "x").await;
-    assert_eq!(
-        answer.problem(),
-        "403 origin_not_allowed not_placed give_up"
-    );
+    let answer = publish_with(&fixture, "Origin", "https://evil.example").await;
+    assert_eq!(answer.problem(), FOREIGN);
     assert!(answer.body.contains("edge.allowed_origins"));
     assert_eq!(answer.header("access-control-allow-origin"), "");
     let evil = [("origin", "https://evil.example")];
@@ -99,27 +92,19 @@ async fn pages_of_other_origins_neither_publish_nor_read() {
 
 #[tokio::test(start_paused = true)]
 async fn allowed_origins_can_read_responses_and_errors() {
-    let listed = vec!["https://app.example".to_owned()];
-    let config = GatewayConfig {
-        origins: Origins::Listed(listed),
-        ..GatewayConfig::default()
-    };
-    let fixture = Fixture::open_with(config, EdgeConfig::default()).await;
+    const PAGE: &str = "https://app.example";
+    let listed = Origins::Listed(vec![PAGE.to_owned()]);
+    let fixture = Fixture::with(|config| config.http.origins = listed).await;
     for uri in [NEWS, "/v1/publish"] {
-        let answer = fixture
-            .send(post(uri).header("Origin", "https://app.example"), "x")
-            .await;
-        assert_eq!(
-            answer.header("access-control-allow-origin"),
-            "https://app.example"
-        );
+        let answer = fixture.send(post(uri).header("Origin", PAGE), "x").await;
+        assert_eq!(answer.header("access-control-allow-origin"), PAGE);
         assert_eq!(answer.header("access-control-allow-credentials"), "true");
         let exposed = answer.header("access-control-expose-headers");
         assert!(exposed.contains("Fanfare-Request-Id, HX-Trigger,"));
         assert_eq!(answer.header("vary"), "Origin");
     }
     let preflight = Request::options(NEWS)
-        .header("Origin", "https://app.example")
+        .header("Origin", PAGE)
         .header("Access-Control-Request-Method", "POST");
     let answer = fixture.send(preflight, "").await;
     assert_eq!(answer.status, 204);
@@ -138,40 +123,28 @@ async fn allowed_origins_can_read_responses_and_errors() {
     }
     assert_eq!(answer.header("access-control-max-age"), "7200");
     let foreign = Request::options(NEWS).header("Origin", "https://evil.example");
-    assert_eq!(
-        fixture
-            .send(foreign, "")
-            .await
-            .header("access-control-allow-methods"),
-        ""
-    );
+    let answer = fixture.send(foreign, "").await;
+    assert_eq!(answer.header("access-control-allow-methods"), "");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unknown_host_is_refused_as_dns_rebinding() {
-    let fixture = Fixture::with_listed_host(EdgeConfig::default()).await;
+    let fixture = Fixture::with(Config::list_host).await;
     let answer = fixture.send(post(NEWS), "x").await;
-    assert_eq!(
-        answer.problem(),
-        "403 origin_not_allowed not_placed give_up"
-    );
+    assert_eq!(answer.problem(), FOREIGN);
     assert!(answer.body.contains("allowed_hosts"));
+    // HTTP/2 has the host in the URI.
+    let http2 = post("http://push.example/v1/publish?topic=news");
+    assert_eq!(fixture.send(http2, "x").await.status, 200);
     // Load balancers send their own Host header in health checks.
     assert_eq!(fixture.send(Request::get("/"), "").await.status, 200);
 }
 
 #[tokio::test(start_paused = true)]
 async fn requests_are_rate_limited_per_address() {
-    let config = EdgeConfig {
-        requests: Rate::of(1),
-        ..EdgeConfig::default()
-    };
-    let fixture = Fixture::open(config).await;
-    let publish_from = async |address: &str| {
-        let address: SocketAddr = address.parse().unwrap();
-        let request = post(NEWS).extension(ConnectInfo(address));
-        fixture.send(request, "x").await
-    };
+    let fixture = Fixture::with(|config| config.edge.requests = Rate::of(1)).await;
+    let from = |address: &str| ConnectInfo(address.parse::<SocketAddr>().unwrap());
+    let publish_from = |address| fixture.send(post(NEWS).extension(from(address)), "x");
     for _ in 0..2 {
         assert_eq!(publish_from("192.0.2.1:5").await.status, 200);
     }
@@ -180,12 +153,28 @@ async fn requests_are_rate_limited_per_address() {
     assert_eq!(answer.header("retry-after"), "1");
     assert_eq!(publish_from("192.0.2.2:5").await.status, 200);
     assert_eq!(publish_from("127.0.0.1:5").await.status, 200);
-    let stream = Request::get("/v1/sse?topic=news");
-    let stream = stream.extension(ConnectInfo("192.0.2.1:7".parse::<SocketAddr>().unwrap()));
+    let stream = Request::get("/v1/sse?topic=news").extension(from("192.0.2.1:7"));
     let answer = fixture.send(stream, "").await;
     assert_eq!(
         answer.status, 200,
         "an EventSource gives up on anything else"
     );
     assert_contains(&answer.body, "rate_limited");
+}
+
+#[tokio::test]
+async fn extra_pages_are_guarded_and_get_the_common_response_headers() {
+    let fixture = Fixture::with(Config::list_host).await;
+    let page = axum::Router::new().route("/", axum::routing::get(async || "hi"));
+    let pages = fixture.gateway.pages(page);
+    for (request, status) in [
+        (Request::get("http://push.example/"), 200),
+        (Request::options("http://push.example/"), 204),
+        (Request::get("http://evil.example/"), 403),
+    ] {
+        let response = call(&pages, request, "").await;
+        assert_eq!(response.status(), status);
+        assert!(response.headers().contains_key("fanfare-request-id"));
+        assert_eq!(response.headers()["vary"], "Origin");
+    }
 }

@@ -1,10 +1,9 @@
 //! Requests with many topics: how many are allowed, and which one a refusal names.
 
 use fanfare_core::cursor::Cursor;
+use fanfare_edge::config::SessionLimits;
 
 use super::signed_in::SignedIn;
-use fanfare_edge::config::{EdgeConfig, SessionLimits};
-
 use super::*;
 
 fn numbered(name: &str, count: usize) -> String {
@@ -14,7 +13,7 @@ fn numbered(name: &str, count: usize) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_names_the_topic_as_it_was_sent() {
-    let user = SignedIn::open(EdgeConfig::default()).await;
+    let user = SignedIn::start().await;
     let signed_in = [("authorization", user.bearer.as_str())];
     let long = "x".repeat(300);
     let (topics, joins) = (numbered("topic", 102), numbered("join", 102));
@@ -56,9 +55,7 @@ async fn a_refusal_names_the_topic_as_it_was_sent() {
 #[tokio::test(start_paused = true)]
 async fn the_most_topics_can_be_polled_streamed_and_resumed_on_a_websocket() {
     const TOPIC_LIMIT: usize = SessionLimits::MAX_TOPICS;
-    let mut config = EdgeConfig::default();
-    config.sessions.topics = TOPIC_LIMIT;
-    let fixture = Fixture::open(config).await;
+    let fixture = Fixture::with(|config| config.edge.sessions.topics = TOPIC_LIMIT).await;
     let topics = numbered("topic", TOPIC_LIMIT);
     let polled = get(&fixture, &format!("/v1/poll?{topics}")).await;
     let cursor = polled.poll().cursor;

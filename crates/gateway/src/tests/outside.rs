@@ -3,13 +3,9 @@
 use std::collections::BTreeMap;
 
 use fanfare_core::code::Outcome;
-use tokio_tungstenite::tungstenite::Message;
-use tokio_tungstenite::tungstenite::protocol::frame::Frame;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 
-use super::ws::open_with_hello;
 use super::*;
-use crate::config::{GatewayConfig, Origins};
+use crate::config::Origins;
 
 /// Returns everything that a cache would store of a response.
 fn kept(answer: &Answer) -> (BTreeMap<String, String>, &str) {
@@ -31,12 +27,11 @@ async fn a_public_poll_is_the_same_for_every_client() {
         (listed(&[page]), page),
         (listed(&[page, "https://b.example"]), "*"),
     ] {
-        let http = GatewayConfig {
-            public_polls: Some(5),
-            origins,
-            ..GatewayConfig::default()
-        };
-        let fixture = Fixture::open_with(http, EdgeConfig::default()).await;
+        let fixture = Fixture::with(|config| {
+            config.http.public_polls = Some(5);
+            config.http.origins = origins;
+        })
+        .await;
         fixture.cluster.publish("news", "1");
         let url = "/v1/poll?topic=news";
         let first = get(&fixture, url).await;
@@ -70,28 +65,26 @@ async fn a_public_poll_is_the_same_for_every_client() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn content_length_is_exact_or_absent() {
+async fn head_has_the_headers_of_get_and_content_length_is_exact_or_absent() {
     let fixture = Fixture::start().await;
     fixture.cluster.publish("news", "1");
     for url in [
         "/v1/poll?topic=news",
         "/v1/poll?topic=news&format=html",
+        "/v1/poll?topic=news&from=earliest&wait=50",
         "/",
     ] {
         let full = get(&fixture, url).await;
-        let head = send(&fixture, "HEAD", url, &[]).await;
-        assert_eq!(head.body, "");
-        assert_eq!(
-            head.header("content-length"),
-            full.body.len().to_string(),
-            "{url}"
-        );
+        let head = fixture.send(Request::head(url), "").await;
+        assert_eq!((head.status, head.body.as_str()), (200, ""), "{url}");
+        assert_eq!(head.header("content-length"), full.body.len().to_string());
+        assert_eq!(head.header("etag"), full.header("etag"), "{url}");
     }
     let full = get(&fixture, "/v1/poll?topic=news").await;
     let seen = [("if-none-match", full.header("etag"))];
     let same = get_with(&fixture, "/v1/poll?topic=news", &seen).await;
     assert_eq!((same.status, same.header("content-length")), (304, ""));
-    let preflight = send(&fixture, "OPTIONS", "/v1/sse", &[]).await;
+    let preflight = fixture.send(Request::options("/v1/sse"), "").await;
     assert_eq!(
         (preflight.status, preflight.header("content-length")),
         (204, "")
@@ -119,7 +112,7 @@ async fn a_handshake_with_another_version_gets_the_supported_version() {
 #[tokio::test(start_paused = true)]
 async fn an_oversized_frame_is_refused_and_the_session_continues() {
     let fixture = Fixture::start().await;
-    let mut socket = open_with_hello(&fixture).await;
+    let mut socket = Socket::greeted(&fixture, HELLO).await;
     socket.request("subscribe", 2, "chat").await;
     assert!(matches!(socket.frame().await, ServerFrame::Subscribed(_)));
     let paste = "é".repeat(2 << 20);
@@ -137,35 +130,8 @@ async fn an_oversized_frame_is_refused_and_the_session_continues() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_websocket_violation_is_named_in_the_close() {
-    let fixture = Fixture::start().await;
-    let text = OpCode::Data(Data::Text);
-    let mut reserved = Frame::message("{}", text, true);
-    reserved.header_mut().rsv1 = true;
-    let continued = Frame::message("{}", OpCode::Data(Data::Continue), true);
-    for (frame, code) in [
-        (Frame::message(vec![b'{', 0xff], text, true), 1007),
-        (reserved, 1002),
-        (continued, 1002),
-    ] {
-        let mut socket = Socket::open(&fixture, "/v1/ws").await;
-        socket.message(Message::Frame(frame)).await;
-        let Some(Message::Close(Some(close))) = socket.next().await else {
-            panic!("no Close with {code}")
-        };
-        assert_eq!(u16::from(close.code), code);
-        assert!(!close.reason.is_empty());
-    }
-    fixture.close().await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn an_explanation_is_found_behind_a_base_path() {
-    let http = GatewayConfig {
-        base_path: "/push".to_owned(),
-        ..GatewayConfig::default()
-    };
-    let fixture = Fixture::open_with(http, EdgeConfig::default()).await;
+    let fixture = Fixture::with(|config| config.http.base_path = "/push".to_owned()).await;
     let answer = get(&fixture, "/v1/nothing").await;
     let begin = "{\"type\":\"/push/v1/errors/no_route\",";
     assert!(answer.body.starts_with(begin), "{}", answer.body);

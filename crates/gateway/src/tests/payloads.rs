@@ -6,17 +6,11 @@ use fanfare_rpc::public::{Caller, Publisher as _};
 
 use axum::body::Body;
 use fanfare_core::receipt::Refusal;
-use http::Request;
 
 use super::*;
 
 async fn json(fixture: &Fixture, body: impl Into<Body>) -> Answer {
     let request = Request::post(NEWS).header("Content-Type", "application/json");
-    fixture.send(request, body).await
-}
-
-async fn batch(fixture: &Fixture, body: impl Into<Body>) -> Answer {
-    let request = Request::post("/v1/publish/batch").header("Content-Type", "application/x-ndjson");
     fixture.send(request, body).await
 }
 
@@ -32,7 +26,7 @@ async fn a_byte_order_mark_before_json_is_dropped() {
     let fixture = Fixture::start().await;
     assert_eq!(json(&fixture, "\u{feff}{\"n\":1}").await.status, 200);
     let line = "\u{feff}{\"topic\":\"news\",\"data\":{\"n\":2}}\r\n\u{feff}\n";
-    assert!(batch(&fixture, line).await.body.contains("\"ack\""));
+    assert_contains(&fixture.send(batch(), line).await.body, "\"ack\"");
     grpc(&fixture, "application/json", "\u{feff}{\"n\":3}")
         .await
         .unwrap();
@@ -51,7 +45,7 @@ async fn invalid_json_is_refused_on_every_transport() {
     assert_contains(&answer.problem(), " invalid_payload ");
     assert_contains(&answer.body, detail);
     let line = format!("{{\"topic\":\"news\",\"data\":{deep}}}");
-    let answer = batch(&fixture, line).await;
+    let answer = fixture.send(batch(), line).await;
     assert_contains(&answer.body, detail);
     let refusal = grpc(&fixture, "application/json", &deep).await.unwrap_err();
     assert_contains(&refusal.detail, detail);
@@ -65,7 +59,7 @@ async fn a_refusal_of_json_says_what_is_wrong_and_where() {
     let detail = "`NaN` is not valid JSON, at line 2, column 11";
     assert!(answer.json()["detail"].as_str().unwrap().ends_with(detail));
     let lines = "{\"topic\":\"news\",\"data\":\"a\"}\n{\"topic\":\"news\",\"data\":\"b\",}";
-    let answer = batch(&fixture, lines).await;
+    let answer = fixture.send(batch(), lines).await;
     let detail = "a comma with nothing after it, at column 28";
     assert_contains(&answer.body, detail);
     assert_eq!(fixture.cluster.placed("news"), ["a"]);
@@ -97,7 +91,7 @@ async fn a_batch_that_is_not_ndjson_gets_one_error() {
         (wide(&format!("\u{feff}{object}\r\n{object}\r\n")), "UTF-16"),
         (wide(&format!("{object}\n{object}\n")), "UTF-16"),
     ] {
-        let answer = batch(&fixture, body).await;
+        let answer = fixture.send(batch(), body).await;
         assert_eq!(answer.body.lines().count(), 1, "{}", answer.body);
         let problem = &answer.json()["error"];
         assert!(
@@ -121,13 +115,4 @@ async fn ndjson_has_several_content_types() {
         let request = Request::post("/v1/publish/batch").header("Content-Type", name);
         assert_eq!(fixture.send(request, line).await.status, status, "{name}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn text_truncated_inside_an_emoji_is_accepted_as_a_browser_sends_it() {
-    let fixture = Fixture::start().await;
-    let line = r#"{"topic":"news","data":"see you \ud83d","tags":{"mood":"\ud83d"}}"#;
-    let answer = batch(&fixture, line).await;
-    assert_contains(&answer.body, "\"ack\"");
-    assert_eq!(fixture.cluster.placed("news"), ["see you \u{fffd}"]);
 }

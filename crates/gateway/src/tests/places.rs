@@ -2,7 +2,6 @@
 //! time.
 
 use fanfare_core::cursor::Cursor;
-use fanfare_core::name::TopicName;
 
 use super::*;
 
@@ -10,10 +9,8 @@ use super::*;
 async fn resuming_two_topics(fixture: &Fixture) -> (Socket, Cursor) {
     let both =
         cursor_of(&["news", "chat"].map(|topic| (topic, fixture.cluster.publish(topic, "1"))));
-    let mut socket = Socket::open(fixture, "/v1/ws").await;
     let hello = format!(r#"{{"type":"hello","cursor":"{both}"}}"#);
-    socket.send_json(&hello).await;
-    (socket, both)
+    (Socket::greeted(fixture, &hello).await, both)
 }
 
 #[tokio::test(start_paused = true)]
@@ -22,7 +19,7 @@ async fn the_first_of_several_responses_carries_the_positions_of_the_other_topic
     let (mut socket, both) = resuming_two_topics(&fixture).await;
     socket.request("subscribe", 2, "news").await;
     socket.request("subscribe", 3, "chat").await;
-    socket.welcome().await;
+
     // The socket could break here, so the cursor must cover both topics.
     let answer = socket.subscribed().await;
     let cursor: Cursor = answer.cursor.unwrap().parse().unwrap();
@@ -36,7 +33,7 @@ async fn the_first_of_several_responses_carries_the_positions_of_the_other_topic
 async fn a_temporarily_refused_topic_keeps_its_position() {
     let fixture = Fixture::start().await;
     let (mut socket, both) = resuming_two_topics(&fixture).await;
-    socket.welcome().await;
+
     fixture.allow_waiting(5);
     fixture.cluster.elect(None);
     socket.request("subscribe", 2, "chat").await;
@@ -54,9 +51,7 @@ async fn a_temporarily_refused_topic_keeps_its_position() {
 #[tokio::test(start_paused = true)]
 async fn a_single_topic_session_gets_cursors_after_a_refusal() {
     let fixture = Fixture::start().await;
-    let mut socket = Socket::open(&fixture, "/v1/ws").await;
-    socket.send_json(r#"{"type":"hello"}"#).await;
-    socket.welcome().await;
+    let mut socket = Socket::greeted(&fixture, HELLO).await;
     fixture.allow_waiting(5);
     let at = fixture.cluster.publish("chat", "1");
     fixture.cluster.elect(None);
@@ -66,26 +61,21 @@ async fn a_single_topic_session_gets_cursors_after_a_refusal() {
     fixture.cluster.elect(Some(NODES[0]));
     socket.request("subscribe", 3, "news").await;
     subscribed(socket.frame().await);
-    let news: TopicName = "news".parse().unwrap();
-    let told = async |socket: &mut Socket| {
+
+    let cursor_rows = async |socket: &mut Socket| {
         let at = fixture.cluster.publish("news", "2");
-        let ServerFrame::Items { cursor, .. } = socket.frame().await else {
-            panic!("no items")
-        };
+        let (_, cursor) = socket.items().await;
         let cursor: Cursor = cursor.expect("there is one topic").parse().unwrap();
-        assert_eq!(cursor.get(&news), Some(at));
+        assert_eq!(cursor.get(&topic("news")), Some(at));
         cursor.rows().len()
     };
     // The relay reconnects to the leader.
     fixture.allow_waiting(30);
-    assert_eq!(
-        told(&mut socket).await,
-        2,
-        "the other topic keeps its position"
-    );
+    // The other topic keeps its position until the client gives it up.
+    assert_eq!(cursor_rows(&mut socket).await, 2);
     socket.request("unsubscribe", 4, "chat").await;
     assert!(matches!(socket.frame().await, ServerFrame::Error { .. }));
-    assert_eq!(told(&mut socket).await, 1, "it is not wanted any more");
+    assert_eq!(cursor_rows(&mut socket).await, 1);
     socket.close().await;
     fixture.close().await;
 }

@@ -4,13 +4,16 @@ use super::*;
 
 /// The URL of `rel="next"`.
 fn next(answer: &Answer) -> String {
-    let link = answer.header("link");
-    let url = link
-        .strip_prefix('<')
-        .and_then(|rest| rest.split_once(">; rel=\"next\""));
-    url.unwrap_or_else(|| panic!("no link: {link}"))
-        .0
-        .to_owned()
+    let link = answer.header("link").strip_prefix('<').unwrap();
+    link.strip_suffix(">; rel=\"next\"").unwrap().to_owned()
+}
+
+/// Returns the element that polls `url` every 5 seconds.
+fn poller_for(url: &str) -> String {
+    let url = url.replace('&', "&amp;");
+    format!(
+        r#"<div class="fanfare-poller" hx-get="{url}" hx-trigger="every 5s" hx-swap="outerHTML"></div>"#
+    )
 }
 
 #[tokio::test(start_paused = true)]
@@ -19,15 +22,8 @@ async fn short_polls_continue_from_their_cursor() {
     let head = fixture.cluster.publish_all("news", &["1", "2", "3"]);
     let first = get(&fixture, "/v1/poll?topic=news").await;
     let read = first.poll();
-    let epoch = head.epoch.0;
-    assert_eq!(
-        briefs(&read.items),
-        [
-            format!("{epoch}-1 1"),
-            format!("{epoch}-2 2"),
-            format!("{head} 3")
-        ]
-    );
+    let all = [1, 2, 3].map(|n| format!("{}-{n} {n}", head.epoch.0));
+    assert_eq!(first.items(), all);
     assert_eq!(
         (read.topics[0].answer.as_str(), read.topics[0].head),
         ("recovered", head)
@@ -53,7 +49,7 @@ async fn short_polls_continue_from_their_cursor() {
 
     let at = fixture.cluster.publish("news", "4");
     let fresh = get_with(&fixture, &next(&first), &[("if-none-match", &tag)]).await;
-    assert_eq!(briefs(&fresh.poll().items), [format!("{at} 4")]);
+    assert_eq!(fresh.items(), [format!("{at} 4")]);
     assert_ne!(fresh.header("etag"), tag);
     assert_eq!(
         fixture.cluster.attachments(),
@@ -106,7 +102,7 @@ async fn a_response_holds_at_most_a_mebibyte_of_payload() {
 async fn a_long_poll_waits_for_the_first_item() {
     let fixture = Fixture::start().await;
     fixture.allow_waiting(7);
-    let head = fixture.cluster.publish("news", "1");
+    fixture.cluster.publish("news", "1");
     let begin = fixture.now();
     let polled = get(&fixture, "/v1/poll?topic=news&wait=25");
     let published = async {
@@ -114,14 +110,14 @@ async fn a_long_poll_waits_for_the_first_item() {
         fixture.cluster.publish("news", "2")
     };
     let (answer, at) = tokio::join!(polled, published);
-    assert_eq!(briefs(&answer.poll().items), [format!("{at} 2")]);
+    assert_eq!(answer.items(), [format!("{at} 2")]);
     assert_eq!((fixture.now() - begin).as_secs(), 7);
 
     let missed = fixture.cluster.publish("news", "3");
     let at_once = get(&fixture, &next(&answer)).await;
-    assert_eq!(briefs(&at_once.poll().items), [format!("{missed} 3")]);
+    assert_eq!(at_once.items(), [format!("{missed} 3")]);
     assert_eq!((fixture.now() - begin).as_secs(), 7);
-    assert!(missed > head);
+
     fixture.close().await;
 }
 
@@ -156,7 +152,7 @@ async fn a_long_poll_bypasses_a_silent_leader() {
     let begin = fixture.now();
     let url = format!("/v1/poll?topic=news&wait=20&from={seen}");
     let answer = get(&fixture, &url).await;
-    assert_eq!(briefs(&answer.poll().items), [format!("{at} 2")]);
+    assert_eq!(answer.items(), [format!("{at} 2")]);
     let took = fixture.now() - begin;
     assert!(took < Duration::from_secs(5), "{took:?}");
     fixture.close().await;
@@ -211,7 +207,7 @@ async fn a_missing_topic_gives_an_empty_poll_and_then_its_first_message() {
     assert_eq!(again.poll().cursor, read.cursor);
     let at = fixture.cluster.publish("later", "born");
     let born = get(&fixture, &next(&first)).await;
-    assert_eq!(briefs(&born.poll().items), [format!("{at} born")]);
+    assert_eq!(born.items(), [format!("{at} born")]);
     fixture.close().await;
 }
 
@@ -229,41 +225,14 @@ async fn a_gap_alone_completes_a_poll() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn head_returns_the_headers_of_the_short_poll() {
-    let fixture = Fixture::start().await;
-    fixture.cluster.publish("news", "1");
-    let full = get(&fixture, "/v1/poll?topic=news&from=earliest").await;
-    let head = send(
-        &fixture,
-        "HEAD",
-        "/v1/poll?topic=news&from=earliest&wait=50",
-        &[],
-    )
-    .await;
-    assert_eq!((head.status, head.body.as_str()), (200, ""));
-    assert_eq!(head.header("etag"), full.header("etag"));
-    fixture.close().await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_minimum_position_is_reached_or_refused() {
     let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "1");
-    let good = get(
-        &fixture,
-        &format!("/v1/poll?topic=news&min_position={head}"),
-    )
-    .await;
-    assert_eq!(
-        (good.poll().items.len(), good.header("cache-control")),
-        (1, "no-store")
-    );
-    let beyond = Position::new(head.epoch.0, 9);
-    let bad = get(
-        &fixture,
-        &format!("/v1/poll?topic=news&min_position={beyond}"),
-    )
-    .await;
+    let uri = |min| format!("/v1/poll?topic=news&min_position={min}");
+    let good = get(&fixture, &uri(head)).await;
+    assert_eq!(good.items().len(), 1);
+    assert_eq!(good.header("cache-control"), "no-store");
+    let bad = get(&fixture, &uri(head.next())).await;
     assert_eq!((bad.status, bad.header("cache-control")), (503, "no-store"));
     fixture.close().await;
 }
@@ -282,24 +251,15 @@ async fn a_following_page_keeps_polling_and_is_unchanged_without_messages() {
     );
     let article = format!("data-position=\"{at}\"");
     assert!(first.body.contains(&article) && first.body.contains("<p>2 &lt; 3</p>"));
-    assert!(first.body.contains("class=\"fanfare-poller\"") && first.body.contains("every 5s"));
     let url = next(&first);
-    assert!(
-        first
-            .body
-            .contains(&format!("hx-get=\"{}\"", url.replace('&', "&amp;")))
-    );
+    assert_contains(&first.body, &poller_for(&url));
     let nothing = get(&fixture, &url).await;
     assert_eq!((nothing.status, nothing.body.as_str()), (204, ""));
 
     let waited = format!("{url}&wait=2");
     let poller = get(&fixture, &waited).await;
     assert_eq!(poller.status, 200);
-    assert!(
-        poller.body.starts_with("<div class=\"fanfare-poller\""),
-        "{}",
-        poller.body
-    );
+    assert!(poller.body.starts_with("<div class=\"fanfare-poller\""));
     assert_contains(&poller.body, "load, every 7s");
     fixture.close().await;
 }
@@ -319,11 +279,7 @@ async fn a_page_that_waits_long_for_a_topic_gets_a_fresh_cursor() {
     assert_eq!(moved.status, 200);
     let young = next(&moved);
     assert_ne!(young, url);
-    let poller = format!(
-        "<div class=\"fanfare-poller\" hx-get=\"{}\" hx-trigger=\"every 5s\" hx-swap=\"outerHTML\"></div>",
-        young.replace('&', "&amp;")
-    );
-    assert_eq!(moved.body, poller, "nothing visible is redrawn");
+    assert_eq!(moved.body, poller_for(&young), "nothing visible is redrawn");
     assert_eq!(get(&fixture, &young).await.status, 204);
     fixture.cluster.publish("later", "born");
     let born = get(&fixture, &young).await;
@@ -332,7 +288,7 @@ async fn a_page_that_waits_long_for_a_topic_gets_a_fresh_cursor() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unauthorized_page_is_told_how_to_authenticate() {
+async fn an_unauthorized_page_learns_how_to_authenticate() {
     let fixture = Fixture::start().await;
     let url = "/v1/poll?topic=news&format=html";
     let plain = get_with(&fixture, url, &[("authorization", "Bearer x")]).await;
@@ -357,11 +313,7 @@ async fn a_following_page_stops_on_permanent_errors_and_polls_through_temporary_
     fixture.cluster.elect(None);
     let later = get(&fixture, &next(&first)).await;
     assert_eq!((at.offset.0, later.status), (1, 503));
-    assert!(
-        later.body.starts_with("<div class=\"fanfare-poller\""),
-        "{}",
-        later.body
-    );
+    assert_eq!(later.body, poller_for(&next(&first)));
     fixture.close().await;
 }
 
@@ -379,15 +331,9 @@ async fn a_page_opened_without_a_leader_keeps_its_start_position() {
         (first.status, first.header("cache-control")),
         (200, "no-store")
     );
-    assert_eq!(
-        first.body,
-        format!(
-            "<div class=\"fanfare-poller\" hx-get=\"/v1/poll?topic=news&amp;format=html&amp;wait=25&amp;follow=5&amp;from={at}\" hx-trigger=\"every 5s\" hx-swap=\"outerHTML\"></div>"
-        )
-    );
+    let again = format!("/v1/poll?topic=news&format=html&wait=25&follow=5&from={at}");
+    assert_eq!(first.body, poller_for(&again));
     fixture.cluster.elect(Some(NODES[1]));
-    let (_, rest) = first.body.split_once("hx-get=\"").unwrap();
-    let again = rest.split_once('"').unwrap().0.replace("&amp;", "&");
     let page = get(&fixture, &again).await;
     assert_eq!(page.status, 200);
     assert_contains(&page.body, "<p>2</p>");
@@ -400,11 +346,7 @@ async fn one_refused_topic_refuses_the_whole_poll() {
     let fixture = Fixture::start().await;
     fixture.cluster.publish("news", "1");
     let answer = get(&fixture, "/v1/poll?topic=news&topic=$vault").await;
-    assert_eq!(answer.status, 400);
-    assert!(
-        answer.body.contains("\"advice\":\"give_up\""),
-        "no credentials help"
-    );
+    assert_eq!(answer.problem(), "400 invalid_topic none give_up");
     assert_eq!(fixture.cluster.reads(), (0, 0), "no request was sent");
     fixture.close().await;
 }

@@ -10,24 +10,16 @@ use fanfare_edge::testing::LeaderBehavior;
 
 use super::*;
 
-const BATCH: &str = "/v1/publish/batch";
-
 #[tokio::test(start_paused = true)]
 async fn a_publish_returns_its_position() {
     let fixture = Fixture::start().await;
     let answer = fixture.send(post(NEWS), "hi").await;
     assert_eq!(answer.status, 200);
-    assert_eq!(
-        answer.body.strip_suffix('\n'),
-        Some(
-            r#"{"topic":"news","position":"101-1","class":"durable","reached":"durable","duplicate":false}"#
-        )
-    );
-    let keyed = || post(NEWS).header("Idempotency-Key", "\"a1\"");
-    assert_eq!(
-        fixture.send(keyed(), "two").await.json()["dedup"]["remaining_ms"],
-        120_000
-    );
+    let ack = r#"{"topic":"news","position":"101-1","class":"durable","reached":"durable","duplicate":false}"#;
+    assert_eq!(answer.body, format!("{ack}\n"));
+    let keyed = post(NEWS).header("Idempotency-Key", "\"a1\"");
+    let first = fixture.send(keyed, "two").await;
+    assert_eq!(first.json()["dedup"]["remaining_ms"], 120_000);
     let untouched = post(NEWS).header("Content-Encoding", "identity");
     let again = untouched.header("Idempotency-Key", "a1");
     let again = fixture.send(again, "two").await;
@@ -43,11 +35,8 @@ async fn ack_none_is_202_and_placed_in_the_background() {
         .send(post("/v1/publish?topic=news&ack=none"), "quiet")
         .await;
     assert_eq!(answer.status, 202);
-    assert_eq!(
-        answer.body.strip_suffix('\n'),
-        Some(r#"{"topic":"news","class":"durable","reached":"none"}"#),
-        "a line, for terminals"
-    );
+    let ack = r#"{"topic":"news","class":"durable","reached":"none"}"#;
+    assert_eq!(answer.body, format!("{ack}\n"), "a line, for terminals");
     fixture.edge.publisher().idle().await;
     assert_eq!(fixture.cluster.placed("news"), ["quiet"]);
 }
@@ -83,7 +72,7 @@ async fn a_client_error_is_named_and_nothing_is_placed() {
     }
     let json = post(NEWS).header("Content-Type", "application/json");
     refused(json, "{oops", "400 invalid_payload", "body").await;
-    refused(post(BATCH), "{}", INVALID, "Content-Type").await;
+    refused(post("/v1/publish/batch"), "{}", INVALID, "Content-Type").await;
     let twice = post(NEWS)
         .header("Idempotency-Key", "a")
         .header("Idempotency-Key", "b");

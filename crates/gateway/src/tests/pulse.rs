@@ -7,7 +7,7 @@ async fn a_silent_client_is_disconnected() {
     let fixture = Fixture::start().await;
     fixture.allow_waiting(10);
     let mut silent = Socket::open(&fixture, "/v1/ws").await;
-    assert_eq!(silent.ending().await, ("hello_timeout".to_owned(), 4002));
+    assert_eq!(silent.ending().await, ("hello_timeout", 4002));
     drop(silent);
     fixture.close().await;
 }

@@ -7,23 +7,17 @@ use super::*;
 
 /// A socket that may read `news`, and a `refresh` frame after which it may only publish there.
 async fn reader() -> (SignedIn, Socket, String) {
-    let user = SignedIn::open(EdgeConfig::default()).await;
-    let mut socket = Socket::open(&user.fixture, "/v1/ws").await;
+    let user = SignedIn::start().await;
     let reads = token(&user.fixture, Grants::default());
-    socket
-        .send_json(&format!(r#"{{"type":"hello","token":"{reads}"}}"#))
-        .await;
-    socket.frame().await;
+    let hello = format!(r#"{{"type":"hello","token":"{reads}"}}"#);
+    let socket = Socket::greeted(&user.fixture, &hello).await;
     let grants = Grants {
         publish: vec!["news".parse().unwrap()],
         ..Grants::default()
     };
     let writes = token(&user.fixture, grants);
-    (
-        user,
-        socket,
-        format!(r#"{{"type":"refresh","id":9,"token":"{writes}"}}"#),
-    )
+    let refresh = format!(r#"{{"type":"refresh","id":9,"token":"{writes}"}}"#);
+    (user, socket, refresh)
 }
 
 /// `ack`, or the code of the error, for the request with id 1.

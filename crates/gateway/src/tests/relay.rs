@@ -1,8 +1,7 @@
 //! Failures of a topic's attachment, which its sessions must not notice.
 
 use fanfare_core::relay::LINGER;
-
-use fanfare_edge::testing::{NODES, neighbour};
+use fanfare_edge::testing::neighbour;
 
 use super::*;
 
@@ -12,20 +11,15 @@ async fn listening(fixture: &Fixture) -> Events {
     events
 }
 
-async fn assert_delivers(fixture: &Fixture, events: &mut Events, text: &str) {
-    let at = fixture.cluster.publish("news", text);
-    assert_eq!(events.one_item().await, format!("{at} {text}"));
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_new_leader_is_followed_from_the_last_position() {
     let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
-    assert_delivers(&fixture, &mut events, "old leader").await;
+    events.assert_delivers(&fixture, "old leader").await;
     let at = fixture.cluster.publish("news", "last words");
     fixture.cluster.elect(Some(NODES[1]));
     assert_eq!(events.one_item().await, format!("{at} last words"));
-    assert_delivers(&fixture, &mut events, "new leader").await;
+    events.assert_delivers(&fixture, "new leader").await;
     // Messages in flight were either delivered or dropped by the old leader. The relay asks the new
     // leader for the rest.
     let (node, _, after) = fixture.cluster.asked().last().unwrap().clone();
@@ -41,13 +35,10 @@ async fn a_leaderless_period_pauses_delivery_without_a_retry_storm() {
     let mut events = listening(&fixture).await;
     fixture.cluster.elect(None);
     fixture.sleep_secs(30).await;
-    assert!(
-        fixture.cluster.asked().len() < 80,
-        "{} wishes",
-        fixture.cluster.asked().len()
-    );
+    let attempts = fixture.cluster.asked().len();
+    assert!(attempts < 80, "{attempts} attempts");
     fixture.cluster.elect(Some(NODES[2]));
-    assert_delivers(&fixture, &mut events, "at last").await;
+    events.assert_delivers(&fixture, "at last").await;
     drop(events);
     fixture.close().await;
 }
@@ -60,19 +51,14 @@ async fn an_unanswered_attachment_is_retried_without_affecting_others() {
     fixture.cluster.ignore(other);
     let uri = format!("/v1/sse?topic={other}");
     let waiting = Events::listen(&fixture, &uri).await;
-    let asked = |topic: &str| {
-        let asked = fixture.cluster.asked();
-        asked
-            .iter()
-            .filter(|(_, of, _)| of.as_str() == topic)
-            .count()
+    let attempts = |name: &str| {
+        let all = fixture.cluster.asked();
+        all.iter().filter(|row| row.1.as_str() == name).count()
     };
-    fixture
-        .until("it is asked for again", || asked(other) >= 3)
-        .await;
-    assert_eq!(asked("news"), 1);
+    fixture.until("retries", || attempts(other) >= 3).await;
+    assert_eq!(attempts("news"), 1);
     assert_eq!(fixture.deps.metrics.digest_mismatches.get(), 0);
-    assert_delivers(&fixture, &mut events, "undisturbed").await;
+    events.assert_delivers(&fixture, "undisturbed").await;
     drop((events, waiting));
     fixture.close().await;
 }
@@ -83,7 +69,9 @@ async fn a_broken_link_is_replaced() {
     let mut events = listening(&fixture).await;
     for round in 0..5 {
         fixture.cluster.cut();
-        assert_delivers(&fixture, &mut events, &format!("after cut {round}")).await;
+        events
+            .assert_delivers(&fixture, &format!("after cut {round}"))
+            .await;
     }
     drop(events);
     fixture.close().await;
@@ -93,16 +81,12 @@ async fn a_broken_link_is_replaced() {
 async fn a_silent_link_is_replaced() {
     let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
-    assert_delivers(&fixture, &mut events, "before").await;
+    events.assert_delivers(&fixture, "before").await;
     fixture.cluster.hush();
-    let at = fixture.cluster.publish("news", "not heard at first");
-    fixture
-        .until("the topic is asked for on another link", || {
-            fixture.cluster.asked().len() == 2
-        })
-        .await;
-    assert_eq!(events.one_item().await, format!("{at} not heard at first"));
-    assert_delivers(&fixture, &mut events, "after").await;
+    let at = fixture.cluster.publish("news", "delayed");
+    fixture.until_attach_requests(2).await;
+    assert_eq!(events.one_item().await, format!("{at} delayed"));
+    events.assert_delivers(&fixture, "after").await;
     drop(events);
     fixture.close().await;
 }
@@ -129,12 +113,9 @@ async fn a_silently_lost_subscription_is_detected_by_its_digest() {
     fixture.allow_waiting(5);
     let mut events = listening(&fixture).await;
     fixture.cluster.lose_runs(1);
-    let lost = fixture.cluster.publish("news", "the last one is lost");
+    let lost = fixture.cluster.publish("news", "lost");
     let begin = fixture.now();
-    assert_eq!(
-        events.one_item().await,
-        format!("{lost} the last one is lost")
-    );
+    assert_eq!(events.one_item().await, format!("{lost} lost"));
     let took = fixture.now() - begin;
     assert!(took.as_secs() < 5, "{took:?}");
     assert_eq!(fixture.deps.metrics.digest_mismatches.get(), 1);
@@ -147,7 +128,7 @@ async fn digests_that_match_leave_everything_alone() {
     let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     for n in 0..10 {
-        assert_delivers(&fixture, &mut events, &n.to_string()).await;
+        events.assert_delivers(&fixture, &n.to_string()).await;
         fixture.sleep_secs(1).await;
     }
     assert_eq!(fixture.cluster.asked().len(), 1);
@@ -174,12 +155,8 @@ async fn messages_missed_without_a_leader_are_fetched_once_for_all_sessions() {
             assert_receives(events, n).await;
         }
     }
-    let (_, after) = fixture.cluster.reads();
-    assert!(
-        after - before < 20,
-        "{} pages for 20 sessions",
-        after - before
-    );
+    let pages = fixture.cluster.reads().1 - before;
+    assert!(pages < 20, "{pages} pages for 20 sessions");
     drop(all);
     fixture.close().await;
 }
@@ -197,7 +174,7 @@ async fn each_session_pages_through_a_hole_too_large_for_the_tail() {
     for n in 0..6_000 {
         assert_receives(&mut events, n).await;
     }
-    assert_delivers(&fixture, &mut events, "live again").await;
+    events.assert_delivers(&fixture, "live again").await;
     drop(events);
     fixture.close().await;
 }
@@ -208,24 +185,17 @@ async fn a_position_ahead_of_the_topic_is_reported_and_reset() {
     let head = fixture.cluster.publish("news", "1");
     let ahead = Position::new(head.epoch.0, 7);
     let mut events = Events::open(&fixture, &format!("/v1/sse?topic=news&from={ahead}"), &[]).await;
-    assert_eq!(
-        subscribed(events.frame().await),
-        ("gap".to_owned(), Some(ahead), head)
-    );
-    assert_eq!(
-        events.one_item().await,
-        format!("position_ahead {ahead}..{head}")
-    );
-    assert_delivers(&fixture, &mut events, "2").await;
+    assert_eq!(events.subscribed().await, ("gap", Some(ahead), head));
+    let gap = format!("position_ahead {ahead}..{head}");
+    assert_eq!(events.one_item().await, gap);
+    events.assert_delivers(&fixture, "2").await;
     drop(events);
     fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn tails_over_the_nodes_budget_keep_their_newest_run() {
-    let mut config = EdgeConfig::default();
-    config.sessions.tail_bytes = 1;
-    let fixture = Fixture::open(config).await;
+    let fixture = Fixture::with(|config| config.edge.sessions.tail_bytes = 1).await;
     let mut events = listening(&fixture).await;
     let first = fixture.cluster.publish("news", "1");
     for n in 2..=9 {
@@ -255,14 +225,14 @@ async fn assert_receives(events: &mut Events, n: u64) {
 async fn a_relay_outlives_its_sessions_for_a_while() {
     let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
-    assert_delivers(&fixture, &mut events, "1").await;
+    events.assert_delivers(&fixture, "1").await;
     let id = events.last_id().to_owned();
     drop(events);
     let missed = fixture.cluster.publish("news", "2");
     fixture.deps.clock.sleep(LINGER / 2).await;
     let reads = fixture.cluster.reads();
     let mut back = Events::open(&fixture, "/v1/sse?topic=news", &[("last-event-id", &id)]).await;
-    assert_eq!(subscribed(back.frame().await).0, "recovered");
+    assert_eq!(back.subscribed().await.0, "recovered");
     assert_eq!(back.one_item().await, format!("{missed} 2"));
     assert_eq!(fixture.cluster.reads(), reads, "the tail served the read");
     drop(back);

@@ -19,23 +19,18 @@ struct Poller {
 }
 
 impl Poller {
-    async fn open(config: EdgeConfig) -> Self {
-        let user = SignedIn::open(config).await;
+    async fn open(user: SignedIn) -> Self {
         let head = user.fixture.cluster.publish("news", "1");
         let poll = async |at, wait| {
             let cursor = cursor_of(&[("news", at)]);
             let uri = format!("/v1/poll?topic=news&wait={wait}&cursor={cursor}");
             // Private addresses have no rate limit. This one is reserved for documentation, and is never contacted.
             let from = ConnectInfo(SocketAddr::from(([192, 0, 2, 1], 1)));
-            let request = request("GET", &uri, &[("authorization", &user.bearer)]);
-            answered(&user.fixture, request.extension(from)).await
+            let request = request(&uri, &[("authorization", &user.bearer)]);
+            let mut response = respond(&user.fixture, request.extension(from)).await;
+            response.extensions_mut().remove().unwrap()
         };
-        let short = poll(head, 0).await.extensions_mut().remove().unwrap();
-        let long = poll(head.before(), 1)
-            .await
-            .extensions_mut()
-            .remove()
-            .unwrap();
+        let (short, long) = (poll(head, 0).await, poll(head.before(), 1).await);
         Self { user, short, long }
     }
 
@@ -46,7 +41,7 @@ impl Poller {
     }
 
     async fn valid() -> Self {
-        let mut poller = Self::open(EdgeConfig::default()).await;
+        let mut poller = Self::open(SignedIn::start().await).await;
         assert_eq!(poller.repeat().await, (true, true));
         poller
     }
@@ -60,33 +55,24 @@ async fn a_poll_is_not_repeated_after_its_token_has_expired() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_poll_is_not_repeated_after_its_subject_was_revoked() {
-    let mut poller = Poller::valid().await;
-    poller.user.revoke();
-    assert_eq!(poller.repeat().await, (false, false));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_poll_is_not_repeated_after_the_secret_has_changed() {
+async fn a_poll_is_not_repeated_after_a_revocation_or_a_change_of_secrets() {
     // Any change has the token verified again, also one that leaves it valid.
-    for change in [SignedIn::replace_secret, SignedIn::add_secret] {
+    for (name, change) in [
+        ("revoked", SignedIn::revoke as fn(&SignedIn)),
+        ("replaced", SignedIn::replace_secret),
+        ("added", SignedIn::add_secret),
+    ] {
         let mut poller = Poller::valid().await;
         change(&poller.user);
-        assert_eq!(poller.repeat().await, (false, false));
+        assert_eq!(poller.repeat().await, (false, false), "{name}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn repeated_polls_count_towards_the_rate_limit() {
-    let rate = Rate {
-        per_second: 1,
-        burst: 4,
-    };
-    let config = EdgeConfig {
-        requests: Some(rate),
-        ..EdgeConfig::default()
-    };
-    let mut poller = Poller::open(config).await;
+    // This rate allows a burst of four requests.
+    let user = SignedIn::with(|config| config.edge.requests = Rate::of(2)).await;
+    let mut poller = Poller::open(user).await;
     assert!(poller.short.replay().is_some());
     assert!(poller.short.replay().is_some());
     assert_eq!(poller.repeat().await, (false, false));

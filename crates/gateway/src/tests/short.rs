@@ -11,11 +11,12 @@ async fn a_node_low_on_memory_serves_only_existing_sessions() {
     assert_eq!(refused.status, 503);
     assert_contains(&refused.body, "\"overloaded\"");
     // Publishes still work. Each one evicts the oldest message of a full history.
-    let published = send(&fixture, "POST", "/v1/publish?topic=other", &[]).await;
-    assert!(
-        !published.body.contains("\"overloaded\""),
-        "{}",
-        published.body
+    assert_eq!(
+        fixture
+            .send(post("/v1/publish?topic=other"), "")
+            .await
+            .status,
+        200
     );
     let at = fixture.cluster.publish("news", "hi");
     assert_eq!(here.one_item().await, format!("{at} hi"));

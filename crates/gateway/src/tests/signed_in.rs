@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use fanfare_core::credential::{Revocations, Revoked};
 use fanfare_core::grant::Grants;
+use fanfare_edge::config::Tokens;
+use fanfare_edge::token::{Claims, Keys, Templates, TokenRules};
 use fanfare_rpc::public::Caller;
 use tokio::sync::watch;
 
-use crate::testing::Fixture;
-use fanfare_edge::config::{EdgeConfig, Tokens};
-use fanfare_edge::token::{Claims, Keys, Templates, TokenRules};
+use crate::testing::{Config, Fixture};
 
 const SECRET: &str = "a secret of at least thirty-two bytes";
 /// How long the token is valid.
@@ -36,7 +36,11 @@ pub(super) struct SignedIn {
 }
 
 impl SignedIn {
-    pub(super) async fn open(mut config: EdgeConfig) -> Self {
+    pub(super) async fn start() -> Self {
+        Self::with(|_| ()).await
+    }
+
+    pub(super) async fn with(change: impl FnOnce(&mut Config)) -> Self {
         let keys = watch::Sender::new(Arc::new(Keys::secrets(SECRET).unwrap()));
         let rules = TokenRules {
             claim: "fanfare".to_owned(),
@@ -50,13 +54,17 @@ impl SignedIn {
                 ..Templates::default()
             },
         };
-        config.auth.open = false;
-        config.auth.tokens = Some(Tokens {
+        let tokens = Tokens {
             keys: keys.subscribe(),
             rules,
             issuer: None,
-        });
-        let fixture = Fixture::open(config).await;
+        };
+        let fixture = Fixture::with(|config| {
+            config.edge.auth.open = false;
+            config.edge.auth.tokens = Some(tokens);
+            change(config);
+        })
+        .await;
         let bearer = format!("Bearer {}", token(&fixture, Grants::default()));
         Self {
             fixture,

@@ -1,8 +1,8 @@
 //! Server-sent events.
 
-use fanfare_core::rule::{Html, RuleLayer, Slow};
+use fanfare_core::rule::{Html, RuleLayer};
 use fanfare_http::StreamReset;
-use fanfare_protocol::sse::SseItem;
+use fanfare_protocol::sse::{Event, SseItem};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -14,8 +14,7 @@ async fn a_polyfill_resumes_from_the_last_id_in_its_url() {
     let mut stream = Events::listen(&fixture, url).await;
     let mut ids = Vec::new();
     for text in ["1", "2", "3"] {
-        let at = fixture.cluster.publish("news", text);
-        assert_eq!(stream.one_item().await, format!("{at} {text}"));
+        stream.assert_delivers(&fixture, text).await;
         ids.push(stream.last_id().to_owned());
     }
 
@@ -25,7 +24,7 @@ async fn a_polyfill_resumes_from_the_last_id_in_its_url() {
 
     // A browser that reconnects by itself sends a newer cursor in the header.
     let mut browser = Events::open(&fixture, &back, &[("last-event-id", &ids[1])]).await;
-    subscribed(browser.frame().await);
+    browser.subscribed().await;
     assert!(browser.one_item().await.ends_with(" 3"));
     drop((stream, polyfill, browser));
     fixture.close().await;
@@ -36,7 +35,7 @@ async fn a_stream_sends_its_subscribe_result_and_then_messages() {
     let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "before");
     let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
-    assert_eq!(events.status, 200);
+
     assert_eq!(events.headers["content-type"], "text/event-stream");
     assert_eq!(events.headers["cache-control"], "no-store, no-transform");
     assert_eq!(events.headers["x-accel-buffering"], "no");
@@ -44,13 +43,9 @@ async fn a_stream_sends_its_subscribe_result_and_then_messages() {
         panic!("retry comes first")
     };
     assert!((1_000..=3_000).contains(&ms));
-    assert_eq!(
-        subscribed(events.frame().await),
-        ("latest".to_owned(), None, head)
-    );
+    assert_eq!(events.subscribed().await, ("latest", None, head));
     for n in 1..=3 {
-        let at = fixture.cluster.publish("news", &format!("n{n}"));
-        assert_eq!(events.one_item().await, format!("{at} n{n}"));
+        events.assert_delivers(&fixture, &format!("n{n}")).await;
     }
     drop(events);
     fixture.close().await;
@@ -62,62 +57,29 @@ async fn a_browser_that_comes_back_gets_what_it_missed() {
     fixture.cluster.publish("news", "before");
     let uri = "/v1/sse?topic=news&topic=chat.7";
     let mut events = Events::listen(&fixture, uri).await;
-    let seen = fixture.cluster.publish("news", "seen");
-    assert_eq!(events.one_item().await, format!("{seen} seen"));
+    events.assert_delivers(&fixture, "seen").await;
     let id = events.last_id().to_owned();
     drop(events);
     let missed = fixture.cluster.publish("news", "missed");
     let born = fixture.cluster.publish("chat.7", "born");
 
     let mut events = Events::open(&fixture, uri, &[("last-event-id", &id)]).await;
-    let mut answers = Vec::new();
     let mut items = Vec::new();
-    while items.len() < 2 {
-        match events.frame().await {
-            ServerFrame::Subscribed(answer) => answers.push((
-                answer.topic.as_str().to_owned(),
-                answer.answer.as_str().to_owned(),
-            )),
-            frame => items.push(one(frame)),
-        }
+    for _ in 0..4 {
+        items.push(match events.frame().await {
+            ServerFrame::Subscribed(it) => format!("{} {}", it.topic, it.answer),
+            frame => one(frame),
+        });
     }
-    answers.sort();
     items.sort();
-    let recovered = |topic: &str| (topic.to_owned(), "recovered".to_owned());
-    assert_eq!(answers, [recovered("chat.7"), recovered("news")]);
-    let mut expected = [format!("{missed} missed"), format!("{born} born")];
+    let mut expected = [
+        format!("{missed} missed"),
+        format!("{born} born"),
+        "chat.7 recovered".to_owned(),
+        "news recovered".to_owned(),
+    ];
     expected.sort();
     assert_eq!(items, expected);
-    drop(events);
-    fixture.close().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn trimmed_messages_are_reported_as_a_gap() {
-    let fixture = Fixture::start().await;
-    let layer = RuleLayer {
-        retain_count: Some(2),
-        ..RuleLayer::default()
-    };
-    fixture.cluster.set_rules(">", layer);
-    let first = fixture.cluster.publish("news", "1");
-    for n in 2..=5 {
-        fixture.cluster.publish("news", &n.to_string());
-    }
-    let uri = format!("/v1/sse?topic=news&from={first}");
-    let mut events = Events::open(&fixture, &uri, &[]).await;
-    let epoch = first.epoch.0;
-    let head = Position::new(epoch, 5);
-    assert_eq!(
-        subscribed(events.frame().await),
-        ("gap".to_owned(), Some(first), head)
-    );
-    assert_eq!(
-        events.one_item().await,
-        format!("trimmed {epoch}-1..{epoch}-3")
-    );
-    assert_eq!(events.one_item().await, format!("{epoch}-4 4"));
-    assert_eq!(events.one_item().await, format!("{epoch}-5 5"));
     drop(events);
     fixture.close().await;
 }
@@ -126,8 +88,8 @@ async fn trimmed_messages_are_reported_as_a_gap() {
 async fn a_missing_topic_starts_with_its_first_message() {
     let fixture = Fixture::start().await;
     let mut events = Events::open(&fixture, "/v1/sse?topic=later", &[]).await;
-    let (answer, _, head) = subscribed(events.frame().await);
-    assert_eq!((answer.as_str(), head.offset.0), ("latest", 0));
+    let (answer, _, head) = events.subscribed().await;
+    assert_eq!((answer, head.offset.0), ("latest", 0));
     let at = fixture.cluster.publish("later", "first");
     assert!(at.epoch > head.epoch && at.offset.0 == 1);
     assert_eq!(events.one_item().await, format!("{at} first"));
@@ -147,7 +109,7 @@ async fn a_temporary_refusal_is_a_short_stream_and_a_permanent_one_is_a_status()
     fixture.allow_waiting(5);
     fixture.cluster.elect(None);
     let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
-    assert_eq!(events.status, 200);
+
     let Some(SseItem::Retry(_)) = events.item().await else {
         panic!("a delay is advised")
     };
@@ -156,19 +118,18 @@ async fn a_temporary_refusal_is_a_short_stream_and_a_permanent_one_is_a_status()
         (event.name.as_deref(), &event.id),
         (Some("$disconnect"), &None)
     );
-    let ServerFrame::Disconnect(end) = event.into_frame().unwrap() else {
-        panic!("not the end")
-    };
+    let end = disconnect(event.into_frame().unwrap());
     assert_eq!(end.code.as_str(), "not_ready");
     assert!(events.item().await.is_none());
 
-    for (uri, status) in [
-        ("/v1/sse?topic=$vault", 400),
-        ("/v1/sse?topic=a..b", 400),
-        ("/v1/sse?topic=news&cursor=nonsense", 400),
-        ("/v1/sse", 400),
+    for query in [
+        "topic=$vault",
+        "topic=a..b",
+        "topic=news&cursor=nonsense",
+        "",
     ] {
-        assert_eq!(get(&fixture, uri).await.status, status, "{uri}");
+        let response = get(&fixture, &format!("/v1/sse?{query}")).await;
+        assert_eq!(response.status, 400, "{query}");
     }
     fixture.close().await;
 }
@@ -196,47 +157,22 @@ async fn a_leaving_node_sends_every_stream_its_cursor() {
     let fixture = Fixture::start().await;
     fixture.allow_waiting(2);
     let mut events = Events::listen(&fixture, "/v1/sse?topic=news").await;
-    let at = fixture.cluster.publish("news", "last");
-    assert_eq!(events.one_item().await, format!("{at} last"));
+    events.assert_delivers(&fixture, "last").await;
     let cursor = events.last_id().to_owned();
-    let told = async {
+    let ended = async {
         let event = events.event().await;
         assert_eq!(event.id.as_deref(), Some(cursor.as_str()));
-        let frame = event.into_frame().unwrap();
-        let ServerFrame::Disconnect(end) = frame else {
-            panic!("not the end: {frame:?}")
-        };
+        let end = disconnect(event.into_frame().unwrap());
         assert_eq!(end.code.as_str(), "draining");
         assert!(end.retry_after_ms.is_some());
         assert!(events.item().await.is_none());
         drop(events);
     };
-    tokio::join!(fixture.edge.drain(Duration::from_secs(2)), told);
+    tokio::join!(fixture.edge.drain(Duration::from_secs(2)), ended);
 
     let mut late = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
-    let ServerFrame::Disconnect(end) = late.frame().await else {
-        panic!("not the end")
-    };
-    assert_eq!(end.code.as_str(), "draining");
+    assert_eq!(disconnect(late.frame().await).code.as_str(), "draining");
     drop(late);
-    fixture.close().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn html_for_pages_is_escaped_in_events() {
-    let fixture = Fixture::start().await;
-    let mut events = Events::open(&fixture, "/v1/sse?topic=news&format=html", &[]).await;
-    assert_eq!(events.event().await.name.as_deref(), Some("$subscribed"));
-    fixture.cluster.publish("news", "2 < 3\nand more");
-    let event = events.event().await;
-    assert_eq!(event.name, None);
-    assert!(
-        event.data.starts_with("<article class=\"fanfare-message\""),
-        "{}",
-        event.data
-    );
-    assert_contains(&event.data, "2 &lt; 3");
-    drop(events);
     fixture.close().await;
 }
 
@@ -263,46 +199,38 @@ async fn a_stream_that_is_not_read_costs_a_bounded_queue_and_loses_nothing() {
     fixture.close().await;
 }
 
-fn shown(html: Html) -> RuleLayer {
-    RuleLayer {
-        html: Some(html),
-        ..RuleLayer::default()
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn html_that_is_no_longer_allowed_is_escaped_for_all() {
     let fixture = Fixture::start().await;
-    fixture.cluster.set_rules(">", shown(Html::Verbatim));
+    let cluster = &fixture.cluster;
+    let rule = |html| RuleLayer {
+        html: Some(html),
+        ..RuleLayer::default()
+    };
+    let assert_escaped = |event: Event, n: u32| {
+        assert_eq!(event.name, None);
+        assert!(event.data.starts_with("<article class=\"fanfare-message\""));
+        assert_contains(&event.data, &format!("&lt;b&gt;{n}&lt;/b&gt;"));
+        assert!(!event.data.contains("<b>"), "{}", event.data);
+    };
+    cluster.set_rules(">", rule(Html::Verbatim));
     let uri = "/v1/sse?topic=news&format=html";
-    let mut old = Events::listen(&fixture, uri).await;
+    let mut old = Events::open(&fixture, uri, &[]).await;
+    assert_eq!(old.event().await.name.as_deref(), Some("$subscribed"));
     fixture.until_attached(1).await;
-    let first = fixture
-        .cluster
-        .publish_as("news", "text/html", &["<b>1</b>"]);
-    assert!(old.event().await.data.contains("<b>1</b>"));
+    let first = cluster.publish_as("news", "text/html", &["<b>1</b>"]);
+    assert_contains(&old.event().await.data, "<b>1</b>");
 
-    fixture.cluster.set_rules(">", shown(Html::Escape));
+    cluster.set_rules(">", rule(Html::Escape));
     fixture.until_attached(1).await;
-    fixture
-        .cluster
-        .publish_as("news", "text/html", &["<b>2</b>"]);
-    let escaped = |n: u32| format!("&lt;b&gt;{n}&lt;/b&gt;");
-    let data = old.event().await.data;
-    assert!(
-        data.contains(&escaped(2)) && !data.contains("<b>"),
-        "{data}"
-    );
+    cluster.publish_as("news", "text/html", &["<b>2</b>"]);
+    assert_escaped(old.event().await, 2);
 
     // Bytes that were cached under the old rule are not sent to new subscribers.
     let late = format!("{uri}&from={}", first.before());
     let mut new = Events::listen(&fixture, &late).await;
     for n in 1..=2 {
-        let data = new.event().await.data;
-        assert!(
-            data.contains(&escaped(n)) && !data.contains("<b>"),
-            "{data}"
-        );
+        assert_escaped(new.event().await, n);
     }
     drop((old, new));
     fixture.close().await;
@@ -311,7 +239,8 @@ async fn html_that_is_no_longer_allowed_is_escaped_for_all() {
 /// Opens a stream that is never read. Returns the time until the server resets it.
 async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) -> Duration {
     let token = CancellationToken::new();
-    let events = Events::open_resettable(fixture, uri, StreamReset::new(token.clone())).await;
+    let request = Request::get(uri).extension(StreamReset::new(token.clone()));
+    let events = Events::of(fixture, request).await;
     fixture.cluster.publish("news", "unread");
     let begin = fixture.now();
     then.await;

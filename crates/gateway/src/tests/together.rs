@@ -18,9 +18,7 @@ async fn poll(fixture: &Fixture, begins: u64, query: String) -> (Vec<String>, u1
     fixture.sleep_secs(begins).await;
     let begin = fixture.now();
     let answer = get(fixture, &format!("/v1/poll?topic=news&{query}")).await;
-    let body = answer.poll();
-    let took = fixture.now() - begin;
-    (briefs(&body.items), took.as_millis())
+    (answer.items(), (fixture.now() - begin).as_millis())
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,14 +78,9 @@ async fn the_other_polls_receive_after_the_first_disconnects() {
 async fn polls_with_another_limit_or_other_topics_wait_separately() {
     let (fixture, head) = opened().await;
     let chat = fixture.cluster.publish("chat", "1");
-    poll(
-        &fixture,
-        0,
-        format!("from={head}&topic=chat&from={chat}&wait=1"),
-    )
-    .await;
-    let wait = |begins, more: &str| poll(&fixture, begins, format!("from={head}&wait=25{more}"));
     let both = format!("&topic=chat&from={chat}");
+    poll(&fixture, 0, format!("from={head}&wait=1{both}")).await;
+    let wait = |begins, more: &str| poll(&fixture, begins, format!("from={head}&wait=25{more}"));
     let published = async {
         fixture.sleep_secs(5).await;
         fixture.cluster.publish("chat", "a");

@@ -7,19 +7,14 @@ use super::*;
 
 /// The codes with which a long poll and a page of history end, if `event` happens while they wait.
 async fn codes(event: impl AsyncFnOnce(&SignedIn)) -> [String; 2] {
-    let user = SignedIn::open(EdgeConfig::default()).await;
-    let SignedIn {
-        fixture, bearer, ..
-    } = &user;
+    let user = SignedIn::start().await;
+    let fixture = &user.fixture;
     // A leader does not respond while the position is not reached.
     fixture.cluster.mute(NODES[0]);
     fixture.allow_waiting(60);
-    let headers = [("authorization", bearer.as_str())];
-    let poll = get_with(
-        fixture,
-        "/v1/poll?topic=news&wait=50&min_position=999-1",
-        &headers,
-    );
+    let headers = [("authorization", user.bearer.as_str())];
+    let uri = "/v1/poll?topic=news&wait=50&min_position=999-1";
+    let poll = get_with(fixture, uri, &headers);
     let request = HistoryRequest {
         min_position: Some(Position::new(999, 1)),
         wait: Duration::from_secs(50),
@@ -38,16 +33,10 @@ async fn codes(event: impl AsyncFnOnce(&SignedIn)) -> [String; 2] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wait_ends_when_the_token_expires() {
+async fn a_wait_ends_when_the_token_expires_or_is_revoked() {
     assert_eq!(codes(async |_| ()).await, ["token_expired"; 2]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_wait_ends_when_the_subject_is_revoked() {
-    assert_eq!(
-        codes(async |user| user.revoke()).await,
-        ["unauthenticated"; 2]
-    );
+    let revoked = codes(async |user| user.revoke());
+    assert_eq!(revoked.await, ["unauthenticated"; 2]);
 }
 
 #[tokio::test(start_paused = true)]

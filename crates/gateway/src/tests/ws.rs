@@ -5,34 +5,23 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, frame::coding::CloseC
 
 use super::*;
 
-pub(super) async fn open_with_hello(fixture: &Fixture) -> Socket {
-    let mut socket = Socket::open(fixture, "/v1/ws").await;
-    socket.send_json(r#"{"type":"hello","id":1}"#).await;
-    let welcome = socket.welcome().await;
-    assert_eq!((welcome.id, welcome.heartbeat_ms), (Some(1), 15_000));
-    assert_eq!(
-        (welcome.node.as_str(), welcome.limits.max_topics),
-        ("n1", 100)
-    );
-    socket
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_session_from_hello_to_close() {
     let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "before");
-    let mut socket = open_with_hello(&fixture).await;
+    let mut socket = Socket::open(&fixture, "/v1/ws").await;
+    socket.send_json(r#"{"type":"hello","id":1}"#).await;
+    let welcome = socket.welcome().await;
+    assert_eq!((welcome.id, welcome.heartbeat_ms), (Some(1), 15_000));
+    assert_eq!((&*welcome.node, welcome.limits.max_topics), ("n1", 100));
     socket.request("subscribe", 2, "news").await;
-    let answer = socket.subscribed().await;
-    assert_eq!(
-        (answer.id, answer.answer.as_str(), answer.head),
-        (Some(2), "latest", head)
-    );
-    assert!(answer.cursor.is_some());
+    let response = socket.subscribed().await;
+    assert!(response.id == Some(2) && response.cursor.is_some());
+    assert_eq!((response.answer.as_str(), response.head), ("latest", head));
 
     let at = fixture.cluster.publish("news", "hi");
-    let (items, cursor) = socket.items(1).await;
-    assert_eq!(briefs(&items), [format!("{at} hi")]);
+    let (items, cursor) = socket.items().await;
+    assert_eq!(items, [format!("{at} hi")]);
     assert!(cursor.is_some());
 
     let draft = r#"{"type":"publish","id":3,"topic":"news","data":"mine"}"#;
@@ -58,63 +47,48 @@ async fn a_session_from_hello_to_close() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn topics_of_the_url_need_no_frame() {
-    let fixture = Fixture::start().await;
-    let first = fixture.cluster.publish("news", "1");
-    fixture.cluster.publish_all("news", &["2", "3"]);
-    let mut socket = Socket::open(&fixture, &format!("/v1/ws?topic=news&from={first}")).await;
-    socket.welcome().await;
-    assert_eq!(subscribed(socket.frame().await).0, "recovered");
-    let (items, _) = socket.items(2).await;
-    let epoch = first.epoch.0;
-    assert_eq!(
-        briefs(&items),
-        [format!("{epoch}-2 2"), format!("{epoch}-3 3")]
-    );
-    socket.send_json(r#"{"type":"hello","id":1}"#).await;
-    assert_eq!(socket.error().await.0, Some(1));
-    socket.close().await;
-    fixture.close().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_cursor_in_the_url_applies_to_later_subscriptions() {
-    let fixture = Fixture::start().await;
-    let seen = fixture.cluster.publish("news", "1");
-    let other = fixture.cluster.publish("chat", "1");
-    let missed = fixture.cluster.publish("news", "2");
-    let both = cursor_of(&[("news", seen), ("chat", other)]);
-    // Only a frame that carries a per-session cursor differs.
-    for (url, hello, answer) in [
-        ("", r#"{"type":"hello","id":1}"#.to_owned(), "recovered"),
+async fn the_initial_cursor_applies_only_to_the_first_subscription_of_a_topic() {
+    for (uri, hello) in [
+        ("/v1/ws", Some(r#"{"type":"hello","cursor":"BOTH"}"#)),
+        ("/v1/ws?cursor=BOTH", Some(HELLO)),
         (
-            "",
-            r#"{"type":"hello","cursor":""}"#.to_owned(),
-            "recovered",
+            "/v1/ws?cursor=BOTH",
+            Some(r#"{"type":"hello","cursor":""}"#),
         ),
-        ("&topic=chat", String::new(), "recovered"),
+        ("/v1/ws?cursor=BOTH&cursors=true&topic=chat", None),
     ] {
-        let uri = format!("/v1/ws?cursor={both}&cursors=true{url}");
-        let mut socket = Socket::open(&fixture, &uri).await;
-        if !hello.is_empty() {
-            socket.send_json(&hello).await;
+        let fixture = Fixture::start().await;
+        let seen = fixture.cluster.publish("news", "1");
+        let other = fixture.cluster.publish("chat", "1");
+        let head = fixture.cluster.publish("news", "2");
+        let both = cursor_of(&[("news", seen), ("chat", other)]).to_string();
+        let mut socket = Socket::open(&fixture, &uri.replace("BOTH", &both)).await;
+        if let Some(hello) = hello {
+            socket.send_json(&hello.replace("BOTH", &both)).await;
         }
         socket.welcome().await;
-        if !url.is_empty() {
-            subscribed(socket.frame().await);
+        if hello.is_none() {
+            socket.subscribed().await;
         }
+
         socket.request("subscribe", 2, "news").await;
-        let resumed = (answer.to_owned(), Some(seen), missed);
-        assert_eq!(subscribed(socket.frame().await), resumed, "{uri} {hello}");
-        let (items, cursor) = socket.items(1).await;
-        assert_eq!(briefs(&items), [format!("{missed} 2")]);
-        assert!(cursor.is_some(), "{uri} {hello}");
+        let start = subscribed(socket.frame().await);
+        assert_eq!(start, ("recovered", Some(seen), head), "{uri} {hello:?}");
+        let (items, cursor) = socket.items().await;
+        assert_eq!(items, [format!("{head} 2")]);
+        assert!(cursor.is_some(), "{uri} {hello:?}");
+
+        socket.request("unsubscribe", 3, "news").await;
+        assert!(matches!(socket.frame().await, ServerFrame::Unsubscribed(_)));
+        let again = r#"{"type":"subscribe","id":4,"topic":"news","from":"latest"}"#;
+        socket.send_json(again).await;
+        let start = subscribed(socket.frame().await);
+        assert_eq!(start, ("latest", None, head), "{uri} {hello:?}");
+        let at = fixture.cluster.publish("news", "new");
+        assert_eq!(socket.one_item().await, format!("{at} new"));
         socket.close().await;
+        fixture.close().await;
     }
-    let mut wrong = Socket::open(&fixture, "/v1/ws?from=earliest").await;
-    assert_eq!(wrong.ending().await, ("invalid_argument".to_owned(), 4600));
-    drop(wrong);
-    fixture.close().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,7 +97,7 @@ async fn bad_frames_are_read_no_faster_than_they_are_answered() {
     let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 1_000).await;
     let mut sent = 0;
     // The server stops reading, so the socket buffer eventually fills.
-    while socket.text_soon("{}").await {
+    while socket.try_send(Message::text("{}")).await {
         sent += 1;
         assert!(sent < 100_000, "bad frames pile up without bound");
     }
@@ -139,27 +113,21 @@ async fn a_resume_inside_a_run_of_the_tail_needs_no_request() {
     let fixture = Fixture::start().await;
     let mut keeper = Socket::listen(&fixture, "/v1/ws?topic=news").await;
     let last = fixture.cluster.publish_all("news", &["1", "2", "3", "4"]);
-    keeper.items(4).await;
+    keeper.take(4).await;
     let reads = fixture.cluster.reads();
 
     let inside = Position::new(last.epoch.0, 2);
     let mut socket = Socket::open(&fixture, &format!("/v1/ws?topic=news&from={inside}")).await;
-    socket.frame().await;
-    assert_eq!(
-        subscribed(socket.frame().await),
-        ("recovered".to_owned(), Some(inside), last)
-    );
-    let (items, _) = socket.items(2).await;
-    assert_eq!(
-        briefs(&items),
-        [format!("{} 3", inside.next()), format!("{last} 4")]
-    );
-    assert_eq!(fixture.cluster.reads(), reads, "the tail answered");
-    assert_eq!(
-        fixture.cluster.attachments(),
-        1,
-        "sessions share the attachment"
-    );
+    socket.welcome().await;
+    let start = subscribed(socket.frame().await);
+    assert_eq!(start, ("recovered", Some(inside), last));
+    assert_eq!(socket.one_item().await, format!("{} 3", inside.next()));
+    assert_eq!(socket.one_item().await, format!("{last} 4"));
+    assert_eq!(fixture.cluster.reads(), reads, "served from the tail");
+    assert_eq!(fixture.cluster.attachments(), 1, "sessions share it");
+    // A session with topics in its URL is open without `hello`.
+    socket.send_json(r#"{"type":"hello","id":1}"#).await;
+    assert_eq!(socket.error().await.0, Some(1));
     keeper.close().await;
     socket.close().await;
     fixture.close().await;
@@ -168,7 +136,7 @@ async fn a_resume_inside_a_run_of_the_tail_needs_no_request() {
 #[tokio::test(start_paused = true)]
 async fn bad_frames_get_errors_and_fatal_ones_end_the_session() {
     let fixture = Fixture::start().await;
-    let mut socket = open_with_hello(&fixture).await;
+    let mut socket = Socket::greeted(&fixture, HELLO).await;
     for (frame, field) in [
         (
             r#"{"type":"publish","id":3,"topic":"news","data":"hi","colour":"red"}"#,
@@ -185,15 +153,19 @@ async fn bad_frames_get_errors_and_fatal_ones_end_the_session() {
     socket.request("subscribe", 6, "$vault").await;
     assert_eq!(socket.error().await.0, Some(6));
     socket.message(Message::binary(vec![1, 2, 3])).await;
-    assert_eq!(socket.ending().await, ("protocol_error".to_owned(), 4605));
+    assert_eq!(socket.ending().await, ("protocol_error", 4605));
 
-    let mut unkind = Socket::open(&fixture, "/v1/ws").await;
-    unkind.send_json(r#"{"type":"ping"}"#).await;
-    assert_eq!(unkind.ending().await, ("protocol_error".to_owned(), 4605));
+    let mut no_hello = Socket::open(&fixture, "/v1/ws").await;
+    no_hello.send_json(r#"{"type":"ping"}"#).await;
+    assert_eq!(no_hello.ending().await, ("protocol_error", 4605));
 
-    let mut wrong = Socket::open(&fixture, "/v1/ws?topic=news&cursor=nonsense").await;
-    assert_eq!(wrong.ending().await, ("bad_cursor".to_owned(), 4602));
-    drop((socket, unkind, wrong));
+    for (uri, ending) in [
+        ("/v1/ws?topic=news&cursor=nonsense", ("bad_cursor", 4602)),
+        ("/v1/ws?from=earliest", ("invalid_argument", 4600)),
+    ] {
+        assert_eq!(Socket::open(&fixture, uri).await.ending().await, ending);
+    }
+    drop((socket, no_hello));
     fixture.close().await;
 }
 
@@ -204,14 +176,14 @@ async fn a_slow_reader_gets_everything_in_order_and_blocks_no_others() {
     let mut slow = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 300).await;
     let mut fast = Socket::listen(&fixture, "/v1/ws?topic=news").await;
     let payload = "y".repeat(2_000);
-    let mut last = None;
+    let mut epoch = 0;
     for n in 1..=1_500_u64 {
-        last = Some(fixture.cluster.publish("news", &payload));
+        epoch = fixture.cluster.publish("news", &payload).epoch.0;
         if n % 100 == 0 {
-            fast.items(100).await;
+            fast.take(100).await;
         }
     }
-    let epoch = last.unwrap().epoch.0;
+
     for n in 1..=1_500_u64 {
         // Pings are answered by the reader, and a Pong never lands inside another frame.
         if n % 200 == 0 {
@@ -261,10 +233,10 @@ async fn a_session_of_two_topics_has_cursors_if_it_asks() {
     let uri = "/v1/ws?topic=a&topic=b&cursors=true";
     let mut socket = Socket::listen(&fixture, uri).await;
     fixture.cluster.publish("a", "1");
-    let (_, cursor) = socket.items(1).await;
+    let (_, cursor) = socket.items().await;
     let cursor = cursor.expect("asked for");
     let missed = fixture.cluster.publish("b", "2");
-    socket.items(1).await;
+    socket.items().await;
     drop(socket);
 
     let mut again =
@@ -311,19 +283,19 @@ async fn a_close_is_echoed() {
 async fn a_client_that_sends_without_reading_gets_backpressure() {
     let fixture = Fixture::start().await;
     let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 1_000).await;
-    let mut asked = 0;
+    let mut sent = 0;
     // The server stops reading, so the socket buffer fills and the server's memory stays bounded.
-    while socket.ping_soon().await {
-        asked += 1;
-        assert!(asked < 100_000, "responses pile up without bound");
+    while socket.try_send(Message::Ping(vec![7; 100].into())).await {
+        sent += 1;
+        assert!(sent < 100_000, "responses pile up without bound");
     }
-    assert!(asked > 100, "{asked}");
-    let mut answered = 0;
-    while answered < asked {
+    assert!(sent > 100, "{sent}");
+    let mut pongs = 0;
+    while pongs < sent {
         match socket.next().await {
-            Some(Message::Pong(_)) => answered += 1,
+            Some(Message::Pong(_)) => pongs += 1,
             Some(Message::Ping(_) | Message::Text(_)) => {}
-            other => panic!("{answered} of {asked}: {other:?}"),
+            other => panic!("{pongs} of {sent}: {other:?}"),
         }
     }
     socket.send_json(r#"{"type":"ping","id":1}"#).await;

@@ -7,12 +7,10 @@ use fanfare_core::receipt::Refusal;
 use fanfare_protocol::header::prefers_html;
 use fanfare_protocol::html;
 use fanfare_protocol::query::BodyFormat;
-use http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
-};
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
+use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 
-use crate::problem::status_of;
+use crate::problem::{refusal_response, status_of};
 use crate::route::FailedRequest;
 
 /// The element with which a page retries after a temporary error.
@@ -46,7 +44,7 @@ pub(super) fn error(poller: Option<Poller>, follows: bool, refusal: &Refusal) ->
     let must_swap = match poller {
         Some(poller) if refusal.is_retryable() => {
             // Unlike the end of a long poll, an error must not be retried immediately.
-            html::put_poller(&mut body, &poller.url, poller.follow, Duration::ZERO);
+            html::put_poller(&mut body, &poller.url, poller.follow, Duration::ZERO, b"");
             !poller.repeats
         }
         // The error replaces the old poller, which ends the polling.
@@ -64,14 +62,5 @@ pub(super) fn error(poller: Option<Poller>, follows: bool, refusal: &Refusal) ->
         (CONTENT_SECURITY_POLICY, html::SECURITY_POLICY),
         (CACHE_CONTROL, "no-store"),
     ];
-    let mut response = (status, headers, body).into_response();
-    response.extensions_mut().insert(refusal.code);
-    let headers = response.headers_mut();
-    if status == StatusCode::UNAUTHORIZED {
-        headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-    }
-    if let Some(ms) = refusal.retry_after_ms {
-        headers.insert(RETRY_AFTER, ms.div_ceil(1_000).into());
-    }
-    response
+    refusal_response(refusal, (status, headers, body).into_response())
 }

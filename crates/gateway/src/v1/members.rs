@@ -1,5 +1,7 @@
 //! `GET /v1/members`: lists the members of a topic.
 
+use std::time::Duration;
+
 use axum::Router;
 use axum::response::{IntoResponse as _, Response};
 use fanfare_core::receipt::Refusal;
@@ -32,21 +34,21 @@ async fn list(call: Call) -> Result<Response, Rejection> {
         .await?;
     let topic = &request.query.topic;
     let mut body = Vec::new();
-    let content_type = match (request.format, request.follow) {
-        (BodyFormat::Json, _) => {
+    let content_type = match request.format {
+        BodyFormat::Json => {
             body = list.json(topic).into_bytes();
             "application/json"
         }
-        (BodyFormat::Html, None) => {
+        BodyFormat::Html => {
             put_html(&mut body, topic, &list);
             html::CONTENT_TYPE
         }
-        (BodyFormat::Html, Some(follow)) => {
-            let url = request.url(&call.gateway().config().base_path);
-            html::put_poller_around(&mut body, &url, follow, |out| put_html(out, topic, &list));
-            html::CONTENT_TYPE
-        }
     };
+    if let Some(follow) = request.follow {
+        let url = request.url(&call.gateway().config().base_path);
+        let list = std::mem::take(&mut body);
+        html::put_poller(&mut body, &url, follow, Duration::ZERO, &list);
+    }
     body.push(b'\n');
     let headers = [
         (CONTENT_TYPE, content_type),

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::grant::Act;
-use fanfare_core::message::{Ack, Content, ContentType, Draft, Meta};
+use fanfare_core::message::{ContentType, Draft};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::publish::{BytePermit, PublishStream};
 use fanfare_protocol::header::{KEY, KEY_AGE};
@@ -77,21 +77,9 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
 /// Returns an upper bound on a message's cost without its payload.
 fn head_cost(query: &PublishQuery) -> u64 {
     const KEY_AND_TYPE: u64 = 256;
-    let empty = Draft {
-        topic: query.topic.clone(),
-        content: Content {
-            payload: Bytes::new(),
-            meta: Arc::new(Meta {
-                content_type: ContentType::default(),
-                event: query.event.clone(),
-                tags: query.tags.clone(),
-            }),
-        },
-        key: None,
-        key_age_ms: 0,
-        ack: Ack::None,
-        expect: None,
-    };
+    let mut empty = Draft::new(query.topic.clone(), ContentType::default(), Bytes::new());
+    let meta = Arc::make_mut(&mut empty.content.meta);
+    (meta.event, meta.tags) = (query.event.clone(), query.tags.clone());
     empty.cost() + KEY_AND_TYPE
 }
 

@@ -46,7 +46,7 @@ fn respond(gateway: &Gateway) -> Response {
 mod tests {
     use axum::extract::ConnectInfo;
     use fanfare_core::readiness::Reason;
-    use fanfare_edge::config::EdgeConfig;
+
     use fanfare_edge::limits::Rate;
     use http::Request;
 
@@ -54,11 +54,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn readiness_checks_are_not_rate_limited() {
-        let config = EdgeConfig {
-            requests: Rate::of(1),
-            ..EdgeConfig::default()
-        };
-        let fixture = Fixture::with_listed_host(config).await;
+        let fixture = Fixture::with(|config| {
+            config.edge.requests = Rate::of(1);
+            config.list_host();
+        })
+        .await;
         // Only a public address is rate limited. The request also names a host that is not listed.
         let from = ConnectInfo(std::net::SocketAddr::from(([192, 0, 2, 1], 1)));
         let ask = || fixture.send(Request::get("/v1/ready").extension(from), "");

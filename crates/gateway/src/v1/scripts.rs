@@ -74,7 +74,6 @@ mod tests {
 
     use super::*;
     use crate::testing::Fixture;
-    use fanfare_edge::config::EdgeConfig;
 
     fn named(name: &str) -> Option<&'static Script> {
         SCRIPTS.iter().find(|script| script.name == name)
@@ -82,7 +81,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn any_origin_can_import_the_client_and_revalidate_it() {
-        let fixture = Fixture::open(EdgeConfig::default()).await;
+        let fixture = Fixture::start().await;
         let page = || {
             let request = Request::get("/v1/client/index.js");
             request.header("Origin", "https://any.example")

@@ -16,7 +16,6 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use fanfare_core::gap::Gap;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::relay::Span;
 use fanfare_edge::EdgeRun;
 use fanfare_edge::auth::Principal;
 use fanfare_edge::session::{Event, Flush, Mode, Pumped, Session, Target, Wire};
@@ -159,16 +158,7 @@ impl Wire for StreamWire {
         }
     }
 
-    fn queue_run(
-        &mut self,
-        target: &Target<'_>,
-        _: &Span,
-        run: &Arc<EdgeRun>,
-        range: Range<u32>,
-    ) -> u32 {
-        if !self.has_room() {
-            return 0;
-        }
+    fn queue_run(&mut self, target: &Target<'_>, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
         let part = range.start as usize..range.end as usize;
         let encoded = encode::shared(run, target, self.carrier, self.is_chunked());
         if target.single_topic {
@@ -180,9 +170,6 @@ impl Wire for StreamWire {
     }
 
     fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
-        if !self.has_room() {
-            return false;
-        }
         let (carrier, cursor) = (self.carrier, target.cursor_at(gap.to));
         self.put(|out| carrier.put_gap(out, target.topic, gap, Some(&cursor)));
         true

@@ -93,40 +93,16 @@ impl From<Receipt> for Acked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::topic;
-
-    fn shown(receipt: &Receipt) -> String {
-        let mut out = Vec::new();
-        Acked::from(receipt.clone()).put(&mut out);
-        String::from_utf8(out).unwrap()
-    }
+    use crate::testing::shown;
 
     #[test]
     fn acks_match_the_protocol_examples() {
-        let committed = Receipt {
-            topic: topic("news"),
-            position: Some(Position::new(7, 42)),
-            class: Class::Durable,
-            reached: Reached::Durable,
-            duplicate: false,
-            dedup_remaining_ms: Some(120_000),
-        };
-        assert_eq!(
-            shown(&committed),
-            r#"{"topic":"news","position":"7-42","class":"durable","reached":"durable","duplicate":false,"dedup":{"remaining_ms":120000}}"#
-        );
-        let taken = Receipt {
-            position: None,
-            reached: Reached::None,
-            dedup_remaining_ms: None,
-            ..committed.clone()
-        };
-        assert_eq!(
-            shown(&taken),
-            r#"{"topic":"news","class":"durable","reached":"none"}"#
-        );
-        for receipt in [committed, taken] {
-            assert_eq!(Acked::read(shown(&receipt).as_bytes()), Ok(receipt.into()));
+        for json in [
+            r#"{"topic":"news","position":"7-42","class":"durable","reached":"durable","duplicate":false,"dedup":{"remaining_ms":120000}}"#,
+            r#"{"topic":"news","class":"durable","reached":"none"}"#,
+        ] {
+            let acked = Acked::read(json.as_bytes()).unwrap();
+            assert_eq!(shown(|out| acked.put(out)), json);
         }
     }
 

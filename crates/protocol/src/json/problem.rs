@@ -133,7 +133,7 @@ impl From<Refusal> for Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::topic;
+    use crate::testing::{shown, topic};
 
     #[test]
     fn a_problem_has_its_members_in_order() {
@@ -143,13 +143,12 @@ mod tests {
                 .field("expect")
                 .topic(topic("news"))
         };
-        let mut out = Vec::new();
-        put_problem(&mut out, &refusal, status(&refusal), "", Some("r-1"));
+        let json = shown(|out| put_problem(out, &refusal, status(&refusal), "", Some("r-1")));
         assert_eq!(
-            String::from_utf8(out.clone()).unwrap(),
+            json,
             r#"{"type":"/v1/errors/expectation_failed","title":"The topic's head is not the expected one","status":412,"detail":"the head is \"7-42\"","code":"expectation_failed","outcome":"not_placed","advice":"give_up","request_id":"r-1","field":"expect","topic":"news","head":"7-42"}"#
         );
-        let read = Problem::read(&out).unwrap();
+        let read = Problem::read(json.as_bytes()).unwrap();
         let sent = Problem {
             request_id: Some("r-1".to_owned()),
             ..Problem::from(refusal)
@@ -159,18 +158,16 @@ mod tests {
 
     #[test]
     fn a_problem_without_an_outcome_leaves_a_publish_unknown() {
-        let problem = |json: &str| Problem::read(json.as_bytes()).unwrap();
-        assert_eq!(
-            problem(r#"{"code":"no_quorum"}"#).publish_outcome(),
-            Outcome::Unknown
-        );
-        assert_eq!(
-            problem(r#"{"code":"x","outcome":"not_placed","advice":"dance"}"#).publish_outcome(),
-            Outcome::NotPlaced
-        );
-        assert_eq!(
-            problem(r#"{"code":"x","outcome":"vanished"}"#).publish_outcome(),
-            Outcome::Unknown
-        );
+        for (members, outcome) in [
+            ("", Outcome::Unknown),
+            (r#","outcome":"vanished""#, Outcome::Unknown),
+            (
+                r#","outcome":"not_placed","advice":"x""#,
+                Outcome::NotPlaced,
+            ),
+        ] {
+            let problem = Problem::read(format!(r#"{{"code":"x"{members}}}"#).as_bytes());
+            assert_eq!(problem.unwrap().publish_outcome(), outcome, "{members}");
+        }
     }
 }

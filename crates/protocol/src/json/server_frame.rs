@@ -17,7 +17,6 @@ use super::write::{
     put_begin, put_enum_field_if, put_list, put_name, put_number, put_number_if, put_string,
     put_string_field, put_string_field_if, put_unescaped_field, put_unescaped_field_if,
 };
-use crate::limit::Limits;
 use crate::spelling::{AnswerKind, Named};
 
 /// A frame from a server.
@@ -85,17 +84,6 @@ pub struct WelcomeLimits {
     pub max_frame: u64,
     pub max_payload: u64,
     pub in_flight: u64,
-}
-
-impl From<&Limits> for WelcomeLimits {
-    fn from(limits: &Limits) -> Self {
-        Self {
-            max_topics: limits.topics as u64,
-            max_frame: limits.frame as u64,
-            max_payload: limits.payload as u64,
-            in_flight: limits.in_flight as u64,
-        }
-    }
 }
 
 /// The response to a subscription.

@@ -50,13 +50,6 @@ pub(crate) fn put_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
 }
 
-/// Appends `value` as a JSON string whose characters need no escape.
-pub(crate) fn put_unescaped_string(out: &mut Vec<u8>, value: impl Display) {
-    out.push(b'"');
-    put_plain(out, value);
-    out.push(b'"');
-}
-
 /// Appends `,"name":`, or `"name":` at the start of an object.
 pub(crate) fn put_name(out: &mut Vec<u8>, name: &str) {
     if out.last() != Some(&b'{') {
@@ -83,7 +76,9 @@ pub(crate) fn put_string_field_if(out: &mut Vec<u8>, name: &str, text: Option<&s
 /// Appends a member whose value is a string that needs no escaping, such as a position.
 pub(crate) fn put_unescaped_field(out: &mut Vec<u8>, name: &str, value: impl Display) {
     put_name(out, name);
-    put_unescaped_string(out, value);
+    out.push(b'"');
+    put_plain(out, value);
+    out.push(b'"');
 }
 
 /// Like [`put_unescaped_field`], if there is a value.
@@ -263,11 +258,10 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+    use crate::testing::shown;
 
     fn minified(json: &str) -> String {
-        let mut out = Vec::new();
-        put_minified(&mut out, json.as_bytes());
-        String::from_utf8(out).unwrap()
+        shown(|out| put_minified(out, json.as_bytes()))
     }
 
     #[test]
@@ -306,11 +300,7 @@ mod tests {
 
     #[test]
     fn times_have_milliseconds_and_an_upper_bound() {
-        let time = |ms| {
-            let mut out = Vec::new();
-            put_time(&mut out, ms);
-            String::from_utf8(out).unwrap()
-        };
+        let time = |ms| shown(|out| put_time(out, ms));
         assert_eq!(time(1_772_360_130_123), "2026-03-01T10:15:30.123Z");
         assert_eq!(time(0), "1970-01-01T00:00:00.000Z");
         assert!(time(u64::MAX).starts_with("9999-12-30T"));
@@ -319,9 +309,8 @@ mod tests {
     proptest! {
         #[test]
         fn strings_are_valid_json(text in "\\PC*|[\\x00-\\x7f]*") {
-            let mut out = Vec::new();
-            put_string(&mut out, &text);
-            prop_assert_eq!(serde_json::from_slice::<String>(&out).unwrap(), text);
+            let json = shown(|out| put_string(out, &text));
+            prop_assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
         }
 
         #[test]
@@ -335,9 +324,7 @@ mod tests {
 
         #[test]
         fn base64_round_trips(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let mut out = Vec::new();
-            put_base64(&mut out, &bytes);
-            let text = std::str::from_utf8(&out).unwrap();
+            let text = shown(|out| put_base64(out, &bytes));
             prop_assert_eq!(read_base64(text.trim_matches('"')), Some(bytes));
         }
 

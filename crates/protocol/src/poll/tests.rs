@@ -1,6 +1,4 @@
-//! Tests of polls: the transcript's bodies and links, ETags, and canonical URLs.
-
-use std::sync::Arc;
+//! Tests of polls: ETags and canonical URLs. The golden files have bodies with every kind of item.
 
 use fanfare_core::gap::Answer;
 use fanfare_core::position::Position;
@@ -10,62 +8,20 @@ use proptest::prelude::*;
 use super::*;
 use crate::limit::Limits;
 use crate::query::ReadRoute;
-use crate::testing::{cursor, message, shown, topic, trimmed};
-
-fn news(answer: Answer, head: Position) -> Subscribed {
-    Subscribed::new(None, topic("news"), &resumed(answer, head), None)
-}
-
-fn body(topics: &[Subscribed], items: &[Item], cursor: &str) -> String {
-    shown(|out| put_body(out, topics, items, false, cursor))
-}
+use crate::testing::{shown, topic};
 
 fn query(text: &str) -> ReadQuery {
     ReadQuery::read(ReadRoute::Poll, text, None, &Limits::default()).unwrap()
 }
 
 #[test]
-fn bodies_match_the_transcript() {
-    let at = Position::new(7, 42);
-    let recovered = news(Answer::Recovered(Position::new(7, 41)), at);
-    let sent = message(at, "application/json", b"{\"n\":42}", None, &[]);
-    let item = Item::Message(topic("news"), Arc::new(sent));
-    let c42 = cursor("news", at).to_string();
-    let json = body(std::slice::from_ref(&recovered), &[item], &c42);
-    assert_eq!(
-        json,
-        r#"{"topics":{"news":{"class":"durable","answer":"recovered","from":"7-41","head":"7-42"}},"items":[{"type":"message","topic":"news","position":"7-42","time":"2026-03-01T10:15:30.123Z","content_type":"application/json","data":{"n":42}}],"more":false,"cursor":"AQHOpqnAjq0BJAcqENr2Tw"}"#
-    );
-    let read = PollBody::read(json.as_bytes()).unwrap();
-    assert_eq!(
-        (read.topics, read.items.len(), read.more),
-        (vec![recovered], 1, false)
-    );
-    assert_eq!(read.cursor, c42);
-
-    let gap = trimmed();
-    let json = body(
-        &[news(Answer::Gap(gap), gap.to)],
-        &[Item::Gap(topic("news"), gap)],
-        &cursor("news", gap.to).to_string(),
-    );
-    assert_eq!(
-        json,
-        r#"{"topics":{"news":{"class":"durable","answer":"gap","from":"7-42","head":"7-100"}},"items":[{"type":"gap","topic":"news","reason":"trimmed","by":"age","from":"7-42","to":"7-100","missed":58}],"more":false,"cursor":"AQHOpqnAjq0BJAdk_dlU1A"}"#
-    );
-}
-
-#[test]
 fn an_empty_poll_is_an_empty_list() {
-    let latest = news(Answer::Latest, Position::new(7, 42));
-    let odd = Subscribed {
-        topic: topic("a\"b"),
-        ..latest.clone()
-    };
-    let json = body(&[latest.clone(), odd.clone()], &[], "C42");
+    let latest = resumed(Answer::Latest, Position::new(7, 42));
+    let topics = ["news", "a\"b"].map(|name| Subscribed::new(None, topic(name), &latest, None));
+    let json = shown(|out| put_body(out, &topics, &[], false, "C42"));
     assert!(json.ends_with(r#"},"items":[],"more":false,"cursor":"C42"}"#));
     let read = PollBody::read(json.as_bytes()).unwrap();
-    assert_eq!(read.topics, [latest, odd]);
+    assert_eq!(read.topics, topics);
     assert!(read.items.is_empty());
 }
 
@@ -88,37 +44,33 @@ fn an_etag_depends_on_format_and_cursor() {
 
 #[test]
 fn the_next_url_is_canonical() {
-    let next = |text: &str| next_url("", &query(text), Some("C42"));
-    assert_eq!(next("topic=news&cursor="), "/v1/poll?topic=news&cursor=C42");
-    assert_eq!(
-        link(&next("topic=news")),
-        "</v1/poll?topic=news&cursor=C42>; rel=\"next\""
-    );
-    assert_eq!(
-        next("follow=5&topic=news&format=html"),
-        "/v1/poll?topic=news&format=html&follow=5&cursor=C42"
-    );
-    assert_eq!(
-        next("wait=25&min_position=7-1&limit=100&topic=b%2Bc%26"),
-        "/v1/poll?topic=b%2Bc%26&wait=25&cursor=C42"
-    );
-    assert_eq!(
-        next("limit=5&format=html&wait=25&follow=5&topic=b&topic=a&from=latest"),
-        "/v1/poll?topic=a&topic=b&format=html&limit=5&wait=25&follow=5&cursor=C42"
-    );
-    assert_eq!(
-        next_url("/push", &query("topic=a"), None),
-        "/push/v1/poll?topic=a"
-    );
-    for begin in [
-        "from=7-41",
-        "from=earliest",
-        "from=last%3A5&min_position=7-1",
+    for (sent, next) in [
+        ("topic=news&cursor=", "topic=news"),
+        (
+            "follow=5&topic=a&format=html",
+            "topic=a&format=html&follow=5",
+        ),
+        (
+            "wait=25&min_position=7-1&limit=100&topic=b%2Bc%26",
+            "topic=b%2Bc%26&wait=25",
+        ),
+        (
+            "limit=5&format=html&wait=25&follow=5&topic=b&topic=a&from=latest",
+            "topic=a&topic=b&format=html&limit=5&wait=25&follow=5",
+        ),
     ] {
-        assert_eq!(
-            next_url("", &query(&format!("topic=a&{begin}")), None),
-            format!("/v1/poll?topic=a&{begin}")
-        );
+        let url = next_url("", &query(sent), Some("C42"));
+        assert_eq!(url, format!("/v1/poll?{next}&cursor=C42"));
+    }
+    let unchanged = [
+        "",
+        "&from=7-41",
+        "&from=earliest",
+        "&from=last%3A5&min_position=7-1",
+    ];
+    for start in unchanged {
+        let url = next_url("/push", &query(&format!("topic=a{start}")), None);
+        assert_eq!(url, format!("/push/v1/poll?topic=a{start}"));
     }
     let unsorted = "topic=b&from=7-41&topic=c&from=latest&topic=a&from=9-0";
     assert_eq!(
@@ -129,6 +81,7 @@ fn the_next_url_is_canonical() {
         next_url("", &query("topic=b&topic=a&from=earliest"), None),
         "/v1/poll?topic=a&topic=b&from=earliest"
     );
+    assert_eq!(link("/v1/poll?a=b"), "</v1/poll?a=b>; rel=\"next\"");
 }
 
 proptest! {

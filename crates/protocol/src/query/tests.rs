@@ -4,7 +4,9 @@ use fanfare_core::code::Outcome;
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::blame;
+use crate::testing::{blame, shown, topic};
+
+use ReadRoute::{Poll, Sse, Tail, Ws};
 
 const C42: &str = "AQHOpqnAjq0BJAcqENr2Tw";
 
@@ -13,7 +15,7 @@ fn read(route: ReadRoute, query: &str) -> Result<ReadQuery, Refusal> {
 }
 
 fn poll(query: &str) -> ReadQuery {
-    read(ReadRoute::Poll, query).unwrap()
+    read(Poll, query).unwrap()
 }
 
 #[test]
@@ -22,10 +24,7 @@ fn every_poll_parameter_is_parsed() {
         "topic=news&cursor={C42}&from=latest&min_position=7-45&format=html&limit=1000&wait=50&follow=3600"
     ));
     assert_eq!(query.topics[0].as_str(), "news");
-    assert_eq!(
-        query.cursor.as_ref().map(ToString::to_string).as_deref(),
-        Some(C42)
-    );
+    assert_eq!(query.cursor, Some(C42.parse().unwrap()));
     assert_eq!(query.from, [Since::Latest]);
     assert_eq!(query.min_position, Some(Position::new(7, 45)));
     assert_eq!((query.format, query.limit), (BodyFormat::Html, 1_000));
@@ -45,69 +44,56 @@ fn omitted_parameters_have_defaults() {
     assert_eq!((query.format, query.cursors), (BodyFormat::Json, false));
     assert_eq!(query.polled_since(), Since::Last(20));
     assert_eq!(poll("topic=news&wait=1").polled_since(), Since::Latest);
-    assert!(read(ReadRoute::Ws, "").unwrap().topics.is_empty());
+    assert!(read(Ws, "").unwrap().topics.is_empty());
 }
 
 #[test]
 fn limits_of_times_have_units() {
-    let why = |query| read(ReadRoute::Sse, query).unwrap_err().detail;
+    let why = |query| read(Sse, query).unwrap_err().detail;
     let text = "must be a whole number of seconds from 5 to 55";
     assert_eq!(why("topic=news&heartbeat=60"), text);
 }
 
 #[test]
 fn topics_are_percent_encoded() {
-    let names = |query: &str| {
-        let query = read(ReadRoute::Sse, query)?;
-        Ok::<_, Refusal>(
-            query
-                .topics
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>(),
-        )
-    };
-    assert_eq!(
-        names("topic=a%2Bb&topic=%24sys.x&topic=a/b:c").unwrap(),
-        ["a+b", "$sys.x", "a/b:c"]
-    );
-    for bad in [
-        "topic=a+b",
-        "topic=",
-        "topic",
-        "topic=%C3%A9",
-        "topic=a..b",
-        "topic=a*",
-    ] {
-        let refusal = names(bad).unwrap_err();
-        let blamed = (Code::InvalidTopic, Some("topic"));
-        assert_eq!(blame(&refusal), blamed, "{bad}");
-    }
-    for bad in ["topic=a%", "topic=a%2", "topic=a%zz", "topic=%ff"] {
-        let refusal = names(bad).unwrap_err();
-        let blamed = (Code::InvalidArgument, Some("topic"));
-        assert_eq!(blame(&refusal), blamed, "{bad}");
-    }
+    let query = poll("topic=a%2Bb&topic=%24sys.x&topic=a/b:c");
+    assert_eq!(query.topics, ["a+b", "$sys.x", "a/b:c"].map(topic));
 }
 
 #[test]
-fn more_than_100_topics_are_refused() {
-    let topics = |count: usize| {
-        let names: Vec<String> = (0..count).map(|n| format!("topic=t{n}")).collect();
-        read(ReadRoute::Tail, &names.join("&"))
-    };
-    assert_eq!(topics(100).unwrap().topics.len(), 100);
-    let refusal = topics(101).unwrap_err();
-    assert_eq!(blame(&refusal), (Code::LimitExceeded, Some("topic")));
+fn bad_topics_and_cursors_have_codes_of_their_own() {
+    let long = format!("topic=news&cursor={}", "A".repeat(4_097));
+    let topics = Vec::from_iter((0..=100).map(|n| format!("topic=t{n}")));
+    assert_eq!(poll(&topics[..100].join("&")).topics.len(), 100);
+    for (query, code, field) in [
+        ("topic=a+b", Code::InvalidTopic, "topic"),
+        ("topic=", Code::InvalidTopic, "topic"),
+        ("topic", Code::InvalidTopic, "topic"),
+        ("topic=%C3%A9", Code::InvalidTopic, "topic"),
+        ("topic=a..b", Code::InvalidTopic, "topic"),
+        ("topic=a*", Code::InvalidTopic, "topic"),
+        ("join=a*", Code::InvalidTopic, "join"),
+        (&topics.join("&"), Code::LimitExceeded, "topic"),
+        (&"join=a&".repeat(101), Code::LimitExceeded, "join"),
+        ("topic=news&cursor=AQHOpqnA", Code::BadCursor, "cursor"),
+        (&long, Code::BadCursor, "cursor"),
+        ("topic=news&lastEventId=42", Code::BadCursor, "lastEventId"),
+    ] {
+        let refusal = read(Sse, query).unwrap_err();
+        assert_eq!(blame(&refusal), (code, Some(field)), "{query}");
+    }
 }
 
 #[test]
 fn every_wrong_parameter_is_named() {
-    use ReadRoute::{Poll, Sse, Tail, Ws};
     let stories = [
         (Poll, "", "topic"),
         (Sse, "cursor=", "topic"),
         (Poll, "topic=a&topic=a", "topic"),
+        (Sse, "topic=a%", "topic"),
+        (Sse, "topic=a%2", "topic"),
+        (Sse, "topic=a%zz", "topic"),
+        (Sse, "topic=%ff", "topic"),
         (Poll, "topic=a&limit=0", "limit"),
         (Poll, "topic=a&limit=1001", "limit"),
         (Poll, "topic=a&limit=1&limit=1", "limit"),
@@ -158,6 +144,13 @@ fn every_wrong_parameter_is_named() {
         (Sse, "topic=a&limit=1", "limit"),
         (Tail, "topic=a&format=json", "format"),
         (Tail, "topic=a&token=x", "token"),
+        (Sse, "topic=a&member=anna", "member"),
+        (Sse, "join=a&member=", "member"),
+        (Sse, "join=a&member=a%0Ab", "member"),
+        (Sse, "join=a&stay=5", "stay"),
+        (Poll, "join=a&stay=301", "stay"),
+        (Poll, "join=a&data=Anna", "data"),
+        (Ws, "join=a", "join"),
     ];
     for (route, query, field) in stories {
         let refusal = read(route, query).unwrap_err();
@@ -170,12 +163,7 @@ fn every_wrong_parameter_is_named() {
 #[test]
 fn polyfill_and_cache_buster_parameters_change_nothing() {
     let added = "_=1734637414000&utm_source=caf%E9&evs_buffer_size_limit=262144&_=2";
-    for route in [
-        ReadRoute::Ws,
-        ReadRoute::Sse,
-        ReadRoute::Tail,
-        ReadRoute::Poll,
-    ] {
+    for route in [Ws, Sse, Tail, Poll] {
         let plain = read(route, "topic=news").unwrap();
         assert_eq!(read(route, &format!("topic=news&{added}")).unwrap(), plain);
     }
@@ -186,14 +174,13 @@ fn polyfill_and_cache_buster_parameters_change_nothing() {
 #[test]
 fn a_polyfill_resumes_from_the_id_in_its_url() {
     let query = read(
-        ReadRoute::Sse,
+        Sse,
         &format!("topic=news&from=earliest&cursor=&lastEventId=&lastEventId={C42}&r=5347023947"),
     )
     .unwrap();
     assert_eq!(query.cursor.unwrap().to_string(), C42);
-    let bad = read(ReadRoute::Sse, "topic=news&lastEventId=42").unwrap_err();
-    assert_eq!(blame(&bad), (Code::BadCursor, Some("lastEventId")));
-    let poll = read(ReadRoute::Poll, "topic=news&lastEventId=42").unwrap_err();
+
+    let poll = read(Poll, "topic=news&lastEventId=42").unwrap_err();
     assert!(poll.detail.contains("`cursor`"), "{}", poll.detail);
 }
 
@@ -201,8 +188,8 @@ fn a_polyfill_resumes_from_the_id_in_its_url() {
 fn each_topic_may_have_its_own_start_position() {
     let starts = |query: &str| {
         let read = |route| read(route, query).unwrap();
-        let routes = [ReadRoute::Ws, ReadRoute::Sse, ReadRoute::Tail].map(read);
-        let query = read(ReadRoute::Poll);
+        let routes = [Ws, Sse, Tail].map(read);
+        let query = read(Poll);
         assert!(routes.iter().all(|route| route.from == query.from));
         let starts = query.starts();
         let text = |from: Since| from.to_string();
@@ -224,7 +211,7 @@ fn each_topic_may_have_its_own_start_position() {
         starts("from=7-42&from=latest&from=9-0&topic=b&topic=a&topic=c"),
         mixed
     );
-    let alone = read(ReadRoute::Sse, "topic=a&topic=b&from=7-42").unwrap_err();
+    let alone = read(Sse, "topic=a&topic=b&from=7-42").unwrap_err();
     assert!(
         alone.detail.contains("once for each `topic`"),
         "{}",
@@ -233,52 +220,28 @@ fn each_topic_may_have_its_own_start_position() {
 }
 
 #[test]
-fn a_bad_cursor_has_a_code_of_its_own() {
-    let refusal = read(ReadRoute::Poll, "topic=news&cursor=AQHOpqnA").unwrap_err();
-    assert_eq!(blame(&refusal), (Code::BadCursor, Some("cursor")));
-    let long = format!("topic=news&cursor={}", "A".repeat(4_097));
-    assert_eq!(
-        read(ReadRoute::Poll, &long).unwrap_err().code,
-        Code::BadCursor
-    );
-}
-
-#[test]
 fn only_a_poll_uses_accept_and_format_overrides_it() {
-    let format = |route, query: &str| {
-        let accept = Some("text/html,*/*;q=0.8");
-        ReadQuery::read(route, query, accept, &Limits::default())
-            .unwrap()
-            .format
-    };
-    assert_eq!(format(ReadRoute::Poll, "topic=a"), BodyFormat::Html);
-    assert_eq!(
-        format(ReadRoute::Poll, "topic=a&follow=5"),
-        BodyFormat::Html
-    );
-    assert_eq!(
-        format(ReadRoute::Poll, "topic=a&format=json"),
-        BodyFormat::Json
-    );
-    assert_eq!(format(ReadRoute::Sse, "topic=a"), BodyFormat::Json);
-    assert_eq!(
-        format(ReadRoute::Sse, "topic=a&format=html"),
-        BodyFormat::Html
-    );
+    let accept = Some("text/html,*/*;q=0.8");
+    for (route, query, format) in [
+        (Poll, "topic=a", BodyFormat::Html),
+        (Poll, "topic=a&follow=5", BodyFormat::Html),
+        (Poll, "topic=a&format=json", BodyFormat::Json),
+        (Sse, "topic=a", BodyFormat::Json),
+        (Sse, "topic=a&format=html", BodyFormat::Html),
+    ] {
+        let read = ReadQuery::read(route, query, accept, &Limits::default());
+        assert_eq!(read.unwrap().format, format, "{route:?} {query}");
+    }
 }
 
 #[test]
 fn a_stream_may_carry_a_token_that_is_never_printed() {
-    let query = read(
-        ReadRoute::Ws,
-        "topic=a&token=eyJ.x&cursors=true&heartbeat=55",
-    )
-    .unwrap();
+    let query = read(Ws, "topic=a&token=eyJ.x&cursors=true&heartbeat=55").unwrap();
     assert_eq!(query.token.as_ref().unwrap().expose(), "eyJ.x");
     assert!(query.cursors);
     assert!(!format!("{query:?}").contains("eyJ"));
     for bad in ["topic=a&token=eyJ&token=eyJ", "topic=a&token=eyJ%"] {
-        let refusal = read(ReadRoute::Sse, bad).unwrap_err();
+        let refusal = read(Sse, bad).unwrap_err();
         assert!(!format!("{refusal:?}").contains("eyJ"), "{bad}");
     }
 }
@@ -348,23 +311,21 @@ fn every_wrong_parameter_of_a_publish_is_named() {
 
 #[test]
 fn an_error_does_not_grow_with_an_unknown_parameter_name() {
-    let refusal = read(ReadRoute::Poll, &"é".repeat(10_000)).unwrap_err();
+    let refusal = read(Poll, &"é".repeat(10_000)).unwrap_err();
     assert!(refusal.field.unwrap().len() <= 128);
 }
 
 proptest! {
     #[test]
     fn encoded_text_is_decoded(text in "\\PC{0,40}") {
-        let mut out = Vec::new();
-        put_encoded(&mut out, &text);
-        let encoded = String::from_utf8(out).unwrap();
+        let encoded = shown(|out| put_encoded(out, &text));
         prop_assert!(encoded.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._~%".contains(&b)));
         prop_assert_eq!(decode(&encoded), Some(text));
     }
 
     #[test]
     fn the_reader_never_panics_on_arbitrary_input(query in "((topic|cursor|from|limit|tag|wait)?=?[ -~é%+&]{0,6}&?){0,6}") {
-        for route in [ReadRoute::Ws, ReadRoute::Sse, ReadRoute::Tail, ReadRoute::Poll] {
+        for route in [Ws, Sse, Tail, Poll] {
             let _outcome = read(route, &query);
         }
         let _outcome = PublishQuery::read(&query);

@@ -1,4 +1,5 @@
-//! Tests of runs, which are encoded once and can be sliced at any message.
+//! Tests of runs, which are encoded once and can be sliced at any message. The golden files
+//! have the exact bytes of each format.
 
 use proptest::prelude::*;
 
@@ -7,10 +8,7 @@ use crate::json::Received;
 use crate::json::server_frame::ServerFrame;
 use crate::ndjson::Lines;
 use crate::sse::{Parser, SseItem};
-use crate::testing::{message, text_message, topic};
-
-const C42: &str = "AQHOpqnAjq0BJAcqENr2Tw";
-const C43: &str = "AQHOpqnAjq0BJAcr4rF1TA";
+use crate::testing::{text_message, topic};
 
 fn one(carrier: Carrier) -> Format {
     Format {
@@ -111,72 +109,6 @@ fn own(at: Position) -> String {
 }
 
 #[test]
-fn items_match_the_transcript() {
-    let news = texts(&["hi"]);
-    let payload = frames(run(one(Carrier::Ws), &news).bytes()).remove(0);
-    assert_eq!(
-        String::from_utf8(payload).unwrap(),
-        r#"{"type":"items","items":[{"type":"message","topic":"news","position":"7-42","time":"2026-03-01T10:15:30.123Z","content_type":"text/plain; charset=utf-8","data":"hi"}],"cursor":"AQHOpqnAjq0BJAcqENr2Tw"}"#
-    );
-    let payload = frames(run(many(Carrier::Ws), &news).bytes()).remove(0);
-    assert!(payload.ends_with(br#""data":"hi"}]}"#));
-}
-
-#[test]
-fn each_event_of_one_topic_has_its_own_id() {
-    let mut news = texts(&["a", "b"]);
-    news[1] = message(
-        Position::new(7, 43),
-        "application/json",
-        b"{ }",
-        Some("score"),
-        &[],
-    );
-    let one = run(one(Carrier::Sse), &news);
-    let text = String::from_utf8(one.bytes().to_vec()).unwrap();
-    let expected = format!(
-        "id: {C42}\ndata: {{\"type\":\"message\",\"topic\":\"news\",\"position\":\"7-42\",\"time\":\"2026-03-01T10:15:30.123Z\",\"content_type\":\"text/plain; charset=utf-8\",\"data\":\"a\"}}\n\n\
-         id: {C43}\nevent: score\ndata: {{\"type\":\"message\",\"topic\":\"news\",\"position\":\"7-43\",\"time\":\"2026-03-01T10:15:30.123Z\",\"event\":\"score\",\"content_type\":\"application/json\",\"data\":{{}}}}\n\n"
-    );
-    assert_eq!(text, expected);
-    let several = run(many(Carrier::Sse), &news);
-    assert!(
-        !String::from_utf8(several.bytes().to_vec())
-            .unwrap()
-            .contains("id: ")
-    );
-}
-
-#[test]
-fn html_events_have_a_data_line_for_each_line() {
-    let news = [message(
-        Position::new(7, 42),
-        "text/plain",
-        b"<1>\r\n2",
-        None,
-        &[],
-    )];
-    let text = String::from_utf8(run(one(Carrier::Html), &news).bytes().to_vec()).unwrap();
-    assert_eq!(
-        text,
-        format!(
-            "id: {C42}\ndata: <article class=\"fanfare-message\" data-topic=\"news\" data-position=\"7-42\" data-time=\"2026-03-01T10:15:30.123Z\"><p>&lt;1&gt;\ndata: 2</p></article>\n\n"
-        )
-    );
-}
-
-#[test]
-fn lines_of_one_topic_end_with_their_cursor() {
-    let line = run(one(Carrier::Tail), &texts(&["a"]));
-    assert!(
-        line.bytes()
-            .ends_with(format!("\"data\":\"a\",\"cursor\":\"{C42}\"}}\n").as_bytes())
-    );
-    let line = run(many(Carrier::Tail), &texts(&["a"]));
-    assert!(line.bytes().ends_with(b"\"data\":\"a\"}\n"));
-}
-
-#[test]
 fn the_session_cursor_is_on_the_last_item_of_a_write() {
     let news = texts(&["a", "b", "c"]);
     let text = |format, range| {
@@ -185,13 +117,7 @@ fn the_session_cursor_is_on_the_last_item_of_a_write() {
     };
     let events = text(many(Carrier::Sse), 1..3);
     assert_eq!(events.matches("id: B").count(), 1);
-    assert!(
-        events
-            .split("\n\n")
-            .nth(1)
-            .unwrap()
-            .starts_with("id: B7-44\ndata: ")
-    );
+    assert!(events.contains("\n\nid: B7-44\ndata: "), "{events}");
     assert!(text(many(Carrier::Tail), 0..2).ends_with("\"data\":\"b\",\"cursor\":\"B7-43\"}\n"));
     assert!(text(many(Carrier::Ws), 2..3).ends_with("\"data\":\"c\"}],\"cursor\":\"B7-44\"}"));
     // With one topic, the shared bytes already carry the cursor.

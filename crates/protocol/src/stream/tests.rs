@@ -2,27 +2,21 @@
 //! common.
 
 use fanfare_core::code::Advice;
+use fanfare_core::gap::Answer;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::Class;
+use fanfare_core::testing::resumed;
 
 use super::*;
 use crate::json::server_frame::Disconnect;
-use crate::spelling::AnswerKind;
-use crate::testing::{shown, topic, trimmed};
+
+use crate::testing::{shown, topic, trimmed, written};
 
 const B: &str = "AQLAJ6Rr_qIryQcDzqapwI6tASQHKrvFycM";
 
 fn subscribed(name: &str, head: Position, cursor: &str) -> ServerFrame {
-    ServerFrame::Subscribed(Subscribed {
-        id: None,
-        topic: topic(name),
-        class: Class::Durable.into(),
-        answer: AnswerKind::Latest.into(),
-        from: None,
-        head,
-        cursor: Some(cursor.to_owned()),
-    })
+    let (latest, cursor) = (resumed(Answer::Latest, head), cursor.to_owned());
+    ServerFrame::Subscribed(Subscribed::new(None, topic(name), &latest, cursor))
 }
 
 fn draining() -> Disconnect {
@@ -31,7 +25,7 @@ fn draining() -> Disconnect {
 }
 
 #[test]
-fn an_event_source_is_told_what_it_is_subscribed_to() {
+fn an_event_source_learns_what_it_is_subscribed_to() {
     let first = subscribed("chat.7", Position::new(7, 3), "C");
     let second = subscribed("news", Position::new(7, 42), B);
     let stream = shown(|out| {
@@ -97,28 +91,17 @@ fn a_gap_is_an_item_on_every_carrier() {
 
 #[test]
 fn a_websocket_gets_frames() {
-    let frame = |json: &str| {
-        let mut out = Vec::new();
-        ws::put_text(&mut out, json.as_bytes());
-        out
-    };
-    let mut out = Vec::new();
-    Carrier::Ws.put_gap(&mut out, &topic("t"), &trimmed(), Some("C"));
+    let frame = |json: &str| written(|out| ws::put_text_with(out, |out| out.extend(json.bytes())));
+    let put = |frame: ServerFrame| written(|out| Carrier::Ws.put(out, &frame));
+    let gap = written(|out| Carrier::Ws.put_gap(out, &topic("t"), &trimmed(), Some("C")));
     let json = r#"{"type":"items","items":[{"type":"gap","topic":"t","reason":"trimmed","by":"age","from":"7-42","to":"7-100","missed":58}],"cursor":"C"}"#;
-    assert_eq!(out, frame(json));
-    out.clear();
-    Carrier::Ws.put(&mut out, &ServerFrame::Heartbeat);
-    assert_eq!(
-        out,
-        [&[0x89, 0], frame(r#"{"type":"heartbeat"}"#).as_slice()].concat()
-    );
-    out.clear();
-    Carrier::Ws.put(&mut out, &subscribed("t", Position::new(7, 3), "C"));
+    assert_eq!(gap, frame(json));
+    let heartbeat = [vec![0x89, 0], frame(r#"{"type":"heartbeat"}"#)].concat();
+    assert_eq!(put(ServerFrame::Heartbeat), heartbeat);
     let json = r#"{"type":"subscribed","topic":"t","class":"durable","answer":"latest","head":"7-3","cursor":"C"}"#;
-    assert_eq!(out, frame(json));
-    out.clear();
-    Carrier::Ws.put(&mut out, &ServerFrame::Disconnect(draining()));
-    assert!(out.ends_with(b"\x88\x0a\x03\xf4draining"));
+    assert_eq!(put(subscribed("t", Position::new(7, 3), "C")), frame(json));
+    let end = put(ServerFrame::Disconnect(draining()));
+    assert!(end.ends_with(b"\x88\x0a\x03\xf4draining"));
 }
 
 #[test]

@@ -9,30 +9,28 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::{Answer, Gap, GapReason, Item, Policy, Resumed, Since, TrimmedBy};
-use fanfare_core::id::Term;
+use fanfare_core::gap::{Answer, Gap, GapReason, Item, Since, TrimmedBy};
 use fanfare_core::message::{Content, Message, Meta, Tags};
-use fanfare_core::name::TopicName;
+
 use fanfare_core::position::Position;
-use fanfare_core::receipt::{Reached, Receipt, Refusal};
-use fanfare_core::rule::{Class, Html, Rules};
+use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_core::rule::Html;
+use fanfare_core::testing::{receipt, resumed, topic};
 use fanfare_host::golden::{self, Values};
+use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::client_frame::ClientFrame;
 use fanfare_protocol::json::server_frame::{
     Disconnect, Refreshed, ServerFrame, Subscribed, Unsubscribed, Welcome, WelcomeLimits,
 };
+use fanfare_protocol::json::{Received, ReceivedGap};
 use fanfare_protocol::limit::Limits;
-use fanfare_protocol::poll;
+use fanfare_protocol::poll::{self, PollBody};
 use fanfare_protocol::run::{Carrier, EncodedRun, Format};
 use fanfare_protocol::sse;
 
 fn values(file: &str, now: &Values) -> Values {
     let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     golden::values(&dir.join("v1").join(file), now)
-}
-
-fn topic(name: &str) -> TopicName {
-    name.parse().unwrap()
 }
 
 fn messages() -> Vec<Arc<Message>> {
@@ -95,18 +93,21 @@ fn gaps() -> Vec<Gap> {
     trimmed.into_iter().chain(others).collect()
 }
 
-fn resumed(answer: Answer) -> Resumed {
-    Resumed {
-        answer,
-        start: Position::new(7, 42),
-        head: Position::new(7, 44),
-        exists: true,
-        policy: Policy::from(&Rules {
-            class: Class::Durable,
-            ..Rules::default()
-        }),
-        term: Term(4),
+fn subscribed(id: Option<u64>, answer: Answer, cursor: Option<String>) -> Subscribed {
+    let resumed = resumed(answer, Position::new(7, 44));
+    Subscribed::new(id, topic("news"), &resumed, cursor)
+}
+
+/// Compares frames with a golden file, and checks that each is read as it was sent.
+fn assert_frames(file: &str, frames: &[(&str, ServerFrame)]) {
+    let mut now = Values::new();
+    for (name, frame) in frames {
+        let mut bytes = Vec::new();
+        frame.put(&mut bytes);
+        assert_eq!(ServerFrame::read(&bytes).as_ref(), Ok(frame), "{name}");
+        now.insert((*name).to_owned(), bytes);
     }
+    assert_eq!(values(file, &now), now);
 }
 
 fn cursor() -> Cursor {
@@ -142,16 +143,30 @@ fn polls_with_every_kind_of_gap() {
         .chain(gaps().into_iter().map(Answer::Gap));
     let mut now = Values::new();
     for (n, answer) in (0_u32..).zip(answers) {
-        let rows = [Subscribed::new(None, topic("news"), &resumed(answer), None)];
-        let told = match answer {
+        let rows = [subscribed(None, answer, None)];
+        let gaps = match answer {
             Answer::Gap(gap) => vec![Item::Gap(topic("news"), gap)],
             Answer::Latest | Answer::Recovered(_) => Vec::new(),
         };
         let placed = messages().into_iter();
         let placed = placed.map(|message| Item::Message(topic("news"), message));
-        let items: Vec<Item> = told.into_iter().chain(placed).collect();
+        let items: Vec<Item> = gaps.into_iter().chain(placed).collect();
         let mut body = Vec::new();
         poll::put_body(&mut body, &rows, &items, n == 0, &cursor().to_string());
+        let read = PollBody::read(&body).unwrap();
+        assert_eq!((&*read.topics, read.more), (&rows[..], n == 0));
+        assert_eq!(read.items.len(), items.len());
+        assert_eq!(read.cursor, cursor().to_string());
+        if let Answer::Gap(gap) = answer {
+            let expected = ReceivedGap {
+                topic: topic("news"),
+                reason: gap.reason.into(),
+                from: gap.from,
+                to: gap.to,
+                missed: gap.missed,
+            };
+            assert_eq!(read.items[0], Received::Gap(expected));
+        }
         now.insert(format!("poll_{n:02}"), body);
     }
     assert_eq!(values("polls.txt", &now), now);
@@ -159,30 +174,17 @@ fn polls_with_every_kind_of_gap() {
 
 #[test]
 fn frames_of_a_session() {
-    let mut now = Values::new();
-    let mut frame = |name: &str, frame: ServerFrame| {
-        let mut bytes = Vec::new();
-        frame.put(&mut bytes);
-        now.insert(name.to_owned(), bytes);
-    };
-    let cursor = cursor().to_string();
     let subscribed = |answer| {
-        let resumed = resumed(answer);
-        Subscribed::new(Some(3), topic("news"), &resumed, cursor.clone())
+        let cursor = Some(cursor().to_string());
+        ServerFrame::Subscribed(subscribed(Some(3), answer, cursor))
     };
-    let (latest, gap) = (
-        subscribed(Answer::Latest),
-        subscribed(Answer::Gap(gaps()[3])),
-    );
-    frame("subscribed_latest", ServerFrame::Subscribed(latest));
-    frame("subscribed_gap", ServerFrame::Subscribed(gap));
-    frame("heartbeat", ServerFrame::Heartbeat);
-    frame("pong", ServerFrame::Pong { id: Some(9) });
-    let old = values("frames.txt", &now);
-    assert_eq!(old, now);
-    for (name, bytes) in old {
-        ServerFrame::read(&bytes).unwrap_or_else(|bad| panic!("{name}: {bad:?}"));
-    }
+    let frames = [
+        ("subscribed_latest", subscribed(Answer::Latest)),
+        ("subscribed_gap", subscribed(Answer::Gap(gaps()[3]))),
+        ("heartbeat", ServerFrame::Heartbeat),
+        ("pong", ServerFrame::Pong { id: Some(9) }),
+    ];
+    assert_frames("frames.txt", &frames);
     let mut events = Vec::new();
     sse::put_retry(&mut events, 1_500);
     sse::put_heartbeat(&mut events);
@@ -209,67 +211,35 @@ fn welcome() -> Welcome {
 
 #[test]
 fn frames_of_a_websocket() {
-    let receipt = Receipt {
-        topic: topic("news"),
-        position: Some(Position::new(7, 44)),
-        class: Class::Durable,
-        reached: Reached::Durable,
-        duplicate: false,
+    let ack = Acked::from(Receipt {
         dedup_remaining_ms: Some(120_000),
-    };
+        ..receipt(&topic("news"), Position::new(7, 44))
+    });
     let refusal = Refusal::for_publish(Code::Overloaded, "too much is in flight").retry_after(250);
+    let (id, problem) = (Some(5), refusal.into());
     let ended = Refusal::new(Code::TopicNotFound, "it was deleted");
-    let unsubscribed = Unsubscribed {
-        id: Some(4),
-        topic: topic("news"),
-        code: Some(ended.code.into()),
-        advice: Some(ended.code.advice(ended.outcome).into()),
-        detail: Some(ended.detail),
-    };
+    let unsubscribed = Unsubscribed::new(Some(4), topic("news"), Some(ended));
     let drained = Refusal::new(Code::Draining, "the node stops").retry_after(400);
     let disconnect = Disconnect::new(&drained, Some(cursor().to_string()));
     let refreshed = Refreshed {
         id: 6,
         expires_in_ms: Some(60_000),
     };
-    let mut now = Values::new();
-    let mut frame = |name: &str, frame: ServerFrame| {
-        let mut bytes = Vec::new();
-        frame.put(&mut bytes);
-        now.insert(name.to_owned(), bytes);
-    };
-    let ack = receipt.into();
-    frame("ack", ServerFrame::Ack { id: 3, ack });
-    frame("disconnect", ServerFrame::Disconnect(disconnect.clone()));
-    let (id, problem) = (Some(5), refusal.into());
-    frame("error", ServerFrame::Error { id, problem });
-    frame("refreshed", ServerFrame::Refreshed(refreshed));
-    frame(
-        "unsubscribed",
-        ServerFrame::Unsubscribed(unsubscribed.clone()),
-    );
-    frame("welcome", ServerFrame::Welcome(welcome()));
-    let old = values("websocket.txt", &now);
-    assert_eq!(old, now);
-    let read = |name: &str| ServerFrame::read(&old[name]).unwrap();
-    assert_eq!(read("welcome"), ServerFrame::Welcome(welcome()));
-    assert_eq!(read("disconnect"), ServerFrame::Disconnect(disconnect));
-    assert_eq!(read("refreshed"), ServerFrame::Refreshed(refreshed));
-    assert_eq!(
-        read("unsubscribed"),
-        ServerFrame::Unsubscribed(unsubscribed)
-    );
-    assert!(matches!(read("ack"), ServerFrame::Ack { id: 3, .. }));
-    assert!(matches!(
-        read("error"),
-        ServerFrame::Error { id: Some(5), .. }
-    ));
+    let frames = [
+        ("ack", ServerFrame::Ack { id: 3, ack }),
+        ("disconnect", ServerFrame::Disconnect(disconnect)),
+        ("error", ServerFrame::Error { id, problem }),
+        ("refreshed", ServerFrame::Refreshed(refreshed)),
+        ("unsubscribed", ServerFrame::Unsubscribed(unsubscribed)),
+        ("welcome", ServerFrame::Welcome(welcome())),
+    ];
+    assert_frames("websocket.txt", &frames);
 }
 
 /// Frames from version 1 clients must always be understood.
 #[test]
 fn frames_of_clients() {
-    let said = [
+    let sent = [
         (
             "hello",
             r#"{"type":"hello","id":1,"heartbeat_ms":20000,"cursors":true,"client":"app 1"}"#,
@@ -289,7 +259,7 @@ fn frames_of_clients() {
         ("refresh", r#"{"type":"refresh","id":5,"token":"t"}"#),
         ("ping", r#"{"type":"ping"}"#),
     ];
-    let now = said.map(|(name, text)| (name.to_owned(), text.as_bytes().to_vec()));
+    let now = sent.map(|(name, text)| (name.to_owned(), text.as_bytes().to_vec()));
     let old = values("client_frames.txt", &now.into());
     let limits = Limits::default();
     let read = |name: &str| {
@@ -332,8 +302,8 @@ fn cursors_and_the_shards_of_ten_names() {
     ];
     for name in names {
         let topic = topic(name);
-        let told = format!("{:016x} {}", topic.hash64(), topic.shard(64));
-        now.insert(format!("topic_{name}"), told.into_bytes());
+        let line = format!("{:016x} {}", topic.hash64(), topic.shard(64));
+        now.insert(format!("topic_{name}"), line.into_bytes());
     }
     let old = values("cursors.txt", &now);
     assert_eq!(old, now);

@@ -11,7 +11,7 @@ use fanfare_host::escape_controls;
 use jsonwebtoken::{EncodingKey, Header, encode};
 use serde_json::{Map, Value, json};
 
-use super::keys::{Signer, part, secret_lines};
+use super::keys::{Signer, bad, part, secret_lines};
 use super::{BadKey, BadToken, Keys, check_size, quoted};
 
 /// The maximum number of patterns in one list.
@@ -329,15 +329,9 @@ impl Claims {
     /// Returns the token, signed with the first secret in `secrets`, which has the format of
     /// [`Keys::secrets`]. `claim` is as in [`TokenRules::claim`].
     pub fn sign(&self, secrets: &str, claim: &str) -> Result<String, BadKey> {
-        check_subject(&self.subject).map_err(|why| BadKey::new(format!("SUBJECT {why}")))?;
-        let grants = &self.grants;
-        for (name, list) in [
-            ("subscribe", &grants.subscribe),
-            ("publish", &grants.publish),
-            ("history", &grants.history),
-            ("presence", &grants.presence),
-        ] {
-            check_count(list.len()).map_err(|why| BadKey::new(format!("`{name}` {why}")))?;
+        check_subject(&self.subject).map_err(|why| bad(format!("SUBJECT {why}")))?;
+        for (name, list) in lists(&self.grants) {
+            check_count(list.len()).map_err(|why| bad(format!("`{name}` {why}")))?;
         }
         // Secrets that a node would refuse must not be used for signing either.
         Keys::secrets(secrets)?;
@@ -353,8 +347,8 @@ impl Claims {
         }
         let key = EncodingKey::from_secret(secret.unwrap_or_default().as_bytes());
         let token = key.and_then(|key| encode(&Header::default(), &claims, &key));
-        let token = token.map_err(|why| BadKey::new(why.to_string()))?;
-        check_size(&token).map_err(|why| BadKey::new(format!("the token is too large: {why}")))?;
+        let token = token.map_err(|why| bad(why.to_string()))?;
+        check_size(&token).map_err(|why| bad(format!("the token is too large: {why}")))?;
         Ok(token)
     }
 }
@@ -379,25 +373,29 @@ fn depth(value: &Value) -> usize {
     1 + deepest.unwrap_or(0)
 }
 
+/// Returns each list of patterns with its name in the claim.
+fn lists(grants: &Grants) -> [(&'static str, &[TopicPattern]); 4] {
+    [
+        ("subscribe", &grants.subscribe),
+        ("publish", &grants.publish),
+        ("history", &grants.history),
+        ("presence", &grants.presence),
+    ]
+}
+
 fn written(grants: &Grants) -> Value {
-    let texts = |patterns: &[TopicPattern]| {
-        let texts: Vec<_> = patterns.iter().map(TopicPattern::as_str).collect();
-        (!texts.is_empty()).then(|| json!(texts))
-    };
+    let mut claim = json!({});
+    for (name, patterns) in lists(grants) {
+        if !patterns.is_empty() {
+            claim[name] = patterns.iter().map(TopicPattern::as_str).collect();
+        }
+    }
     let data = grants.member_data.as_ref();
-    let members = [
-        ("subscribe", texts(&grants.subscribe)),
-        ("publish", texts(&grants.publish)),
-        ("history", texts(&grants.history)),
-        ("presence", texts(&grants.presence)),
-        (
-            MEMBER_DATA,
-            data.and_then(|data| data.as_str().parse().ok()),
-        ),
-        ("admin", grants.admin.then_some(Value::Bool(true))),
-    ];
-    let given = members
-        .into_iter()
-        .filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    Value::Object(given.collect())
+    if let Some(data) = data.and_then(|data| data.as_str().parse().ok()) {
+        claim[MEMBER_DATA] = data;
+    }
+    if grants.admin {
+        claim["admin"] = true.into();
+    }
+    claim
 }

@@ -24,14 +24,8 @@ const MIN_SECRET_BYTES: usize = 32;
 #[error("{0}")]
 pub struct BadKey(String);
 
-impl BadKey {
-    pub(super) fn new(why: impl Into<String>) -> Self {
-        Self(why.into())
-    }
-}
-
-fn bad(why: impl Into<String>) -> BadKey {
-    BadKey::new(why)
+pub(super) fn bad(why: impl Into<String>) -> BadKey {
+    BadKey(why.into())
 }
 
 /// The key that signed a token.

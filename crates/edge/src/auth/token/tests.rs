@@ -5,13 +5,18 @@ mod providers;
 
 use std::time::Duration;
 
-use fanfare_core::grant::Act;
+use fanfare_core::grant::{Act, Grants};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use serde_json::{Value, json};
 
 use super::*;
 
 const NOW: u64 = 1_800_000_000_000;
+const RSA_PRIVATE: &str = include_str!("../../../testdata/rsa.key.pem");
+const RSA: &str = include_str!("../../../testdata/rsa.pem");
+const P256: &str = include_str!("../../../testdata/p256.pem");
+const ED25519: &str = include_str!("../../../testdata/ed25519.pem");
+const JWKS: &str = include_str!("../../../testdata/jwks.json");
 
 fn rules() -> TokenRules {
     TokenRules {
@@ -30,28 +35,13 @@ fn rules() -> TokenRules {
 
 /// The issuer's key pairs, each with the fields that identify it in a token.
 fn issuer() -> [(Algorithm, EncodingKey, &'static str, &'static str); 3] {
-    let rsa = EncodingKey::from_rsa_pem(include_bytes!("../../../testdata/rsa.key.pem"));
+    let rsa = EncodingKey::from_rsa_pem(RSA_PRIVATE.as_bytes());
     let p256 = EncodingKey::from_ec_pem(include_bytes!("../../../testdata/p256.key.pem"));
     let ed25519 = EncodingKey::from_ed_pem(include_bytes!("../../../testdata/ed25519.key.pem"));
     [
-        (
-            Algorithm::RS256,
-            rsa.unwrap(),
-            "rsa",
-            include_str!("../../../testdata/rsa.pem"),
-        ),
-        (
-            Algorithm::ES256,
-            p256.unwrap(),
-            "p256",
-            include_str!("../../../testdata/p256.pem"),
-        ),
-        (
-            Algorithm::EdDSA,
-            ed25519.unwrap(),
-            "ed25519",
-            include_str!("../../../testdata/ed25519.pem"),
-        ),
+        (Algorithm::RS256, rsa.unwrap(), "rsa", RSA),
+        (Algorithm::ES256, p256.unwrap(), "p256", P256),
+        (Algorithm::EdDSA, ed25519.unwrap(), "ed25519", ED25519),
     ]
 }
 
@@ -67,18 +57,40 @@ fn token(algorithm: Algorithm, key: &EncodingKey, id: Option<&str>, claims: &Val
     encode(&head, claims, key).unwrap()
 }
 
-/// Signs the claims with the issuer's RSA key, and reads the token at the given time.
-fn sign_and_read(claims: &Value, wall_ms: u64) -> Result<Rights, BadToken> {
-    let [(algorithm, private, _, public), ..] = issuer();
-    let token = token(algorithm, &private, None, claims);
-    read(&token, &Keys::public(public).unwrap(), &rules(), wall_ms)
+/// Returns `object` with some members replaced, or removed if they are `null`.
+fn changed(object: &Value, changes: &Value) -> Value {
+    let mut members = object.as_object().unwrap().clone();
+    members.extend(changes.as_object().unwrap().clone());
+    members.retain(|_, value| !value.is_null());
+    members.into()
+}
+
+fn rsa_token(algorithm: Algorithm, changes: &Value) -> String {
+    let [(_, key, id, _), ..] = issuer();
+    token(algorithm, &key, Some(id), &changed(&claims(), changes))
+}
+
+/// The subject of an RS256 token with these claims, or why it is rejected.
+fn subject_of(changes: &Value, rules: &TokenRules) -> Result<String, String> {
+    let keys = Keys::public(RSA).unwrap();
+    let rights = read(&rsa_token(Algorithm::RS256, changes), &keys, rules, NOW);
+    let rights = rights.map_err(|why| why.to_string())?;
+    Ok(rights.subject.unwrap().to_string())
+}
+
+fn annas_claims(grants: Grants) -> Claims {
+    Claims {
+        subject: "anna".to_owned(),
+        grants,
+        issued_ms: NOW,
+        lifetime: Duration::from_secs(60),
+    }
 }
 
 #[test]
 fn an_issuers_token_opens_the_topics_of_its_subject() {
-    let set = include_str!("../../../testdata/jwks.json");
-    let (set, passed) = Keys::set(set).unwrap();
-    assert_eq!(passed.len(), 2, "{passed:?}");
+    let (set, skipped) = Keys::set(JWKS).unwrap();
+    assert_eq!(skipped.len(), 2, "{skipped:?}");
     for (algorithm, private, id, public) in issuer() {
         let alone = Keys::public(public).unwrap();
         for (keys, id) in [
@@ -105,22 +117,19 @@ fn an_issuers_token_opens_the_topics_of_its_subject() {
 
 #[test]
 fn a_token_of_an_issuer_must_name_the_issuer() {
-    let mut nameless = claims();
-    nameless.as_object_mut().unwrap().remove("iss");
-    let why = sign_and_read(&nameless, NOW).unwrap_err();
+    let why = subject_of(&json!({ "iss": null }), &rules()).unwrap_err();
     assert_eq!(
         why,
-        BadToken::Claims("`iss` must be \"https://login.example\", but is missing".to_owned())
+        "`iss` must be \"https://login.example\", but is missing"
     );
 }
 
 /// A token that uses the public key as an HMAC secret is a forgery.
 #[test]
 fn a_public_key_is_not_accepted_as_a_secret() {
-    let [(.., public), ..] = issuer();
-    let forger = EncodingKey::from_secret(public.as_bytes()).unwrap();
+    let forger = EncodingKey::from_secret(RSA.as_bytes()).unwrap();
     let forged = token(Algorithm::HS256, &forger, None, &claims());
-    let why = read(&forged, &Keys::public(public).unwrap(), &rules(), NOW).unwrap_err();
+    let why = read(&forged, &Keys::public(RSA).unwrap(), &rules(), NOW).unwrap_err();
     assert!(
         matches!(&why, BadToken::Unsigned(why) if why.contains("the known ones are RS256")),
         "{why}"
@@ -130,15 +139,10 @@ fn a_public_key_is_not_accepted_as_a_secret() {
 #[test]
 fn an_invalid_public_key_is_described_in_the_error() {
     let why = |pem: &str| Keys::public(pem).map(drop).unwrap_err().to_string();
-    assert!(why(include_str!("../../../testdata/rsa.key.pem")).contains("a private key"));
+    assert!(why(RSA_PRIVATE).contains("a private key"));
     assert!(why("ssh-ed25519 AAAA anna").contains("not a public key in PEM"));
-    let two = format!(
-        "{}{}",
-        include_str!("../../../testdata/rsa.pem"),
-        include_str!("../../../testdata/p256.pem")
-    );
-    assert!(why(&two).contains("several keys"));
-    let one_line = include_str!("../../../testdata/jwks.json").replace('\n', "");
+    assert!(why(&[RSA, P256].concat()).contains("several keys"));
+    let one_line = JWKS.replace('\n', "");
     let secret = Keys::secrets(&one_line).map(drop).unwrap_err().to_string();
     assert!(secret.contains("auth.jwks_file"), "{secret}");
     let set = |json: &str| Keys::set(json).map(drop).unwrap_err().to_string();
@@ -156,16 +160,11 @@ fn an_invalid_public_key_is_described_in_the_error() {
 fn an_issued_token_round_trips() {
     let secret = "s".repeat(32);
     let both = format!("{secret}\nan-older-secret-that-is-still-good-for-a-while\n");
-    let claims = Claims {
-        subject: "anna".to_owned(),
-        grants: fanfare_core::grant::Grants {
-            publish: vec!["chat.>".parse().unwrap()],
-            admin: true,
-            ..Default::default()
-        },
-        issued_ms: NOW,
-        lifetime: Duration::from_secs(60),
-    };
+    let claims = annas_claims(Grants {
+        publish: vec!["chat.>".parse().unwrap()],
+        admin: true,
+        ..Default::default()
+    });
     let token = claims.sign(&both, "fanfare").unwrap();
     let keys = Keys::secrets(&secret).unwrap();
     let rights = read(&token, &keys, &rules(), NOW).unwrap();
@@ -180,49 +179,34 @@ fn an_issued_token_round_trips() {
 }
 
 #[test]
-fn a_token_with_the_longest_lifetime_is_valid_on_a_node_with_a_slow_clock() {
-    let mut longest = claims();
-    longest["exp"] = json!(NOW / 1_000 + rules().max_lifetime.as_secs());
-    for (behind, good) in [(0, true), (9_000, true), (11_000, false)] {
-        let read = sign_and_read(&longest, NOW - behind);
-        assert_eq!(read.is_ok(), good, "{behind} ms: {read:?}");
-    }
-}
-
-#[test]
-fn a_token_cannot_outlive_the_retention_of_revocations() {
-    let mut old = claims();
-    let life = rules().max_lifetime.as_secs();
-    for (age, good) in [(life, true), (life + 11, false)] {
-        old["iat"] = json!(NOW / 1_000 - age);
-        let read = sign_and_read(&old, NOW);
-        assert_eq!(read.is_ok(), good, "{age} s: {read:?}");
+fn the_longest_lifetime_applies_in_both_directions_and_allows_for_clock_skew() {
+    let (now, life) = (NOW / 1_000, rules().max_lifetime.as_secs());
+    for (claims, is_valid) in [
+        (json!({ "exp": now + life }), true),
+        // This node's clock is behind that of the issuer.
+        (json!({ "exp": now + life + 9 }), true),
+        (json!({ "exp": now + life + 11 }), false),
+        // A token cannot outlive the retention of revocations.
+        (json!({ "iat": now - life }), true),
+        (json!({ "iat": now - life - 11 }), false),
+    ] {
+        let read = subject_of(&claims, &rules());
+        assert_eq!(read.is_ok(), is_valid, "{claims}: {read:?}");
     }
 }
 
 #[test]
 fn errors_quote_little_of_an_untrusted_token() {
-    let [(algorithm, private, _, public), ..] = issuer();
-    let keys = Keys::public(public).unwrap();
+    let keys = Keys::public(RSA).unwrap();
     let long = "é".repeat(1_000);
-    let mut bad = claims();
-    let read = |token: &str| read(token, &keys, &rules(), NOW).unwrap_err().to_string();
-    let mut told = Vec::new();
-    for grants in [
-        json!({ &long: [] }),
-        json!({ "subscribe": [format!("a..{long}")] }),
-    ] {
-        bad["fanfare"] = grants;
-        told.push(read(&token(algorithm, &private, None, &bad)));
-    }
+    let granting = |grants| rsa_token(Algorithm::RS256, &json!({ "fanfare": grants }));
     let secret = EncodingKey::from_secret(&[7; 32]).unwrap();
-    told.push(read(&token(
-        Algorithm::HS256,
-        &secret,
-        Some(&long),
-        &claims(),
-    )));
-    for why in told {
+    for token in [
+        granting(json!({ &long: [] })),
+        granting(json!({ "subscribe": [format!("a..{long}")] })),
+        token(Algorithm::HS256, &secret, Some(&long), &claims()),
+    ] {
+        let why = read(&token, &keys, &rules(), NOW).unwrap_err().to_string();
         assert!(why.contains("éé") && why.len() < 300, "{why}");
     }
 }
@@ -232,12 +216,7 @@ fn a_comment_among_the_secrets_is_not_a_secret() {
     let remark = "# the secret that all our nodes share, made in December";
     let password = "#9k-a-password-that-begins-with-a-hash-sign";
     let file = format!("{remark}\n#\n{password}\n");
-    let claims = Claims {
-        subject: "anna".to_owned(),
-        grants: fanfare_core::grant::Grants::default(),
-        issued_ms: NOW,
-        lifetime: Duration::from_secs(60),
-    };
+    let claims = annas_claims(Grants::default());
     let token = claims.sign(&file, "fanfare").unwrap();
     assert!(read(&token, &Keys::secrets(password).unwrap(), &rules(), NOW).is_ok());
     assert!(Keys::secrets(remark).is_err(), "there is none");

@@ -90,8 +90,8 @@ impl State {
         let Some(place) = place else { return };
         self.stats.keep(place);
         // Later publishes are attributed to the new subject.
-        let stream = self.stream.take();
-        self.stream = stream.map(|stream| Arc::new(stream.reattributed(self.stats.who())));
+        let stream = self.stream.take().map(Arc::unwrap_or_clone);
+        self.stream = stream.map(|stream| Arc::new(stream.attributed_to(self.stats.who())));
     }
 
     pub(super) fn refresh(&mut self, id: u64, rights: Rights) {

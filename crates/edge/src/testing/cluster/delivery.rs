@@ -28,37 +28,10 @@ impl Inner {
     }
 
     pub(super) fn receive(&mut self, link: LinkId, messages: EdgeMessage) {
-        let node = self.links[&link].node;
         match messages {
             EdgeMessage::Attach(requests) => {
-                for Attach {
-                    id,
-                    shard,
-                    topic,
-                    after,
-                } in requests
-                {
-                    self.asked.push((node, topic.clone(), after));
-                    if self.ignored.contains(&topic) {
-                        continue;
-                    }
-                    let outbox_of =
-                        |links: &mut BTreeMap<LinkId, Link>| links.remove(&link).unwrap();
-                    let mut row = outbox_of(&mut self.links);
-                    if self.lead.leader == Some(node) {
-                        let state = &self.shards[&shard];
-                        let now = state
-                            .resume_from(&topic, Since::Latest, false, self.lead.term)
-                            .unwrap();
-                        let (limit, bytes) = Listeners::CATCH_UP;
-                        let page = after.map(|at| state.page(&topic, at, limit, bytes).unwrap());
-                        let listeners = self.listeners.entry(topic.clone()).or_default();
-                        let attached = listeners.attach(Listener { link, id }, after, &now, page);
-                        row.outbox.attached(shard, topic.hash64(), attached);
-                    } else {
-                        row.outbox.end(id, Ended::NotLeader(self.lead));
-                    }
-                    self.links.insert(link, row);
+                for request in requests {
+                    self.attach(link, &request);
                 }
             }
             EdgeMessage::Detach(ids) => {
@@ -72,6 +45,25 @@ impl Inner {
             EdgeMessage::Credit(bytes) => self.links.get_mut(&link).unwrap().outbox.credit(bytes),
         }
         self.links[&link].news.notify_one();
+    }
+
+    fn attach(&mut self, link: LinkId, request: &Attach) {
+        let Link { node, outbox, .. } = self.links.get_mut(&link).unwrap();
+        let (id, topic, after) = (request.id, &request.topic, request.after);
+        self.asked.push((*node, topic.clone(), after));
+        if self.ignored.contains(topic) {
+            return;
+        }
+        if self.lead.leader != Some(*node) {
+            return outbox.end(id, Ended::NotLeader(self.lead));
+        }
+        let state = &self.shards[&request.shard];
+        let now = state.resume_from(topic, Since::Latest, false, self.lead.term);
+        let (limit, bytes) = Listeners::CATCH_UP;
+        let page = after.map(|at| state.page(topic, at, limit, bytes).unwrap());
+        let listeners = self.listeners.entry(topic.clone()).or_default();
+        let attached = listeners.attach(Listener { link, id }, after, &now.unwrap(), page);
+        outbox.attached(request.shard, topic.hash64(), attached);
     }
 
     pub(super) fn next_message(&mut self, link: LinkId) -> Option<LeaderMessage> {

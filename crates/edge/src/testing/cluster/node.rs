@@ -43,6 +43,13 @@ impl Inner {
     }
 }
 
+fn respond_unless<T: Send + 'static>(is_silent: bool, response: T) -> BoxFuture<'static, T> {
+    match is_silent {
+        true => std::future::pending().boxed(),
+        false => std::future::ready(response).boxed(),
+    }
+}
+
 impl Peer for FakeNode {
     /// Offers the local fast path for the topics `live.*`.
     fn place(&self, _shard: ShardId, draft: &Draft) -> Option<Receipt> {
@@ -84,23 +91,18 @@ impl Peer for FakeNode {
     ) -> mpsc::Receiver<LeaderMessage> {
         let (to, receiver) = mpsc::channel(8);
         let news = Arc::new(Notify::new());
-        let (cut, hush) = self
-            .cluster
-            .with(|inner| (inner.cut.clone(), inner.hush.clone()));
-        let (link, tracker) = self.cluster.with(|inner| {
-            inner.next_link += 1;
-            let link = LinkId(inner.next_link);
-            let outbox = Outbox::default();
-            let row = Link {
-                node: self.node,
-                outbox,
-                news: news.clone(),
-            };
-            inner.links.insert(link, row);
-            (link, inner.tracker.clone())
-        });
+        let mut inner = self.cluster.0.lock();
+        let (cut, hush) = (inner.cut.clone(), inner.hush.clone());
+        inner.next_link += 1;
+        let link = LinkId(inner.next_link);
+        let row = Link {
+            node: self.node,
+            outbox: Outbox::default(),
+            news: news.clone(),
+        };
+        inner.links.insert(link, row);
         let cluster = self.cluster.clone();
-        tracker.spawn(async move {
+        inner.tracker.spawn(async move {
             let mut second = tokio::time::interval(Duration::from_secs(1));
             loop {
                 if hush.is_cancelled() {
@@ -147,84 +149,40 @@ impl Peer for FakeNode {
         requests: Vec<ResumeRequest>,
         _wait_ms: u32,
     ) -> BoxFuture<'static, Vec<Result<Resumed, ReadError>>> {
-        let crashes = self.cluster.with(|inner| {
-            let left = inner.crashes;
-            inner.crashes = left.saturating_sub(1);
-            left > 0
-        });
-        if crashes {
-            let soon = tokio::time::sleep(Duration::from_millis(100));
-            return soon.map(|()| panic!("failure injected by a test")).boxed();
-        }
-        let answers = self.cluster.with(|inner| {
-            inner.resumes += requests.len();
-            if inner.mute.contains(&self.node) {
-                return None;
+        self.cluster.with(|inner| {
+            if std::mem::take(&mut inner.crashes) {
+                let soon = tokio::time::sleep(Duration::from_millis(100));
+                return soon.map(|()| panic!("failure injected by a test")).boxed();
             }
-            let answer = |request: &ResumeRequest| {
-                let state = inner.reads(self.node, shard)?;
-                let ResumeRequest {
-                    topic,
-                    since,
-                    poll,
-                    min_position,
-                } = request;
-                let resumed = state
-                    .resume_from(topic, *since, *poll, inner.lead.term)
-                    .map_err(unread)?;
-                match min_position {
-                    Some(least) if resumed.head < *least => {
-                        let refusal = Refusal::new(Code::NotReady, "below `min_position`");
-                        Err(ReadError::Refused(refusal))
-                    }
-                    Some(_) | None => Ok(resumed),
-                }
-            };
-            Some(requests.iter().map(answer).collect())
-        });
-        match answers {
-            Some(answers) => std::future::ready(answers).boxed(),
-            None => std::future::pending().boxed(),
-        }
+            inner.resumes += requests.len();
+            let resume = |request| inner.resume(self.node, shard, request);
+            respond_unless(
+                inner.mute.contains(&self.node),
+                requests.iter().map(resume).collect(),
+            )
+        })
     }
 
     fn try_resume(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
-        self.cluster.with(|inner| {
-            let state = inner.reads(self.node, shard).ok()?;
-            let (since, term) = (request.since, inner.lead.term);
-            state
-                .resume_from(&request.topic, since, request.poll, term)
-                .ok()
-        })
+        self.cluster.0.lock().resume(self.node, shard, request).ok()
     }
 
     fn page(&self, request: PageRequest) -> BoxFuture<'static, Result<Page, ReadError>> {
         let page = self.cluster.with(|inner| {
             inner.pages += 1;
-            let PageRequest {
-                shard,
-                topic,
-                after,
-                limit,
-                bytes,
-                leader,
-            } = request;
-            if leader {
-                inner.reads(self.node, shard)?;
+            if request.leader {
+                inner.reads(self.node, request.shard)?;
             }
-            inner.shards[&shard]
-                .page(&topic, after, limit, bytes)
-                .map_err(unread)
+            let shard = &inner.shards[&request.shard];
+            let page = shard.page(&request.topic, request.after, request.limit, request.bytes);
+            page.map_err(unread)
         });
         std::future::ready(page).boxed()
     }
 
     fn leader(&self, _shard: ShardId) -> BoxFuture<'static, Redirect> {
-        self.cluster
-            .with(|inner| match inner.mute.contains(&self.node) {
-                true => std::future::pending().boxed(),
-                false => std::future::ready(inner.lead).boxed(),
-            })
+        let inner = self.cluster.0.lock();
+        respond_unless(inner.mute.contains(&self.node), inner.lead)
     }
 
     fn topics(
@@ -235,10 +193,8 @@ impl Peer for FakeNode {
         self.cluster.with(|inner| {
             let leads = inner.reads(self.node, shard).map(drop);
             let result = leads.and_then(|()| inner.administer(shard, command));
-            match matches!(inner.behavior, LeaderBehavior::ApplySilently) {
-                true => std::future::pending().boxed(),
-                false => std::future::ready(result).boxed(),
-            }
+            let is_silent = matches!(inner.behavior, LeaderBehavior::ApplySilently);
+            respond_unless(is_silent, result)
         })
     }
 

@@ -1,58 +1,48 @@
 //! Tests of gRPC publish streams: order within a topic, independence of topics, and refusals.
 
 use fanfare_core::code::Code;
+use fanfare_core::testing::draft;
+use fanfare_edge::testing::LeaderBehavior;
 
 use super::*;
 use crate::testing::Fixture;
-use fanfare_edge::config::EdgeConfig;
-use fanfare_edge::testing::LeaderBehavior;
 
-fn draft(topic: &str, text: &str) -> Draft {
-    fanfare_edge::testing::draft(topic, "text/plain", text)
-}
-
-async fn opened(fixture: &Fixture) -> (mpsc::Sender<StreamDraft>, StreamAnswers) {
-    let (client, drafts) = mpsc::channel(64);
-    let stream = fixture.grpc.publish_stream(Caller::default(), drafts);
-    (client, stream.await.unwrap())
-}
-
-async fn say(client: &mpsc::Sender<StreamDraft>, seq: u64, draft: Draft) {
-    let within = Duration::from_secs(5);
-    client
-        .send(StreamDraft {
+/// Sends the drafts on one stream, numbered from 0, and returns their results up to its end.
+async fn stream(
+    fixture: &Fixture,
+    drafts: impl IntoIterator<Item = Draft>,
+) -> Vec<(u64, Result<(), Code>)> {
+    let (client, receiver) = mpsc::channel(64);
+    let call = fixture.grpc.publish_stream(Caller::default(), receiver);
+    let mut responses = call.await.unwrap();
+    for (seq, draft) in (0..).zip(drafts) {
+        let draft = StreamDraft {
             seq,
             draft,
-            within,
+            within: Duration::from_secs(5),
             in_order: false,
-        })
-        .await
-        .unwrap();
+        };
+        client.send(draft).await.unwrap();
+    }
+    drop(client);
+    let mut results = Vec::new();
+    while let Some(response) = responses.recv().await {
+        let StreamAnswer { seq, result } = response.unwrap();
+        results.push((seq, result.map(drop).map_err(|refusal| refusal.code)));
+    }
+    results
 }
 
 #[tokio::test(start_paused = true)]
 async fn responses_keep_topic_order_and_the_stream_ends_after_the_last() {
     let fixture = Fixture::start().await;
-    let (client, mut answers) = opened(&fixture).await;
-    for seq in 0..40 {
-        let topic = if seq % 2 == 0 { "news" } else { "chat" };
-        say(&client, seq, draft(topic, &seq.to_string())).await;
-    }
-    drop(client);
-    let mut seen = Vec::new();
-    while let Some(answer) = answers.recv().await {
-        let StreamAnswer { seq, result } = answer.unwrap();
-        assert!(result.is_ok());
-        seen.push(seq);
-    }
-    assert_eq!(seen.len(), 40);
+    let drafts = (0..40).map(|seq| draft(["news", "chat"][seq % 2], seq.to_string()));
+    let results = stream(&fixture, drafts).await;
+    assert_eq!(results.len(), 40);
+    assert!(results.iter().all(|(_, result)| result.is_ok()));
     for parity in [0, 1] {
-        let of_topic: Vec<u64> = seen
-            .iter()
-            .copied()
-            .filter(|seq| seq % 2 == parity)
-            .collect();
-        assert!(of_topic.is_sorted());
+        let all = results.iter().map(|(seq, _)| seq);
+        assert!(all.filter(|seq| *seq % 2 == parity).is_sorted());
     }
     let even: Vec<String> = (0..40).step_by(2).map(|seq| seq.to_string()).collect();
     assert_eq!(fixture.cluster.placed("news"), even);
@@ -61,20 +51,10 @@ async fn responses_keep_topic_order_and_the_stream_ends_after_the_last() {
 #[tokio::test(start_paused = true)]
 async fn a_refused_draft_fails_alone_and_keeps_its_order() {
     let fixture = Fixture::start().await;
-    let (client, mut answers) = opened(&fixture).await;
     let bad = fanfare_edge::testing::draft("news", "application/json", "{oops");
-    say(&client, 1, draft("news", "a")).await;
-    say(&client, 2, bad).await;
-    say(&client, 3, draft("news", "b")).await;
-    drop(client);
-    let mut ends = Vec::new();
-    while let Some(Ok(StreamAnswer { seq, result })) = answers.recv().await {
-        ends.push((seq, result.map_err(|refusal| refusal.code).map(drop)));
-    }
-    assert_eq!(
-        ends,
-        [(1, Ok(())), (2, Err(Code::InvalidPayload)), (3, Ok(()))]
-    );
+    let results = stream(&fixture, [draft("news", "a"), bad, draft("news", "b")]).await;
+    let expected = [(0, Ok(())), (1, Err(Code::InvalidPayload)), (2, Ok(()))];
+    assert_eq!(results, expected);
 }
 
 #[tokio::test(start_paused = true)]
@@ -111,12 +91,13 @@ async fn a_credential_that_cannot_be_checked_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn an_anonymous_client_without_publish_rights_gets_no_stream() {
     let open = async |publish: &[&str]| {
-        let mut config = EdgeConfig::default();
-        let auth = &mut config.auth;
-        auth.open = false;
-        auth.anonymous.subscribe.push("public.>".parse().unwrap());
-        auth.anonymous.publish = publish.iter().map(|one| one.parse().unwrap()).collect();
-        let fixture = Fixture::open(config).await;
+        let fixture = Fixture::with(|config| {
+            let auth = &mut config.edge.auth;
+            auth.open = false;
+            auth.anonymous.subscribe.push("public.>".parse().unwrap());
+            auth.anonymous.publish = publish.iter().map(|one| one.parse().unwrap()).collect();
+        })
+        .await;
         let (_client, drafts) = mpsc::channel(1);
         let stream = fixture.grpc.publish_stream(Caller::default(), drafts).await;
         stream.map(drop).map_err(|refusal| refusal.code)

@@ -1,13 +1,10 @@
 //! Tests of batch publishes over HTTP.
 
 use futures_util::StreamExt as _;
-use http::Request;
-use http::request::Builder;
 use serde_json::Value;
 
 use super::*;
-use crate::testing::{Answer, Fixture, assert_contains, call};
-use fanfare_edge::config::EdgeConfig;
+use crate::testing::{Answer, Fixture, assert_contains, batch, call};
 
 fn lines(answer: &Answer) -> Vec<Value> {
     answer
@@ -17,59 +14,35 @@ fn lines(answer: &Answer) -> Vec<Value> {
         .collect()
 }
 
-fn batch() -> Builder {
-    Request::post("/v1/publish/batch").header("Content-Type", "application/x-ndjson")
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_bad_line_of_a_batch_fails_alone() {
     let fixture = Fixture::start().await;
     let long = format!(r#"{{"topic":"news","data":"{}"}}"#, "x".repeat(130 << 10));
-    let body = [
-        r#"{"topic":"news","data":{"n": 1},"key":"k1"}"#,
-        "not json",
-        "",
-        r#"{"topic":"news","data":"a","colour":"red"}"#,
-        r#"{"topic":"$sys.x","data":"a"}"#,
-        &long,
-        r#"{"topic":"news","data":"b","ack":"none"}"#,
-        r#"{"topic":"chat.7","data_base64":"aGk="}"#,
-        r#"{"topic":"news","data":"c"}"#,
+    let rows = [
+        (r#"{"topic":"news","data":{"n": 1},"key":"k1"}"#, "durable"),
+        ("not json", "invalid_argument"),
+        (r#"{"topic":"news","data":"a","x":1}"#, "invalid_argument"),
+        (r#"{"topic":"$sys.x","data":"a"}"#, "invalid_topic"),
+        (&long, "payload_too_large"),
+        (r#"{"topic":"news","data":"b","ack":"none"}"#, "none"),
+        (r#"{"topic":"chat.7","data_base64":"aGk="}"#, "durable"),
+        (r#"{"topic":"news","data":"c"}"#, "durable"),
     ];
-    let answer = fixture.send(batch(), body.join("\n")).await;
-    assert_eq!(
-        (answer.status, answer.header("content-type")),
-        (200, "application/x-ndjson")
-    );
+    // Empty lines get no result.
+    let body = rows.map(|(line, _)| line).join("\n\n");
+    let answer = fixture.send(batch(), body).await;
+    assert_eq!(answer.status, 200);
+    assert_eq!(answer.header("content-type"), "application/x-ndjson");
     let lines = lines(&answer);
-    let ends: Vec<&str> = lines
-        .iter()
-        .map(|line| {
-            line["ack"]["reached"]
-                .as_str()
-                .or(line["error"]["code"].as_str())
-                .unwrap()
-        })
-        .collect();
-    assert_eq!(
-        ends,
-        [
-            "durable",
-            "invalid_argument",
-            "invalid_argument",
-            "invalid_topic",
-            "payload_too_large",
-            "none",
-            "durable",
-            "durable"
-        ]
-    );
-    for (index, line) in lines.iter().enumerate() {
+    assert_eq!(lines.len(), rows.len());
+    for (index, (line, (_, expected))) in lines.iter().zip(rows).enumerate() {
         assert_eq!(line["index"], index);
-        assert!(
-            line.get("error")
-                .is_none_or(|error| error["outcome"] == "not_placed")
-        );
+        if let Some(error) = line.get("error") {
+            assert_eq!(error["code"], expected, "{line}");
+            assert_eq!(error["outcome"], "not_placed", "{line}");
+        } else {
+            assert_eq!(line["ack"]["reached"], expected, "{line}");
+        }
     }
     assert_eq!(fixture.cluster.placed("news"), [r#"{"n":1}"#, "b", "c"]);
     assert_eq!(fixture.cluster.placed("chat.7"), ["hi"]);
@@ -77,10 +50,11 @@ async fn a_bad_line_of_a_batch_fails_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_has_its_limits() {
-    let mut config = EdgeConfig::default();
-    config.publish.batch_lines = 2;
-    config.publish.batch_bytes = 200;
-    let fixture = Fixture::open(config).await;
+    let fixture = Fixture::with(|config| {
+        config.edge.publish.batch_lines = 2;
+        config.edge.publish.batch_bytes = 200;
+    })
+    .await;
     let line = |n: usize| format!("{{\"topic\":\"news\",\"data\":\"{n}\"}}\n");
     let answer = fixture
         .send(batch(), (0..4).map(line).collect::<String>())
@@ -106,7 +80,7 @@ async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
     let body = Body::from_stream(tokio_stream::wrappers::ReceiverStream::new(lines));
     let response = call(&fixture.router, batch(), body).await;
     let mut answers = response.into_body().into_data_stream();
-    let mut hear = async || -> Value {
+    let mut next_result = async || -> Value {
         let line = answers.next().await.unwrap().unwrap();
         serde_json::from_slice(&line).unwrap()
     };
@@ -114,11 +88,11 @@ async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
         // The second line is incomplete, so it is not processed yet.
         let text = format!("{{\"topic\":\"news\",\"data\":\"{n}\"}}\n{{");
         client.send(Ok(text)).await.unwrap();
-        let good = hear().await;
+        let good = next_result().await;
         assert_eq!(good["index"], 2 * n);
         assert_eq!(good["ack"]["position"], format!("101-{}", n + 1));
         client.send(Ok("}\n".to_owned())).await.unwrap();
-        assert_eq!(hear().await["error"]["field"], "topic");
+        assert_eq!(next_result().await["error"]["field"], "topic");
     }
     drop(client);
     assert!(answers.next().await.is_none());
@@ -127,16 +101,9 @@ async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
 #[tokio::test(start_paused = true)]
 async fn a_truncated_batch_publishes_no_partial_line() {
     let fixture = Fixture::start().await;
-    let cut = [
-        Ok(
-            "{\"topic\":\"news\",\"data\":\"whole\"}\n{\"topic\":\"news\",\"data\":\"cut\"}"
-                .to_owned(),
-        ),
-        Err(std::io::Error::other("reset")),
-    ];
-    let answer = fixture
-        .send(batch(), Body::from_stream(futures_util::stream::iter(cut)))
-        .await;
+    let sent = "{\"topic\":\"news\",\"data\":\"whole\"}\n{\"topic\":\"news\",\"data\":\"cut\"}";
+    let parts = stream::iter([Ok(sent), Err(std::io::Error::other("reset"))]);
+    let answer = fixture.send(batch(), Body::from_stream(parts)).await;
     assert_eq!(lines(&answer).len(), 1);
     assert_eq!(fixture.cluster.placed("news"), ["whole"]);
 }

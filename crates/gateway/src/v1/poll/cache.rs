@@ -106,38 +106,22 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::gap::{Answer, Resumed};
-    use fanfare_core::id::Term;
-    use fanfare_core::message::{Content, Message, Meta};
+    use fanfare_core::gap::Answer;
+    use fanfare_core::testing::{message, resumed, topic};
     use fanfare_protocol::limit::Limits;
     use fanfare_protocol::query::ReadRoute;
 
     use super::*;
 
     fn fetch_result(offset: u64) -> FetchResult {
-        let topic = || "news".parse().unwrap();
         let position = Position::new(7, offset);
-        let message = Message {
-            position,
-            wall_ms: 0,
-            content: Content {
-                payload: Bytes::from_static(b"hello"),
-                meta: Arc::new(Meta::default()),
-            },
-        };
+        let item = Item::Message(topic("news"), message(position, "hello"));
         FetchResult {
             topics: vec![FetchedTopic {
-                topic: topic(),
-                resumed: Resumed {
-                    answer: Answer::Latest,
-                    start: position,
-                    head: position,
-                    exists: true,
-                    policy: Default::default(),
-                    term: Term(1),
-                },
+                topic: topic("news"),
+                resumed: resumed(Answer::Latest, position),
             }],
-            items: vec![(Item::Message(topic(), Arc::new(message)), Html::Escape)],
+            items: vec![(item, Html::Escape)],
             more: false,
             cursor: offset.to_string(),
         }

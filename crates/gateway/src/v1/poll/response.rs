@@ -123,7 +123,7 @@ fn page(query: &ReadQuery, found: &FetchResult, next: &str) -> Vec<u8> {
         html::put_item(&mut out, item, *rule);
     }
     if let Some(follow) = query.follow {
-        html::put_poller(&mut out, next, follow, query.wait);
+        html::put_poller(&mut out, next, follow, query.wait, b"");
     }
     out
 }

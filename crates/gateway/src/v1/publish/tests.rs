@@ -8,7 +8,6 @@ use futures_util::{StreamExt as _, stream};
 use http::Request;
 
 use crate::testing::{Fixture, NEWS, call};
-use fanfare_edge::config::EdgeConfig;
 
 #[tokio::test(start_paused = true)]
 async fn stalled_bodies_reserve_no_budget() {
@@ -35,9 +34,7 @@ async fn stalled_bodies_reserve_no_budget() {
 
 #[tokio::test(start_paused = true)]
 async fn a_body_in_pieces_is_one_payload_and_reserves_budget_incrementally() {
-    let mut config = EdgeConfig::default();
-    config.publish.bytes = 4_000;
-    let fixture = Fixture::open(config).await;
+    let fixture = Fixture::with(|config| config.edge.publish.bytes = 4_000).await;
     let pieces = |count: usize| {
         let piece = |n: usize| Ok::<_, Infallible>(Bytes::from(vec![b'a' + n as u8; 1_000]));
         Body::from_stream(stream::iter(0..count).map(piece))

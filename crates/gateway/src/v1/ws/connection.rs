@@ -17,7 +17,7 @@ use fanfare_edge::auth::Principal;
 use fanfare_edge::config::SessionLimits;
 use fanfare_edge::limits::Admission;
 use fanfare_edge::session::{BadCommand, Event, Mode, Pumped, Session, SessionHandle};
-use fanfare_host::{Clock, Stream};
+use fanfare_host::{Clock, Stream, within};
 use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame};
 use fanfare_protocol::query::ReadQuery;
 use fanfare_protocol::run::Carrier;
@@ -46,18 +46,14 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_BUFFER: usize = 512;
 
 /// Sends the reason why no session was opened, and closes the connection.
-async fn refuse(clock: &Arc<dyn Clock>, mut stream: Stream, why: Refusal) {
+async fn refuse(clock: &dyn Clock, mut stream: Stream, why: Refusal) {
     let out = encode::event(Event::Disconnect { why, cursor: None }, Carrier::Ws);
     let event = async {
         stream.write_all(&out).await?;
         shut_down(&mut stream).await
     };
-    tokio::select! {
-        biased;
-        // An error only means that the client is gone.
-        _ = event => {}
-        () = clock.sleep(CLOSE_TIMEOUT) => {}
-    }
+    // An error only means that the client is gone.
+    within(clock, CLOSE_TIMEOUT, event).await;
 }
 
 /// Shuts down the write side and reads until the client does the same. Closing with unread data
@@ -119,7 +115,7 @@ impl Connection {
         let session = match subscribed {
             Ok(session) => session,
             Err(refusal) => {
-                refuse(&clock, stream, refusal).await;
+                refuse(&*clock, stream, refusal).await;
                 return None;
             }
         };
@@ -188,13 +184,8 @@ impl Connection {
                     Stopped::Ended => {
                         Box::pin(self.finish(false)).await;
                         let mut stream = stream;
-                        let ended = Box::pin(shut_down(&mut stream));
-                        tokio::select! {
-                            biased;
-                            // Both sides have closed, or the client is gone.
-                            _ = ended => {}
-                            () = clock.sleep(CLOSE_TIMEOUT) => {}
-                        }
+                        // This ends when both sides have closed, or the client is gone.
+                        Box::pin(within(&*clock, CLOSE_TIMEOUT, shut_down(&mut stream))).await;
                         return;
                     }
                 },
@@ -279,7 +270,9 @@ impl Connection {
             }
             Some(Err(Error::Utf8(_))) => return self.fail(1007, "text that is not UTF-8"),
             Some(Err(Error::Capacity(_))) => return self.fail(1009, "far too large"),
-            Some(Err(error)) if is_protocol_violation(&error) => {
+            Some(Err(Error::Protocol(how)))
+                if how != ProtocolError::ResetWithoutClosingHandshake =>
+            {
                 return self.fail(1002, "not a valid WebSocket frame");
             }
             // The Close has been echoed, and nothing may be sent after it.
@@ -319,15 +312,6 @@ impl Connection {
 fn too_many() -> Refusal {
     let why = "the session exceeds its limit of frames per second, not counting publishes";
     Refusal::new(Code::RateLimited, why).retry_after(1_000)
-}
-
-/// Returns true if the client has sent an invalid frame, and false if it is gone.
-fn is_protocol_violation(error: &Error) -> bool {
-    let gone = ProtocolError::ResetWithoutClosingHandshake;
-    if let Error::Protocol(how) = error {
-        return *how != gone;
-    }
-    false
 }
 
 /// The reason why [`pump`] has returned.

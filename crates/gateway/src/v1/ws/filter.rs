@@ -200,15 +200,9 @@ mod tests {
         let large = "é".repeat(LIMIT);
         let sent = [text("a"), text(&large), text("b")].concat();
         for piece in [1, 3, 7, 1_000] {
-            let read = read(&sent, piece);
-            let payloads: Vec<_> = read
-                .iter()
-                .map(|message| message.clone().into_data())
-                .collect();
-            assert_eq!(payloads.len(), 3);
-            assert_eq!((&*payloads[0], &*payloads[2]), (&b"a"[..], &b"b"[..]));
-            assert_eq!(payloads[1], &large.as_bytes()[..=LIMIT]);
-            assert!(read.iter().all(Message::is_binary));
+            let expected = [b"a", &large.as_bytes()[..=LIMIT], b"b"];
+            let expected = expected.map(|payload| Message::binary(payload.to_vec()));
+            assert_eq!(read(&sent, piece), expected);
         }
     }
 

@@ -94,25 +94,17 @@ mod tests {
     #[test]
     fn a_flood_ends_the_session_but_a_client_that_slows_down_stays() {
         let mut flood = Pace::default();
-        let verdicts: Vec<_> = (0..100_000).map(|_| flood.count(at(70_000), 1)).collect();
-        let last = verdicts
-            .iter()
-            .position(|verdicts| *verdicts == PaceVerdict::Over);
-        assert_eq!(last, Some(6_000));
-        assert!(
-            verdicts[6_000..]
-                .iter()
-                .all(|verdicts| *verdicts == PaceVerdict::Over)
-        );
+        for n in 0..100_000 {
+            let is_over = flood.count(at(70_000), 1) == PaceVerdict::Over;
+            assert_eq!(is_over, n >= 6_000, "{n}");
+        }
 
         let mut now_and_then = Pace::default();
         for minute in 1..10 {
-            let verdicts = (0..2_100).map(|_| now_and_then.count(at(minute * 70_000), 1));
-            assert!(
-                verdicts
-                    .into_iter()
-                    .all(|verdicts| verdicts != PaceVerdict::Over)
-            );
+            for _ in 0..2_100 {
+                let verdict = now_and_then.count(at(minute * 70_000), 1);
+                assert_ne!(verdict, PaceVerdict::Over);
+            }
         }
     }
 }

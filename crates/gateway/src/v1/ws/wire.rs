@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fanfare_core::gap::Gap;
-use fanfare_core::relay::Span;
 use fanfare_edge::EdgeRun;
 use fanfare_edge::session::{Event, Flush, Target, Wire};
 use fanfare_host::Socket;
@@ -49,16 +48,7 @@ impl Wire for WsWire {
         self.out.queue.bytes()
     }
 
-    fn queue_run(
-        &mut self,
-        target: &Target<'_>,
-        _span: &Span,
-        run: &Arc<EdgeRun>,
-        range: Range<u32>,
-    ) -> u32 {
-        if !self.has_room() {
-            return 0;
-        }
+    fn queue_run(&mut self, target: &Target<'_>, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
         let encoded = encode::shared(run, target, Carrier::Ws, false);
         let part = range.start as usize..range.end as usize;
         let frames = if target.wants_cursor && !target.single_topic {
@@ -71,9 +61,6 @@ impl Wire for WsWire {
     }
 
     fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
-        if !self.has_room() {
-            return false;
-        }
         let cursor = target.wants_cursor.then(|| target.cursor_at(gap.to));
         let mut out = Vec::new();
         Carrier::Ws.put_gap(&mut out, target.topic, gap, cursor.as_deref());

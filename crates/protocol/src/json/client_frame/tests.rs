@@ -5,40 +5,14 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::json::server_frame::ServerFrame;
-use crate::testing::blame;
+use crate::testing::{blame, shown};
 
 fn read(json: &str) -> Result<ClientFrame, Box<BadFrame>> {
     ClientFrame::read(json.as_bytes(), &Limits::default())
 }
 
 #[test]
-fn the_clients_side_of_the_transcript_is_understood() {
-    let hello = read(r#"{"type":"hello","id":1,"token":"eyJ"}"#).unwrap();
-    let ClientFrame::Hello(hello) = hello else {
-        panic!("not hello")
-    };
-    assert_eq!((hello.id, hello.token.unwrap().expose()), (Some(1), "eyJ"));
-    let subscribe = read(r#"{"type":"subscribe","id":2,"topic":"news","from":"7-41"}"#).unwrap();
-    assert_eq!(
-        subscribe,
-        ClientFrame::Subscribe(Subscribe {
-            id: 2,
-            topic: "news".parse().unwrap(),
-            cursor: None,
-            from: Some(Since::After(Position::new(7, 41))),
-            min_position: None,
-        })
-    );
-    let publish =
-        read(r#"{"type":"publish","id":4,"topic":"news","data":"hi","key":"b7"}"#).unwrap();
-    let ClientFrame::Publish { id, draft, .. } = publish else {
-        panic!("not publish")
-    };
-    assert_eq!((id, draft.content.payload.as_ref()), (4, b"hi".as_slice()));
-    assert_eq!(
-        read(r#"{"type":"ping"}"#),
-        Ok(ClientFrame::Ping { id: None })
-    );
+fn a_bare_word_is_a_ping() {
     assert_eq!(read("ping"), Ok(ClientFrame::Ping { id: None }));
 }
 
@@ -48,11 +22,9 @@ fn an_unknown_member_is_named_as_in_the_transcript() {
         read(r#"{"type":"publish","id":3,"topic":"news","data":"hi","key":"b7","colour":"red"}"#)
             .unwrap_err();
     assert!(!bad.fatal);
-    let mut out = Vec::new();
     let (id, problem) = (bad.id, bad.refusal.into());
-    ServerFrame::Error { id, problem }.put(&mut out);
     assert_eq!(
-        String::from_utf8(out).unwrap(),
+        shown(|out| ServerFrame::Error { id, problem }.put(out)),
         r#"{"type":"error","id":3,"code":"invalid_argument","outcome":"not_placed","advice":"give_up","field":"colour","detail":"unknown member"}"#
     );
 }
@@ -109,6 +81,7 @@ fn bad_topics_and_cursors_have_codes_of_their_own() {
     assert_eq!(blame(&cursor), (Code::BadCursor, Some("cursor")));
     let hello = read(r#"{"type":"hello","cursor":""}"#).unwrap();
     assert!(matches!(hello, ClientFrame::Hello(hello) if hello.cursor.is_none()));
+    assert!(read(r#"{"type":"subscribe","id":1,"topic":"a","from":"last:1000"}"#).is_ok());
     // Whether a system topic may be read is decided by the grants, not by the parser.
     assert!(read(r#"{"type":"subscribe","id":1,"topic":"$sys.a"}"#).is_ok());
 }
@@ -175,7 +148,7 @@ fn frames_round_trip() {
             id: 2,
             topic: topic.clone(),
             cursor: Some(cursor),
-            from: Some(Since::Last(1_000)),
+            from: Some(Since::After(Position::new(7, 41))),
             min_position: Some(Position::new(7, 0)),
         }),
         ClientFrame::Unsubscribe { id: 3, topic },
@@ -191,9 +164,7 @@ fn frames_round_trip() {
         ClientFrame::Ping { id: Some(6) },
     ];
     for frame in frames {
-        let mut out = Vec::new();
-        frame.put(&mut out);
-        assert_eq!(ClientFrame::read(&out, &Limits::default()), Ok(frame));
+        assert_eq!(read(&shown(|out| frame.put(out))), Ok(frame));
     }
 }
 

@@ -7,7 +7,7 @@ use fanfare_core::message::Key;
 use fanfare_core::position::Position;
 
 use super::*;
-use crate::testing::blame;
+use crate::testing::{blame, shown};
 
 fn line(json: &str) -> Result<Draft, Refusal> {
     of_line(json.as_bytes(), &Limits::default())
@@ -27,6 +27,13 @@ fn named<'a>(content_type: &'a str) -> DraftHeaders<'a> {
     }
 }
 
+/// Returns the line of a draft, after checking that it is read as the same draft.
+fn round_trip(draft: &Draft) -> String {
+    let json = shown(|out| put_line(out, draft));
+    assert_eq!(line(&json).as_ref(), Ok(draft));
+    json
+}
+
 fn stored(draft: &Draft) -> (&str, &[u8]) {
     let Content { payload, meta } = &draft.content;
     (meta.content_type.as_str(), payload)
@@ -35,74 +42,51 @@ fn stored(draft: &Draft) -> (&str, &[u8]) {
 #[test]
 fn the_draft_in_the_protocol_example_is_parsed() {
     let draft = line(
-        r#"{"topic":"news","data":{"n": 1},"content_type":"application/json","event":"e","tags":{"lang":"en"},"key":"k1","key_age_ms":3,"ack":"none","expect":"7-41"}"#,
+        r#"{"topic":"news","data":{"n": 1},"content_type":"application/json","event":"e","tags":{"lang":"en","cut":"\ud83d"},"key":"k1","key_age_ms":3,"ack":"none","expect":"7-41"}"#,
     )
     .unwrap();
     assert_eq!(draft.topic.as_str(), "news");
-    assert_eq!(
-        stored(&draft),
-        ("application/json", br#"{"n":1}"#.as_slice())
-    );
+    assert_eq!(stored(&draft), ("application/json", &br#"{"n":1}"#[..]));
     assert_eq!(draft.content.meta.event.as_ref().unwrap().as_str(), "e");
-    assert_eq!(
-        draft.content.meta.tags.iter().collect::<Vec<_>>(),
-        [("lang", "en")]
-    );
+    let tags: Vec<_> = draft.content.meta.tags.iter().collect();
+    assert_eq!(tags, [("cut", "\u{fffd}"), ("lang", "en")]);
     assert_eq!(draft.key.unwrap().as_bytes().as_ref(), b"k1");
     assert_eq!((draft.key_age_ms, draft.ack), (3, Ack::None));
     assert_eq!(draft.expect, Some(Position::new(7, 41)));
 }
 
 #[test]
-fn a_missing_content_type_is_inferred_from_the_data() {
-    let of = |json: &str| {
-        let draft = line(json).unwrap();
-        let (content_type, payload) = stored(&draft);
-        (content_type.to_owned(), payload.to_vec())
-    };
-    assert_eq!(
-        of(r#"{"topic":"t","data":"h\u00e9\n"}"#),
-        (
-            "text/plain; charset=utf-8".to_owned(),
-            "hé\n".as_bytes().to_vec()
-        )
-    );
-    for json in ["null", "1.0e5", "[1,2]", "false"] {
-        let (content_type, payload) = of(&format!(r#"{{"topic":"t","data":{json}}}"#));
-        assert_eq!(
-            (content_type.as_str(), payload.as_slice()),
-            ("application/json", json.as_bytes())
-        );
+fn the_content_type_is_inferred_from_the_data_and_says_how_it_is_stored() {
+    const TEXT: &str = "text/plain; charset=utf-8";
+    const JSON: &str = "application/json";
+    for (members, content_type, payload) in [
+        (r#""data":"h\u00e9\n""#, TEXT, "hé\n".as_bytes()),
+        (r#""data":"\ud800""#, TEXT, "\u{fffd}".as_bytes()),
+        (r#""data":null"#, JSON, b"null"),
+        (r#""data":1.0e5"#, JSON, b"1.0e5"),
+        (r#""data":[1,2]"#, JSON, b"[1,2]"),
+        (r#""data":false"#, JSON, b"false"),
+        (r#""data_base64":"AP8=""#, ContentType::BYTES, &[0, 255]),
+    ] {
+        let draft = line(&format!(r#"{{"topic":"t",{members}}}"#)).unwrap();
+        assert_eq!(stored(&draft), (content_type, payload), "{members}");
     }
-    assert_eq!(
-        of(r#"{"topic":"t","data_base64":"AP8="}"#),
-        ("application/octet-stream".to_owned(), vec![0, 255])
-    );
-}
-
-#[test]
-fn a_content_type_says_how_data_is_stored() {
-    let of = |json| line(json).map(|draft| stored(&draft).1.to_vec());
-    assert_eq!(
-        of(r#"{"topic":"t","data":"a b","content_type":"a/b+json"}"#).unwrap(),
-        br#""a b""#
-    );
-    assert_eq!(
-        of(r#"{"topic":"t","data":"a b","content_type":"text/html"}"#).unwrap(),
-        b"a b"
-    );
-    assert_eq!(
-        of(r#"{"topic":"t","data":"<x/>","content_type":"application/xml"}"#).unwrap(),
-        b"<x/>"
-    );
-    assert_eq!(
-        of(r#"{"topic":"t","data":"\ud800"}"#).unwrap(),
-        "\u{fffd}".as_bytes()
-    );
-    let refusal = of(r#"{"topic":"t","data":{"a":1},"content_type":"text/plain"}"#).unwrap_err();
+    let typed = |kind, data| {
+        line(&format!(
+            r#"{{"topic":"t","content_type":"{kind}",{data}}}"#
+        ))
+    };
+    for (content_type, payload) in [
+        ("a/b+json", r#""a b""#),
+        ("text/html", "a b"),
+        ("application/xml", "a b"),
+    ] {
+        let draft = typed(content_type, r#""data":"a b""#).unwrap();
+        assert_eq!(stored(&draft), (content_type, payload.as_bytes()));
+    }
+    let refusal = typed("text/plain", r#""data":{"a":1}"#).unwrap_err();
     assert_eq!(blame(&refusal), (Code::InvalidPayload, Some("data")));
-    let refusal =
-        of(r#"{"topic":"t","data_base64":"e319","content_type":"application/json"}"#).unwrap_err();
+    let refusal = typed(JSON, r#""data_base64":"e319""#).unwrap_err();
     assert_eq!(blame(&refusal), (Code::InvalidPayload, Some("data_base64")));
 }
 
@@ -198,15 +182,9 @@ fn a_body_is_stored_unchanged_and_gets_a_default_type() {
     let form = named("application/x-www-form-urlencoded");
     for headers in [DraftHeaders::default(), form] {
         let draft = request("topic=t", headers, b"{ } ").unwrap();
-        assert_eq!(
-            stored(&draft),
-            ("text/plain; charset=utf-8", b"{ } ".as_slice())
-        );
+        assert_eq!(stored(&draft), (ContentType::TEXT, &b"{ } "[..]));
         let draft = request("topic=t", headers, b"\xff").unwrap();
-        assert_eq!(
-            stored(&draft),
-            ("application/octet-stream", b"\xff".as_slice())
-        );
+        assert_eq!(stored(&draft), ("application/octet-stream", &b"\xff"[..]));
     }
     let draft = request("topic=t", named("application/json"), b"{ } ").unwrap();
     assert_eq!(stored(&draft), ("application/json", b"{ } ".as_slice()));
@@ -223,16 +201,9 @@ fn a_request_takes_its_key_from_the_headers() {
         key_age: Some(b"5200"),
         ..DraftHeaders::default()
     };
-    let draft = request(
-        "topic=news&tag=lang:en&event=e&expect=0-0&ack=none",
-        headers,
-        b"x",
-    )
-    .unwrap();
-    assert_eq!(
-        draft.key,
-        Some(Key::new(Bytes::from_static(b"c9")).unwrap())
-    );
+    let query = "topic=news&tag=lang:en&event=e&expect=0-0&ack=none";
+    let draft = request(query, headers, b"x").unwrap();
+    assert_eq!(draft.key.unwrap().as_bytes().as_ref(), b"c9");
     assert_eq!(draft.key_age_ms, 5_200);
     assert_eq!((draft.expect, draft.ack), (Some(Position::NONE), Ack::None));
     let alone = DraftHeaders {
@@ -247,13 +218,10 @@ fn a_request_takes_its_key_from_the_headers() {
 #[test]
 fn json_with_white_space_is_sent_so_that_the_same_bytes_are_stored() {
     let draft = request("topic=t", named("application/json"), b"{ }").unwrap();
-    let mut out = Vec::new();
-    put_line(&mut out, &draft);
     assert_eq!(
-        String::from_utf8(out.clone()).unwrap(),
+        round_trip(&draft),
         "{\"topic\":\"t\",\"data_base64\":\"eyB9\",\"content_type\":\"application/json\"}\n"
     );
-    assert_eq!(of_line(&out, &Limits::default()).unwrap(), draft);
 }
 
 #[test]
@@ -262,15 +230,10 @@ fn the_largest_payload_fits_into_a_frame_whatever_it_is_made_of() {
     for byte in [0, b'\n', b'"', b'x', 0xff] {
         let payload = vec![byte; limits.payload];
         let draft = request("topic=t", named("text/plain"), &payload).unwrap();
-        let mut out = Vec::new();
-        put_line(&mut out, &draft);
-        assert!(out.len() < limits.frame, "{byte}: {} bytes", out.len());
-        assert_eq!(of_line(&out, &limits).unwrap(), draft);
+        assert!(round_trip(&draft).len() < limits.frame, "{byte}");
     }
     let draft = request("topic=t", named("text/plain"), b"she said \"hi\"").unwrap();
-    let mut out = Vec::new();
-    put_line(&mut out, &draft);
-    let text = String::from_utf8(out).unwrap();
+    let text = round_trip(&draft);
     assert!(text.contains(r#""data":"she said"#), "{text}");
 }
 
@@ -297,9 +260,7 @@ proptest! {
             ack: Ack::Committed,
             expect: expect.map(|(epoch, offset)| Position::new(epoch, offset)),
         };
-        let mut out = Vec::new();
-        put_line(&mut out, &draft);
-        prop_assert_eq!(of_line(&out, &Limits::default()).unwrap(), draft);
+        round_trip(&draft);
     }
 
     #[test]

@@ -1,145 +1,31 @@
-//! Tests of server frames: the protocol's transcript byte for byte, and frames from a newer server.
+//! Tests of server frames: optional members, and frames from a newer server. The golden files
+//! have a complete frame of each type.
 
-use fanfare_core::receipt::Receipt;
-use fanfare_core::testing::{receipt, resumed};
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{self, topic, trimmed};
-
-const C41: &str = "AQHOpqnAjq0BJAcpA4oFuw";
-
-fn shown(frame: &ServerFrame) -> String {
-    testing::shown(|out| frame.put(out))
-}
+use crate::testing::shown;
 
 fn read(json: &str) -> ServerFrame {
     ServerFrame::read(json.as_bytes()).unwrap()
 }
 
 #[test]
-fn welcome_reports_the_limits() {
-    let welcome = Welcome {
-        id: Some(1),
-        session: "s-9f".to_owned(),
-        node: "n-1".to_owned(),
-        heartbeat_ms: 15_000,
-        expires_in_ms: Some(60_000),
-        limits: WelcomeLimits::from(&Limits::default()),
-        features: vec!["a".to_owned(), "b".to_owned()],
-    };
-    let json = shown(&ServerFrame::Welcome(welcome.clone()));
-    assert_eq!(
-        json,
-        r#"{"type":"welcome","id":1,"session":"s-9f","node":"n-1","heartbeat_ms":15000,"expires_in_ms":60000,"limits":{"max_topics":100,"max_frame":262144,"max_payload":65536,"in_flight":64},"features":["a","b"]}"#
-    );
-    assert_eq!(read(&json), ServerFrame::Welcome(welcome));
-    let bare = shown(&ServerFrame::Welcome(Welcome::default()));
-    assert!(bare.starts_with(r#"{"type":"welcome","session":"","#));
-    assert!(bare.ends_with(r#","features":[]}"#));
-}
-
-#[test]
-fn subscribed_reports_answer_from_head_and_cursor() {
-    let recovered = resumed(
-        Answer::Recovered(Position::new(7, 41)),
-        Position::new(7, 42),
-    );
-    let subscribed = Subscribed::new(Some(2), topic("news"), &recovered, C41.to_owned());
-    let json = shown(&ServerFrame::Subscribed(subscribed.clone()));
-    assert_eq!(
-        json,
-        r#"{"type":"subscribed","id":2,"topic":"news","class":"durable","answer":"recovered","from":"7-41","head":"7-42","cursor":"AQHOpqnAjq0BJAcpA4oFuw"}"#
-    );
-    assert_eq!(read(&json), ServerFrame::Subscribed(subscribed));
-
-    let latest = resumed(Answer::Latest, Position::new(7, 3));
-    let subscribed = Subscribed::new(None, topic("chat.7"), &latest, None);
-    assert_eq!(
-        shown(&ServerFrame::Subscribed(subscribed)),
-        r#"{"type":"subscribed","topic":"chat.7","class":"durable","answer":"latest","head":"7-3"}"#
-    );
-
-    let gap = resumed(Answer::Gap(trimmed()), Position::new(7, 100));
-    let subscribed = Subscribed::new(None, topic("news"), &gap, None);
-    assert!(
-        shown(&ServerFrame::Subscribed(subscribed))
-            .ends_with(r#""answer":"gap","from":"7-42","head":"7-100"}"#)
-    );
-}
-
-#[test]
-fn the_end_of_the_transcript_matches_exactly() {
-    let refusal = Refusal::new(Code::Draining, "this node is leaving").retry_after(400);
-    let disconnect = Disconnect::new(&refusal, Some("C43".to_owned()));
-    let json = shown(&ServerFrame::Disconnect(disconnect.clone()));
-    assert_eq!(
-        json,
-        r#"{"type":"disconnect","code":"draining","advice":"reroute","retry_after_ms":400,"cursor":"C43","detail":"this node is leaving"}"#
-    );
-    assert_eq!(read(&json), ServerFrame::Disconnect(disconnect));
-}
-
-#[test]
-fn an_ack_is_the_receipt_with_its_id() {
-    let receipt = Receipt {
-        dedup_remaining_ms: Some(120_000),
-        ..receipt(&topic("news"), Position::new(7, 43))
-    };
-    let ack = receipt.into();
-    let sent = ServerFrame::Ack { id: 4, ack };
-    let json = shown(&sent);
-    assert_eq!(
-        json,
-        r#"{"type":"ack","id":4,"topic":"news","position":"7-43","class":"durable","reached":"durable","duplicate":false,"dedup":{"remaining_ms":120000}}"#
-    );
-    assert_eq!(read(&json), sent);
-}
-
-#[test]
-fn small_frames_round_trip() {
-    let lost = Unsubscribed {
-        id: None,
-        topic: topic("news"),
-        code: Some(Code::Forbidden.into()),
-        advice: Some(Advice::GiveUp.into()),
-        detail: Some("no \"grant\"".to_owned()),
-    };
-    let asked = Unsubscribed {
-        id: Some(3),
-        code: None,
-        advice: None,
-        detail: None,
-        ..lost.clone()
-    };
-    let json = shown(&ServerFrame::Unsubscribed(asked.clone()));
-    assert_eq!(json, r#"{"type":"unsubscribed","id":3,"topic":"news"}"#);
-    for unsubscribed in [lost, asked] {
-        let json = shown(&ServerFrame::Unsubscribed(unsubscribed.clone()));
-        assert_eq!(read(&json), ServerFrame::Unsubscribed(unsubscribed));
+fn optional_members_are_kept_or_left_out() {
+    for json in [
+        r#"{"type":"welcome","session":"","node":"","heartbeat_ms":0,"limits":{"max_topics":0,"max_frame":0,"max_payload":0,"in_flight":0},"features":[]}"#,
+        r#"{"type":"welcome","session":"s","node":"n","heartbeat_ms":1,"limits":{"max_topics":2,"max_frame":3,"max_payload":4,"in_flight":5},"features":["a","b"]}"#,
+        r#"{"type":"subscribed","topic":"chat.7","class":"durable","answer":"latest","head":"7-3"}"#,
+        r#"{"type":"subscribed","id":2,"topic":"news","class":"durable","answer":"recovered","from":"7-41","head":"7-42","cursor":"C"}"#,
+        r#"{"type":"unsubscribed","id":3,"topic":"news"}"#,
+        r#"{"type":"unsubscribed","topic":"news","code":"forbidden","advice":"give_up","detail":"no \"grant\""}"#,
+        r#"{"type":"joined","id":1,"topic":"chat.7","member":"anna"}"#,
+        r#"{"type":"left","topic":"chat.7","code":"forbidden","advice":"give_up","detail":"no"}"#,
+        r#"{"type":"error","id":8,"code":"rate_limited","outcome":"none","advice":"retry_later","retry_after_ms":7,"detail":"slower"}"#,
+        r#"{"type":"pong"}"#,
+    ] {
+        assert_eq!(shown(|out| read(json).put(out)), json);
     }
-    let refreshed = Refreshed {
-        id: 5,
-        expires_in_ms: Some(1),
-    };
-    let json = shown(&ServerFrame::Refreshed(refreshed));
-    assert_eq!(json, r#"{"type":"refreshed","id":5,"expires_in_ms":1}"#);
-    assert_eq!(read(&json), ServerFrame::Refreshed(refreshed));
-    let pong = |id| ServerFrame::Pong { id };
-    assert_eq!(shown(&pong(None)), r#"{"type":"pong"}"#);
-    assert_eq!(read(&shown(&pong(Some(6)))), pong(Some(6)));
-    let heartbeat = ServerFrame::Heartbeat;
-    assert_eq!(shown(&heartbeat), r#"{"type":"heartbeat"}"#);
-    assert_eq!(read(&shown(&heartbeat)), heartbeat);
-    let refusal = Refusal::new(Code::RateLimited, "slower").retry_after(7);
-    let (id, problem) = (Some(8), refusal.into());
-    let error = ServerFrame::Error { id, problem };
-    let json = shown(&error);
-    assert_eq!(
-        json,
-        r#"{"type":"error","id":8,"code":"rate_limited","outcome":"none","advice":"retry_later","retry_after_ms":7,"detail":"slower"}"#
-    );
-    assert_eq!(read(&json), error);
 }
 
 #[test]

@@ -13,36 +13,13 @@ const DOCS: &str = include_str!("../../../../../../docs/identity-providers.md");
 
 /// Returns the named test key as a JWK, with some members replaced, or removed if they are `null`.
 fn jwk(name: &str, changes: &Value) -> Value {
-    let set: Value = serde_json::from_str(include_str!("../../../../testdata/jwks.json")).unwrap();
+    let set: Value = serde_json::from_str(JWKS).unwrap();
     let mut keys = set["keys"].as_array().unwrap().iter();
     changed(keys.find(|key| key["kid"] == name).unwrap(), changes)
 }
 
-fn changed(object: &Value, changes: &Value) -> Value {
-    let mut members = object.as_object().unwrap().clone();
-    members.extend(changes.as_object().unwrap().clone());
-    members.retain(|_, value| !value.is_null());
-    members.into()
-}
-
 fn set_of(key: &Value) -> Keys {
     Keys::set(&json!({ "keys": [key] }).to_string()).unwrap().0
-}
-
-fn rsa_token(algorithm: Algorithm, changes: &Value) -> String {
-    let [(_, key, id, _), ..] = issuer();
-    token(algorithm, &key, Some(id), &changed(&claims(), changes))
-}
-
-/// The subject of an RS256 token with these claims, or why it is rejected.
-fn subject_of(changes: &Value, rules: &TokenRules) -> Result<String, String> {
-    let keys = set_of(&jwk("rsa", &json!({})));
-    let rights = read(&rsa_token(Algorithm::RS256, changes), &keys, rules, NOW);
-    Ok(rights
-        .map_err(|why| why.to_string())?
-        .subject
-        .unwrap()
-        .to_string())
 }
 
 /// The rules that a provider's row in the documentation's table describes.
@@ -171,13 +148,12 @@ fn a_token_has_up_to_100_patterns_in_a_list_and_16_kib() {
 
 #[test]
 fn an_rsa_key_verifies_the_algorithm_that_it_names_or_any_if_it_names_none() {
-    let [(.., pem), ..] = issuer();
     let unnamed = set_of(&jwk("rsa", &json!({ "alg": null })));
     let names = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
     for used in names {
         let token = rsa_token(used.parse().unwrap(), &json!({}));
         let accepts = |keys: &Keys| read(&token, keys, &rules(), NOW).is_ok();
-        assert!(accepts(&unnamed) && accepts(&Keys::public(pem).unwrap()));
+        assert!(accepts(&unnamed) && accepts(&Keys::public(RSA).unwrap()));
         for named in names {
             let keys = set_of(&jwk("rsa", &json!({ "alg": named })));
             assert_eq!(accepts(&keys), named == used, "{used} with {named}");
@@ -237,14 +213,8 @@ fn a_key_whose_operations_are_not_signatures_is_skipped() {
 fn a_token_without_a_kid_may_be_of_a_new_key_but_a_wrong_signature_of_a_known_key_is_not() {
     let [_, (algorithm, private, ..), _] = issuer();
     let keys = set_of(&jwk("rsa", &json!({})));
-    let why = |id| {
-        read(
-            &token(algorithm, &private, id, &claims()),
-            &keys,
-            &rules(),
-            NOW,
-        )
-    };
+    let signed = |id| token(algorithm, &private, id, &claims());
+    let why = |id| read(&signed(id), &keys, &rules(), NOW);
     assert!(matches!(why(None), Err(BadToken::UnknownKey { .. })));
     assert!(matches!(why(Some("rsa")), Err(BadToken::Unsigned(_))));
 }
