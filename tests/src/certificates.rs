@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use crate::process::binary;
+use crate::process::{Process, binary};
 
 /// A directory with a CA and node certificates for the cluster `tests`.
 pub struct Certificates(PathBuf);
@@ -13,13 +13,8 @@ pub struct Certificates(PathBuf);
 impl Certificates {
     /// Creates the directory and the certificates.
     pub fn make(dir: &Path, nodes: &[&str]) -> Result<Self> {
-        Self::of("tests", dir, nodes)
-    }
-
-    /// Like `make`, for a cluster with another name.
-    pub fn of(cluster: &str, dir: &Path, nodes: &[&str]) -> Result<Self> {
         let mut command = Command::new(binary()?);
-        command.args(["cluster", "cert", "--cluster", cluster]);
+        command.args(["cluster", "cert", "--cluster", "tests"]);
         let made = command.args(nodes).arg("--dir").arg(dir).output()?;
         let error_text = String::from_utf8_lossy(&made.stderr);
         ensure!(made.status.success(), "no certificates: {error_text}");
@@ -47,6 +42,14 @@ impl Certificates {
             (format!("FANFARE_{port}__TLS__CERT"), self.cert(node)),
             (format!("FANFARE_{port}__TLS__KEY"), self.key(node)),
         ]
+    }
+
+    /// Enables TLS on every port of a node except `ops`.
+    pub fn secure(&self, node: &mut Process) {
+        let ports = ["EDGE", "GRPC"].map(|port| self.port(port, &node.name));
+        for (key, value) in ports.into_iter().flatten().chain(self.peer(&node.name)) {
+            node.env(&key, &value);
+        }
     }
 
     /// Returns the settings that enable mutual TLS between nodes.

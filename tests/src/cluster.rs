@@ -15,11 +15,12 @@ use fanfare_server::barrier::Barriers;
 use fanfare_server::config::{Auth, Edge};
 use fanfare_server::dev::{self, Act, Addresses, Logs, Plan, Times};
 use fanfare_server::token::Claims;
-
+use futures_util::future::join_all;
+use tonic::transport::Channel;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-use crate::port::free_port;
+use crate::port::free_address;
 use crate::process;
 use crate::wait;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
@@ -43,7 +44,7 @@ pub struct Setup {
     pub spare: usize,
     /// Each node's history budget in bytes, or `None` for the default.
     pub history_budget: Option<u64>,
-    /// The number of shards; 0 means four.
+    /// The number of shards; 0 means two.
     pub shards: u32,
     /// The number of keys that a shard remembers, or `None` for two million.
     pub shard_keys: Option<usize>,
@@ -92,6 +93,16 @@ fn operator(secret: &str, claim: &str) -> Result<String> {
     Ok(claims.sign(secret, claim)?)
 }
 
+/// Builds a gRPC request with an optional bearer token.
+pub fn authorized<T>(message: T, token: Option<&str>) -> Result<tonic::Request<T>> {
+    let mut request = tonic::Request::new(message);
+    if let Some(token) = token {
+        let bearer = format!("Bearer {token}").parse()?;
+        request.metadata_mut().insert("authorization", bearer);
+    }
+    Ok(request)
+}
+
 /// A running test cluster.
 pub struct Cluster {
     inner: Arc<dev::Cluster>,
@@ -103,22 +114,9 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `nodes` nodes with 4 shards, runs the test and stops the nodes.
+    /// Starts `nodes` nodes, runs the test and stops the nodes.
     pub fn run(nodes: usize, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
         Self::run_with(Setup::of(nodes), story)
-    }
-
-    /// Like `run`, with a history budget in bytes for each node.
-    pub fn run_with_history(
-        nodes: usize,
-        budget: u64,
-        story: impl AsyncFnOnce(&Self) -> Result<()>,
-    ) -> Result<()> {
-        let setup = Setup {
-            history_budget: Some(budget),
-            ..Setup::of(nodes)
-        };
-        Self::run_with(setup, story)
     }
 
     /// Like `run`, with a custom configuration.
@@ -142,7 +140,7 @@ impl Cluster {
         let logs = tracing_subscriber::fmt().with_env_filter(filter);
         drop(logs.with_writer(std::io::stderr).try_init());
         let dir = tempfile::tempdir()?;
-        let local = || Ok::<_, anyhow::Error>(SocketAddr::from(([127, 0, 0, 1], free_port()?)));
+        let local = || anyhow::Ok(free_address()?.parse::<SocketAddr>()?);
         let addresses: Vec<Addresses> = (0..count)
             .map(|_| {
                 Ok(Addresses {
@@ -156,7 +154,7 @@ impl Cluster {
         let plan = Plan {
             nodes: addresses.clone(),
             dir: dir.path().to_owned(),
-            shards: if setup.shards == 0 { 4 } else { setup.shards },
+            shards: if setup.shards == 0 { 2 } else { setup.shards },
             workers: 2,
             grace: Duration::from_secs(2),
             history_budget: setup.history_budget,
@@ -192,25 +190,11 @@ impl Cluster {
 
     /// Waits until every node knows a leader for every shard, which is where tests start.
     async fn led(&self, founders: usize) -> Result<()> {
-        for node in self.nodes.iter().take(founders) {
+        for at in 0..founders {
             wait::until("leaders of all shards", LIMIT, || async {
-                let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
-                let mut request = tonic::Request::new(pb::GetViewRequest {});
-                if let Some(token) = &self.operator {
-                    let bearer = format!("Bearer {token}").parse()?;
-                    request.metadata_mut().insert("authorization", bearer);
-                }
-                let view = admin.get_view(request).await?.into_inner();
-                let led = view
-                    .shards
-                    .iter()
-                    .filter(|shard| shard.leader.is_some())
-                    .count();
-                ensure!(
-                    led == view.shards.len() && led > 0,
-                    "{led} of {}",
-                    view.shards.len()
-                );
+                let shards = self.view_of(at).await?.shards;
+                let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
+                ensure!(led == shards.len() && led > 0, "{led} of {}", shards.len());
                 Ok(())
             })
             .await?;
@@ -221,6 +205,23 @@ impl Cluster {
     /// Returns the addresses of the node at this index.
     pub fn node(&self, at: usize) -> &Node {
         &self.nodes[at]
+    }
+
+    /// Returns the addresses of all nodes, including the spare ones.
+    pub fn nodes(&self) -> &[Node] {
+        &self.nodes
+    }
+
+    /// Connects to a node's `ClusterAdmin` service.
+    pub async fn admin(&self, at: usize) -> Result<ClusterAdminClient<Channel>> {
+        let channel = grpc::channel(&self.nodes[at].grpc).await?;
+        Ok(ClusterAdminClient::new(channel))
+    }
+
+    /// Connects to a node's `TopicAdmin` service.
+    pub async fn topic_admin(&self, at: usize) -> Result<TopicAdminClient<Channel>> {
+        let channel = grpc::channel(&self.nodes[at].grpc).await?;
+        Ok(TopicAdminClient::new(channel))
     }
 
     /// Returns a token that grants everything, if the nodes have a secret.
@@ -253,25 +254,19 @@ impl Cluster {
 
     /// Formats the position of this offset in the topic's current epoch.
     pub async fn position(&self, topic: &str, offset: u64) -> Result<String> {
-        let head = self.topic(topic).await?.head;
-        let epoch = grpc::position(head)?.epoch;
-        Ok(Position {
-            epoch,
-            offset: fanfare_core::position::Offset(offset),
-        }
-        .to_string())
+        let name = topic.to_owned();
+        let mut admin = self.topics().await?;
+        let topic = admin.get(pb::GetTopicRequest { name }).await?;
+        let epoch = grpc::position(topic.into_inner().head)?.epoch;
+        Ok(Position::new(epoch.0, offset).to_string())
     }
 
     /// Waits until the topic's head has this offset.
     pub async fn head(&self, at: usize, topic: &str, offset: u64) -> Result<()> {
         wait::until("the head", LIMIT, || async {
-            let mut admin = TopicAdminClient::new(grpc::channel(&self.nodes[at].grpc).await?);
-            let asked = admin
-                .get(pb::GetTopicRequest {
-                    name: topic.to_owned(),
-                })
-                .await?;
-            let head = grpc::position(asked.into_inner().head)?;
+            let (mut admin, name) = (self.topic_admin(at).await?, topic.to_owned());
+            let topic = admin.get(pb::GetTopicRequest { name }).await?;
+            let head = grpc::position(topic.into_inner().head)?;
             ensure!(head.offset.0 == offset, "{head}");
             Ok(())
         })
@@ -280,13 +275,8 @@ impl Cluster {
 
     /// True if the topic has a row.
     pub async fn topic_exists(&self, topic: &str) -> Result<bool> {
-        let mut admin = self.topics().await?;
-        match admin
-            .get(pb::GetTopicRequest {
-                name: topic.to_owned(),
-            })
-            .await
-        {
+        let name = topic.to_owned();
+        match self.topics().await?.get(pb::GetTopicRequest { name }).await {
             Ok(_) => Ok(true),
             Err(status) if status.code() == tonic::Code::NotFound => Ok(false),
             Err(status) => Err(status.into()),
@@ -310,14 +300,11 @@ impl Cluster {
             rules: Some(rules),
         };
         self.topics().await?.put_rule(request).await?;
-        for node in &self.nodes {
+        for at in 0..self.nodes.len() {
             wait::until("the rule on every node", LIMIT, || async {
-                let mut admin = TopicAdminClient::new(grpc::channel(&node.grpc).await?);
-                let known = admin
-                    .list_rules(pb::ListRulesRequest {})
-                    .await?
-                    .into_inner()
-                    .rules;
+                let mut admin = self.topic_admin(at).await?;
+                let known = admin.list_rules(pb::ListRulesRequest {}).await?;
+                let known = known.into_inner().rules;
                 ensure!(
                     known.iter().any(|rule| rule.pattern == pattern),
                     "{known:?}"
@@ -356,35 +343,21 @@ impl Cluster {
     }
 
     /// Returns the id of the node at this index.
-    async fn id_of(&self, at: usize) -> Result<u64> {
-        let view = self.view().await?;
-        let here = |node: &&pb::Node| {
-            let addresses = node.addresses.as_ref();
-            addresses.is_some_and(|a| a.grpc == self.nodes[at].grpc)
-        };
-        let node = view.nodes.iter().find(here).context("not in the view")?;
-        Ok(node.id)
+    pub async fn id_of(&self, at: usize) -> Result<u64> {
+        let (view, name) = (self.view().await?, format!("n{}", at + 1));
+        let node = view.nodes.iter().find(|node| node.name == name);
+        Ok(node.context("not in the view")?.id)
     }
 
     /// Returns the index of the node that leads a shard.
     pub async fn leader_of_shard(&self, shard: u32) -> Result<usize> {
         wait::until("a leader", LIMIT, || async {
             let view = self.view().await?;
-            let row = view
-                .shards
-                .get(usize::try_from(shard)?)
-                .context("no such shard")?;
-            let leader = row.leader.context("no leader")?;
-            let node = view
-                .nodes
-                .iter()
-                .find(|n| n.id == leader)
-                .context("no such node")?;
-            let grpc = &node.addresses.as_ref().context("no addresses")?.grpc;
-            self.nodes
-                .iter()
-                .position(|n| n.grpc == *grpc)
-                .context("an unknown node")
+            let row = view.shards.get(usize::try_from(shard)?);
+            let leader = row.and_then(|row| row.leader).context("no leader")?;
+            let node = view.nodes.iter().find(|node| node.id == leader);
+            let number = node.context("no such node")?.name.trim_start_matches('n');
+            anyhow::Ok(number.parse::<usize>()? - 1)
         })
         .await
     }
@@ -399,15 +372,17 @@ impl Cluster {
         .await
     }
 
+    /// Returns the view of the node at this index.
+    pub async fn view_of(&self, at: usize) -> Result<pb::ClusterView> {
+        let request = authorized(pb::GetViewRequest {}, self.operator())?;
+        Ok(self.admin(at).await?.get_view(request).await?.into_inner())
+    }
+
     /// Returns the view of the first node that responds.
     pub async fn view(&self) -> Result<pb::ClusterView> {
         let mut last = None;
-        for node in &self.nodes {
-            let asked = async {
-                let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
-                Ok::<_, anyhow::Error>(admin.get_view(pb::GetViewRequest {}).await?.into_inner())
-            };
-            match wait::within("the view", VIEW_TIMEOUT, asked).await {
+        for at in 0..self.nodes.len() {
+            match wait::within("the view", VIEW_TIMEOUT, self.view_of(at)).await {
                 Ok(Ok(view)) => return Ok(view),
                 Ok(Err(e)) | Err(e) => last = Some(e),
             }
@@ -460,25 +435,21 @@ impl Cluster {
         tokio::task::spawn_blocking(move || inner.act(at, act)).await?
     }
 
-    async fn topics(&self) -> Result<TopicAdminClient<tonic::transport::Channel>> {
+    /// Applies an action to all nodes concurrently.
+    pub async fn act_on_all(&self, act: Act) -> Result<()> {
+        let actions = (0..self.nodes.len()).map(|at| self.act(at, act));
+        join_all(actions).await.into_iter().collect()
+    }
+
+    /// Connects to the first node that is running.
+    async fn topics(&self) -> Result<TopicAdminClient<Channel>> {
         let mut last = None;
-        for node in &self.nodes {
-            match grpc::channel(&node.grpc).await {
-                Ok(channel) => return Ok(TopicAdminClient::new(channel)),
+        for at in 0..self.nodes.len() {
+            match self.topic_admin(at).await {
+                Ok(admin) => return Ok(admin),
                 Err(e) => last = Some(e),
             }
         }
         Err(last.context("no nodes")?)
-    }
-
-    async fn topic(&self, name: &str) -> Result<pb::Topic> {
-        let asked = self
-            .topics()
-            .await?
-            .get(pb::GetTopicRequest {
-                name: name.to_owned(),
-            })
-            .await?;
-        Ok(asked.into_inner())
     }
 }

@@ -22,8 +22,21 @@ pub struct CommandOutput {
 impl CommandOutput {
     /// Returns `self` if the command succeeded, or an error that includes all of its output.
     pub fn done(self) -> Result<Self> {
-        ensure!(self.code == Some(0), "{self}");
+        self.exits(0)
+    }
+
+    /// Like `done`, for any exit code.
+    pub fn exits(self, code: i32) -> Result<Self> {
+        ensure!(
+            self.code == Some(code),
+            "expected exit code {code}:\n{self}"
+        );
         Ok(self)
+    }
+
+    /// Returns standard output followed by standard error.
+    pub fn text(&self) -> String {
+        format!("{}{}", self.stdout, self.stderr)
     }
 }
 
@@ -90,7 +103,7 @@ pub async fn run_with_timeout(
 }
 
 /// A child process that is killed on drop.
-struct KillOnDrop(Child);
+pub struct KillOnDrop(pub Child);
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {

@@ -47,3 +47,8 @@ pub fn free_port() -> Result<u16> {
         blocks.push(claim()?);
     }
 }
+
+/// Returns `127.0.0.1:PORT` with a port from [`free_port`].
+pub fn free_address() -> Result<String> {
+    Ok(format!("127.0.0.1:{}", free_port()?))
+}

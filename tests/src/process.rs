@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::port::free_port;
+use crate::port::free_address;
 use crate::wait;
 use crate::wire::grpc;
 use crate::wire::http;
@@ -83,8 +83,7 @@ pub struct Process {
 
 impl Process {
     fn new(name: &str, dir: &Path, seeds: &[String], peer: String, extra: &[&str]) -> Result<Self> {
-        let local = || Ok::<_, anyhow::Error>(format!("127.0.0.1:{}", free_port()?));
-        let (edge, grpc, ops) = (local()?, local()?, local()?);
+        let (edge, grpc, ops) = (free_address()?, free_address()?, free_address()?);
         let data = dir.join(name);
         let mut args = vec![
             "serve".to_owned(),
@@ -117,8 +116,7 @@ impl Process {
 
     /// Prepares a node for a single-node cluster.
     pub fn alone(dir: &Path) -> Result<Self> {
-        let peer = format!("127.0.0.1:{}", free_port()?);
-        Self::new("n1", dir, &[], peer, &["--single-node"])
+        Self::new("n1", dir, &[], free_address()?, &["--single-node"])
     }
 
     /// Sets the binary for the next start. `None` selects the current one.
@@ -335,9 +333,7 @@ impl Processes {
 
     /// Assigns names and addresses to `count` nodes without starting them.
     pub fn laid_out(count: usize, dir: &Path) -> Result<Self> {
-        let seeds: Vec<String> = (0..count)
-            .map(|_| Ok(format!("127.0.0.1:{}", free_port()?)))
-            .collect::<Result<_>>()?;
+        let seeds: Vec<String> = (0..count).map(|_| free_address()).collect::<Result<_>>()?;
         let nodes = (1..)
             .zip(&seeds)
             .map(|(n, seed)| Process::new(&format!("n{n}"), dir, &seeds, seed.clone(), &[]));
@@ -355,8 +351,7 @@ impl Processes {
     pub fn add_prepared(&mut self, name: &str, prepare: impl Fn(&mut Process)) -> Result<usize> {
         let first = self.nodes.first().context("no node")?;
         let seeds: Vec<String> = self.nodes.iter().map(|node| node.peer.clone()).collect();
-        let peer = format!("127.0.0.1:{}", free_port()?);
-        let mut node = Process::new(name, &first.dir, &seeds, peer, &[])?;
+        let mut node = Process::new(name, &first.dir, &seeds, free_address()?, &[])?;
         prepare(&mut node);
         node.start()?;
         self.nodes.push(node);
@@ -377,6 +372,11 @@ impl Processes {
         node.start()?;
         node.ready().await?;
         Ok(Self { nodes: vec![node] })
+    }
+
+    /// Returns the client addresses of each node.
+    pub fn endpoints(&self) -> Vec<Node> {
+        self.nodes.iter().map(|one| one.node.clone()).collect()
     }
 
     /// Returns the resident memory of each node, in bytes.

@@ -6,8 +6,7 @@ use anyhow::Result;
 
 use crate::certificates::Certificates;
 use crate::process::Processes;
-use crate::tunnel::{InnerProtocol, Tunnel};
-use crate::wire::session::Node;
+use crate::tunnel::Tunnel;
 
 /// Starts the cluster. The nodes' addresses are those of the tunnels, which work until dropped.
 pub async fn start(count: usize, dir: &Path, shards: u32) -> Result<(Processes, Vec<Tunnel>)> {
@@ -21,24 +20,17 @@ pub async fn start(count: usize, dir: &Path, shards: u32) -> Result<(Processes, 
     let ca = std::fs::read_to_string(certificates.ca())?;
     let mut ways = Vec::new();
     for node in &mut cluster.nodes {
-        let edge = Tunnel::open(&node.node.edge, InnerProtocol::Http1, &ca).await?;
-        let grpc = Tunnel::open(&node.node.grpc, InnerProtocol::Http2, &ca).await?;
-        let name = node.name.clone();
-        let ports = ["EDGE", "GRPC"].map(|port| certificates.port(port, &name));
-        let files = ports.into_iter().flatten().chain(certificates.peer(&name));
-        files.for_each(|(key, value)| node.env(&key, &value));
-        for (port, way) in [("EDGE", &edge), ("GRPC", &grpc)] {
+        let (addresses, tunnels) = Tunnel::to_node(&node.node, &ca).await?;
+        certificates.secure(node);
+        for (port, way) in ["EDGE", "GRPC"].into_iter().zip(&tunnels) {
             way.speak_tls(true);
             node.env(
                 &format!("FANFARE_{port}__ADVERTISE"),
                 way.address().as_ref(),
             );
         }
-        node.node = Node {
-            edge: edge.address(),
-            grpc: grpc.address(),
-        };
-        ways.extend([edge, grpc]);
+        node.node = addresses;
+        ways.extend(tunnels);
         node.start()?;
     }
     cluster.init(shards).await?;

@@ -11,9 +11,11 @@ use tokio::io::copy_bidirectional;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::wire::session::Node;
+
 /// The protocol inside the tunnel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InnerProtocol {
+enum InnerProtocol {
     Http1,
     Http2,
 }
@@ -26,8 +28,19 @@ pub struct Tunnel {
 }
 
 impl Tunnel {
-    /// Opens a tunnel to `to`. Over TLS it trusts the CA certificate `ca` (PEM).
-    pub async fn open(to: &str, inside: InnerProtocol, ca: &str) -> Result<Self> {
+    /// Opens tunnels to a node's edge and gRPC ports, and returns their addresses too. Over TLS they
+    /// trust the CA certificate `ca` (PEM).
+    pub async fn to_node(node: &Node, ca: &str) -> Result<(Node, [Self; 2])> {
+        let edge = Self::open(&node.edge, InnerProtocol::Http1, ca).await?;
+        let grpc = Self::open(&node.grpc, InnerProtocol::Http2, ca).await?;
+        let addresses = Node {
+            edge: edge.address(),
+            grpc: grpc.address(),
+        };
+        Ok((addresses, [edge, grpc]))
+    }
+
+    async fn open(to: &str, inside: InnerProtocol, ca: &str) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
         let connector = Arc::new(TlsConnector::trusting(Arc::new(TcpConnector), ca)?);

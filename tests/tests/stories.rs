@@ -8,3 +8,4 @@ mod operations;
 mod presence;
 mod proxy;
 mod security;
+mod support;

@@ -3,12 +3,12 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::operator::run_with_timeout;
+use crate::operator::{KillOnDrop, run_with_timeout};
 use crate::wait;
 
 /// Cgroups of all containers are below this one.
@@ -38,9 +38,7 @@ pub(super) async fn run_within(program: &str, args: &[&str], limit: Duration) ->
 }
 
 /// A daemon in this process's namespaces. `DOCKER_HOST` names its socket, in `scratch`.
-pub(super) struct Daemon {
-    child: Child,
-}
+pub(super) struct Daemon(KillOnDrop);
 
 impl Daemon {
     /// Starts the daemon and waits until it responds. An error means that Docker cannot run here.
@@ -58,13 +56,13 @@ impl Daemon {
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()?;
-        let mut daemon = Self { child };
+        let mut daemon = Self(KillOnDrop(child));
         let answers = wait::until_every(
             "dockerd to answer",
             Duration::from_secs(40),
             Duration::from_millis(200),
             || {
-                let ended = daemon.child.try_wait();
+                let ended = daemon.0.0.try_wait();
                 async move {
                     if let Some(code) = ended? {
                         return Ok(Err(code));
@@ -80,14 +78,6 @@ impl Daemon {
             anyhow::bail!("dockerd ended with {code}: {}", why.unwrap_or_default());
         }
         Ok(daemon)
-    }
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        // This fails if the daemon has already exited.
-        drop(self.child.kill());
-        drop(self.child.wait());
     }
 }
 

@@ -16,8 +16,9 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
-use super::moving::{Move, NODES, Ring, TIMEOUT, planner, story};
+use super::moving::{Move, NODES, Ring, planner, story};
 use super::stage::{Armed, Stop};
+use crate::support::TIMEOUT;
 
 /// The node that a test kills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,21 +131,21 @@ async fn live(ring: &mut Ring<'_>, death: Crash, of: Move, leader: usize) -> Res
     }
     ring.cluster.start_node(victim).await?;
     ring.done(of, victim).await?;
-    ring.calm().await?;
+    ring.stable().await?;
     Ok(Some(stop))
 }
 
-/// Kills each victim at the barrier, one per move. By default only one of them is killed.
-fn row(barrier: Barrier, victims: &[Victim]) -> Result<()> {
-    let turn = Crash::of(barrier, Source)?.seed / 10;
-    let turn = usize::try_from(turn)? % victims.len();
-    let victims = match std::env::var("FANFARE_DEATHS") {
-        Ok(all) if all == "all" => victims,
-        _ => &victims[turn..=turn],
-    };
+/// Kills each victim at its barrier, one per move. By default only one per barrier is killed.
+fn crashes(rows: &[(Barrier, &[Victim])]) -> Result<()> {
+    let all = std::env::var("FANFARE_DEATHS").is_ok_and(|deaths| deaths == "all");
     story(async |ring| {
-        for victim in victims {
-            kill(ring, Crash::of(barrier, *victim)?).await?;
+        for &(barrier, victims) in rows {
+            let turn = Crash::of(barrier, Source)?.seed / 10;
+            let turn = usize::try_from(turn)? % victims.len();
+            let victims = if all { victims } else { &victims[turn..=turn] };
+            for victim in victims {
+                kill(ring, Crash::of(barrier, *victim)?).await?;
+            }
         }
         Ok(())
     })
@@ -156,53 +157,31 @@ const THREE: [Victim; 3] = [Source, Target, Planner];
 const FOUR: [Victim; 4] = [Source, Target, Planner, Leader];
 
 #[test]
-fn a_move_survives_a_crash_after_the_new_replica_has_started() -> Result<()> {
-    row(Barrier::ReplicaStarted, &THREE)
+fn a_move_survives_a_crash_while_the_new_replica_is_added() -> Result<()> {
+    crashes(&[
+        (Barrier::ReplicaStarted, &THREE),
+        (Barrier::LearnerChosen, &FOUR),
+        (Barrier::LearnerAdded, &FOUR),
+    ])
 }
 
 #[test]
-fn a_move_survives_a_crash_before_the_new_replica_is_a_learner() -> Result<()> {
-    row(Barrier::LearnerChosen, &FOUR)
+fn a_move_survives_a_crash_while_the_voters_change() -> Result<()> {
+    crashes(&[
+        (Barrier::CaughtUp, &FOUR),
+        (Barrier::VotersChanged, &FOUR),
+        // The leader that hands over is the source, so there is no fourth victim.
+        (Barrier::HandingOver, &THREE),
+    ])
 }
 
 #[test]
-fn a_move_survives_a_crash_while_the_new_replica_is_a_learner() -> Result<()> {
-    row(Barrier::LearnerAdded, &FOUR)
-}
-
-#[test]
-fn a_move_survives_a_crash_after_the_new_replica_has_caught_up() -> Result<()> {
-    row(Barrier::CaughtUp, &FOUR)
-}
-
-#[test]
-fn a_move_survives_a_crash_after_the_voters_have_changed() -> Result<()> {
-    row(Barrier::VotersChanged, &FOUR)
-}
-
-/// The leader that hands over is the source, so there is no fourth victim.
-#[test]
-fn a_move_survives_a_crash_while_its_leader_hands_over() -> Result<()> {
-    row(Barrier::HandingOver, &THREE)
-}
-
-#[test]
-fn a_move_survives_a_crash_after_the_old_replica_has_left_the_group() -> Result<()> {
-    row(Barrier::OldRemoved, &FOUR)
-}
-
-#[test]
-fn a_move_survives_a_crash_after_the_view_has_released_the_old_replica() -> Result<()> {
-    row(Barrier::ViewRecorded, &FOUR)
-}
-
-/// From here on the source alone acts.
-#[test]
-fn a_move_survives_a_crash_after_the_old_replica_has_stopped() -> Result<()> {
-    row(Barrier::Stopped, &THREE)
-}
-
-#[test]
-fn a_move_survives_a_crash_after_the_old_files_are_deleted() -> Result<()> {
-    row(Barrier::FilesDeleted, &THREE)
+fn a_move_survives_a_crash_while_the_old_replica_is_removed() -> Result<()> {
+    crashes(&[
+        (Barrier::OldRemoved, &FOUR),
+        (Barrier::ViewRecorded, &FOUR),
+        // From here on the source alone acts.
+        (Barrier::Stopped, &THREE),
+        (Barrier::FilesDeleted, &THREE),
+    ])
 }

@@ -1,14 +1,14 @@
 //! Nodes detect replicas of a shard whose states differ although their logs are identical.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fanfare_core::shard::{Command, Entry, Shard};
 use fanfare_server::barrier::Barriers;
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
-use fanfare_tests::wire::http;
+
+use crate::support::{TIMEOUT, metric_total};
 
 #[test]
 fn a_diverged_replica_is_detected_through_heartbeats() -> Result<()> {
@@ -34,22 +34,11 @@ fn a_diverged_replica_is_detected_through_heartbeats() -> Result<()> {
         // The shard may refuse publishes once the divergence is detected, which can be before the
         // last one.
         let published = cluster.publish(0, "news", 1..=50).await.map(drop);
-        until(
-            "a node to report the divergence",
-            Duration::from_secs(60),
-            || async {
-                let mut found = 0.0;
-                for at in 0..3 {
-                    let text = http::get(cluster.ops(at), "/metrics").await?.text();
-                    let metrics = http::metrics(&text);
-                    found += metrics
-                        .get("fanfare_replicas_diverged_total")
-                        .unwrap_or(&0.0);
-                }
-                ensure!(found > 0.0, "no node reports it; published: {published:?}");
-                Ok(())
-            },
-        )
+        until("a node to report the divergence", TIMEOUT, || async {
+            let found = metric_total(cluster, "fanfare_replicas_diverged_total").await?;
+            ensure!(found > 0.0, "no node reports it; published: {published:?}");
+            Ok(())
+        })
         .await
     })
 }

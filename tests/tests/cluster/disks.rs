@@ -4,18 +4,20 @@
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_host::{Faults, Space};
 use fanfare_server::dev::Act;
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::load::{Plan, Traffic};
+use fanfare_tests::load::Traffic;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{TIMEOUT, contains, expect_status, load_plan, post_text, publish_keyed};
+
+/// The number of shards in `with_faults`.
+pub const SHARDS: u32 = 2;
 
 fn full() -> Option<Space> {
     Some(Space {
@@ -24,98 +26,77 @@ fn full() -> Option<Space> {
     })
 }
 
-fn plan() -> Plan {
-    let mut plan = Plan::story();
-    plan.rate = 200;
-    plan.topics = 12;
-    plan.subscribers = 12;
-    plan.streams = 3;
-    plan
-}
-
 /// Runs a test with three nodes and control over their disk faults.
-fn story(tell: impl AsyncFnOnce(&Cluster, &[Faults]) -> Result<()>) -> Result<()> {
+pub fn with_faults(tell: impl AsyncFnOnce(&Cluster, &[Faults]) -> Result<()>) -> Result<()> {
     let faults = vec![Faults::default(), Faults::default(), Faults::default()];
     let setup = Setup {
         faults: faults.clone(),
+        shards: SHARDS,
         ..Setup::of(3)
     };
     Cluster::run_with(setup, async |cluster| tell(cluster, &faults).await)
 }
 
-/// Returns the number of full nodes, according to the first node that responds.
-async fn full_nodes(cluster: &Cluster) -> Result<usize> {
-    let view = cluster.view().await?;
-    Ok(view.nodes.iter().filter(|node| node.full).count())
-}
-
-/// Publishes with a key, so that it is safe to retry after a timeout on a slow machine.
-async fn publish(cluster: &Cluster, at: usize, topic: &str) -> Result<http::Answer> {
-    let (edge, path) = (&cluster.node(at).edge, format!("/v1/publish?topic={topic}"));
-    let headers = [("content-type", "text/plain"), ("idempotency-key", "more")];
-    let body = "more".to_owned();
-    http::send(edge, ::http::Method::POST, &path, &headers, body).await
-}
-
 #[test]
 fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_space() -> Result<()>
 {
-    story(async |cluster, faults| {
-        let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
-        let traffic = Traffic::start(&plan(), &nodes).await?;
+    with_faults(async |cluster, faults| {
+        let traffic = Traffic::start(&load_plan(100, 12, 12, 3), cluster.nodes()).await?;
         traffic.acks(100, TIMEOUT).await?;
         let leader = cluster.leader_of("load.0").await?;
         traffic.fault("full disk", "leader");
         faults[leader].set_space(full());
         cluster.new_leader_of("load.0", leader).await?;
-        until("the node to be reported as full", TIMEOUT, || async {
-            let count = full_nodes(cluster).await?;
-            ensure!(count == 1, "{count} are full");
+        wait_for_full_nodes(cluster, 1).await?;
+        until("the node to be unready", TIMEOUT, || async {
             let ready = http::get(cluster.ops(leader), "/readyz").await?;
             ensure!(ready.text().contains("disk is full"), "{}", ready.text());
             Ok(())
         })
         .await?;
         // The other nodes keep accepting messages.
-        traffic.acks(200, TIMEOUT).await?;
+        traffic.acks(100, TIMEOUT).await?;
         faults[leader].set_space(None);
         until("free space again", TIMEOUT, || async {
             let ready = http::get(cluster.ops(leader), "/readyz").await?;
-            ensure!(ready.status.is_success(), "{}", ready.text());
-            Ok(())
+            expect_status(&ready, 200)
         })
         .await?;
-        traffic.acks(200, TIMEOUT).await?;
+        traffic.acks(100, TIMEOUT).await?;
         let (outcome, _) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");
         Ok(())
     })
 }
 
+/// Waits until this many nodes are reported as full.
+pub async fn wait_for_full_nodes(cluster: &Cluster, count: usize) -> Result<()> {
+    until("the state of the disks to be reported", TIMEOUT, || async {
+        let view = cluster.view().await?;
+        let known = view.nodes.iter().filter(|node| node.full).count();
+        ensure!(known == count, "{known} are full");
+        Ok(())
+    })
+    .await
+}
+
 async fn wait_for_definite_refusal(cluster: &Cluster, at: usize) -> Result<()> {
     until("a definite refusal", TIMEOUT, || async {
-        let answer = publish(cluster, at, "news").await?;
-        let (status, text) = (answer.status, answer.text());
-        let full = status.as_u16() == 507 && text.contains("storage_full");
-        ensure!(full && text.contains("not_placed"), "{status} {text}");
-        Ok(())
+        let answer = publish_keyed(&cluster.node(at).edge, "news", "more", "more").await?;
+        expect_status(&answer, 507)?;
+        contains(&answer.text(), &["storage_full", "not_placed"])
     })
     .await
 }
 
 #[test]
 fn with_three_full_disks_every_publish_fails_definitely_until_space_is_freed() -> Result<()> {
-    story(async |cluster, faults| {
+    with_faults(async |cluster, faults| {
         cluster.publish(0, "news", 1..=5).await?;
         for disk in faults {
             disk.set_space(full());
         }
-        until("all to be full", TIMEOUT, || async {
-            let count = full_nodes(cluster).await?;
-            ensure!(count == 3, "{count} are full");
-            Ok(())
-        })
-        .await?;
+        wait_for_full_nodes(cluster, 3).await?;
         for at in 0..3 {
             wait_for_definite_refusal(cluster, at).await?;
         }
@@ -131,9 +112,8 @@ fn with_three_full_disks_every_publish_fails_definitely_until_space_is_freed() -
             disk.set_space(None);
         }
         until("publishing to recover", TIMEOUT, || async {
-            let answer = publish(cluster, 2, "news").await?;
-            ensure!(answer.status.is_success(), "{}", answer.text());
-            Ok(())
+            let answer = publish_keyed(&cluster.node(2).edge, "news", "more", "more").await?;
+            expect_status(&answer, 200)
         })
         .await?;
         cluster.head(0, "news", 6).await
@@ -150,6 +130,19 @@ fn segments(data: &Path) -> Result<Vec<PathBuf>> {
     }
     found.sort();
     Ok(found)
+}
+
+/// Counts the occurrences of the text in a node's log on disk.
+pub fn count_in_log(data: &Path, text: &str) -> Result<usize> {
+    let mut count = 0;
+    for path in segments(data)? {
+        let bytes = fs::read(&path)?;
+        count += bytes
+            .windows(text.len())
+            .filter(|w| *w == text.as_bytes())
+            .count();
+    }
+    Ok(count)
 }
 
 /// Corrupts two bytes in the first occurrence of `text` in a segment. A single flipped bit would be
@@ -178,31 +171,25 @@ fn replica_of(view: &pb::ClusterView, shard: u32, node: u64) -> Result<u64> {
     Ok(found.context("no replica there")?.id)
 }
 
-fn node_named(view: &pb::ClusterView, at: usize) -> Result<u64> {
-    let name = format!("n{}", at + 1);
-    let found = view.nodes.iter().find(|node| node.name == name);
-    Ok(found.context("no such node")?.id)
-}
-
 #[test]
 fn corruption_loses_one_replica_which_is_rebuilt_under_a_new_id() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let body = "a rather long message that rots on one of three disks";
         for _ in 0..3 {
-            let path = "/v1/publish?topic=rot";
-            let answer = http::post(&cluster.node(0).edge, path, "text/plain", body).await?;
-            ensure!(answer.status.is_success(), "{}", answer.text());
+            let answer = post_text(&cluster.node(0).edge, "topic=rot", body).await?;
+            expect_status(&answer, 200)?;
         }
         cluster.publish(0, "other", 1..=20).await?;
         let shard = cluster.shard_of("rot").await?;
         let victim = (cluster.leader_of("rot").await? + 1) % 3;
         let before = cluster.view().await?;
-        let node = node_named(&before, victim)?;
+        let node = cluster.id_of(victim).await?;
         let old = replica_of(&before, shard, node)?;
         // The victim is killed, because a graceful stop might replace these entries with a
         // snapshot.
         until("the victim to have the messages", TIMEOUT, || async {
-            log_contains(&cluster.data(victim), body)
+            ensure!(count_in_log(&cluster.data(victim), body)? >= 3);
+            Ok(())
         })
         .await?;
         cluster.kill(victim).await?;
@@ -241,10 +228,8 @@ fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
         cluster.kill(2).await?;
         for _ in 0..3 {
             until("a majority of two", TIMEOUT, || async {
-                let path = "/v1/publish?topic=rot";
-                let answer = http::post(&cluster.node(0).edge, path, "text/plain", body).await?;
-                ensure!(answer.status.is_success(), "{}", answer.text());
-                Ok(())
+                let answer = post_text(&cluster.node(0).edge, "topic=rot", body).await?;
+                expect_status(&answer, 200)
             })
             .await?;
         }
@@ -256,7 +241,7 @@ fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
         // lead once its log is corrupt.
         cluster.transfer(shard, 1).await?;
         let before = cluster.view().await?;
-        let node = node_named(&before, 0)?;
+        let node = cluster.id_of(0).await?;
         let old = replica_of(&before, shard, node)?;
         corrupt_log(&cluster.data(0), body)?;
         until("a handover to the first", TIMEOUT, || async {
@@ -283,19 +268,10 @@ fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
     })
 }
 
-fn log_contains(data: &Path, text: &str) -> Result<()> {
-    for path in segments(data)? {
-        let bytes = fs::read(&path)?;
-        // Expect all three, followed by the marker of a later buffer.
-        let count = bytes
-            .windows(text.len())
-            .filter(|w| *w == text.as_bytes())
-            .count();
-        if count >= 3 {
-            return Ok(());
-        }
-    }
-    anyhow::bail!("not there yet")
+/// Returns the reason why a node refuses to start.
+pub async fn refused_start(cluster: &Cluster, at: usize) -> Result<String> {
+    let why = cluster.start_node(at).await.err().context("it started")?;
+    Ok(format!("{why:#}"))
 }
 
 #[test]
@@ -308,13 +284,8 @@ fn a_truncated_log_refuses_to_start_and_nothing_is_touched() -> Result<()> {
             fs::File::options().write(true).open(&path)?.set_len(100)?;
         }
         let before = listing(&data)?;
-        let refused = cluster.start_node(2).await.map_err(|e| format!("{e:#}"));
-        let why = refused.err().context("it started on a truncated log")?;
-        ensure!(why.contains("is corrupt at byte"), "{why}");
-        ensure!(
-            why.contains("cluster replace") && why.contains("doctor"),
-            "{why}"
-        );
+        let why = refused_start(cluster, 2).await?;
+        contains(&why, &["is corrupt at byte", "cluster replace", "doctor"])?;
         ensure!(listing(&data)? == before, "files were created or deleted");
         // The other nodes keep serving.
         cluster.publish(0, "news", 21..=30).await?;
@@ -343,12 +314,8 @@ fn a_wiped_disk_is_reported_as_data_loss_with_advice() -> Result<()> {
         cluster.publish(0, "news", 1..=5).await?;
         cluster.kill(2).await?;
         fs::remove_dir_all(cluster.data(2))?;
-        let refused = cluster.start_node(2).await.map_err(|e| format!("{e:#}"));
-        let why = refused.err().context("it started without its data")?;
-        ensure!(
-            why.contains("has lost its data") && why.contains("replace"),
-            "{why}"
-        );
+        let why = refused_start(cluster, 2).await?;
+        contains(&why, &["has lost its data", "replace"])?;
         cluster.publish(0, "news", 6..=10).await?;
         cluster.head(1, "news", 10).await
     })

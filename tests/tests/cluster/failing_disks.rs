@@ -4,14 +4,12 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fanfare_tests::load::{Plan, Traffic};
+use fanfare_tests::load::Traffic;
 use fanfare_tests::process::Processes;
-use fanfare_tests::wire::session::Node;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{TIMEOUT, contains, in_temp_dir, load_plan};
 
 /// Builds the preload library in `dir`. Returns `None` if it cannot be built here.
 fn shim(dir: &Path) -> Result<Option<PathBuf>> {
@@ -26,20 +24,16 @@ fn shim(dir: &Path) -> Result<Option<PathBuf>> {
 
 #[test]
 fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    let story = async {
-        let dir = tempfile::tempdir()?;
-        let Some(shim) = shim(dir.path())? else {
+    in_temp_dir(async |dir| {
+        let Some(shim) = shim(dir)? else {
             writeln!(
                 std::io::stderr(),
                 "NOT RUN: a disk that fails to sync needs Linux and a C compiler"
             )?;
             return Ok(());
         };
-        let mut cluster = Processes::start(3, dir.path(), 4).await?;
-        let fails = dir.path().join("fails");
+        let mut cluster = Processes::start(3, dir, 4).await?;
+        let fails = dir.join("fails");
         let node = &mut cluster.nodes[0];
         node.kill()?;
         node.env("LD_PRELOAD", &shim);
@@ -47,19 +41,14 @@ fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()>
         node.start()?;
         node.ready().await?;
 
-        let nodes: Vec<Node> = cluster.nodes.iter().map(|n| n.node.clone()).collect();
-        let mut plan = Plan::story();
-        (plan.rate, plan.topics, plan.subscribers, plan.streams) = (100, 12, 12, 3);
-        let traffic = Traffic::start(&plan, &nodes).await?;
+        let traffic = Traffic::start(&load_plan(100, 12, 12, 3), &cluster.endpoints()).await?;
         traffic.acks(100, TIMEOUT).await?;
         let node = &mut cluster.nodes[0];
         traffic.fault("fsync fails", &node.name);
         std::fs::write(&fails, "")?;
         let code = node.exited(TIMEOUT).await?;
         ensure!(code.is_some_and(|code| code != 0), "exit code {code:?}");
-        let log_tail = node.tail();
-        ensure!(log_tail.contains("the node stops"), "{log_tail}");
-        ensure!(log_tail.contains("fanfare cluster replace"), "{log_tail}");
+        contains(&node.tail(), &["the node stops", "fanfare cluster replace"])?;
         traffic.acks(100, TIMEOUT).await?;
         // While syncs fail, the node exits again with the same error.
         node.start()?;
@@ -72,6 +61,5 @@ fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()>
         let (outcome, _) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");
         Ok(())
-    };
-    runtime.block_on(async { tokio::time::timeout(Duration::from_secs(500), story).await })?
+    })
 }

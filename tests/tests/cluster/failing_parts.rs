@@ -13,13 +13,13 @@ use fanfare_server::dev::Act;
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
-use fanfare_tests::wire::seen::Seen;
-use fanfare_tests::wire::session::{Begin, Session, Transport};
+use fanfare_tests::wire::session::Transport;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{TIMEOUT, next_attached, subscribe};
+
 /// The timeout for a message. A node that is about to exit may never respond.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a part to run again. Some run only once.
@@ -38,11 +38,11 @@ struct FailureInjector {
 
 impl FailureInjector {
     fn trials(self: &Arc<Self>) -> FailPoints {
-        let sniper = Arc::clone(self);
+        let injector = Arc::clone(self);
         FailPoints::new(move |at| {
             let part = (at.file(), at.line());
-            sniper.seen().insert(part);
-            sniper.aimed.send_if_modified(|aimed| {
+            injector.seen().insert(part);
+            injector.aimed.send_if_modified(|aimed| {
                 let hit = *aimed == Some(part);
                 if hit {
                     *aimed = None;
@@ -86,35 +86,33 @@ fn topics() -> Vec<String> {
 /// shortly after the cause. Returns their exit reasons.
 async fn verify_all_shards(cluster: &Cluster) -> Result<Vec<String>> {
     let (topics, reasons) = (topics(), Mutex::new(Vec::new()));
-    let is_well = || async {
+    let is_healthy = || async {
         let ended = restart_exited_nodes(cluster).await?;
         let all = || reasons.lock();
         all().extend(ended);
         let ways = (0..3).flat_map(|at| topics.iter().map(move |topic| (at, topic)));
-        try_join_all(ways.map(|(at, topic)| is_well(cluster, at, topic))).await
+        try_join_all(ways.map(|(at, topic)| is_healthy(cluster, at, topic))).await
     };
-    wait::until("every shard to be healthy", TIMEOUT, is_well).await?;
+    wait::until("every shard to be healthy", TIMEOUT, is_healthy).await?;
     Ok(reasons.into_inner())
 }
 
-async fn is_well(cluster: &Cluster, at: usize, topic: &str) -> Result<()> {
+async fn is_healthy(cluster: &Cluster, at: usize, topic: &str) -> Result<()> {
     let node = cluster.node(at);
-    let said = async {
-        let begin = Begin::From("latest".to_owned());
-        let mut session = Session::open(Transport::Ws, node, &[topic], &begin).await?;
-        let first = session.next().await?;
-        ensure!(matches!(first, Some(Seen::Attached(_))), "{first:?}");
+    let delivered = async {
+        let mut session = subscribe(Transport::Ws, node, topic, "latest").await?;
+        next_attached(&mut session).await?;
         let sent = http::publish(&node.edge, topic, "hello").await?;
         loop {
-            let heard = session.message().await?;
-            if heard.position.to_string() == sent {
+            let received = session.message().await?;
+            if received.position.to_string() == sent {
                 return Ok(());
             }
         }
     };
     let way = || format!("{topic} through n{}", at + 1);
-    let heard = wait::within("a message that is heard", MESSAGE_TIMEOUT, said).await;
-    heard.flatten().with_context(way)
+    let received = wait::within("a message to be delivered", MESSAGE_TIMEOUT, delivered).await;
+    received.flatten().with_context(way)
 }
 
 /// Restarts the nodes that have exited and returns their exit reasons.
@@ -132,21 +130,21 @@ async fn restart_exited_nodes(cluster: &Cluster) -> Result<Vec<String>> {
 
 #[test]
 fn every_shard_survives_the_failure_of_any_node_component() -> Result<()> {
-    let sniper = Arc::new(FailureInjector::default());
+    let injector = Arc::new(FailureInjector::default());
     let setup = Setup {
         shards: SHARDS,
-        trials: (0..3).map(|_| sniper.trials()).collect(),
+        trials: (0..3).map(|_| injector.trials()).collect(),
         ..Setup::of(3)
     };
     Cluster::run_with(setup, async |cluster| {
         verify_all_shards(cluster).await?;
         let (mut tried, mut hits) = (BTreeSet::new(), 0);
         loop {
-            let next = sniper.seen().difference(&tried).next().copied();
+            let next = injector.seen().difference(&tried).next().copied();
             let Some(part) = next else { break };
             tried.insert(part);
             // Generate traffic, so that the part has a reason to run.
-            let (hit, busy) = tokio::join!(sniper.hits(part), verify_all_shards(cluster));
+            let (hit, busy) = tokio::join!(injector.hits(part), verify_all_shards(cluster));
             let named = || format!("when {part:?} was to fail");
             let mut reasons = busy.with_context(named)?;
             if !hit? {

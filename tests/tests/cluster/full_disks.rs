@@ -2,32 +2,25 @@
 //! two, every publish gets a definite rejection. Acked messages are always on a majority of disks.
 
 use std::path::Path;
-use std::time::Duration;
 
-use ::http::Method;
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use fanfare_host::{Faults, Space};
-use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-const SHARDS: u32 = 2;
+use super::disks::{SHARDS, count_in_log, wait_for_full_nodes, with_faults};
+use crate::support::{TIMEOUT, contains, expect_status, post_text, publish_keyed};
+
 const TOPIC: &str = "news";
 
 /// Three nodes, all shards led by the first, and the faults of their disks.
 fn story(tell: impl AsyncFnOnce(&Cluster, &[Faults]) -> Result<()>) -> Result<()> {
-    let faults = vec![Faults::default(), Faults::default(), Faults::default()];
-    let setup = Setup {
-        faults: faults.clone(),
-        shards: SHARDS,
-        ..Setup::of(3)
-    };
-    Cluster::run_with(setup, async |cluster| {
+    with_faults(async |cluster, faults| {
         for shard in 0..SHARDS {
             cluster.transfer(shard, 0).await?;
         }
-        tell(cluster, &faults).await
+        tell(cluster, faults).await
     })
 }
 
@@ -40,40 +33,21 @@ async fn fill(cluster: &Cluster, disks: &[&Faults], full: bool, count: usize) ->
             total: 1 << 40,
         }));
     }
-    until("the state of the disks to be reported", TIMEOUT, || async {
-        let view = cluster.view().await?;
-        let known = view.nodes.iter().filter(|node| node.full).count();
-        ensure!(known == count, "{known} are full");
-        Ok(())
-    })
-    .await
+    wait_for_full_nodes(cluster, count).await
 }
 
 async fn publish(cluster: &Cluster, at: usize, body: &str) -> Result<http::Answer> {
-    let path = format!("/v1/publish?topic={TOPIC}");
-    http::post(&cluster.node(at).edge, &path, "text/plain", body.to_owned()).await
+    post_text(&cluster.node(at).edge, &format!("topic={TOPIC}"), body).await
 }
 
 /// Publishes with the body as the key.
-async fn publish_keyed(cluster: &Cluster, at: usize, body: &str) -> Result<http::Answer> {
-    let path = format!("/v1/publish?topic={TOPIC}");
-    let headers = [("content-type", "text/plain"), ("idempotency-key", body)];
-    let edge = &cluster.node(at).edge;
-    http::send(edge, Method::POST, &path, &headers, body.to_owned()).await
+async fn keyed(cluster: &Cluster, at: usize, body: &str) -> Result<http::Answer> {
+    publish_keyed(&cluster.node(at).edge, TOPIC, body, body).await
 }
 
 /// Returns true if the node's log on disk contains the text, as it would after a power loss.
 fn has(data: &Path, text: &str) -> Result<bool> {
-    for entry in std::fs::read_dir(data.join("log"))? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|end| end == "wal") {
-            let bytes = std::fs::read(&path)?;
-            if bytes.windows(text.len()).any(|w| w == text.as_bytes()) {
-                return Ok(true);
-            }
-        }
-    }
-    Ok(false)
+    Ok(count_in_log(data, text)? > 0)
 }
 
 /// Publishes through a node; what is acked is on two disks by then.
@@ -167,13 +141,11 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> R
         until("definite refusals at every node", TIMEOUT, || async {
             for at in 0..3 {
                 let plain = publish(cluster, at, "unsure").await?;
-                let keyed = publish_keyed(cluster, at, "unsure-keyed").await?;
+                let keyed = keyed(cluster, at, "unsure-keyed").await?;
                 for answer in [plain, keyed] {
                     let text = answer.text();
                     ensure!(!answer.status.is_success(), "acked by one disk: {text}");
-                    if !(text.contains("storage_full") && text.contains("not_placed")) {
-                        bail!("{} {text}", answer.status);
-                    }
+                    contains(&text, &["storage_full", "not_placed"])?;
                 }
             }
             Ok(())
@@ -182,31 +154,24 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> R
         for n in 0..24 {
             // Also try keyed publishes, with a repeated key and with a new one.
             let answer = match n / 3 % 4 {
-                0 => publish_keyed(cluster, n % 3, "unsure-keyed").await?,
-                1 => publish_keyed(cluster, n % 3, &format!("keyed-{n}")).await?,
+                0 => keyed(cluster, n % 3, "unsure-keyed").await?,
+                1 => keyed(cluster, n % 3, &format!("keyed-{n}")).await?,
                 _ => publish(cluster, n % 3, "refused").await?,
             };
-            let text = answer.text();
-            ensure!(answer.status.as_u16() == 507, "{} {text}", answer.status);
-            ensure!(text.contains("not_placed"), "{text}");
+            expect_status(&answer, 507)?;
+            contains(&answer.text(), &["not_placed"])?;
         }
         // Existing messages are still readable.
         reads(cluster, 0, &all).await?;
         fill(cluster, &followers, false, 0).await?;
         until("publishing to heal", TIMEOUT, || async {
             let answer = publish(cluster, 1, "healed").await?;
-            ensure!(answer.status.is_success(), "{}", answer.text());
-            Ok(())
+            expect_status(&answer, 200)
         })
         .await?;
-        let [first, second] = all;
+        let all = [&all[..], &["healed".to_owned()]].concat();
         for at in 0..3 {
-            reads(
-                cluster,
-                at,
-                &[first.clone(), second.clone(), "healed".to_owned()],
-            )
-            .await?;
+            reads(cluster, at, &all).await?;
         }
         Ok(())
     })

@@ -1,28 +1,18 @@
 //! Membership changes under load: a node joins and gets its share, and the first node is drained
 //! and removed. Nothing is lost, duplicated or skipped, and no epoch changes.
 
-use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_server::dev::Times;
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::load::{Plan, Traffic};
+use fanfare_tests::load::Traffic;
 use fanfare_tests::wait;
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use fanfare_tests::wire::grpc::{self, pb};
+use fanfare_tests::wire::grpc::pb;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-
-pub fn plan() -> Plan {
-    let mut plan = Plan::story();
-    plan.rate = 100;
-    plan.topics = 12;
-    plan.subscribers = 12;
-    plan.streams = 2;
-    plan
-}
+use super::disks::refused_start;
+use super::moving::stored;
+use crate::support::{TIMEOUT, contains, load_plan, verify_load};
 
 /// Three nodes and one that joins later.
 pub fn setup(shards: u32) -> Setup {
@@ -49,24 +39,37 @@ pub fn holds(shard: &pb::Shard, node: u64) -> bool {
     replicas.any(|replica| replica.node == node)
 }
 
+/// Builds the request to remove a node.
+pub fn removal(node: &str) -> pb::RemoveNodeRequest {
+    pb::RemoveNodeRequest {
+        node: node.to_owned(),
+        ..Default::default()
+    }
+}
+
 /// Retries a removal until it is accepted. It is rejected during an election, which might need the
 /// node.
-async fn removed(cluster: &Cluster, at: usize, change: &pb::RemoveNodeRequest) -> Result<()> {
+pub async fn remove(cluster: &Cluster, at: usize, change: pb::RemoveNodeRequest) -> Result<()> {
     wait::until("the removal to be accepted", TIMEOUT, || async {
-        let mut admin = admin(cluster, at).await?;
-        admin.remove_node(change.clone()).await?;
-        Ok::<_, anyhow::Error>(())
+        cluster.admin(at).await?.remove_node(change.clone()).await?;
+        anyhow::Ok(())
     })
     .await
 }
 
-pub async fn admin(
-    cluster: &Cluster,
-    at: usize,
-) -> Result<ClusterAdminClient<tonic::transport::Channel>> {
-    Ok(ClusterAdminClient::new(
-        grpc::channel(&cluster.node(at).grpc).await?,
-    ))
+/// Removes a node through another one, and waits until it is gone and holds no replica.
+async fn remove_and_wait(cluster: &Cluster, at: usize, name: &str) -> Result<()> {
+    remove(cluster, at, removal(name)).await?;
+    let view = until(cluster, at, "the removal", |view| {
+        let row = view.nodes.iter().find(|node| node.name == name);
+        let gone = row.is_some_and(|node| node.state() == pb::NodeState::Gone);
+        ensure!(gone, "{row:?}");
+        Ok(())
+    })
+    .await?;
+    let node = id(&view, name)?;
+    ensure!(!view.shards.iter().any(|s| holds(s, node)), "{view:?}");
+    settled(cluster, at, "n4").await.map(drop)
 }
 
 /// Waits until a node's view satisfies a condition.
@@ -77,8 +80,7 @@ pub async fn until(
     like: impl Fn(&pb::ClusterView) -> Result<()>,
 ) -> Result<pb::ClusterView> {
     wait::until(what, TIMEOUT, || async {
-        let mut admin = admin(cluster, at).await?;
-        let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();
+        let view = cluster.view_of(at).await?;
         like(&view)?;
         Ok::<_, anyhow::Error>(view)
     })
@@ -102,23 +104,10 @@ pub async fn settled(cluster: &Cluster, at: usize, name: &str) -> Result<pb::Clu
     .await
 }
 
-/// Names of the shard replicas that have something on a node's disk.
-fn stored(data: &Path) -> Result<BTreeSet<String>> {
-    let mut found = BTreeSet::new();
-    for entry in std::fs::read_dir(data.join("replicas"))? {
-        let name = entry?.file_name().to_string_lossy().into_owned();
-        if name.starts_with("shard") {
-            found.insert(name);
-        }
-    }
-    Ok(found)
-}
-
 #[test]
 fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
     Cluster::run_with(setup(4), async |cluster| {
-        let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
-        let traffic = Traffic::start(&plan(), &nodes).await?;
+        let traffic = Traffic::start(&load_plan(100, 12, 12, 2), &cluster.nodes()[..3]).await?;
         traffic.acks(100, TIMEOUT).await?;
         ensure!(
             stored(&cluster.data(0))?.len() == 4,
@@ -137,7 +126,7 @@ fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
         let drain = pb::DrainNodeRequest {
             node: "n1".to_owned(),
         };
-        admin(cluster, 1).await?.drain_node(drain).await?;
+        cluster.admin(1).await?.drain_node(drain).await?;
         until(cluster, 1, "the drain", |view| {
             let led = view.shards.iter().filter(|s| s.leader == Some(first));
             let led = led.count();
@@ -148,38 +137,19 @@ fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
         traffic.acks(50, TIMEOUT).await?;
 
         traffic.fault("remove", "n1");
-        let remove = pb::RemoveNodeRequest {
-            node: "n1".to_owned(),
-            ..Default::default()
-        };
-        removed(cluster, 1, &remove).await?;
-        let view = until(cluster, 1, "the removal", |view| {
-            let row = view.nodes.iter().find(|node| node.id == first);
-            let gone = row.is_some_and(|node| node.state() == pb::NodeState::Gone);
-            ensure!(gone, "{row:?}");
-            Ok(())
-        })
-        .await?;
-        ensure!(!view.shards.iter().any(|s| holds(s, first)), "{view:?}");
-        settled(cluster, 1, "n4").await?;
+        remove_and_wait(cluster, 1, "n1").await?;
         wait::until("the files to be gone", TIMEOUT, || async {
             let left = stored(&cluster.data(0))?;
             ensure!(left.is_empty(), "{left:?}");
             Ok(())
         })
         .await?;
-        let again = admin(cluster, 1).await?.remove_node(remove).await;
+        let again = cluster.admin(1).await?.remove_node(removal("n1")).await;
         let why = again.err().context("a node was removed twice")?;
         ensure!(why.message().contains("already removed"), "{why:?}");
 
         traffic.acks(100, TIMEOUT).await?;
-        let (outcome, _) = traffic.finish().await?;
-        ensure!(outcome.is_clean(), "{outcome}");
-        ensure!(
-            outcome.report.gaps == 0,
-            "nothing was trimmed, and yet: {outcome}"
-        );
-        Ok(())
+        verify_load(traffic).await.map(drop)
     })
 }
 
@@ -191,27 +161,10 @@ fn a_dead_node_is_removed_and_its_replicas_are_rebuilt() -> Result<()> {
         cluster.publish(0, "kept", 1..=20).await?;
         let position = cluster.position("kept", 20).await?;
         cluster.kill(1).await?;
-        let remove = pb::RemoveNodeRequest {
-            node: "n2".to_owned(),
-            ..Default::default()
-        };
-        removed(cluster, 0, &remove).await?;
-        let view = until(cluster, 0, "the removal", |view| {
-            let row = view.nodes.iter().find(|node| node.name == "n2");
-            let gone = row.is_some_and(|node| node.state() == pb::NodeState::Gone);
-            ensure!(gone, "{row:?}");
-            Ok(())
-        })
-        .await?;
-        let dead = id(&view, "n2")?;
-        let view = settled(cluster, 0, "n4").await?;
-        ensure!(!view.shards.iter().any(|s| holds(s, dead)), "{view:?}");
+        remove_and_wait(cluster, 0, "n2").await?;
         cluster.head(3, "kept", 20).await?;
         ensure!(cluster.position("kept", 20).await? == position, "the epoch");
-        let again = cluster.start_node(1).await;
-        let why = again.err().context("a removed node started")?;
-        ensure!(format!("{why:#}").contains("removed"), "{why:#}");
-        Ok(())
+        contains(&refused_start(cluster, 1).await?, &["removed"])
     })
 }
 
@@ -219,17 +172,13 @@ fn a_dead_node_is_removed_and_its_replicas_are_rebuilt() -> Result<()> {
 fn unsafe_changes_are_refused_with_a_reason() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let refused = async |change: pb::RemoveNodeRequest| -> Result<String> {
-            let answer = admin(cluster, 0).await?.remove_node(change).await;
+            let answer = cluster.admin(0).await?.remove_node(change).await;
             let status = answer.err().context("the change was accepted")?;
             Ok(status.message().to_owned())
         };
-        let remove = |node: &str| pb::RemoveNodeRequest {
-            node: node.to_owned(),
-            ..Default::default()
-        };
-        let unknown = refused(remove("n9")).await?;
+        let unknown = refused(removal("n9")).await?;
         ensure!(unknown.contains("the nodes are n1, n2, n3"), "{unknown}");
-        let few = refused(remove("n3")).await?;
+        let few = refused(removal("n3")).await?;
         ensure!(few.contains("add a node first"), "{few}");
 
         cluster.kill(2).await?;
@@ -241,7 +190,7 @@ fn unsafe_changes_are_refused_with_a_reason() -> Result<()> {
         .await?;
         let now = refused(pb::RemoveNodeRequest {
             fewer_replicas: true,
-            ..remove("n2")
+            ..removal("n2")
         })
         .await?;
         ensure!(now.contains("no majority without n2"), "{now}");
@@ -249,7 +198,7 @@ fn unsafe_changes_are_refused_with_a_reason() -> Result<()> {
         let drain = pb::DrainNodeRequest {
             node: "n2".to_owned(),
         };
-        let drained = admin(cluster, 0).await?.drain_node(drain).await;
+        let drained = cluster.admin(0).await?.drain_node(drain).await;
         ensure!(
             drained.is_err(),
             "a drain that would make a shard unavailable"
@@ -258,9 +207,9 @@ fn unsafe_changes_are_refused_with_a_reason() -> Result<()> {
         // The dead node can be removed, because the others are a majority.
         let dead = pb::RemoveNodeRequest {
             fewer_replicas: true,
-            ..remove("n3")
+            ..removal("n3")
         };
-        removed(cluster, 0, &dead).await?;
+        remove(cluster, 0, dead).await?;
         until(cluster, 0, "two replicas a shard", |view| {
             for shard in &view.shards {
                 ensure!(shard.replicas.len() == 2, "{shard:?}");

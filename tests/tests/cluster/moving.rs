@@ -3,20 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::view::{Command, Outcome, Placement, View};
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::load::{Plan, Traffic};
+use fanfare_tests::load::Traffic;
 use fanfare_tests::wait;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
 use super::stage::{BarrierControl, Stop};
+use crate::support::{TIMEOUT, load_plan, verify_load};
 
-pub const TIMEOUT: Duration = Duration::from_secs(120);
 pub const NODES: usize = 4;
 /// Six shards put 18 replicas on four nodes: two have five and two have four. A move from a fuller
 /// node to an emptier one keeps that balance, so the metadata leader does not rebalance.
@@ -60,11 +59,8 @@ pub fn story_of(setup: Setup, tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()
         barriers: stage.barriers(NODES),
         ..setup
     };
-    let mut plan = Plan::story();
-    (plan.rate, plan.topics, plan.subscribers, plan.streams) = (40, 6, 6, 2);
     Cluster::run_with(setup, async |cluster| {
-        let nodes: Vec<_> = (0..NODES).map(|at| cluster.node(at).clone()).collect();
-        let traffic = Traffic::start(&plan, &nodes).await?;
+        let traffic = Traffic::start(&load_plan(40, 6, 6, 2), cluster.nodes()).await?;
         traffic.acks(20, TIMEOUT).await?;
         let mut ring = Ring {
             cluster,
@@ -76,10 +72,7 @@ pub fn story_of(setup: Setup, tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()
         tell(&mut ring).await?;
         stage.release_until(None);
         traffic.acks(20, TIMEOUT).await?;
-        let (outcome, _) = traffic.finish().await?;
-        ensure!(outcome.is_clean(), "{outcome}");
-        ensure!(outcome.report.gaps == 0, "{outcome}");
-        Ok(())
+        verify_load(traffic).await.map(drop)
     })
 }
 
@@ -107,8 +100,8 @@ pub async fn planner(cluster: &Cluster, of: &[usize]) -> Result<usize> {
         let view = view(cluster, of[0])?;
         let leader = cluster.inner().metadata_leader(of[0])?;
         for at in of {
-            let told = cluster.inner().metadata_leader(*at)?;
-            ensure!(told == leader, "{told} or {leader}");
+            let reported = cluster.inner().metadata_leader(*at)?;
+            ensure!(reported == leader, "{reported} or {leader}");
         }
         let place = place_of(&view, leader)?;
         ensure!(of.contains(&place), "n{} that does not run", place + 1);
@@ -244,12 +237,16 @@ impl Ring<'_> {
     /// Waits until all nodes see the same stable cluster: every shard has a leader and three
     /// replicas on three nodes, none is leaving or lagging, and each disk has exactly the replicas
     /// in the view.
-    pub async fn calm(&mut self) -> Result<()> {
-        let found = wait::until("calm", TIMEOUT, || async {
+    pub async fn stable(&mut self) -> Result<()> {
+        let found = wait::until("stable", TIMEOUT, || async {
             let found = view(self.cluster, 0)?;
             for at in 1..NODES {
-                let told = view(self.cluster, at)?.version;
-                ensure!(told == found.version, "views {told}, {}", found.version);
+                let reported = view(self.cluster, at)?.version;
+                ensure!(
+                    reported == found.version,
+                    "views {reported}, {}",
+                    found.version
+                );
             }
             for row in &found.shards {
                 let on: BTreeSet<NodeId> = row.present().map(|replica| replica.node).collect();
@@ -274,7 +271,7 @@ impl Ring<'_> {
 }
 
 /// Shard and id of each replica that has something on a node's disk.
-fn stored(data: &Path) -> Result<BTreeSet<(u32, u64)>> {
+pub fn stored(data: &Path) -> Result<BTreeSet<(u32, u64)>> {
     let mut found = BTreeSet::new();
     for entry in std::fs::read_dir(data.join("replicas"))? {
         let name = entry?.file_name().to_string_lossy().into_owned();

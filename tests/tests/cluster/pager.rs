@@ -1,26 +1,21 @@
 //! What the commands report to an operator when a node hangs, is cloned, or has just joined.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::operator::{CommandOutput, fanfare};
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wait::until;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-const TEST_TIMEOUT: Duration = Duration::from_secs(600);
-
-fn block_on(story: impl Future<Output = Result<()>>) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, story).await })?
-}
+use crate::support::{TIMEOUT, contains, in_temp_dir, with_processes};
 
 /// Runs a command against these nodes.
 async fn run_command(args: &[&str], nodes: &[Process]) -> Result<CommandOutput> {
     let endpoints: Vec<String> = nodes.iter().map(|node| node.node.grpc.clone()).collect();
     fanfare(args, &endpoints, TIMEOUT).await
+}
+
+async fn wait_until_healthy(nodes: &[Process]) -> Result<CommandOutput> {
+    let args = ["cluster", "status", "--wait", "5m"];
+    run_command(&args, nodes).await?.done()
 }
 
 /// Waits until `cluster status` prints this text.
@@ -35,13 +30,9 @@ async fn wait_for_status(what: &str, nodes: &[Process]) -> Result<()> {
 
 #[test]
 fn commands_show_the_other_nodes_while_one_hangs() -> Result<()> {
-    block_on(async {
-        let dir = tempfile::tempdir()?;
-        let cluster = Processes::start(3, dir.path(), 4).await?;
+    with_processes(async |cluster| {
         let nodes = &cluster.nodes;
-        run_command(&["cluster", "status", "--wait", "2m"], nodes)
-            .await?
-            .done()?;
+        wait_until_healthy(nodes).await?;
         nodes[0].signal("STOP")?;
         wait_for_status("silent", nodes).await?;
         wait_for_status(" 4 of 4 shards have a leader", nodes).await?;
@@ -69,27 +60,22 @@ fn commands_show_the_other_nodes_while_one_hangs() -> Result<()> {
             .done()?;
         }
         // The sessions of the hung node cannot be listed, but those of the others are.
-        let output = run_command(&["sessions"], nodes).await?;
-        ensure!(
-            output.code == Some(1) && output.stderr.contains("no response from n1"),
-            "{output}"
-        );
+        let output = run_command(&["sessions"], nodes).await?.exits(1)?;
+        contains(&output.stderr, &["no response from n1"])?;
         nodes[0].signal("CONT")
     })
 }
 
 #[test]
 fn a_healthy_cluster_survives_the_loss_of_any_node() -> Result<()> {
-    block_on(async {
-        let dir = tempfile::tempdir()?;
-        let mut cluster = Processes::single(dir.path()).await?;
+    in_temp_dir(async |dir| {
+        let mut cluster = Processes::single(dir).await?;
         cluster.add("n2")?;
         cluster.add("n3")?;
         // Wait for the other nodes to appear, because a single node already counts as stable.
         wait_for_status(" n2 ", &cluster.nodes[..1]).await?;
         wait_for_status(" n3 ", &cluster.nodes[..1]).await?;
-        let output = run_command(&["cluster", "status", "--wait", "5m"], &cluster.nodes).await?;
-        let output = output.done()?;
+        let output = wait_until_healthy(&cluster.nodes).await?;
         ensure!(!output.stdout.contains("no vote"), "{output}");
         cluster.nodes[0].kill()?;
         let left = &cluster.nodes[1..];
@@ -112,16 +98,10 @@ fn a_healthy_cluster_survives_the_loss_of_any_node() -> Result<()> {
 
 #[test]
 fn a_stopped_node_that_does_not_return_is_reported_as_silent() -> Result<()> {
-    block_on(async {
-        let dir = tempfile::tempdir()?;
-        let mut cluster = Processes::start(3, dir.path(), 4).await?;
-        run_command(&["cluster", "status", "--wait", "2m"], &cluster.nodes)
-            .await?
-            .done()?;
+    with_processes(async |cluster| {
+        wait_until_healthy(&cluster.nodes).await?;
         for stopped in [2, 1] {
-            let node = &mut cluster.nodes[stopped];
-            node.signal("TERM")?;
-            node.exited(TIMEOUT).await?;
+            cluster.nodes[stopped].stop(TIMEOUT).await?;
         }
         // The second node to stop recorded that the first had not come back.
         let log = std::fs::read_to_string(cluster.nodes[1].log())?;
@@ -132,9 +112,8 @@ fn a_stopped_node_that_does_not_return_is_reported_as_silent() -> Result<()> {
 
 #[test]
 fn a_node_without_a_cluster_says_what_to_do() -> Result<()> {
-    block_on(async {
-        let dir = tempfile::tempdir()?;
-        let cluster = Processes::uninitialized(2, dir.path(), None)?;
+    in_temp_dir(async |dir| {
+        let cluster = Processes::uninitialized(2, dir, None)?;
         until("the expected output", TIMEOUT, || async {
             let output = run_command(&["cluster", "status"], &cluster.nodes).await?;
             ensure!(output.stderr.contains("fanfare cluster init"), "{output}");

@@ -2,17 +2,16 @@
 
 #![cfg(target_os = "linux")]
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, ensure};
 use fanfare_core::name::TopicName;
-use fanfare_tests::load::{Plan, Traffic};
+use fanfare_tests::load::Traffic;
 use fanfare_tests::peer_proxy::partition::Network;
-use fanfare_tests::wait::{until, within};
+use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
-use fanfare_tests::wire::session::{Begin, Node, Session, Transport};
+use fanfare_tests::wire::session::Transport;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{TIMEOUT, load_plan, next_message, post_text, subscribe, verify_load};
+
 const SHARDS: u32 = 4;
 
 fn shard_of(topic: &str) -> Result<u32> {
@@ -23,26 +22,18 @@ fn shard_of(topic: &str) -> Result<u32> {
 async fn a_leader_that_is_cut_off_under_load_loses_nothing() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (network, cluster) = Network::start(3, dir.path(), SHARDS).await?;
-    let mut plan = Plan::story();
-    (plan.rate, plan.topics, plan.subscribers, plan.streams) = (100, 8, 18, 3);
-    let nodes: Vec<Node> = cluster.nodes.iter().map(|n| n.node.clone()).collect();
-    let traffic = Traffic::start(&plan, &nodes).await?;
+    let plan = load_plan(100, 8, 18, 3);
+    let traffic = Traffic::start(&plan, &cluster.endpoints()).await?;
     traffic.acks(100, TIMEOUT).await?;
 
     let leader = cluster.leader_of(shard_of("load.0")?).await?;
     traffic.fault("partition", "leader");
     network.isolate(leader, &cluster.nodes[leader])?;
-    let before = traffic
-        .events()
-        .acked("load.0")
-        .context("nothing is acked")?;
+    let acked = || traffic.events().acked("load.0").context("nothing is acked");
+    let before = acked()?;
     until("acks of a new leader", TIMEOUT, || async {
-        let acked = traffic
-            .events()
-            .acked("load.0")
-            .context("nothing is acked")?;
         // At most one full window of acks can have been in flight from the old leader.
-        ensure!(acked.offset.0 > before.offset.0 + u64::try_from(plan.in_flight)?);
+        ensure!(acked()?.offset.0 > before.offset.0 + u64::try_from(plan.in_flight)?);
         Ok(())
     })
     .await?;
@@ -50,9 +41,7 @@ async fn a_leader_that_is_cut_off_under_load_loses_nothing() -> Result<()> {
     cluster.ready().await?;
     traffic.acks(100, TIMEOUT).await?;
 
-    let (outcome, _) = traffic.finish().await?;
-    ensure!(outcome.is_clean() && outcome.report.gaps == 0, "{outcome}");
-    Ok(())
+    verify_load(traffic).await.map(drop)
 }
 
 /// C8, C9 and C22.
@@ -66,22 +55,15 @@ async fn a_leader_that_is_cut_off_delivers_nothing_false_and_gives_no_stale_head
         &cluster.nodes[(leader + 1) % 3].node,
     );
     http::publish(&minority.edge, "news", "before").await?;
-    let earliest = Begin::From("earliest".to_owned());
-    let mut witness = Session::open(Transport::Sse, minority, &["news"], &earliest).await?;
-    ensure!(
-        within("a message", TIMEOUT, witness.message())
-            .await??
-            .text()
-            == "before"
-    );
+    let mut witness = subscribe(Transport::Sse, minority, "news", "earliest").await?;
+    ensure!(next_message(&mut witness).await?.text() == "before");
 
     // The leader appends the first messages to its log, and refuses later ones once it misses its majority.
     network.isolate(leader, &cluster.nodes[leader])?;
     let mut unknown = Vec::new();
     loop {
         let text = format!("minority {}", unknown.len());
-        let path = "/v1/publish?topic=news&timeout=1";
-        let response = http::post(&minority.edge, path, "text/plain", text.clone()).await?;
+        let response = post_text(&minority.edge, "topic=news&timeout=1", &text).await?;
         match response.json()?["outcome"].as_str() {
             Some("unknown") if unknown.len() < 100 => unknown.push(text),
             Some("not_placed") => break,
@@ -100,17 +82,12 @@ async fn a_leader_that_is_cut_off_delivers_nothing_false_and_gives_no_stale_head
     network.heal();
     cluster.ready().await?;
     publish("after").await?;
-    let mut reader = Session::open(Transport::Sse, majority, &["news"], &earliest).await?;
-    ensure!(
-        within("a message", TIMEOUT, reader.message())
-            .await??
-            .text()
-            == "before"
-    );
+    let mut reader = subscribe(Transport::Sse, majority, "news", "earliest").await?;
+    ensure!(next_message(&mut reader).await?.text() == "before");
     let mut texts = Vec::new();
     while texts.last().is_none_or(|text| text != "after") {
-        let committed = within("a message", TIMEOUT, reader.message()).await??;
-        let delivered = within("a message", TIMEOUT, witness.message()).await??;
+        let committed = next_message(&mut reader).await?;
+        let delivered = next_message(&mut witness).await?;
         ensure!(delivered == committed, "{delivered:?}, not {committed:?}");
         texts.push(committed.text());
     }

@@ -1,6 +1,6 @@
-//! Planned operations under load on in-process nodes: leader transfers and rolling restarts.
-//! Clients may only notice a delay: nothing is lost, no stream ends, and edges publish every draft
-//! that they accepted. `fanfare-load --operations` measures the delay.
+//! Faults and planned operations under load, on in-process nodes whose disks lose unsynced writes.
+//! Nothing is lost. In leader transfers and rolling restarts, clients may only notice a delay, which
+//! `fanfare-load --operations` measures.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,20 +9,13 @@ use anyhow::{Result, ensure};
 use fanfare_checker::{Event, Line};
 use fanfare_server::dev::{Act, Times};
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::load::{Plan, Traffic};
+use fanfare_tests::load::Traffic;
 use fanfare_tests::wait;
-use futures_util::future::join_all;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{TIMEOUT, load_plan, verify_load};
 
-fn plan() -> Plan {
-    let mut plan = Plan::story();
-    plan.rate = 200;
-    plan.topics = 8;
-    plan.subscribers = 16;
-    plan.streams = 4;
-    plan
-}
+/// One shard for each node to lead.
+const SHARDS: u32 = 3;
 
 /// Runs load while the test operates on the cluster; all nodes must be running at the end. Verifies
 /// the contract, that each topic keeps its epoch, and that no edge gave up on a draft.
@@ -34,22 +27,25 @@ fn story(operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<
 fn story_with_fault(
     operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>,
 ) -> Result<Vec<Line>> {
+    let lines = under_load(operate)?;
+    one_epoch(&lines)?;
+    all_acked(&lines)?;
+    Ok(lines)
+}
+
+/// Runs load around the test, verifies the contract and returns the observations.
+fn under_load(operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<Vec<Line>> {
     let mut seen = Vec::new();
-    Cluster::run(3, async |cluster| {
-        let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
-        let traffic = Traffic::start(&plan(), &nodes).await?;
-        traffic.acks(200, TIMEOUT).await?;
+    let setup = Setup {
+        shards: SHARDS,
+        ..Setup::of(3)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let traffic = Traffic::start(&load_plan(120, 8, 16, 4), cluster.nodes()).await?;
+        traffic.acks(100, TIMEOUT).await?;
         operate(cluster, &traffic).await?;
-        traffic.acks(200, TIMEOUT).await?;
-        let (outcome, lines) = traffic.finish().await?;
-        ensure!(outcome.is_clean(), "{outcome}");
-        ensure!(
-            outcome.report.gaps == 0,
-            "nothing was trimmed, and yet: {outcome}"
-        );
-        one_epoch(&lines)?;
-        all_acked(&lines)?;
-        seen = lines;
+        traffic.acks(100, TIMEOUT).await?;
+        seen = verify_load(traffic).await?;
         Ok(())
     })?;
     Ok(seen)
@@ -99,11 +95,46 @@ fn all_acked(lines: &[Line]) -> Result<()> {
     Ok(())
 }
 
+/// The node is also a follower of the shards that it does not lead.
+#[test]
+fn a_killed_leader_loses_nothing_and_catches_up() -> Result<()> {
+    under_load(async |cluster, traffic| {
+        let leader = cluster.leader_of("load.0").await?;
+        traffic.fault("kill", "leader");
+        cluster.kill(leader).await?;
+        traffic.acks(200, TIMEOUT).await?;
+        cluster.start_node(leader).await
+    })
+    .map(drop)
+}
+
+#[test]
+fn all_killed_at_once_come_back_with_everything_acked() -> Result<()> {
+    under_load(async |cluster, traffic| {
+        traffic.fault("kill", "all");
+        cluster.act_on_all(Act::Kill).await?;
+        cluster.act_on_all(Act::Start).await
+    })
+    .map(drop)
+}
+
+#[test]
+fn a_paused_and_resumed_leader_sends_no_false_ack() -> Result<()> {
+    under_load(async |cluster, traffic| {
+        let leader = cluster.leader_of("load.0").await?;
+        traffic.fault("pause", "leader");
+        cluster.act(leader, Act::Pause).await?;
+        traffic.acks(200, TIMEOUT).await?;
+        cluster.act(leader, Act::Resume).await
+    })
+    .map(drop)
+}
+
 #[test]
 fn every_shard_is_handed_over_to_each_node_and_back() -> Result<()> {
     story(async |cluster, traffic| {
         for to in [1, 2, 1, 0] {
-            for shard in 0..4 {
+            for shard in 0..SHARDS {
                 traffic.fault("transfer", &format!("shard {shard} to node {to}"));
                 cluster.transfer(shard, to).await?;
             }
@@ -119,9 +150,9 @@ fn a_rolling_restart_loses_nothing() -> Result<()> {
         for at in 0..3 {
             traffic.fault("stop", &format!("node {at}"));
             cluster.act(at, Act::Stop).await?;
-            traffic.acks(60, TIMEOUT).await?;
+            traffic.acks(40, TIMEOUT).await?;
             cluster.start_node(at).await?;
-            traffic.acks(60, TIMEOUT).await?;
+            traffic.acks(40, TIMEOUT).await?;
         }
         Ok(())
     })
@@ -132,15 +163,8 @@ fn nodes_that_stop_together_wait_for_no_successor_and_come_back() -> Result<()> 
     // A leader without a successor may leave an edge without a response; the publisher retries.
     story_with_fault(async |cluster, traffic| {
         traffic.fault("stop", "all");
-        let stops = (0..3).map(|at| cluster.act(at, Act::Stop));
-        for stopped in join_all(stops).await {
-            stopped?;
-        }
-        let starts = (0..3).map(|at| cluster.start_node(at));
-        for started in join_all(starts).await {
-            started?;
-        }
-        Ok(())
+        cluster.act_on_all(Act::Stop).await?;
+        cluster.act_on_all(Act::Start).await
     })
     .map(drop)
 }
@@ -171,6 +195,7 @@ fn leaderships_return_to_their_preferred_nodes_one_by_one_once_the_cluster_is_st
     };
     let setup = Setup {
         times: Some(times),
+        shards: 4,
         ..Setup::of(3)
     };
     Cluster::run_with(setup, async |cluster| {

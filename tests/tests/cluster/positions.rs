@@ -1,8 +1,6 @@
 //! What the contract says about positions, checked from every node while leaders change: the order of acks, the
 //! freshness of heads, the width of gaps and the order of epochs.
 
-use std::time::Duration;
-
 use anyhow::{Result, bail, ensure};
 use fanfare_core::position::{Offset, Position};
 use fanfare_tests::cluster::Cluster;
@@ -10,9 +8,10 @@ use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::seen::Seen;
-use fanfare_tests::wire::session::{Begin, Node, Session, Transport};
+use fanfare_tests::wire::session::{Node, Session, TRANSPORTS, Transport};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{TIMEOUT, immediate_transports, next_attached, subscribe};
+
 const TOPIC: &str = "news";
 
 /// Publishes as a client does, which tries again while the shard has no leader.
@@ -22,14 +21,11 @@ async fn publish(node: &Node) -> Result<Position> {
 }
 
 /// Subscribes, and returns the session with the head of the first response that is not a refusal.
-async fn subscribe(node: &Node, transport: Transport, from: &str) -> Result<(Session, Position)> {
-    let begin = Begin::From(from.to_owned());
+async fn attach(node: &Node, transport: Transport, from: &str) -> Result<(Session, Position)> {
     until("a subscription", TIMEOUT, || async {
-        let mut session = Session::open(transport, node, &[TOPIC], &begin).await?;
-        match session.next().await? {
-            Some(Seen::Attached(attached)) => Ok((session, attached.head)),
-            other => bail!("{other:?}"),
-        }
+        let mut session = subscribe(transport, node, TOPIC, from).await?;
+        let head = next_attached(&mut session).await?.head;
+        anyhow::Ok((session, head))
     })
     .await
 }
@@ -51,31 +47,18 @@ async fn while_leaders_change(
     check(&all).await
 }
 
-/// Excludes long polls, which from `latest` would wait for a message before returning the head.
-fn immediate_transports() -> impl Iterator<Item = Transport> {
-    let all = Transport::ALL.into_iter();
-    all.filter(|transport| *transport != Transport::LongPoll)
-}
-
-/// C4 and C22.
-#[test]
-fn a_publish_after_an_ack_gets_a_higher_position_on_every_node() -> Result<()> {
-    Cluster::run(3, async |cluster| {
-        let mut last = publish(cluster.node(0)).await?;
-        while_leaders_change(cluster, async |nodes| {
-            for (publisher, transport) in nodes.iter().cycle().zip(immediate_transports()) {
-                for reader in nodes {
-                    let acked = publish(publisher).await?;
-                    ensure!(acked > last, "{acked} was acked after {last}");
-                    last = acked;
-                    let (_, head) = subscribe(reader, transport, "latest").await?;
-                    ensure!(head >= acked, "{transport}: head {head} after {acked}");
-                }
-            }
-            Ok(())
-        })
-        .await
-    })
+/// C4 and C22: a publish after an ack gets a higher position, and no node gives an older head.
+async fn acks_and_heads_only_grow(nodes: &[&Node], last: &mut Position) -> Result<()> {
+    for (publisher, transport) in nodes.iter().cycle().zip(immediate_transports()) {
+        for reader in nodes {
+            let acked = publish(publisher).await?;
+            ensure!(acked > *last, "{acked} was acked after {last}");
+            *last = acked;
+            let (_, head) = attach(reader, transport, "latest").await?;
+            ensure!(head >= acked, "{transport}: head {head} after {acked}");
+        }
+    }
+    Ok(())
 }
 
 /// C15.
@@ -96,10 +79,10 @@ fn a_gap_ends_right_before_the_oldest_message_that_is_kept() -> Result<()> {
                 offset: Offset(head.offset.0 - count),
                 ..head
             };
-            for (node, transport) in nodes.iter().cycle().zip(Transport::ALL) {
+            for (node, transport) in nodes.iter().cycle().zip(TRANSPORTS) {
                 for behind in [5, 6, 9] {
                     let from = before(behind);
-                    let (mut session, _) = subscribe(node, transport, &from.to_string()).await?;
+                    let (mut session, _) = attach(node, transport, &from.to_string()).await?;
                     // A relay may still have messages that the topic has dropped, or an earlier gap
                     // before them. So a gap may end sooner, but nothing is left out without one.
                     let mut at = from;
@@ -124,12 +107,13 @@ fn a_gap_ends_right_before_the_oldest_message_that_is_kept() -> Result<()> {
     })
 }
 
-/// C20.
+/// C4, C20 and C22.
 #[test]
-fn no_ack_has_a_lower_epoch_than_a_subscriber_has_seen() -> Result<()> {
+fn no_ack_is_below_an_earlier_ack_or_an_epoch_that_a_subscriber_has_seen() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let mut last = publish(cluster.node(0)).await?;
         while_leaders_change(cluster, async |nodes| {
+            acks_and_heads_only_grow(nodes, &mut last).await?;
             for (at, transport) in immediate_transports().enumerate() {
                 let (reader, publisher) = (nodes[at % nodes.len()], nodes[(at + 1) % nodes.len()]);
                 until("the topic to be deleted", TIMEOUT, || async {
@@ -139,7 +123,7 @@ fn no_ack_has_a_lower_epoch_than_a_subscriber_has_seen() -> Result<()> {
                     anyhow::Ok(())
                 })
                 .await?;
-                let (_, seen) = subscribe(reader, transport, "latest").await?;
+                let (_, seen) = attach(reader, transport, "latest").await?;
                 let acked = publish(publisher).await?;
                 ensure!(acked.epoch >= seen.epoch, "{acked} after {seen} was seen");
                 ensure!(acked.epoch > last.epoch, "{acked} after {last} was deleted");

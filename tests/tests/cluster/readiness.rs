@@ -5,36 +5,29 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fanfare_tests::operator::fanfare;
-use fanfare_tests::process::{Process, Processes};
+use fanfare_tests::process::Process;
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-const TEST_TIMEOUT: Duration = Duration::from_secs(600);
-
-fn story(told: impl Future<Output = Result<()>>) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, told).await })?
-}
+use crate::support::{
+    TIMEOUT, contains, expect_status, piped, post_text, with_node, with_processes,
+};
 
 /// Waits until the ops endpoint gives this reason for not being ready, and verifies that the other
 /// endpoints agree.
 async fn not_ready(node: &Process, why: &str) -> Result<()> {
-    let told = format!("not ready: {why}");
+    let reason = format!("not ready: {why}");
     wait::until(why, TIMEOUT, || async {
         let answer = http::get(&node.ops, "/readyz").await?;
         let text = answer.text();
-        ensure!(answer.status == 503 && text.starts_with(&told), "{text}");
+        ensure!(answer.status == 503 && text.starts_with(&reason), "{text}");
         // Check what load balancers, alerts and the cluster status see.
         let answer = http::get(&node.node.edge, "/v1/ready").await?;
         // The names of unreachable peers are shown only to operators.
         let public = answer.text();
         ensure!(
             answer.status == 503
-                && public.starts_with(&told)
+                && public.starts_with(&reason)
                 && text.starts_with(public.trim_end()),
             "{public}, to operators {text}"
         );
@@ -46,14 +39,10 @@ async fn not_ready(node: &Process, why: &str) -> Result<()> {
     let lives = http::get(&node.ops, "/healthz").await?;
     ensure!(lives.status == 200, "a restart would not help");
     let ops = format!("http://{}", node.ops);
-    let output = fanfare(&["health", "--ops", &ops], &[], TIMEOUT).await?;
-    ensure!(
-        output.code == Some(1) && output.to_string().contains(why),
-        "{output}"
-    );
-    let endpoints = [node.node.grpc.clone()];
-    let output = fanfare(&["cluster", "status"], &endpoints, TIMEOUT).await?;
-    let line = format!("{} is {told}", node.name);
+    let output = piped(&node.node, &["health", "--ops", &ops]).await?;
+    contains(&output.exits(1)?.text(), &[why])?;
+    let output = piped(&node.node, &["cluster", "status"]).await?;
+    let line = format!("{} is {reason}", node.name);
     ensure!(output.stdout.contains(&line), "{output}");
     Ok(())
 }
@@ -71,9 +60,7 @@ async fn stay_ready(edges: &[String]) -> Result<()> {
 
 #[test]
 fn the_last_node_of_three_is_live_but_not_ready_until_there_is_a_majority() -> Result<()> {
-    story(async {
-        let dir = tempfile::tempdir()?;
-        let mut cluster = Processes::start(3, dir.path(), 4).await?;
+    with_processes(async |cluster| {
         for gone in &mut cluster.nodes[1..] {
             gone.kill()?;
         }
@@ -85,16 +72,13 @@ fn the_last_node_of_three_is_live_but_not_ready_until_there_is_a_majority() -> R
 
 #[test]
 fn a_node_that_is_restarted_takes_no_other_out_of_service() -> Result<()> {
-    story(async {
-        let dir = tempfile::tempdir()?;
-        let mut cluster = Processes::start(3, dir.path(), 4).await?;
+    with_processes(async |cluster| {
         for at in 0..3 {
             let others = cluster.nodes.iter().enumerate().filter(|(n, _)| *n != at);
             let others: Vec<String> = others.map(|(_, node)| node.node.edge.clone()).collect();
             let node = &mut cluster.nodes[at];
             let restarted = async {
-                node.signal("TERM")?;
-                node.exited(TIMEOUT).await?;
+                node.stop(TIMEOUT).await?;
                 node.start()?;
                 node.ready().await
             };
@@ -110,17 +94,13 @@ fn a_node_that_is_restarted_takes_no_other_out_of_service() -> Result<()> {
 #[test]
 fn a_node_whose_data_directory_is_removed_reports_it_and_accepts_nothing_until_it_is_back()
 -> Result<()> {
-    story(async {
-        let dir = tempfile::tempdir()?;
-        let cluster = Processes::single(dir.path()).await?;
-        let node = &cluster.nodes[0];
+    with_node(&[], async |node| {
         http::publish(&node.node.edge, "news", "first").await?;
-        let aside = dir.path().join("aside");
+        let aside = node.data().with_file_name("aside");
         fs::rename(node.data(), &aside)?;
         not_ready(node, "the data directory was deleted, moved or replaced").await?;
-        let publish = "/v1/publish?topic=news";
-        let refused = http::post(&node.node.edge, publish, "text/plain", "lost").await?;
-        ensure!(refused.status == 507, "{}", refused.text());
+        let refused = post_text(&node.node.edge, "topic=news", "lost").await?;
+        expect_status(&refused, 507)?;
         // The node still serves the messages that it has.
         let kept = http::get(&node.node.edge, "/v1/poll?topic=news&from=earliest").await?;
         ensure!(kept.text().contains("first"), "{}", kept.text());

@@ -13,9 +13,11 @@ use fanfare_tests::cluster::Setup;
 use fanfare_tests::wait;
 use fanfare_tests::wire::grpc::pb;
 
-use super::membership::admin;
-use super::moving::{NODES, Ring, TIMEOUT, node_at, place_of, planner, story_of, view};
+use super::disks::refused_start;
+use super::membership::{self, removal};
+use super::moving::{NODES, Ring, node_at, place_of, planner, story_of, view};
 use super::stage::{Armed, Stop};
+use crate::support::{TIMEOUT, contains};
 
 /// The node that is removed.
 const LEAVER: usize = 0;
@@ -48,16 +50,10 @@ fn setup(shards: u32) -> Setup {
 /// Requests the removal, or cancels it.
 async fn remove(ring: &Ring<'_>, stay: bool) -> Result<()> {
     let change = pb::RemoveNodeRequest {
-        node: "n1".to_owned(),
         stay,
-        ..Default::default()
+        ..removal("n1")
     };
-    wait::until("the removal to be taken up", TIMEOUT, || async {
-        let mut admin = admin(ring.cluster, 1).await?;
-        admin.remove_node(change.clone()).await?;
-        Ok::<_, anyhow::Error>(())
-    })
-    .await
+    membership::remove(ring.cluster, 1, change).await
 }
 
 /// The only node without a replica of the shard: it will get the leaver's.
@@ -192,9 +188,6 @@ fn an_emptied_node_is_removed_whichever_node_crashes_first() -> Result<()> {
         ring.cluster.kill(LEAVER).await?;
         ring.stage.release_until(None);
         gone(ring).await?;
-        let again = ring.cluster.start_node(LEAVER).await;
-        let why = again.err().context("a removed node started")?;
-        ensure!(format!("{why:#}").contains("removed"), "{why:#}");
-        Ok(())
+        contains(&refused_start(ring.cluster, LEAVER).await?, &["removed"])
     })
 }

@@ -1,20 +1,17 @@
 //! Two of three disks are destroyed. The cluster is unavailable until an operator accepts the loss.
 //! The remaining replica then starts over, readers get a gap, and new nodes restore replication.
 
-use std::time::Duration;
-
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::wait::{until, within};
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use fanfare_tests::wire::grpc::pb::topic_admin_client::TopicAdminClient;
-use fanfare_tests::wire::grpc::{self, pb};
-use fanfare_tests::wire::http;
-use fanfare_tests::wire::seen::Seen;
+use fanfare_tests::wait::until;
+use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
-use tonic::transport::Channel;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{
+    TIMEOUT, ephemeral, expect_status, gaps_and_texts, next_gap, post_text, publish_keyed,
+    read_numbers, subscribe,
+};
+
 const SHARDS: u32 = 4;
 const DURABLE: &str = "orders";
 /// A separate topic for probes, because a message published without a quorum may survive in the
@@ -22,21 +19,13 @@ const DURABLE: &str = "orders";
 const PROBE: &str = "probe";
 const EPHEMERAL: &str = "cursors.a";
 
-async fn admin(cluster: &Cluster) -> Result<ClusterAdminClient<Channel>> {
-    let channel = grpc::channel(&cluster.node(0).grpc).await?;
-    Ok(ClusterAdminClient::new(channel))
-}
-
 async fn repair_dry_run(cluster: &Cluster, shard: u32) -> Result<pb::RepairResponse> {
     let asked = pb::RepairShardRequest {
         shard,
         ..Default::default()
     };
-    Ok(admin(cluster)
-        .await?
-        .repair_shard(asked)
-        .await?
-        .into_inner())
+    let response = cluster.admin(0).await?.repair_shard(asked).await?;
+    Ok(response.into_inner())
 }
 
 fn lost() -> Vec<String> {
@@ -49,25 +38,21 @@ async fn repair_all(cluster: &Cluster) -> Result<()> {
         accept_data_loss: true,
         lost: lost(),
     };
-    let response = admin(cluster).await?.repair_metadata(asked).await?;
+    let response = cluster.admin(0).await?.repair_metadata(asked).await?;
     let response = response.into_inner();
     ensure!(response.done, "{response:?}");
     for shard in 0..SHARDS {
-        until(
-            "the metadata leader to accept a repair",
-            TIMEOUT,
-            || async {
-                let asked = pb::RepairShardRequest {
-                    shard,
-                    accept_data_loss: true,
-                    lost: Vec::new(),
-                };
-                let response = admin(cluster).await?.repair_shard(asked).await?;
-                let response = response.into_inner();
-                ensure!(response.done, "{response:?}");
-                Ok(())
-            },
-        )
+        until("a repair to be accepted", TIMEOUT, || async {
+            let asked = pb::RepairShardRequest {
+                shard,
+                accept_data_loss: true,
+                lost: Vec::new(),
+            };
+            let response = cluster.admin(0).await?.repair_shard(asked).await?;
+            let response = response.into_inner();
+            ensure!(response.done, "{response:?}");
+            Ok(())
+        })
         .await?;
     }
     Ok(())
@@ -75,39 +60,15 @@ async fn repair_all(cluster: &Cluster) -> Result<()> {
 
 /// The cursor of a reader that has read `count` messages.
 async fn read(cluster: &Cluster, topic: &str, count: u64) -> Result<String> {
-    let begin = Begin::From("earliest".to_owned());
-    let mut session = Session::open(Transport::Sse, cluster.node(0), &[topic], &begin).await?;
-    for _ in 0..count {
-        within("a message", TIMEOUT, session.message()).await??;
-    }
-    while session.cursor().is_none() {
-        within("the cursor", TIMEOUT, session.next()).await??;
-    }
-    Ok(session.cursor().context("no cursor")?.to_owned())
-}
-
-/// Subscribes and returns the session with the reason of its first gap.
-async fn gap(cluster: &Cluster, topic: &str, begin: Begin) -> Result<(Session, String)> {
-    let mut session = Session::open(Transport::Sse, cluster.node(0), &[topic], &begin).await?;
-    loop {
-        match within("the gap", TIMEOUT, session.next()).await?? {
-            Some(Seen::Gap(gap)) => return Ok((session, gap.reason)),
-            Some(Seen::Attached(_)) => {}
-            other => anyhow::bail!("expected a gap, got {other:?}"),
-        }
-    }
+    let mut session = subscribe(Transport::Sse, cluster.node(0), topic, "earliest").await?;
+    read_numbers(&mut session, 1..=count).await
 }
 
 async fn published(cluster: &Cluster, topic: &str, text: &str) -> Result<()> {
     let edge = &cluster.node(0).edge;
-    let path = format!("/v1/publish?topic={topic}");
-    // The key makes it safe to retry after an unknown outcome.
-    let headers = [("content-type", "text/plain"), ("idempotency-key", text)];
     until("an ack", TIMEOUT, || async {
-        let answer =
-            http::send(edge, ::http::Method::POST, &path, &headers, text.to_owned()).await?;
-        ensure!(answer.status.is_success(), "{}", answer.text());
-        Ok(())
+        let answer = publish_keyed(edge, topic, text, text).await?;
+        expect_status(&answer, 200)
     })
     .await
 }
@@ -116,22 +77,19 @@ async fn published(cluster: &Cluster, topic: &str, text: &str) -> Result<()> {
 fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() -> Result<()> {
     let setup = Setup {
         spare: 2,
+        shards: SHARDS,
         ..Setup::of(3)
     };
     Cluster::run_with(setup, async |cluster| {
         cluster.publish(0, DURABLE, 1..=5).await?;
         let rule = pb::PutRuleRequest {
             pattern: "cursors.*".to_owned(),
-            rules: Some(pb::Rules {
-                class: pb::Class::Ephemeral.into(),
-                ..Default::default()
-            }),
+            rules: Some(ephemeral()),
         };
-        let channel = grpc::channel(&cluster.node(0).grpc).await?;
-        TopicAdminClient::new(channel).put_rule(rule).await?;
+        cluster.topic_admin(0).await?.put_rule(rule).await?;
         cluster.publish(0, EPHEMERAL, 1..=2).await?;
         let durable = cluster.position(DURABLE, 3).await?;
-        let ephemeral = read(cluster, EPHEMERAL, 2).await?;
+        let cursor = read(cluster, EPHEMERAL, 2).await?;
         // Retry, because a shard has no leader during a leader change.
         until("a shard that serves", TIMEOUT, || async {
             let working = repair_dry_run(cluster, 0).await?;
@@ -156,20 +114,16 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
         .await?;
         // Publishes get a definite rejection, and nothing is repaired automatically.
         until("a definite refusal", TIMEOUT, || async {
-            let answer = http::post(
-                &cluster.node(0).edge,
-                &format!("/v1/publish?topic={PROBE}"),
-                "text/plain",
-                "lost",
-            )
-            .await?;
-            let problem = answer.json()?;
+            let query = format!("topic={PROBE}");
+            let problem = post_text(&cluster.node(0).edge, &query, "lost")
+                .await?
+                .json()?;
             ensure!(problem["code"] == "no_quorum", "{problem}");
             ensure!(problem["outcome"] == "not_placed", "{problem}");
             Ok(())
         })
         .await?;
-        let shard = cluster_shard(DURABLE)?;
+        let shard = cluster.shard_of(DURABLE).await?;
         let closed = repair_dry_run(cluster, shard).await?;
         ensure!(
             closed.verdict() == pb::RepairVerdict::MayComeBack,
@@ -183,29 +137,25 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
             accept_data_loss: true,
             lost: lost(),
         };
-        let refused = admin(cluster).await?.repair_shard(early).await;
+        let refused = cluster.admin(0).await?.repair_shard(early).await;
         ensure!(refused.is_err(), "{refused:?}");
 
         repair_all(cluster).await?;
 
         // The remaining replica serves alone. An earlier reader gets a gap, then the surviving
         // messages.
-        let (mut session, reason) = gap(cluster, DURABLE, Begin::From(durable)).await?;
-        ensure!(reason == "data_loss", "{reason}");
-        for text in ["4", "5"] {
-            let message = within("what survived", TIMEOUT, session.message()).await??;
-            ensure!(
-                message.text() == text,
-                "{} instead of {text}",
-                message.text()
-            );
-        }
+        let mut session = subscribe(Transport::Sse, cluster.node(0), DURABLE, &durable).await?;
+        assert_eq!(
+            gaps_and_texts(&mut session, "5").await?,
+            ["data_loss", "4", "5"]
+        );
         published(cluster, DURABLE, "6").await?;
-        let message = within("what is new", TIMEOUT, session.message()).await??;
-        ensure!(message.text() == "6", "{}", message.text());
+        read_numbers(&mut session, 6..=6).await?;
         published(cluster, EPHEMERAL, "3").await?;
-        let (_session, reason) = gap(cluster, EPHEMERAL, Begin::Cursor(ephemeral)).await?;
-        ensure!(reason == "data_loss", "{reason}");
+        let begin = Begin::Cursor(cursor);
+        let mut session =
+            Session::open(Transport::Sse, cluster.node(0), &[EPHEMERAL], &begin).await?;
+        assert_eq!(next_gap(&mut session).await?.reason, "data_loss");
         read(cluster, DURABLE, 6).await?;
 
         // New nodes restore the replication of every shard.
@@ -227,9 +177,4 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
         read(cluster, DURABLE, 8).await?;
         Ok(())
     })
-}
-
-fn cluster_shard(topic: &str) -> Result<u32> {
-    let name: fanfare_core::name::TopicName = topic.parse()?;
-    Ok(name.shard(SHARDS).0)
 }

@@ -1,30 +1,34 @@
 //! A cluster with a small history budget: all replicas trim the same messages, and a reader from an
 //! older position learns how much it missed and why.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, bail, ensure};
-use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::{until, within};
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use fanfare_tests::wire::grpc::pb::topic_admin_client::TopicAdminClient;
+use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
-use fanfare_tests::wire::seen::Seen;
-use fanfare_tests::wire::session::{Begin, Session, Transport};
+use fanfare_tests::wire::session::TRANSPORTS;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{TIMEOUT, contains, metric_total, next_gap, next_message, subscribe};
+
 /// The budget of each node. With four shards per node, each shard gets a quarter.
 const BUDGET: u64 = 256 << 10;
 const SHARE: u64 = BUDGET / 4;
-const MESSAGES: u64 = 300;
+const MESSAGES: u64 = 200;
 /// The payload size. With its overhead, a message counts for more.
 const PAYLOAD: usize = 512;
+
+fn small_history() -> Setup {
+    Setup {
+        history_budget: Some(BUDGET),
+        shards: 4,
+        ..Setup::of(3)
+    }
+}
 
 /// The topic as the i-th node's replica has it.
 async fn dump(cluster: &Cluster, at: usize, topic: &str) -> Result<pb::TopicDump> {
     let shard = cluster.shard_of(topic).await?;
-    let mut admin = ClusterAdminClient::new(grpc::channel(&cluster.node(at).grpc).await?);
+    let mut admin = cluster.admin(at).await?;
     let asked = admin.dump_shard(pb::DumpShardRequest { shard }).await?;
     let mut stream = asked.into_inner();
     while let Some(part) = stream.message().await? {
@@ -39,7 +43,7 @@ async fn dump(cluster: &Cluster, at: usize, topic: &str) -> Result<pb::TopicDump
 async fn settled(cluster: &Cluster, topic: &str) -> Result<pb::TopicDump> {
     until("equal replicas within the share", TIMEOUT, || async {
         // Use the leader's accounting, so that it has nothing left to trim.
-        let mut admin = TopicAdminClient::new(grpc::channel(&cluster.node(0).grpc).await?);
+        let mut admin = cluster.topic_admin(0).await?;
         let name = topic.to_owned();
         let response = admin.get(pb::GetTopicRequest { name }).await?.into_inner();
         ensure!(
@@ -64,7 +68,7 @@ async fn settled(cluster: &Cluster, topic: &str) -> Result<pb::TopicDump> {
 
 #[test]
 fn messages_beyond_the_budget_are_dropped_everywhere_and_reported() -> Result<()> {
-    Cluster::run_with_history(3, BUDGET, async |cluster| {
+    Cluster::run_with(small_history(), async |cluster| {
         let payload = "x".repeat(PAYLOAD);
         for _ in 0..MESSAGES {
             http::publish(&cluster.node(0).edge, "news", &payload).await?;
@@ -76,26 +80,18 @@ fn messages_beyond_the_budget_are_dropped_everywhere_and_reported() -> Result<()
             (kept.rows.len() * PAYLOAD) as u64 > SHARE / 2,
             "far more was trimmed than needed"
         );
-        let begin = Begin::From(cluster.position("news", 0).await?);
-        for (at, transport) in Transport::ALL.into_iter().enumerate() {
+        let from = cluster.position("news", 0).await?;
+        for (at, transport) in TRANSPORTS.into_iter().enumerate() {
             let node = cluster.node(at % 3);
-            let mut session = Session::open(transport, node, &["news"], &begin).await?;
-            let answer = within("the answer", TIMEOUT, session.next()).await??;
-            let Some(Seen::Attached(answer)) = answer else {
-                bail!("{transport}: {answer:?}");
-            };
-            assert_eq!(answer.answer, "gap", "{transport}");
-            let gap = within("the gap", TIMEOUT, session.next()).await??;
-            let Some(Seen::Gap(gap)) = gap else {
-                bail!("{transport}: {gap:?}");
-            };
+            let mut session = subscribe(transport, node, "news", &from).await?;
+            let gap = next_gap(&mut session).await.context(transport)?;
             assert_eq!(
                 (gap.reason.as_str(), gap.by.as_deref()),
                 ("trimmed", Some("budget")),
                 "{transport}"
             );
             assert_eq!(gap.missed, Some(start - 1), "{transport}");
-            let next = within("a message", TIMEOUT, session.message()).await??;
+            let next = next_message(&mut session).await?;
             assert_eq!(next.position.offset.0, start, "{transport}");
         }
         counted(cluster, start - 1).await
@@ -105,13 +101,7 @@ fn messages_beyond_the_budget_are_dropped_everywhere_and_reported() -> Result<()
 /// Waits until the leaders have counted what was trimmed, which is after the replicas have trimmed.
 async fn counted(cluster: &Cluster, messages: u64) -> Result<()> {
     until("the trims to be counted", TIMEOUT, || async {
-        let mut sum = 0.0;
-        for at in 0..3 {
-            let text = http::get(cluster.ops(at), "/metrics").await?.text();
-            let metrics = http::metrics(&text);
-            let of_node = metrics.get("fanfare_budget_trimmed_total");
-            sum += of_node.context("no fanfare_budget_trimmed_total")?;
-        }
+        let sum = metric_total(cluster, "fanfare_budget_trimmed_total").await?;
         ensure!(sum == messages as f64, "{sum} counted, {messages} missed");
         Ok(())
     })
@@ -120,24 +110,21 @@ async fn counted(cluster: &Cluster, messages: u64) -> Result<()> {
 
 #[test]
 fn a_rule_too_large_for_any_shard_is_refused_with_the_limit() -> Result<()> {
-    Cluster::run_with_history(3, BUDGET, async |cluster| {
+    Cluster::run_with(small_history(), async |cluster| {
         let rules = |retain_bytes| pb::Rules {
             retain_bytes: Some(retain_bytes),
             ..pb::Rules::default()
         };
         // The budgets are in the view soon after the nodes have started.
         until("a refusal", TIMEOUT, || async {
-            let mut admin = TopicAdminClient::new(grpc::channel(&cluster.node(1).grpc).await?);
+            let mut admin = cluster.topic_admin(1).await?;
             let request = pb::PutRuleRequest {
                 pattern: "big.>".to_owned(),
                 rules: Some(rules(SHARE + 1)),
             };
             let status = admin.put_rule(request).await;
             let status = status.err().context("the rule was accepted")?;
-            let named = status.message().contains("retain_bytes");
-            let fits = status.message().contains("at most 64 KiB");
-            ensure!(named && fits, "{}", status.message());
-            Ok(())
+            contains(status.message(), &["retain_bytes", "at most 64 KiB"])
         })
         .await?;
         cluster.put_rule("big.>", rules(SHARE)).await

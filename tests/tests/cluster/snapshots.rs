@@ -1,16 +1,14 @@
 //! A node that was down until the others purged the log that it needs catches up from snapshots.
 //! Also checks that the log stays within its size limit.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
-use fanfare_server::dev::Logs;
+use fanfare_server::dev::{Act, Logs};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::load::{Plan, Traffic};
 use fanfare_tests::wait;
-use fanfare_tests::wire::http;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{TIMEOUT, load_plan, metric, verify_load};
+
 const SHARDS: u32 = 4;
 
 /// Sizes that a few seconds of load fill several times.
@@ -21,27 +19,16 @@ const LOGS: Logs = Logs {
 };
 
 fn plan() -> Plan {
-    let mut plan = Plan::story();
-    plan.rate = 300;
-    plan.payload = 16 << 10;
-    plan.topics = 12;
-    plan.subscribers = 24;
-    plan.streams = 6;
-    plan
-}
-
-/// Returns the value of a node's metric.
-async fn metric(cluster: &Cluster, node: usize, name: &str) -> Result<f64> {
-    let text = http::get(cluster.ops(node), "/metrics").await?.text();
-    let all = http::metrics(&text);
-    ensure!(all.contains_key(name), "{name} is not counted");
-    Ok(all.get(name).copied().unwrap_or_default())
+    Plan {
+        payload: 16 << 10,
+        ..load_plan(300, 12, 12, 6)
+    }
 }
 
 /// Waits until a node's counter is above zero.
 async fn counts(cluster: &Cluster, node: usize, name: &str) -> Result<()> {
     wait::until(name, TIMEOUT, || async {
-        let count = metric(cluster, node, name).await?;
+        let count = metric(cluster.ops(node), name).await?;
         ensure!(count >= 1.0, "node {node} counts {count}");
         Ok(())
     })
@@ -56,7 +43,7 @@ async fn purged(cluster: &Cluster, nodes: &[usize], traffic: &Traffic) -> Result
         let acks = traffic.events().acks() - before;
         let part = acks as f64 * plan().payload as f64 / f64::from(SHARDS);
         for &node in nodes {
-            let bytes = metric(cluster, node, "fanfare_log_bytes").await?;
+            let bytes = metric(cluster.ops(node), "fanfare_log_bytes").await?;
             ensure!(bytes < part, "{bytes} of {part} bytes at node {node}");
         }
         Ok(())
@@ -72,8 +59,7 @@ fn a_node_behind_purged_logs_comes_back_by_snapshots() -> Result<()> {
         ..Setup::of(3)
     };
     Cluster::run_with(setup, async |cluster| {
-        let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();
-        let traffic = Traffic::start(&plan(), &nodes).await?;
+        let traffic = Traffic::start(&plan(), cluster.nodes()).await?;
         traffic.acks(100, TIMEOUT).await?;
         let away = (cluster.leader_of("load.0").await? + 1) % 3;
         traffic.fault("kill", "follower");
@@ -87,25 +73,18 @@ fn a_node_behind_purged_logs_comes_back_by_snapshots() -> Result<()> {
         for node in 0..3 {
             counts(cluster, node, "fanfare_snapshots_written_total").await?;
         }
-        let (outcome, _) = traffic.finish().await?;
-        ensure!(outcome.is_clean(), "{outcome}");
-        ensure!(outcome.report.gaps == 0, "nothing was trimmed: {outcome}");
+        verify_load(traffic).await?;
         for node in 0..3 {
             wait::until("a log within its bound", TIMEOUT, || async {
-                let bytes = metric(cluster, node, "fanfare_log_bytes").await?;
+                let bytes = metric(cluster.ops(node), "fanfare_log_bytes").await?;
                 ensure!(bytes <= LOGS.budget as f64, "{bytes} bytes");
                 Ok(())
             })
             .await?;
         }
         // Restart all nodes at once, from their snapshots and the log after them.
-        for node in 0..3 {
-            cluster.kill(node).await?;
-        }
-        let starts = (0..3).map(|at| cluster.start_node(at));
-        for started in futures_util::future::join_all(starts).await {
-            started?;
-        }
+        cluster.act_on_all(Act::Kill).await?;
+        cluster.act_on_all(Act::Start).await?;
         let leader = cluster.leader_of("load.0").await?;
         cluster.publish(leader, "load.0", 1..=1).await
     })

@@ -2,7 +2,6 @@
 //! it waits there until the test releases it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use fanfare_core::id::ShardId;
@@ -11,7 +10,7 @@ use fanfare_tests::wait;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::TIMEOUT;
 
 /// Where a node was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

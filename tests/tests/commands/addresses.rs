@@ -3,16 +3,14 @@
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::Cluster;
 
-use crate::commands::running::{Running, fanfare, piped, text};
+use crate::support::{contains, fanfare, piped, run_to_end};
 
 #[test]
 fn a_message_is_published_over_http_if_only_the_edge_is_configured() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let mut command = fanfare(cluster.node(0), &["pub", "news", "hello"])?;
-        command.env_remove("FANFARE_GRPC");
-        let output = Running::start(&mut command)?.output().await?;
-        ensure!(output.status.success(), "{output:?}");
-        ensure!(text(&output.stdout).ends_with("-1\n"), "{output:?}");
+        let output = run_to_end(command.env_remove("FANFARE_GRPC")).await?;
+        ensure!(output.done()?.stdout.ends_with("-1\n"));
         Ok(())
     })
 }
@@ -27,11 +25,8 @@ fn an_edge_address_used_as_a_grpc_endpoint_is_reported() -> Result<()> {
             &["topic", "list", &edge],
         ] {
             let output = piped(node, command).await?;
-            let error_text = text(&output.stderr);
-            ensure!(
-                !output.status.success() && error_text.contains("gRPC address"),
-                "{output:?}"
-            );
+            ensure!(output.code != Some(0), "{output}");
+            contains(&output.stderr, &["gRPC address"])?;
         }
         Ok(())
     })

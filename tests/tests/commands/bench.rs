@@ -1,39 +1,28 @@
 //! `fanfare bench`: through pipes, through a terminal, interrupted.
 
-use std::process::{Command, Output, Stdio};
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::port::free_port;
-use fanfare_tests::process::binary;
+use fanfare_tests::wire::session::Node;
 use serde_json::Value;
+use tokio::process::Command;
 
-use crate::commands::pty;
-use crate::commands::running::Running;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{Running, Terminal, command, contains, nowhere, run_to_end};
 
 /// `fanfare bench` with these flags, against a node.
-fn bench(edge: &str, grpc: &str, flags: &[&str]) -> Result<Command> {
-    let mut command = Command::new(binary()?);
-    command.arg("bench").args(flags);
-    command.args([
-        format!("--url=http://{edge}"),
-        format!("--grpc=http://{grpc}"),
+fn bench(node: &Node, flags: &[&str]) -> Result<Command> {
+    let mut command = command(&["bench"])?;
+    command.args(flags).args([
+        format!("--url=http://{}", node.edge),
+        format!("--grpc=http://{}", node.grpc),
     ]);
-    command.stdin(Stdio::null()).stdout(Stdio::piped());
     Ok(command)
 }
 
-fn of(cluster: &Cluster, flags: &[&str]) -> Result<Command> {
-    let node = cluster.node(0);
-    bench(&node.edge, &node.grpc, flags)
-}
-
-fn json(output: &Output) -> Result<Value> {
-    serde_json::from_slice(&output.stdout)
-        .with_context(|| String::from_utf8_lossy(&output.stdout).into_owned())
+/// Starts a run with its progress on a terminal and its report in a pipe.
+fn with_progress(node: &Node, flags: &[&str]) -> Result<(Running, Terminal)> {
+    let (terminal, theirs) = Terminal::open()?;
+    let running = Running::start(bench(node, flags)?.stderr(theirs))?;
+    Ok((running, terminal))
 }
 
 const SHORT: [&str; 6] = [
@@ -56,14 +45,11 @@ fn through_a_pipe_there_is_one_json_object_and_no_progress() -> Result<()> {
             format!("--limits-dir={}", dir.path().display()),
         );
         flags.extend(["--json", "--limits", &dir, &pid]);
-        let mut command = of(cluster, &flags)?;
-        let output = Running::start(command.stderr(Stdio::piped()))?
-            .output()
-            .await?;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.code() == Some(0), "{output:?}");
-        ensure!(errors.is_empty(), "{errors}");
-        let report = json(&output)?;
+        let output = run_to_end(&mut bench(cluster.node(0), &flags)?)
+            .await?
+            .done()?;
+        ensure!(output.stderr.is_empty(), "{output}");
+        let report: Value = output.stdout.parse()?;
         ensure!(report["clean"] == true, "{report}");
         let page = include_str!("../../../docs/bench.md");
         let page = page.split("## JSON output").nth(1).context("no part")?;
@@ -74,27 +60,18 @@ fn through_a_pipe_there_is_one_json_object_and_no_progress() -> Result<()> {
         }
         ensure!(report["verdicts"]["LOST"] == 0, "{report}");
         ensure!(
-            report["published"]["acked"]["count"].as_u64() > Some(0),
+            report["limits"].as_array().map(Vec::len) == Some(2),
             "{report}"
         );
-        ensure!(
-            report["delivered"]["all"]["latency"]["p99_us"].as_u64() > Some(0),
-            "{report}"
-        );
-        ensure!(
-            report["limits"]
-                .as_array()
-                .is_some_and(|all| all.len() == 2),
-            "{report}"
-        );
-        ensure!(
-            report["limits"][0]["fdatasync"]["p50_us"].as_u64() > Some(0),
-            "{report}"
-        );
-        ensure!(
-            report["servers"][0]["resident_bytes"].as_u64() > Some(0),
-            "{report}"
-        );
+        for figure in [
+            "/published/acked/count",
+            "/delivered/all/latency/p99_us",
+            "/limits/0/fdatasync/p50_us",
+            "/servers/0/resident_bytes",
+        ] {
+            let value = report.pointer(figure).and_then(Value::as_u64);
+            ensure!(value > Some(0), "{figure}: {report}");
+        }
         Ok(())
     })
 }
@@ -102,21 +79,10 @@ fn through_a_pipe_there_is_one_json_object_and_no_progress() -> Result<()> {
 #[test]
 fn on_a_terminal_progress_is_shown_and_the_table_follows() -> Result<()> {
     Cluster::run(1, async |cluster| {
-        let (terminal, theirs) = pty::open()?;
-        let mut command = of(cluster, &SHORT)?;
-        let running = Running::start(command.stderr(Stdio::from(theirs)))?;
-        // The command holds the other end of the terminal.
-        drop(command);
-        let output = running.output().await?;
-        ensure!(output.status.code() == Some(0), "{output:?}");
-        let shown = tokio::task::spawn_blocking(|| terminal.all()).await?;
-        ensure!(
-            shown.contains("acks/s") && shown.contains("verdicts"),
-            "{shown}"
-        );
-        let table = String::from_utf8(output.stdout)?;
-        ensure!(table.contains("publish to ack"), "{table}");
-        ensure!(table.contains("0 lost, 0 repeated"), "{table}");
+        let (running, terminal) = with_progress(cluster.node(0), &SHORT)?;
+        let table = running.output().await?.done()?.stdout;
+        contains(&terminal.all().await, &["acks/s", "verdicts"])?;
+        contains(&table, &["publish to ack", "0 lost, 0 repeated"])?;
         ensure!(
             !table.contains("acks/s") && !table.contains('\r'),
             "{table}"
@@ -128,17 +94,10 @@ fn on_a_terminal_progress_is_shown_and_the_table_follows() -> Result<()> {
 #[test]
 fn an_interrupt_ends_the_run_with_a_partial_report() -> Result<()> {
     Cluster::run(1, async |cluster| {
-        let (mut terminal, theirs) = pty::open()?;
         let flags = ["--seconds=600", "--warmup=0", "--rate=50", "--json"];
-        let mut command = of(cluster, &flags)?;
-        let running = Running::start(command.stderr(Stdio::from(theirs)))?;
-        drop(command);
-        let shown = move || terminal.wait_for("measuring", 1, TIMEOUT);
-        tokio::task::spawn_blocking(shown).await??;
-        running.interrupt()?;
-        let output = running.output().await?;
-        ensure!(output.status.code() == Some(130), "{output:?}");
-        let report = json(&output)?;
+        let (running, mut terminal) = with_progress(cluster.node(0), &flags)?;
+        terminal.wait_for("measuring", 1).await?;
+        let report: Value = running.interrupt().await?.exits(130)?.stdout.parse()?;
         ensure!(report["interrupted"] == true, "{report}");
         ensure!(report["verdicts"]["LOST"] == 0, "{report}");
         Ok(())
@@ -147,17 +106,11 @@ fn an_interrupt_ends_the_run_with_a_partial_report() -> Result<()> {
 
 #[tokio::test]
 async fn an_unreachable_server_gives_exit_code_3() -> Result<()> {
-    let shut = format!("127.0.0.1:{}", free_port()?);
-    let mut command = bench(&shut, &shut, &["--json"])?;
-    let output = Running::start(command.stderr(Stdio::piped()))?
-        .output()
-        .await?;
-    ensure!(output.status.code() == Some(3), "{output:?}");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(
-        errors.contains("cannot reach a node") && errors.contains(&shut),
-        "{errors}"
-    );
+    let shut = nowhere()?;
+    let output = run_to_end(&mut bench(&shut, &["--json"])?)
+        .await?
+        .exits(3)?;
+    contains(&output.stderr, &["cannot reach a node", &shut.edge])?;
     ensure!(output.stdout.is_empty(), "{output:?}");
     Ok(())
 }
@@ -170,11 +123,9 @@ async fn wrong_usage_gives_exit_code_2() -> Result<()> {
         &["--transport=pigeon"],
         &["--prefix=a b"],
     ] {
-        let mut command = bench("127.0.0.1:1", "127.0.0.1:1", flags)?;
-        let output = Running::start(command.stderr(Stdio::piped()))?
-            .output()
-            .await?;
-        ensure!(output.status.code() == Some(2), "{flags:?}: {output:?}");
+        run_to_end(&mut bench(&nowhere()?, flags)?)
+            .await?
+            .exits(2)?;
     }
     Ok(())
 }

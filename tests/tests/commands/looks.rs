@@ -1,39 +1,24 @@
 //! Commands that display state: redrawn and coloured on a terminal, plain text or JSON through a
 //! pipe, with exit codes for scripts.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::port::free_port;
 use fanfare_tests::wire::http;
-use fanfare_tests::wire::session::{Begin, Node, Session, Transport};
+use fanfare_tests::wire::session::{Node, Transport};
 use serde_json::Value;
 
-use crate::commands::pty::Terminal;
-use crate::commands::running::{Running, fanfare, piped, text};
+use crate::support::{Running, contains, fanfare, nowhere, piped, subscribe};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The escape sequences that clear the screen and that start a colour.
 const REDRAWN: &str = "\x1b[H\x1b[J";
 const ESCAPE: char = '\x1b';
 
-/// Waits for terminal output on another thread, so that the test's runtime is not blocked.
-pub async fn shown(mut terminal: Terminal, words: &'static str, times: usize) -> Result<Terminal> {
-    tokio::task::spawn_blocking(move || {
-        terminal.wait_for(words, times, TIMEOUT)?;
-        Ok(terminal)
-    })
-    .await?
-}
-
 /// Returns piped output, after verifying that it has no colour, progress or stderr output.
-fn plain(output: &std::process::Output) -> Result<String> {
-    ensure!(output.status.code() == Some(0), "{output:?}");
-    ensure!(output.stderr.is_empty(), "{output:?}");
-    let printed = text(&output.stdout);
-    ensure!(!printed.contains([ESCAPE, '\r']), "{printed:?}");
-    Ok(printed)
+async fn plain(node: &Node, args: &[&str]) -> Result<String> {
+    let output = piped(node, args).await?.done()?;
+    ensure!(output.stderr.is_empty(), "{output}");
+    ensure!(!output.stdout.contains([ESCAPE, '\r']), "{output:?}");
+    Ok(output.stdout)
 }
 
 fn lines(printed: &str) -> Result<Vec<Value>> {
@@ -46,17 +31,16 @@ fn top_is_redrawn_on_a_terminal_and_printed_once_through_a_pipe() -> Result<()> 
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let command = fanfare(node, &["top", "--interval=100ms"])?;
-        let (top, terminal) = Running::in_terminal(command)?;
-        let terminal = shown(terminal, REDRAWN, 3).await?;
-        top.interrupt()?;
-        ensure!(top.output().await?.status.code() == Some(130));
-        let all = terminal.all();
+        let (top, mut terminal) = Running::in_terminal(command)?;
+        terminal.wait_for(REDRAWN, 3).await?;
+        top.interrupt().await?.exits(130)?;
+        let all = terminal.all().await;
         ensure!(all.contains("\x1b[2mNODE"), "no colour: {all:?}");
 
-        let once = plain(&piped(node, &["top", "--interval=100ms"]).await?)?;
+        let once = plain(node, &["top", "--interval=100ms"]).await?;
         ensure!(once.matches("DELIVER/s").count() == 1, "{once}");
-        let json = piped(node, &["top", "--interval=100ms", "--count=2", "--json"]);
-        let looks = lines(&plain(&json.await?)?)?;
+        let json = plain(node, &["top", "--interval=100ms", "--count=2", "--json"]).await?;
+        let looks = lines(&json)?;
         ensure!(looks.len() == 2, "{looks:?}");
         ensure!(looks[1]["nodes"][0]["state"] == "active", "{looks:?}");
         Ok(())
@@ -67,26 +51,21 @@ fn top_is_redrawn_on_a_terminal_and_printed_once_through_a_pipe() -> Result<()> 
 fn sessions_are_watched_on_a_terminal_and_listed_through_a_pipe() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
-        let begin = Begin::From("latest".to_owned());
-        let mut reader = Session::open(Transport::Sse, node, &["seen"], &begin).await?;
+        let mut reader = subscribe(Transport::Sse, node, "seen", "latest").await?;
         // Once the reader has received a message, its session exists.
         http::publish(&node.edge, "seen", "hello").await?;
         reader.message().await?;
 
         let command = fanfare(node, &["sessions", "--watch"])?;
-        let (watch, terminal) = Running::in_terminal(command)?;
-        let terminal = shown(terminal, REDRAWN, 2).await?;
-        let terminal = shown(terminal, "1 session", 2).await?;
-        watch.interrupt()?;
-        ensure!(watch.output().await?.status.code() == Some(130));
+        let (watch, mut terminal) = Running::in_terminal(command)?;
+        terminal.wait_for(REDRAWN, 2).await?;
+        terminal.wait_for("1 session", 2).await?;
+        watch.interrupt().await?.exits(130)?;
         drop(terminal);
 
-        let listed = plain(&piped(node, &["sessions"]).await?)?;
-        ensure!(
-            listed.contains("sse") && listed.contains("seen"),
-            "{listed}"
-        );
-        let rows = lines(&plain(&piped(node, &["sessions", "--json"]).await?)?)?;
+        let listed = plain(node, &["sessions"]).await?;
+        contains(&listed, &["sse", "seen"])?;
+        let rows = lines(&plain(node, &["sessions", "--json"]).await?)?;
         ensure!(rows.len() == 1 && rows[0]["transport"] == "sse", "{rows:?}");
         ensure!(rows[0]["delivered"] == 1, "{rows:?}");
         Ok(())
@@ -98,20 +77,19 @@ fn a_heavy_publisher_is_listed_and_can_be_disconnected() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let node = cluster.node(0);
         for line in ["one", "two", "three"] {
-            plain(&piped(node, &["pub", "loud", line]).await?)?;
+            plain(node, &["pub", "loud", line]).await?;
         }
-        let begin = Begin::From("earliest".to_owned());
-        let mut reader = Session::open(Transport::Sse, node, &["loud"], &begin).await?;
+        let mut reader = subscribe(Transport::Sse, node, "loud", "earliest").await?;
         reader.message().await?;
 
-        let listed = plain(&piped(node, &["clients"]).await?)?;
+        let listed = plain(node, &["clients"]).await?;
         let first = listed.lines().nth(1).context("nobody")?;
         ensure!(
             first.contains("fanfare") && first.contains("127.0.0.1"),
             "{listed}"
         );
         let by_address = ["clients", "--by=address", "--json"];
-        let rows = lines(&plain(&piped(node, &by_address).await?)?)?;
+        let rows = lines(&plain(node, &by_address).await?)?;
         ensure!(rows.len() == 1 && rows[0]["sessions"] == 1, "{rows:?}");
         ensure!(
             rows[0]["published_per_second"].as_f64() > Some(0.0),
@@ -120,11 +98,10 @@ fn a_heavy_publisher_is_listed_and_can_be_disconnected() -> Result<()> {
 
         // An unset script variable must match nobody, not everybody.
         let empty = ["disconnect", "--topic=loud", "--subject="];
-        let nobody = piped(node, &empty).await?;
-        ensure!(nobody.status.code() == Some(2), "{nobody:?}");
-        let none = piped(node, &["disconnect", "--address=192.0.2.0/24"]).await?;
-        ensure!(none.status.code() == Some(1), "{none:?}");
-        let sent = plain(&piped(node, &["disconnect", "--address=127.0.0.0/8"]).await?)?;
+        piped(node, &empty).await?.exits(2)?;
+        let elsewhere = ["disconnect", "--address=192.0.2.0/24"];
+        piped(node, &elsewhere).await?.exits(1)?;
+        let sent = plain(node, &["disconnect", "--address=127.0.0.0/8"]).await?;
         ensure!(sent == "closed 1 session\n", "{sent}");
         Ok(())
     })
@@ -135,14 +112,14 @@ fn a_watched_cluster_is_printed_again_when_it_changes() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let command = fanfare(node, &["cluster", "status", "--watch", "--json"])?;
-        let (watch, terminal) = Running::in_terminal(command)?;
-        let mut terminal = shown(terminal, "\n", 1).await?;
+        let (watch, mut terminal) = Running::in_terminal(command)?;
+        terminal.wait_for("\n", 1).await?;
         http::publish(&node.edge, "watched.one", "hello").await?;
         let set = piped(node, &["topic", "set", "watched.>", "--retain-count=7"]).await?;
-        ensure!(text(&set.stderr) == "applies to 1 topic\n", "{set:?}");
+        ensure!(set.stderr == "applies to 1 topic\n", "{set:?}");
         // A new node also reports other changes, such as becoming ready.
         for looks in 2.. {
-            terminal = shown(terminal, "\n", looks).await?;
+            terminal.wait_for("\n", looks).await?;
             let told: Vec<&str> = terminal.so_far().lines().take(looks).collect();
             let told = lines(&told.join("\n"))?;
             let version = |look: &Value| look["version"].as_u64();
@@ -150,11 +127,10 @@ fn a_watched_cluster_is_printed_again_when_it_changes() -> Result<()> {
                 break;
             }
         }
-        watch.interrupt()?;
-        ensure!(watch.output().await?.status.code() == Some(130));
+        watch.interrupt().await?.exits(130)?;
 
-        let status = plain(&piped(node, &["cluster", "status"]).await?)?;
-        ensure!(status.contains("4 of 4 shards have a leader"), "{status}");
+        let status = plain(node, &["cluster", "status"]).await?;
+        ensure!(status.contains("2 of 2 shards have a leader"), "{status}");
         Ok(())
     })
 }
@@ -167,17 +143,13 @@ fn doctor_uses_colour_only_on_a_terminal() -> Result<()> {
         // Allow for a slow machine.
         let args = ["doctor", &url, "--within=30s"];
         let (doctor, terminal) = Running::in_terminal(fanfare(node, &args)?)?;
-        let code = doctor.output().await?.status.code();
-        let all = tokio::task::spawn_blocking(|| terminal.all()).await?;
-        ensure!(
-            code == Some(0) && all.contains("\x1b[32m"),
-            "{code:?}: {all:?}"
-        );
+        doctor.output().await?.done()?;
+        contains(&terminal.all().await, &["\x1b[32m"])?;
 
-        let report = plain(&piped(node, &args).await?)?;
+        let report = plain(node, &args).await?;
         ensure!(report.contains("sse"), "{report}");
-        let json = piped(node, &["doctor", &url, "--within=30s", "--json"]).await?;
-        ensure!(lines(&plain(&json)?)?[0]["sound"] == true, "{json:?}");
+        let json = plain(node, &["doctor", &url, "--within=30s", "--json"]).await?;
+        ensure!(lines(&json)?[0]["sound"] == true, "{json:?}");
         Ok(())
     })
 }
@@ -186,11 +158,8 @@ fn doctor_uses_colour_only_on_a_terminal() -> Result<()> {
 fn exit_codes_distinguish_the_causes_of_failure() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
-        let nobody = format!("127.0.0.1:{}", free_port()?);
-        let nowhere = Node {
-            edge: nobody.clone(),
-            grpc: nobody.clone(),
-        };
+        let nowhere = nowhere()?;
+        let nobody = nowhere.edge.clone();
         let url = format!("http://{nobody}");
         for (asked, args, code, said) in [
             (node, &["disconnect", "s-9-9"][..], 1, "no such session"),
@@ -214,9 +183,7 @@ fn exit_codes_distinguish_the_causes_of_failure() -> Result<()> {
                 "cannot reach a node",
             ),
         ] {
-            let output = piped(asked, args).await?;
-            ensure!(output.status.code() == Some(code), "{args:?}: {output:?}");
-            let why = text(&output.stdout) + &text(&output.stderr);
+            let why = piped(asked, args).await?.exits(code)?.text();
             ensure!(
                 why.contains(said) && !why.contains(ESCAPE),
                 "{args:?}: {why}"

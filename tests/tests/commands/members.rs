@@ -1,20 +1,18 @@
 //! `fanfare members`, `fanfare sub --join`, and the grant `presence` in tokens and keys.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use fanfare_client::Client;
 use fanfare_server::config::{Auth, Hidden};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
-use fanfare_tests::wire::session::Node;
+use fanfare_tests::wire::session::{Node, TRANSPORTS};
 use serde_json::{Value, json};
 
-use crate::commands::running::{Running, fanfare, piped, text};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
-const SECRET: &str = "a secret of these stories, 32 bytes at least";
+use crate::support::{
+    Running, SECRET, TIMEOUT, contains, expect_status, fanfare, piped, piped_with, run_to_end,
+    succeeds,
+};
 
 /// Waits until `chat` has `count` members, and returns that response.
 async fn counted(node: &Node, count: u64) -> Result<Value> {
@@ -27,23 +25,12 @@ async fn counted(node: &Node, count: u64) -> Result<Value> {
     .await
 }
 
-/// Runs a command that must succeed, and returns its output.
-async fn printed(node: &Node, args: &[&str]) -> Result<String> {
-    let output = piped(node, args).await?;
-    ensure!(output.status.success(), "{args:?}: {output:?}");
-    Ok(text(&output.stdout))
-}
-
 #[test]
 fn members_are_shown_as_text_and_json_with_control_characters_escaped() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
-        let join = |args: &[&str]| {
-            Running::start(&mut fanfare(
-                node,
-                &[&["sub", "--join=chat"], args].concat(),
-            )?)
-        };
+        let join =
+            |args: &[&str]| Running::start(fanfare(node, &["sub", "--join=chat"])?.args(args));
         let data = "--data={\"name\": \"\u{9b}2J\\u001b[2J\"}";
         let _all = [
             join(&["--member=anna", data])?,
@@ -52,7 +39,7 @@ fn members_are_shown_as_text_and_json_with_control_characters_escaped() -> Resul
         ];
         let answer = counted(node, 3).await?;
 
-        let table = printed(node, &["members", "chat"]).await?;
+        let table = succeeds(node, &["members", "chat"]).await?;
         let wanted = r#"MEMBER     DATA
 anna       {"name":"\u009b2J\u001b[2J"}
 ben\u202e  -
@@ -60,26 +47,24 @@ ben\u202e  -
 2 members and 1 guest
 "#;
         ensure!(table == wanted, "{table}");
-        let json = printed(node, &["members", "chat", "--json"]).await?;
+        let json = succeeds(node, &["members", "chat", "--json"]).await?;
         ensure!(
             json.is_ascii() && json.parse::<Value>()? == answer,
             "{json}"
         );
         let mut over_http = fanfare(node, &["members", "chat", "--limit=0"])?;
-        let counts = Running::start(over_http.env_remove("FANFARE_GRPC"))?;
-        let counts = counts.output().await?;
-        ensure!(counts.stdout == b"2 members and 1 guest\n", "{counts:?}");
+        let counts = run_to_end(over_http.env_remove("FANFARE_GRPC")).await?;
+        ensure!(counts.stdout == "2 members and 1 guest\n", "{counts:?}");
 
         let some = ["members", "chat", "--member=anna", "--member=cem"];
-        let some = printed(node, &some).await?;
+        let some = succeeds(node, &some).await?;
         ensure!(some.contains("anna") && !some.contains("ben"), "{some}");
         for (args, code) in [
             (&["members", "chat", "--member=cem"][..], 1),
             (&["members", "$members.chat"], 2),
             (&["members", "chat", "--member="], 2),
         ] {
-            let output = piped(node, args).await?;
-            ensure!(output.status.code() == Some(code), "{args:?}: {output:?}");
+            piped(node, args).await?.exits(code)?;
         }
         Ok(())
     })
@@ -125,23 +110,17 @@ fn a_large_topic_is_paged_through_and_its_list_arrives_over_every_transport() ->
             for id in ids {
                 let path = format!("/v1/poll?join=chat&member=m{id}&stay=300&data=%22{data}%22");
                 let answer = http::get(&node.edge, &path).await?;
-                ensure!(answer.status == 200, "{}", answer.text());
+                expect_status(&answer, 200)?;
             }
-            Ok(())
+            anyhow::Ok(())
         };
         // This is close to the size limit of a complete list.
         come(0..240, &"x".repeat(1_000)).await?;
         counted(node, 240).await?;
-        for transport in ["ws", "sse", "longpoll", "poll", "tail", "grpc"] {
-            let args = [
-                "sub",
-                "$members.chat",
-                "--count=1",
-                "--json",
-                "--transport",
-                transport,
-            ];
-            let message: Value = printed(node, &args).await?.parse()?;
+        for transport in TRANSPORTS {
+            let transport = format!("--transport={transport}");
+            let args = ["sub", "$members.chat", "--count=1", "--json", &transport];
+            let message: Value = succeeds(node, &args).await?.parse()?;
             let members = message["data"]["members"].as_array().map(Vec::len);
             ensure!(members == Some(240), "{transport}: {members:?}");
             ensure!(message["event"] == "$members", "{transport}");
@@ -151,7 +130,7 @@ fn a_large_topic_is_paged_through_and_its_list_arrives_over_every_transport() ->
         counted(node, 1_100).await?;
         for (limit, count, more) in [(&[][..], 1_100, false), (&["--limit=1050"], 1_050, true)] {
             let args = [&["members", "chat", "--json"], limit].concat();
-            let list: Value = printed(node, &args).await?.parse()?;
+            let list: Value = succeeds(node, &args).await?.parse()?;
             let members = list["members"].as_array().into_iter().flatten();
             let ids: std::collections::BTreeSet<_> =
                 members.map(|one| one["id"].as_str()).collect();
@@ -181,25 +160,17 @@ fn tokens_and_keys_grant_presence_and_a_token_sets_the_data() -> Result<()> {
     Cluster::run_with(setup, async |cluster| {
         let node = cluster.node(0);
         let run = async |token: &str, args: &[&str], code: i32| {
-            let mut command = fanfare(node, args)?;
-            command.env("FANFARE_AUTH__SECRET", SECRET);
-            let output = Running::start(command.env("FANFARE_TOKEN", token))?;
-            let output = output.output().await?;
-            ensure!(output.status.code() == Some(code), "{args:?}: {output:?}");
-            Ok(text(&output.stdout).trim().to_owned())
+            let env = [("FANFARE_AUTH__SECRET", SECRET), ("FANFARE_TOKEN", token)];
+            let output = piped_with(node, args, &env).await?.exits(code)?;
+            anyhow::Ok(output.stdout.trim().to_owned())
         };
         let issue = ["token", "issue", "anna", "--presence=chat", "--member-data"];
         run("", &[&issue[..], &["Anna"]].concat(), 2).await?;
-        let mut useless = fanfare(
-            node,
-            &["token", "issue", "anna", "--subscribe=$members.chat"],
-        )?;
-        let useless = Running::start(useless.env("FANFARE_AUTH__SECRET", SECRET))?;
-        let note = text(&useless.output().await?.stderr);
-        ensure!(
-            note.contains("allows nothing: `--presence 'chat'`"),
-            "{note}"
-        );
+        let useless = ["token", "issue", "anna", "--subscribe=$members.chat"];
+        let note = piped_with(node, &useless, &[("FANFARE_AUTH__SECRET", SECRET)])
+            .await?
+            .stderr;
+        contains(&note, &["allows nothing: `--presence 'chat'`"])?;
         let token = run("", &[&issue[..], &[r#"{"name": "Anna"}"#]].concat(), 0).await?;
         let shown = run(&token, &["token", "inspect"], 0).await?;
         let wanted = "\npresence   chat\njoins with {\"name\":\"Anna\"}\n";
@@ -211,12 +182,8 @@ fn tokens_and_keys_grant_presence_and_a_token_sets_the_data() -> Result<()> {
         assert_eq!(shown["member_data"], json!({"name": "Anna"}));
 
         let operator = cluster.operator().unwrap_or_default();
-        let key = run(
-            operator,
-            &["token", "key", "create", "bot", "--presence=chat"],
-            0,
-        )
-        .await?;
+        let create = &["token", "key", "create", "bot", "--presence=chat"];
+        let key = run(operator, create, 0).await?;
         let keys = run(operator, &["token", "key", "list"], 0).await?;
         ensure!(keys.ends_with("presence chat"), "{keys}");
         let keys: Value = run(operator, &["token", "key", "list", "--json"], 0)

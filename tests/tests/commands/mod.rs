@@ -6,8 +6,6 @@ mod bench;
 mod looks;
 mod members;
 mod operator;
-mod pty;
-mod running;
 mod running_nodes;
 mod runs;
 mod saved;

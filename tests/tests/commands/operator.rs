@@ -11,21 +11,17 @@ use fanfare_tests::wire::session::Node;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::commands::looks::shown;
-use crate::commands::running::{Running, fanfare, piped, text};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{Running, TIMEOUT, contains, fanfare, piped, succeeds};
 
 /// Runs a command that must succeed, and returns its output.
 async fn done(node: &Node, args: &[&str]) -> Result<String> {
-    let output = piped(node, args).await?;
-    ensure!(output.status.code() == Some(0), "{args:?}: {output:?}");
-    Ok(text(&output.stdout) + &text(&output.stderr))
+    Ok(piped(node, args).await?.done()?.text())
 }
 
 async fn topic(node: &Node, name: &str) -> Result<Value> {
-    let output = piped(node, &["topic", "show", name, "--json"]).await?;
-    Ok(serde_json::from_slice(&output.stdout)?)
+    Ok(succeeds(node, &["topic", "show", name, "--json"])
+        .await?
+        .parse()?)
 }
 
 /// How many messages a topic retains.
@@ -65,24 +61,15 @@ fn changing_one_rule_leaves_the_others_and_what_they_keep() -> Result<()> {
         );
         // A more specific pattern takes the place of the wider one, and begins with its rules.
         let printed = set(&["audit.a", "--retain-bytes", "9000000"]).await?;
-        ensure!(
-            printed.contains("the other rules are those of `audit.>`"),
-            "{printed}"
-        );
+        contains(&printed, &["the other rules are those of `audit.>`"])?;
         done(node, &["pub", "audit.a", "one more"]).await?;
         ensure!(kept(node, "audit.a").await? == 1_501);
 
         let printed = set(&["audit.a", "--retain-count", "1000"]).await?;
-        ensure!(
-            printed.contains("dropped 501 messages of 1 topic"),
-            "{printed}"
-        );
+        contains(&printed, &["dropped 501 messages of 1 topic"])?;
         keeps(node, "audit.a", 1_000).await?;
-        let json = piped(
-            node,
-            &["topic", "set", "audit.a", "--retain-count=600", "--json"],
-        );
-        let line: Value = serde_json::from_slice(&json.await?.stdout)?;
+        let args = &["topic", "set", "audit.a", "--retain-count=600", "--json"];
+        let line: Value = succeeds(node, args).await?.parse()?;
         ensure!(line["dropped"]["messages"] == 400, "{line}");
         ensure!(line["rules"]["retain_age_ms"] == 86_400_000, "{line}");
         Ok(())
@@ -96,11 +83,12 @@ fn a_change_that_drops_messages_asks_for_confirmation() -> Result<()> {
         done(node, &["pub", "orders", "one", "--count", "3"]).await?;
         for (answer, code, left) in [("", 1, 3), ("n", 1, 3), ("yes", 0, 0)] {
             let command = fanfare(node, &["topic", "delete", "orders"])?;
-            let (delete, terminal) = Running::at_terminal(command)?;
-            let mut terminal = shown(terminal, "drops 3 messages of 1 topic. Continue?", 1).await?;
+            let (delete, mut terminal) = Running::at_terminal(command)?;
+            terminal
+                .wait_for("drops 3 messages of 1 topic. Continue?", 1)
+                .await?;
             terminal.type_in(answer)?;
-            let ended = delete.output().await?.status.code();
-            ensure!(ended == Some(code), "{answer}: {ended:?}");
+            delete.output().await?.exits(code).context(answer)?;
             if left > 0 {
                 ensure!(kept(node, "orders").await? == left);
             }
@@ -110,8 +98,8 @@ fn a_change_that_drops_messages_asks_for_confirmation() -> Result<()> {
         done(node, &["pub", "orders", "one", "--count", "3"]).await?;
         let command = fanfare(node, &["topic", "delete", "orders", "--yes"])?;
         let (delete, terminal) = Running::at_terminal(command)?;
-        ensure!(delete.output().await?.status.success());
-        let all = tokio::task::spawn_blocking(|| terminal.all()).await?;
+        delete.output().await?.done()?;
+        let all = terminal.all().await;
         ensure!(all.contains("dropped 3 messages"), "{all}");
         Ok(())
     })
@@ -123,10 +111,7 @@ fn the_rules_that_a_topic_was_created_with_can_be_changed() -> Result<()> {
         let node = cluster.node(0);
         done(node, &["topic", "create", "own.x", "--retain-count", "5"]).await?;
         let printed = done(node, &["topic", "set", "own.*", "--retain-count", "9"]).await?;
-        ensure!(
-            printed.contains("Other rules take precedence for 1 topic"),
-            "{printed}"
-        );
+        contains(&printed, &["Other rules take precedence for 1 topic"])?;
         let printed = done(node, &["topic", "set", "own.x", "--retain-count", "50"]).await?;
         ensure!(printed.contains("own.x: retain-count 50"), "{printed}");
         done(node, &["pub", "own.x", "one", "--count", "60"]).await?;
@@ -165,23 +150,17 @@ fn a_backup_is_restored_only_once() -> Result<()> {
         let file = dir.path().join("all.jsonl");
         let path = file.to_str().context("a path")?;
         done(node, &["topic", "set", "bill.*", "--retain-count", "2000"]).await?;
+        let sum = "{\"sum\": 10}";
         done(
             node,
-            &[
-                "pub",
-                "bill.1",
-                "{\"sum\": 10}",
-                "--event=made",
-                "--tag=lang:en",
-            ],
+            &["pub", "bill.1", sum, "--event=made", "--tag=lang:en"],
         )
         .await?;
         done(node, &["pub", "bill.1", "line", "--count", "1200"]).await?;
         done(node, &["pub", "bill.2", "plain text"]).await?;
         let read = async |topic: &str| -> Result<Vec<Value>> {
             let args = ["sub", topic, "--from=earliest", "--until-head", "--json"];
-            let output = piped(node, &args).await?;
-            let lines = text(&output.stdout);
+            let lines = succeeds(node, &args).await?;
             let what = |line: &str| -> Result<Value> {
                 let line: Value = serde_json::from_str(line)?;
                 Ok(Value::from_iter(
@@ -197,21 +176,15 @@ fn a_backup_is_restored_only_once() -> Result<()> {
         done(node, &["topic", "delete", "bill.1"]).await?;
         done(node, &["topic", "rules", "--forget", "bill.*"]).await?;
         let printed = done(node, &["restore", path]).await?;
-        ensure!(
-            printed.contains("bill.1: 1201 messages, now ") && printed.contains("1 already there"),
-            "{printed}"
-        );
+        contains(
+            &printed,
+            &["bill.1: 1201 messages, now ", "1 already there"],
+        )?;
         ensure!((read("bill.1").await?, read("bill.2").await?) == before);
         let printed = done(node, &["restore", path]).await?;
-        ensure!(
-            printed.contains("0 messages of 2 topics restored"),
-            "{printed}"
-        );
+        contains(&printed, &["0 messages of 2 topics restored"])?;
         let misspelt = piped(node, &["restore", path, "--topic", "bil.1"]).await?;
-        ensure!(
-            misspelt.status.code() == Some(1) && text(&misspelt.stderr).contains("bil.1"),
-            "{misspelt:?}"
-        );
+        contains(&misspelt.exits(1)?.stderr, &["bil.1"])?;
 
         // Simulate an interrupted restore, which has written only the first messages.
         done(node, &["topic", "delete", "bill.1"]).await?;
@@ -227,21 +200,14 @@ fn a_backup_is_restored_only_once() -> Result<()> {
         done(node, &["topic", "delete", "bill.2"]).await?;
         done(node, &["pub", "bill.2", "of today"]).await?;
         let output = piped(node, &["restore", path]).await?;
-        let printed = text(&output.stderr);
-        ensure!(
-            output.status.code() == Some(1) && printed.contains("--append"),
-            "{output:?}"
-        );
+        contains(&output.exits(1)?.stderr, &["--append"])?;
         ensure!(read("bill.2").await?.len() == 1);
 
         // `--append` keeps both. Topics that are not named are not restored.
         done(node, &["topic", "delete", "bill.1"]).await?;
         let behind = ["restore", path, "--append", "--topic", "bill.2"];
         let printed = done(node, &behind).await?;
-        ensure!(
-            printed.contains("1 message of 1 topic restored"),
-            "{printed}"
-        );
+        contains(&printed, &["1 message of 1 topic restored"])?;
         let both: Vec<Value> = read("bill.2").await?;
         ensure!(both.len() == 2 && both[1] == before.1[0], "{both:?}");
         ensure!(!cluster.topic_exists("bill.1").await?);
@@ -265,13 +231,13 @@ fn creating_an_existing_topic_is_reported() -> Result<()> {
 
         let ops = format!("--ops=http://{}", cluster.ops(0));
         let output = piped(node, &["cluster", "init", &ops, "--json"]).await?;
-        let line: Value = serde_json::from_slice(&output.stdout)?;
+        let line: Value = output.stdout.parse()?;
         ensure!(
-            !output.status.success() && line["made"] == false,
+            output.code != Some(0) && line["made"] == false,
             "{output:?}"
         );
         let id = line["cluster"].as_str().context("which one?")?;
-        ensure!(text(&output.stderr).contains(id), "{output:?}");
+        ensure!(output.stderr.contains(id), "{output:?}");
         Ok(())
     })
 }
@@ -290,15 +256,17 @@ fn a_restore_keeps_existing_messages() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         done(node, &["pub", "bill.1", "line", "--count", "9"]).await?;
-        let backup = text(&piped(node, &["backup", "bill.1"]).await?.stdout);
+        let backup = succeeds(node, &["backup", "bill.1"]).await?;
         let rules = r#"{"type":"rules","pattern":"bill.>","rules":{"retain_count":2}}"#;
         let (_dir, path) = file(&format!("{rules}\n{backup}"))?;
         let printed = done(node, &["restore", &path]).await?;
-        ensure!(
-            printed.contains("bill.>: its rules (retain-count 2) are not restored")
-                && printed.contains("7 messages of 1 topic"),
-            "{printed}"
-        );
+        contains(
+            &printed,
+            &[
+                "bill.>: its rules (retain-count 2) are not restored",
+                "7 messages of 1 topic",
+            ],
+        )?;
         ensure!(kept(node, "bill.1").await? == 9);
 
         // Messages that an operator dropped by mistake must not be reported as present.
@@ -307,7 +275,7 @@ fn a_restore_keeps_existing_messages() -> Result<()> {
         let printed = done(node, &["restore", &path]).await?;
         ensure!(printed.contains("7 of them have expired"), "{printed}");
         let json = piped(node, &["restore", &path, "--json"]).await?;
-        let line: Value = serde_json::from_slice(&json.stdout)?;
+        let line: Value = json.stdout.parse()?;
         ensure!(line["there"] == 9 && line["gone"] == 7, "{line}");
         Ok(())
     })
@@ -318,24 +286,15 @@ fn a_truncated_backup_reports_what_was_restored() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         done(node, &["pub", "bill.1", "line", "--count", "3"]).await?;
-        let backup = text(&piped(node, &["backup", "bill.1"]).await?.stdout);
+        let backup = succeeds(node, &["backup", "bill.1"]).await?;
         done(node, &["topic", "delete", "bill.1"]).await?;
         let (_dir, path) = file(&backup[..backup.len() - 9])?;
         let output = piped(node, &["restore", &path]).await?;
-        let printed = text(&output.stdout) + &text(&output.stderr);
-        ensure!(output.status.code() == Some(2), "{output:?}");
-        ensure!(
-            printed.contains("bill.1: 2 messages, now ") && printed.contains("line 3: "),
-            "{printed}"
-        );
+        let printed = output.exits(2)?.text();
+        contains(&printed, &["bill.1: 2 messages, now ", "line 3: "])?;
         // A file name given in place of a topic would otherwise look like a successful backup.
         let output = piped(node, &["backup", "all.jsonl"]).await?;
-        let printed = text(&output.stderr);
-        ensure!(
-            output.status.code() == Some(1) && printed.contains("fanfare backup >all.jsonl"),
-            "{output:?}"
-        );
-        Ok(())
+        contains(&output.exits(1)?.stderr, &["fanfare backup >all.jsonl"])
     })
 }
 
@@ -344,16 +303,16 @@ fn an_unavailable_topic_is_not_treated_as_lost() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let node = cluster.node(0);
         done(node, &["pub", "bill.1", "line", "--count", "5"]).await?;
-        let backup = text(&piped(node, &["backup", "bill.1"]).await?.stdout);
+        let backup = succeeds(node, &["backup", "bill.1"]).await?;
         let (_dir, path) = file(&backup)?;
         cluster.kill(1).await?;
         cluster.kill(2).await?;
-        let (restore, terminal) = Running::in_terminal(fanfare(node, &["restore", &path])?)?;
-        let terminal = shown(terminal, "waiting", 1).await?;
+        let (restore, mut terminal) = Running::in_terminal(fanfare(node, &["restore", &path])?)?;
+        terminal.wait_for("waiting", 1).await?;
         cluster.start_node(1).await?;
         cluster.start_node(2).await?;
-        ensure!(restore.output().await?.status.success());
-        let all = tokio::task::spawn_blocking(|| terminal.all()).await?;
+        restore.output().await?.done()?;
+        let all = terminal.all().await;
         ensure!(all.contains("5 already there"), "{all}");
         ensure!(kept(node, "bill.1").await? == 5);
         Ok(())
@@ -366,32 +325,32 @@ fn a_log_is_piped_through_an_outage() -> Result<()> {
         let node = cluster.node(0);
         let mut command = fanfare(node, &["pub", "log", "-"])?;
         command.stdin(Stdio::piped());
-        let (mut publish, terminal) = Running::in_terminal(command)?;
-        publish.feed("one")?;
+        let (mut publish, mut terminal) = Running::in_terminal(command)?;
+        publish.feed("one").await?;
         cluster.head(0, "log", 1).await?;
         cluster.kill(1).await?;
         cluster.kill(2).await?;
         // A steady flow of input must not suppress the message about waiting.
         let mut fed = 1;
         let mut lines = tokio::time::interval(Duration::from_millis(300));
-        let said = shown(terminal, "still waiting after", 1);
-        tokio::pin!(said);
-        let terminal = loop {
+        let mut waiting = Box::pin(terminal.wait_for("still waiting after", 1));
+        loop {
             tokio::select! {
-                terminal = &mut said => break terminal?,
+                shown = &mut waiting => break shown?,
                 _ = lines.tick() => {
-                    publish.feed("more")?;
+                    publish.feed("more").await?;
                     fed += 1;
                 }
             }
-        };
+        }
+        drop(waiting);
         cluster.start_node(1).await?;
         cluster.start_node(2).await?;
-        let terminal = shown(terminal, "continuing", 1).await?;
-        publish.feed("the last")?;
+        terminal.wait_for("continuing", 1).await?;
+        publish.feed("the last").await?;
         cluster.head(0, "log", fed + 1).await?;
         drop(terminal);
-        ensure!(publish.output().await?.status.success());
+        publish.output().await?.done()?;
         Ok(())
     })
 }

@@ -1,18 +1,14 @@
 //! The two commands that run nodes: `dev` beyond loopback, and `serve` under SIGHUP.
 
 use std::net::TcpListener;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::process::Processes;
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
+use fanfare_tests::wire::plain::Plain;
 use fanfare_tests::wire::session::Node;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::commands::running::{Running, fanfare, text};
-
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::{Running, TIMEOUT, fanfare, succeeds, with_node};
 
 /// An offset that puts the ports of one dev node below those of other tests, where they are free.
 fn free_offset() -> Result<u16> {
@@ -24,18 +20,6 @@ fn free_offset() -> Result<u16> {
             .all(|port| is_free(port + offset))
     });
     free.context("no free ports")
-}
-
-/// The response to a GET with these header lines.
-async fn get(address: &str, path: &str, headers: &str) -> Result<String> {
-    let stream = std::net::TcpStream::connect(address)?;
-    stream.set_nonblocking(true)?;
-    let mut stream = tokio::net::TcpStream::from_std(stream)?;
-    let request = format!("GET {path} HTTP/1.1\r\n{headers}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await?;
-    Ok(response)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,16 +44,12 @@ async fn dev_serves_clients_beyond_loopback_and_warns_only_of_that() -> Result<(
     ensure!(printed.contains(&usable), "{printed}");
 
     http::publish(&node.edge, "news", "hello").await?;
-    ensure!(
-        fanfare(&node, &["topic", "list"])?
-            .output()?
-            .status
-            .success()
-    );
+    succeeds(&node, &["topic", "list"]).await?;
     for private in [7070, 9100] {
         ensure!(std::net::TcpStream::connect(other(private)).is_err());
     }
-    let page = get(&node.edge, "/", "Host: push:1").await?;
+    let mut client = Plain::open(&node.edge).await?;
+    let page = client.request("GET /", "Host: push:1\r\n", b"").await?.head;
     let own = format!("ws://push:{}", 8080 + offset);
     ensure!(page.contains(&own), "the page may not connect: {page}");
     for path in ["/dev/cluster", "/v1/poll?topic=news"] {
@@ -79,35 +59,35 @@ async fn dev_serves_clients_beyond_loopback_and_warns_only_of_that() -> Result<(
             ("push:1", "other.example", false),
             ("other.example", "other.example", false),
         ] {
-            let headers = format!("Host: {host}\r\nOrigin: http://{page}");
-            let response = get(&node.edge, path, &headers).await?;
-            let readable = response.starts_with("HTTP/1.1 200")
-                && response.contains("access-control-allow-origin");
-            ensure!(readable == allowed, "{path} {headers}: {response}");
+            let headers = format!("Host: {host}\r\nOrigin: http://{page}\r\n");
+            let response = client
+                .request(&format!("GET {path}"), &headers, b"")
+                .await?;
+            let readable =
+                response.status == 200 && response.head.contains("access-control-allow-origin");
+            ensure!(readable == allowed, "{path} {headers}: {response:?}");
         }
     }
 
-    dev.interrupt()?;
-    let stderr = text(&dev.output().await?.stderr);
+    let stderr = dev.interrupt().await?.stderr;
     ensure!(stderr.contains("without authentication"), "{stderr}");
     ensure!(!stderr.contains("max_sessions"), "{stderr}");
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn sighup_does_not_end_a_node() -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let mut cluster = Processes::single(dir.path()).await?;
-    let node = &mut cluster.nodes[0];
-    node.signal("HUP")?;
-    wait::until("the reload", TIMEOUT, || async {
-        ensure!(std::fs::read_to_string(node.log())?.contains("reloading"));
+#[test]
+fn sighup_does_not_end_a_node() -> Result<()> {
+    with_node(&[], async |node| {
+        node.signal("HUP")?;
+        wait::until("the reload", TIMEOUT, || async {
+            ensure!(std::fs::read_to_string(node.log())?.contains("reloading"));
+            Ok(())
+        })
+        .await?;
+        http::publish(&node.node.edge, "news", "still here").await?;
+        node.signal("TERM")?;
+        node.signal("HUP")?;
+        ensure!(node.exited(TIMEOUT).await? == Some(0), "{}", node.tail());
         Ok(())
     })
-    .await?;
-    http::publish(&node.node.edge, "news", "still here").await?;
-    node.signal("TERM")?;
-    node.signal("HUP")?;
-    ensure!(node.exited(TIMEOUT).await? == Some(0), "{}", node.tail());
-    Ok(())
 }

@@ -9,6 +9,7 @@ use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::port::free_port;
 use fanfare_tests::wait;
+use fanfare_tests::wire::session::TRANSPORTS;
 use tokio::sync::watch;
 
 /// A timeout that is never expected to expire.
@@ -52,14 +53,7 @@ fn every_publish_and_subscribe_transport_is_measured_and_verified() -> Result<()
         let outcome = run(Plan {
             via: vec![Via::Grpc, Via::Http, Via::Ws],
             publishers: 3,
-            transports: vec![
-                Transport::Ws,
-                Transport::Sse,
-                Transport::LongPoll,
-                Transport::Poll,
-                Transport::Tail,
-                Transport::Grpc,
-            ],
+            transports: TRANSPORTS.to_vec(),
             payload: (100, 2_000),
             servers: vec![std::process::id()],
             ..small(cluster, 1)

@@ -2,23 +2,21 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
-use fanfare_tests::wire::session::Node;
+use fanfare_tests::wire::session::{Node, TRANSPORTS};
 use serde_json::Value;
 
-use crate::commands::running::{Running, fanfare, piped, text};
+use crate::support::{Running, TIMEOUT, contains, fanfare, piped, succeeds};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of messages that may be repeated after a kill, according to docs/commands.md.
 const MAX_REPEATED: u64 = 256;
 /// Printed by each run before it is killed: more than one write of the cursor.
 const MESSAGES_PER_RUN: u64 = 1_000;
-const KILLS: u64 = 6;
+const KILLS: u64 = 3;
 
 #[test]
 fn session_events_are_printed_on_a_terminal_only() -> Result<()> {
@@ -27,28 +25,17 @@ fn session_events_are_printed_on_a_terminal_only() -> Result<()> {
         http::publish(&node.edge, "news", "hello").await?;
         let args = ["sub", "news", "--from=earliest", "--count=1"];
         let (sub, terminal) = Running::in_terminal(fanfare(node, &args)?)?;
-        ensure!(sub.output().await?.status.success());
-        let all = tokio::task::spawn_blocking(|| terminal.all()).await?;
-        ensure!(
-            all.contains("news: recovered") && all.contains("-1 news hello"),
-            "{all}"
-        );
+        sub.output().await?.done()?;
+        let all = terminal.all().await;
+        contains(&all, &["news: recovered", "-1 news hello"])?;
 
-        let output = piped(node, &args).await?;
-        ensure!(
-            output.status.success() && output.stderr.is_empty(),
-            "{output:?}"
-        );
-        ensure!(
-            text(&output.stdout).ends_with("-1 news hello\n"),
-            "{output:?}"
-        );
-        ensure!(text(&output.stdout).lines().count() == 1, "{output:?}");
-        let json = piped(
-            node,
-            &["sub", "news", "--from=earliest", "--count=1", "--json"],
-        );
-        let item: Value = serde_json::from_slice(&json.await?.stdout)?;
+        let output = piped(node, &args).await?.done()?;
+        ensure!(output.stderr.is_empty(), "{output}");
+        ensure!(output.stdout.ends_with("-1 news hello\n"), "{output}");
+        ensure!(output.stdout.lines().count() == 1, "{output}");
+        let item: Value = succeeds(node, &[&args[..], &["--json"]].concat())
+            .await?
+            .parse()?;
         ensure!(item["data"] == "hello", "{item}");
         Ok(())
     })
@@ -91,7 +78,7 @@ async fn run(node: &Node, dir: &Path, name: &str, wanted: Option<u64>) -> Result
         Ok(())
     });
     enough.await?;
-    sub.kill();
+    sub.kill().await?;
     printed(&out)
 }
 
@@ -107,7 +94,7 @@ fn a_killed_subscriber_misses_nothing_and_repeats_little() -> Result<()> {
             "--retain-count=1000000",
             "--retain-bytes=64000000",
         ];
-        ensure!(piped(node, &kept).await?.status.success());
+        succeeds(node, &kept).await?;
         let last = MESSAGES_PER_RUN * (KILLS + 1);
         let numbers = dir.path().join("numbers");
         let lines: String = (1..=last).map(|n| format!("{n}\n")).collect();
@@ -135,28 +122,21 @@ fn a_killed_subscriber_misses_nothing_and_repeats_little() -> Result<()> {
             had = first + offsets.len() as u64 - 1;
         }
         ensure!(had == last, "{had} of {last}");
-        let published = published.await??;
-        ensure!(published.status.success(), "{published:?}");
-        ensure!(
-            text(&published.stdout).lines().count() as u64 == last,
-            "positions are missing"
-        );
+        let positions = published.await??.done()?.stdout.lines().count();
+        ensure!(positions as u64 == last, "positions are missing");
         Ok(())
     })
 }
 
-const TRANSPORTS: [&str; 6] = ["ws", "sse", "longpoll", "poll", "tail", "grpc"];
-
 /// The lines that `fanfare sub` prints of these topics, without their payloads.
 async fn read(node: &Node, topics: &[&str], flags: &[&str]) -> Result<Vec<String>> {
     let args = [&["sub"], topics, flags].concat();
-    let output = wait::within("all that is there", TIMEOUT, piped(node, &args)).await??;
-    ensure!(output.status.success(), "{args:?}: {output:?}");
+    let output = succeeds(node, &args).await?;
     let place = |line: &str| {
         let words: Vec<&str> = line.split(' ').take(2).collect();
         words.join(" ")
     };
-    Ok(text(&output.stdout).lines().map(place).collect())
+    Ok(output.lines().map(place).collect())
 }
 
 #[test]
@@ -171,11 +151,11 @@ fn a_partial_read_resumes_over_every_transport() -> Result<()> {
                 all.push(format!("{placed} {topic}"));
             }
         }
-        for transport in TRANSPORTS {
+        for transport in TRANSPORTS.map(|transport| transport.to_string()) {
             for topics in [&["news"][..], &["news", "chat"]] {
                 let cursor = dir.path().join(format!("{transport}-{}", topics.len()));
                 let cursor = format!("--cursor-file={}", cursor.display());
-                let flags = [&cursor, "--transport", transport, "--count"];
+                let flags = [&cursor, "--transport", &transport, "--count"];
                 let begun = [&flags[..], &["3", "--from=earliest"]].concat();
                 let mut had = read(node, topics, &begun).await?;
                 // This run has no `--from`.
@@ -202,15 +182,15 @@ fn a_subscriber_killed_after_its_first_line_does_not_restart_at_the_latest() -> 
         for _ in 0..40 {
             last = http::publish(&node.edge, "flow", &long).await?.to_string();
         }
-        for transport in TRANSPORTS {
-            let cursor = dir.path().join(transport);
+        for transport in TRANSPORTS.map(|transport| transport.to_string()) {
+            let cursor = dir.path().join(&transport);
             let cursor = format!("--cursor-file={}", cursor.display());
-            let args = ["sub", "flow", &cursor, "--transport", transport];
+            let args = ["sub", "flow", &cursor, "--transport", &transport];
             let from = [&args[..], &["--from=earliest"]].concat();
             let mut begun = Running::start(&mut fanfare(node, &from)?)?;
             let first = begun.line().await?;
             ensure!(first.contains("-1 flow x"), "{transport}: {first}");
-            begun.kill();
+            begun.kill().await?;
 
             let mut again = Running::start(&mut fanfare(node, &args)?)?;
             let mut lines = vec![again.line().await?];

@@ -1,21 +1,12 @@
 //! Presence through the Rust client: over every transport, and while a node dies.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use fanfare_client::{Client, Endpoints, Machine, Member, Members, Transport};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
+use fanfare_tests::wire::session::TRANSPORTS;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-const ALL: [Transport; 6] = [
-    Transport::Ws,
-    Transport::Sse,
-    Transport::LongPoll,
-    Transport::Poll,
-    Transport::Tail,
-    Transport::Grpc,
-];
+use crate::support::TIMEOUT;
 
 /// A client of these nodes, which begins with the first.
 fn client(cluster: &Cluster, nodes: &[usize], transport: Transport) -> Result<Client> {
@@ -49,6 +40,16 @@ async fn changes_until(members: &mut Members, is_so: impl Fn(&Members) -> bool) 
     Ok(words.join(" "))
 }
 
+/// Like `changes_until`, and verifies the changes.
+async fn expect_changes(
+    members: &mut Members,
+    expected: &str,
+    is_so: impl Fn(&Members) -> bool,
+) -> Result<()> {
+    assert_eq!(changes_until(members, is_so).await?, expected);
+    Ok(())
+}
+
 fn data<'a>(members: &'a Members, id: &str) -> Option<&'a str> {
     members.get(id)?.data.as_deref()
 }
@@ -59,17 +60,11 @@ fn a_client_joins_updates_follows_and_queries_over_every_transport() -> Result<(
         let story = async |transport| {
             let (client, topic) = (client(cluster, &[0], transport)?, format!("by.{transport}"));
             let mut members = client.members(&topic).await?;
-            assert_eq!(changes_until(&mut members, |_| true).await?, "");
+            expect_changes(&mut members, "", |_| true).await?;
             let mut anna = client.join(&topic).member("anna").data(&1).await?;
-            assert_eq!(
-                changes_until(&mut members, |all| all.count() == Some(1)).await?,
-                "+anna"
-            );
+            expect_changes(&mut members, "+anna", |all| all.count() == Some(1)).await?;
             anna.update(&2).await?;
-            assert_eq!(
-                changes_until(&mut members, |all| data(all, "anna") == Some("2")).await?,
-                "~anna"
-            );
+            expect_changes(&mut members, "~anna", |all| data(all, "anna") == Some("2")).await?;
 
             let late = client.members(&topic).await?;
             assert_eq!(data(&late, "anna"), Some("2"), "{transport}");
@@ -78,23 +73,17 @@ fn a_client_joins_updates_follows_and_queries_over_every_transport() -> Result<(
             assert_eq!((numbers?, page.count), (vec![2], Some(1)));
 
             drop(anna);
-            assert_eq!(
-                changes_until(&mut members, |all| all.count() == Some(0)).await?,
-                "-anna"
-            );
+            expect_changes(&mut members, "-anna", |all| all.count() == Some(0)).await?;
             let guest = client.join(&topic).guest().await;
             if let Transport::LongPoll | Transport::Poll = transport {
                 ensure!(guest.is_err_and(|why| why.code() == "invalid_argument"));
                 return Ok(());
             }
             let _guest = guest?;
-            assert_eq!(
-                changes_until(&mut members, |all| all.guests() == Some(1)).await?,
-                ""
-            );
+            expect_changes(&mut members, "", |all| all.guests() == Some(1)).await?;
             Ok(())
         };
-        futures_util::future::try_join_all(ALL.map(story)).await?;
+        futures_util::future::try_join_all(TRANSPORTS.map(story)).await?;
         Ok(())
     })
 }
@@ -105,7 +94,7 @@ async fn a_node_dies(cluster: &Cluster, leads: bool) -> Result<()> {
     let shard = cluster.shard_of("$members.chat").await?;
     cluster.transfer(shard, if leads { 0 } else { 2 }).await?;
     let mut visits = Vec::new();
-    for transport in ALL {
+    for transport in TRANSPORTS {
         let join = client(cluster, &[0, 1, 2], transport)?.join("chat");
         visits.push(join.member(transport).data(&1).await?);
     }
@@ -125,17 +114,11 @@ async fn a_node_dies(cluster: &Cluster, leads: bool) -> Result<()> {
     // Once the grace period has expired for one member, it would have for all. A later join shows
     // that no further changes follow.
     for members in &mut followers {
-        assert_eq!(
-            changes_until(members, |all| all.get("stranded").is_none()).await?,
-            "-stranded"
-        );
+        expect_changes(members, "-stranded", |all| all.get("stranded").is_none()).await?;
     }
     let _last = watcher.join("chat").member("last").await?;
     for members in &mut followers {
-        assert_eq!(
-            changes_until(members, |all| all.get("last").is_some()).await?,
-            "+last"
-        );
+        expect_changes(members, "+last", |all| all.get("last").is_some()).await?;
         assert_eq!(members.count(), Some(7));
     }
     for visit in &mut visits {

@@ -14,26 +14,16 @@ fn every_refusal_reaches_its_client_and_the_next_request_is_served() -> Result<(
     Cluster::run(1, async |cluster| {
         let photo = vec![b'x'; LARGE];
         let text = "Content-Type: text/plain\r\n";
+        let foreign = "Origin: http://evil.example\r\n";
+        let publish = "POST /v1/publish?topic=a";
         let edge = [
-            ("POST /v1/publish?topic=a", text, 413),
+            (publish, text, 413),
             ("POST /v1/publish?topic=bad%20topic", text, 400),
             ("POST /v1/publish?topic=a&colour=red", text, 400),
-            (
-                "POST /v1/publish?topic=a",
-                "Authorization: Bearer x\r\n",
-                401,
-            ),
-            (
-                "POST /v1/publish?topic=a",
-                "Content-Encoding: gzip\r\n",
-                415,
-            ),
-            (
-                "POST /v1/publish?topic=a",
-                "Origin: http://evil.example\r\n",
-                403,
-            ),
-            ("POST /v1/publish?topic=a", "Host: evil.example\r\n", 403),
+            (publish, "Authorization: Bearer x\r\n", 401),
+            (publish, "Content-Encoding: gzip\r\n", 415),
+            (publish, foreign, 403),
+            (publish, "Host: evil.example\r\n", 403),
             ("POST /v1/publish/batch", text, 400),
             ("POST /v1/publish/batch?colour=red", "", 400),
             ("POST /v1/nowhere", "", 404),
@@ -43,15 +33,11 @@ fn every_refusal_reaches_its_client_and_the_next_request_is_served() -> Result<(
             ("GET /v1/ws?topic=a", "", 400),
             ("GET /v1/poll?topic=bad%20topic", "", 400),
             ("POST /dev/nodes/9/nothing", "", 404),
-            (
-                "POST /dev/nodes/1/stop",
-                "Origin: http://evil.example\r\n",
-                403,
-            ),
+            ("POST /dev/nodes/1/stop", foreign, 403),
         ];
         let ops = [
             ("POST /cluster/init?shards=0", "", 400),
-            ("POST /cluster/init", "Origin: http://evil.example\r\n", 403),
+            ("POST /cluster/init", foreign, 403),
             ("POST /readyz", "", 405),
             ("POST /nowhere", "", 404),
         ];

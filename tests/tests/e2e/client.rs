@@ -1,14 +1,12 @@
 //! The Rust client against three nodes, one of which dies.
 
-use std::time::Duration;
-
 use anyhow::{Result, bail};
 use fanfare_client::{Client, Item, Position, Since, Subscription, distance};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
 use serde_json::json;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::TIMEOUT;
 
 /// The next message as text, and its offset.
 async fn next(subscription: &mut Subscription) -> Result<(String, u64)> {

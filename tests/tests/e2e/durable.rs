@@ -2,9 +2,9 @@
 
 use anyhow::Result;
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wire::http;
-use fanfare_tests::wire::session::{Begin, Session, Transport};
-use http::send;
+use fanfare_tests::wire::session::Transport;
+
+use crate::support::{publish_keyed, read_numbers, subscribe};
 
 #[test]
 fn a_node_restarted_from_its_disk_has_everything() -> Result<()> {
@@ -19,30 +19,15 @@ fn a_node_restarted_from_its_disk_has_everything() -> Result<()> {
             "the epoch is the same"
         );
         cluster.publish(0, "news", 51..=60).await?;
-        let begin = Begin::From("earliest".to_owned());
-        let mut session = Session::open(Transport::Ws, cluster.node(0), &["news"], &begin).await?;
-        for n in 1..=60 {
-            assert_eq!(session.message().await?.text(), n.to_string());
-        }
-        Ok(())
+        let mut session = subscribe(Transport::Ws, cluster.node(0), "news", "earliest").await?;
+        read_numbers(&mut session, 1..=60).await.map(drop)
     })
 }
 
 #[test]
 fn a_key_is_known_after_a_restart_and_takes_one_slot() -> Result<()> {
     Cluster::run(1, async |cluster| {
-        let publish = async |body: &'static str| {
-            let headers = [("content-type", "text/plain"), ("idempotency-key", "k1")];
-            let edge = &cluster.node(0).edge;
-            send(
-                edge,
-                ::http::Method::POST,
-                "/v1/publish?topic=news",
-                &headers,
-                body,
-            )
-            .await
-        };
+        let publish = |text| publish_keyed(&cluster.node(0).edge, "news", "k1", text);
         let first = publish("hi").await?.json()?;
         assert_eq!(first["duplicate"], false, "{first}");
         let second = publish("hi").await?.json()?;

@@ -1,36 +1,17 @@
 //! Unused topics are forgotten without any reader on any transport missing a message.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::{until, within};
-use fanfare_tests::wire::grpc::{self, pb};
-use fanfare_tests::wire::seen::Seen;
-use fanfare_tests::wire::session::{Begin, Session, Transport};
-use pb::topic_admin_client::TopicAdminClient;
+use fanfare_tests::wait::until;
+use fanfare_tests::wire::grpc::pb;
+use fanfare_tests::wire::session::{Session, TRANSPORTS, Transport};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{TIMEOUT, next_attached, next_gap, next_message, subscribe};
 
-async fn answer(session: &mut Session) -> Result<(String, Option<u64>)> {
-    let told = within("the answer", TIMEOUT, session.next()).await??;
-    let Some(Seen::Attached(answer)) = told else {
-        anyhow::bail!("{told:?}");
-    };
-    Ok((answer.answer, answer.from.map(|from| from.offset.0)))
-}
-
-/// Returns the text and offset of the next message. Only an attach response may precede it.
+/// Returns the text and offset of the next message.
 async fn next(session: &mut Session) -> Result<(String, u64)> {
-    loop {
-        match within("the next message", TIMEOUT, session.next()).await?? {
-            Some(Seen::Message(message)) => {
-                return Ok((message.text(), message.position.offset.0));
-            }
-            Some(Seen::Attached(_) | Seen::Heartbeat) => {}
-            other => anyhow::bail!("{other:?}"),
-        }
-    }
+    let message = next_message(session).await?;
+    Ok((message.text(), message.position.offset.0))
 }
 
 #[test]
@@ -47,45 +28,38 @@ fn a_reader_of_a_forgotten_topic_gets_a_correct_result_and_later_messages() -> R
             ..pb::Rules::default()
         };
         cluster.put_rule("user.>", rules).await?;
-        for transport in Transport::ALL {
+        for transport in TRANSPORTS {
             cluster
                 .publish(0, &format!("user.{transport}"), 1..=3)
                 .await?;
         }
-        let head = Begin::From("latest".to_owned());
-        let mut stays = Session::open(Transport::Ws, cluster.node(1), &["user.ws"], &head).await?;
-        answer(&mut stays).await?;
+        let mut stays = subscribe(Transport::Ws, cluster.node(1), "user.ws", "latest").await?;
+        next_attached(&mut stays).await?;
         until("the topics are forgotten", TIMEOUT, || async {
-            let mut admin = TopicAdminClient::new(grpc::channel(&cluster.node(0).grpc).await?);
+            let mut admin = cluster.topic_admin(0).await?;
             let all = admin.list(pb::ListTopicsRequest::default()).await?;
             let all = all.into_inner().topics;
             ensure!(all.is_empty(), "{} are there", all.len());
             Ok(())
         })
         .await?;
-        for transport in Transport::ALL {
+        for transport in TRANSPORTS {
             let topic = format!("user.{transport}");
-            let of = || format!("{transport}");
-            let behind = Begin::From(cluster.position(&topic, 1).await?);
-            let mut behind =
-                Session::open(transport, cluster.node(1), &[topic.as_str()], &behind).await?;
-            let told = answer(&mut behind).await.with_context(of)?;
-            ensure!(told.0 == "gap", "{transport}: {told:?}");
-            let Some(Seen::Gap(gap)) = within("the gap", TIMEOUT, behind.next()).await?? else {
-                anyhow::bail!("{transport}: no gap");
-            };
-            let told = (gap.reason.as_str(), gap.to.offset.0, gap.missed);
-            ensure!(told == ("trimmed", 3, Some(2)), "{transport}: {told:?}");
+            let from = cluster.position(&topic, 1).await?;
+            let mut behind = subscribe(transport, cluster.node(1), &topic, &from).await?;
+            let gap = next_gap(&mut behind).await.context(transport)?;
+            let found = (gap.reason.as_str(), gap.to.offset.0, gap.missed);
+            ensure!(found == ("trimmed", 3, Some(2)), "{transport}: {found:?}");
 
-            let all = Begin::From(cluster.position(&topic, 3).await?);
-            let mut all =
-                Session::open(transport, cluster.node(2), &[topic.as_str()], &all).await?;
+            let from = cluster.position(&topic, 3).await?;
+            let mut all = subscribe(transport, cluster.node(2), &topic, &from).await?;
             if transport != Transport::LongPoll {
-                let told = answer(&mut all).await.with_context(of)?;
-                ensure!(told == ("recovered".to_owned(), Some(3)), "{told:?}");
+                let attached = next_attached(&mut all).await.context(transport)?;
+                assert_eq!(attached.answer, "recovered", "{transport}");
+                assert_eq!(attached.from.map(|from| from.offset.0), Some(3));
             }
             cluster.publish(0, &topic, 4..=4).await?;
-            let next = next(&mut all).await.with_context(of)?;
+            let next = next(&mut all).await.context(transport)?;
             ensure!(next == ("4".to_owned(), 4), "{transport}: {next:?}");
         }
         let next = next(&mut stays)

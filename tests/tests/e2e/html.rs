@@ -5,6 +5,8 @@ use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::http;
 use http::get;
 
+use crate::support::contains;
+
 /// The `hx-get` of the poller in a page, its entities decoded.
 fn poller(html: &str) -> Option<String> {
     let after = html.split("class=\"fanfare-poller\" hx-get=\"").nth(1)?;
@@ -24,14 +26,11 @@ fn a_page_that_polls_every_five_seconds_works_as_it_stands() -> Result<()> {
             "default-src 'none'; sandbox"
         );
         let text = view.text();
-        assert!(
-            text.contains("<article class=\"fanfare-message\" data-topic=\"news\""),
-            "{text}"
-        );
-        assert!(
-            text.contains("<p>2 &lt; 3 &amp; &quot;so on&quot;</p>"),
-            "{text}"
-        );
+        contains(
+            &text,
+            &["<article class=\"fanfare-message\" data-topic=\"news\""],
+        )?;
+        contains(&text, &["<p>2 &lt; 3 &amp; &quot;so on&quot;</p>"])?;
         assert!(poller(&text).is_none(), "a view has no poller");
         Ok(())
     })
@@ -45,10 +44,7 @@ fn a_polling_element_is_replaced_with_a_cursor_and_then_not_swapped() -> Result<
         let first = get(edge, "/v1/poll?topic=news&format=html&follow=5")
             .await?
             .text();
-        assert!(
-            first.contains("hx-trigger=\"every 5s\" hx-swap=\"outerHTML\""),
-            "{first}"
-        );
+        contains(&first, &["hx-trigger=\"every 5s\" hx-swap=\"outerHTML\""])?;
         let next = poller(&first).expect("a poller");
         assert_eq!(get(edge, &next).await?.status, 204);
         cluster.publish(0, "news", 3..=3).await?;
@@ -68,10 +64,10 @@ fn a_permanent_refusal_ends_polling() -> Result<()> {
         let answer = get(edge, path).await?;
         assert_eq!(answer.status, 200, "htmx swaps only successful responses");
         let text = answer.text();
-        assert!(
-            text.contains("<aside class=\"fanfare-error\" data-code=\"bad_cursor\""),
-            "{text}"
-        );
+        contains(
+            &text,
+            &["<aside class=\"fanfare-error\" data-code=\"bad_cursor\""],
+        )?;
         assert!(poller(&text).is_none());
         let plain = get(edge, "/v1/poll?topic=news&format=html&cursor=AQHOpqnA").await?;
         assert_eq!(plain.status, 400);

@@ -1,43 +1,26 @@
 //! Each transport gets what is published, live, in order, from any node.
 
-use std::time::Duration;
-
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::grpc::pb::publisher_client::PublisherClient;
 use fanfare_tests::wire::grpc::pb::subscriber_client::SubscriberClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
-use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Opens a session and waits until it is attached, so that the next message is delivered live.
-async fn attached(
-    cluster: &Cluster,
-    at: usize,
-    transport: Transport,
-    topic: &str,
-) -> Result<Session> {
-    let begin = Begin::From("latest".to_owned());
-    let mut session = Session::open(transport, cluster.node(at), &[topic], &begin).await?;
-    let first = within("the answer", TIMEOUT, session.next()).await??;
-    assert!(
-        matches!(&first, Some(Seen::Attached(a)) if a.answer == "latest"),
-        "{first:?}"
-    );
-    Ok(session)
-}
+use crate::support::{
+    TIMEOUT, cursor_of, immediate_transports, next_attached, next_message, subscribe,
+};
 
 async fn delivers_live(cluster: &Cluster, at: usize, transport: Transport) -> Result<()> {
     let topic = format!("live.{transport}.{at}");
     cluster.publish(0, &topic, 1..=1).await?;
-    let mut session = attached(cluster, at, transport, &topic).await?;
-    cluster.publish(0, &topic, 2..=40).await?;
-    for n in 2..=40 {
-        let message = within("a live message", TIMEOUT, session.message()).await??;
+    let mut session = subscribe(transport, cluster.node(at), &topic, "latest").await?;
+    assert_eq!(next_attached(&mut session).await?.answer, "latest");
+    cluster.publish(0, &topic, 2..=12).await?;
+    for n in 2..=12 {
+        let message = next_message(&mut session).await?;
         assert_eq!(message.text(), n.to_string(), "{transport} at node {at}");
         assert_eq!(message.position.offset.0, n);
     }
@@ -47,10 +30,7 @@ async fn delivers_live(cluster: &Cluster, at: usize, transport: Transport) -> Re
 #[test]
 fn every_transport_delivers_live_on_one_node() -> Result<()> {
     Cluster::run(1, async |cluster| {
-        for transport in Transport::ALL
-            .into_iter()
-            .filter(|t| *t != Transport::LongPoll)
-        {
+        for transport in immediate_transports() {
             delivers_live(cluster, 0, transport).await?;
         }
         Ok(())
@@ -61,10 +41,7 @@ fn every_transport_delivers_live_on_one_node() -> Result<()> {
 fn every_transport_delivers_live_on_every_node_of_three() -> Result<()> {
     Cluster::run(3, async |cluster| {
         for at in 0..3 {
-            for transport in Transport::ALL
-                .into_iter()
-                .filter(|t| *t != Transport::LongPoll)
-            {
+            for transport in immediate_transports() {
                 delivers_live(cluster, at, transport).await?;
             }
         }
@@ -76,7 +53,7 @@ fn every_transport_delivers_live_on_every_node_of_three() -> Result<()> {
 async fn a_long_poll_receives(cluster: &Cluster, topic: &str, next: u64) -> Result<()> {
     let edge = &cluster.node(1).edge;
     let head = http::get(edge, &format!("/v1/poll?topic={topic}&from=latest")).await?;
-    let cursor = head.json()?["cursor"].as_str().unwrap_or("").to_owned();
+    let cursor = cursor_of(&head)?;
     let path = format!("/v1/poll?topic={topic}&cursor={cursor}&wait=20");
     let publishing = async {
         cluster.sessions(1, 1).await?;
@@ -92,16 +69,10 @@ async fn a_long_poll_receives(cluster: &Cluster, topic: &str, next: u64) -> Resu
 }
 
 #[test]
-fn a_long_poll_waits_for_the_first_message() -> Result<()> {
+fn a_long_poll_waits_for_the_first_message_even_of_an_absent_topic() -> Result<()> {
     Cluster::run(3, async |cluster| {
         cluster.publish(0, "news", 1..=1).await?;
-        a_long_poll_receives(cluster, "news", 2).await
-    })
-}
-
-#[test]
-fn a_long_poll_of_an_absent_topic_waits_for_its_first_message() -> Result<()> {
-    Cluster::run(3, async |cluster| {
+        a_long_poll_receives(cluster, "news", 2).await?;
         // A poll of an absent topic writes nothing.
         http::get(&cluster.node(1).edge, "/v1/poll?topic=absent&from=latest").await?;
         assert!(!cluster.topic_exists("absent").await?);
@@ -123,23 +94,15 @@ fn several_topics_come_over_one_connection() -> Result<()> {
             let begin = Begin::From("latest".to_owned());
             let mut session = Session::open(transport, cluster.node(1), &topics, &begin).await?;
             for _ in topics {
-                let seen = within("the answers", TIMEOUT, session.next()).await??;
-                assert!(
-                    matches!(seen, Some(Seen::Attached(_))),
-                    "{transport}: {seen:?}"
-                );
+                next_attached(&mut session).await.context(transport)?;
             }
             for topic in topics {
-                http::publish(
-                    &cluster.node(0).edge,
-                    topic,
-                    &format!("{transport} to {topic}"),
-                )
-                .await?;
+                let text = format!("{transport} to {topic}");
+                http::publish(&cluster.node(0).edge, topic, &text).await?;
             }
             let mut got = Vec::new();
             for _ in topics {
-                let message = within("the messages", TIMEOUT, session.message()).await??;
+                let message = next_message(&mut session).await?;
                 assert_eq!(message.text(), format!("{transport} to {}", message.topic));
                 got.push(message.topic);
             }

@@ -1,30 +1,9 @@
-//! What operators see: health, readiness, metrics, and the gRPC endpoint's self-description.
-
-use std::time::Duration;
+//! What operators see: metrics, and the gRPC endpoint's self-description.
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::until;
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use fanfare_tests::wire::grpc::{self, pb};
+use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-#[test]
-fn a_node_reports_liveness_and_readiness() -> Result<()> {
-    Cluster::run(1, async |cluster| {
-        let answer = http::get(cluster.ops(0), "/healthz").await?;
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        // A node becomes ready once it has led its shards for a while.
-        until("a node that is ready", TIMEOUT, || async {
-            let answer = http::get(cluster.ops(0), "/readyz").await?;
-            ensure!(answer.status == 200, "{}", answer.text());
-            Ok(())
-        })
-        .await
-    })
-}
 
 #[test]
 fn metrics_count_what_was_published_and_delivered() -> Result<()> {
@@ -47,8 +26,7 @@ fn metrics_count_what_was_published_and_delivered() -> Result<()> {
 #[test]
 fn counts_have_the_names_of_the_metrics() -> Result<()> {
     Cluster::run(1, async |cluster| {
-        let channel = grpc::channel(&cluster.node(0).grpc).await?;
-        let mut admin = ClusterAdminClient::new(channel);
+        let mut admin = cluster.admin(0).await?;
         let response = admin.get_metrics(pb::GetMetricsRequest {}).await?;
         let values = response.into_inner().values;
         ensure!(!values.is_empty());

@@ -1,16 +1,16 @@
 //! The HTTP behaviour of polls: bodies, `next`, ETags, HEAD and caching (protocol section 6).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wire::http::{self, send};
-use http::get;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
+use fanfare_tests::wire::http::{get, send};
+use fanfare_tests::wire::plain::{Plain, Reply};
 
 use ::http::Method;
+
+use crate::support::{contains, get_with, metric};
 
 #[test]
 fn a_poll_follows_its_next_link_to_the_end() -> Result<()> {
@@ -51,66 +51,34 @@ fn an_empty_poll_with_its_own_etag_is_not_modified() -> Result<()> {
         assert!(tag.starts_with("W/\""), "{tag}");
         for url in [next.as_str(), "/v1/poll?topic=news"] {
             let headers = [("if-none-match", tag.as_str())];
-            let again = send(edge, Method::GET, url, &headers, Bytes::new()).await?;
+            let again = get_with(edge, url, &headers).await?;
             assert_eq!(again.status, 304, "{url}");
             assert!(again.body.is_empty());
         }
         cluster.publish(0, "news", 3..=3).await?;
         let headers = [("if-none-match", tag.as_str())];
-        let news = send(edge, Method::GET, &next, &headers, Bytes::new()).await?;
+        let news = get_with(edge, &next, &headers).await?;
         assert_eq!(news.status, 200);
         assert_eq!(news.json()?["items"][0]["data"], "3");
         Ok(())
     })
 }
 
-/// A client that keeps its connection.
-struct Client {
-    stream: BufReader<TcpStream>,
-    host: String,
+/// Sends a poll over an open connection. `tag` is the ETag of the response that the client has.
+async fn poll(client: &mut Plain, url: &str, tag: Option<&str>) -> Result<Reply> {
+    let tag = tag.map_or(String::new(), |tag| format!("If-None-Match: {tag}\r\n"));
+    // Browsers send no `Content-Length` with a GET, but `Plain::request` would.
+    let request = format!("GET {url} HTTP/1.1\r\nHost: localhost\r\n{tag}\r\n");
+    client.send(request.as_bytes()).await?;
+    client.answer().await
 }
 
-struct Reply {
-    status: String,
-    headers: BTreeMap<String, String>,
-    body: String,
-}
-
-impl Client {
-    async fn of(edge: &str) -> Result<Self> {
-        Ok(Self {
-            stream: BufReader::new(TcpStream::connect(edge).await?),
-            host: edge.to_owned(),
-        })
-    }
-
-    /// `tag` is the ETag of the response that the client already has.
-    async fn get(&mut self, url: &str, tag: Option<&str>) -> Result<Reply> {
-        let tag = tag.map_or(String::new(), |tag| format!("If-None-Match: {tag}\r\n"));
-        let request = format!("GET {url} HTTP/1.1\r\nHost: {}\r\n{tag}\r\n", self.host);
-        self.stream.write_all(request.as_bytes()).await?;
-        let mut status = String::new();
-        self.stream.read_line(&mut status).await?;
-        let mut headers = BTreeMap::new();
-        loop {
-            let mut line = String::new();
-            self.stream.read_line(&mut line).await?;
-            let Some((name, value)) = line.trim_end().split_once(": ") else {
-                ensure!(line == "\r\n", "{line}");
-                break;
-            };
-            headers.insert(name.to_owned(), value.to_owned());
-        }
-        let length = headers.get("content-length");
-        let length = length.map_or(Ok(0), |length| length.parse())?;
-        let mut body = vec![0; length];
-        self.stream.read_exact(&mut body).await?;
-        Ok(Reply {
-            status: status.trim_end().to_owned(),
-            headers,
-            body: String::from_utf8(body)?,
-        })
-    }
+fn header(reply: &Reply, name: &str) -> Result<String> {
+    let mut headers = reply.head.lines().filter_map(|line| line.split_once(": "));
+    let (_, value) = headers
+        .find(|(key, _)| *key == name)
+        .with_context(|| format!("no {name}"))?;
+    Ok(value.to_owned())
 }
 
 #[test]
@@ -122,40 +90,42 @@ fn long_polls_reuse_their_connection_with_and_without_etags() -> Result<()> {
             // Fetch the head first, so that no message can arrive before the first long poll.
             let head = get(edge, "/v1/poll?topic=news&from=latest&limit=3").await?;
             let mut url = head.next().context("no next")? + "&wait=20";
-            let mut client = Client::of(edge).await?;
+            let mut client = Plain::open(edge).await?;
             let (mut tag, mut ids) = (None, BTreeSet::new());
             for offset in first..first + 10 {
-                let told = if offset % 3 == 0 {
+                let reply = if offset % 3 == 0 {
                     cluster.publish(0, "news", offset..=offset).await?;
-                    client.get(&url, tag.as_deref()).await?
+                    poll(&mut client, &url, tag.as_deref()).await?
                 } else {
                     let published = async {
                         cluster.sessions(0, 1).await?;
                         cluster.publish(0, "news", offset..=offset).await
                     };
-                    let asked = client.get(&url, tag.as_deref());
+                    let asked = poll(&mut client, &url, tag.as_deref());
                     tokio::try_join!(asked, published)?.0
                 };
-                ensure!(told.status == "HTTP/1.1 200 OK", "{}", told.status);
-                let body: serde_json::Value = serde_json::from_str(&told.body)?;
+                ensure!(reply.status == 200, "{}", reply.status);
+                let body: serde_json::Value = serde_json::from_str(&reply.body)?;
                 let items = body["items"].as_array().context("no items")?;
                 ensure!(items.len() == 1, "{body}");
                 let data = offset.to_string();
                 ensure!(items[0]["data"] == data.as_str(), "{body}");
-                let id = told.headers.get("fanfare-request-id").context("no id")?;
-                ensure!(ids.insert(id.clone()), "an id twice");
-                let link = told.headers.get("link").context("no link")?;
+                ensure!(
+                    ids.insert(header(&reply, "fanfare-request-id")?),
+                    "an id twice"
+                );
+                let link = header(&reply, "link")?;
                 url = link.split(['<', '>']).nth(1).context("no next")?.to_owned();
-                tag = told.headers.get("etag").cloned().filter(|_| tagged);
+                tag = header(&reply, "etag").ok().filter(|_| tagged);
             }
             let short = url.replace("wait=20", "wait=1");
             for _ in 0..3 {
-                let told = client.get(&short, tag.as_deref()).await?;
+                let reply = poll(&mut client, &short, tag.as_deref()).await?;
                 let same = match tagged {
-                    true => told.status == "HTTP/1.1 304 Not Modified" && told.body.is_empty(),
-                    false => told.body.contains("\"items\":[]"),
+                    true => reply.status == 304 && reply.body.is_empty(),
+                    false => reply.body.contains("\"items\":[]"),
                 };
-                ensure!(same, "{} {}", told.status, told.body);
+                ensure!(same, "{} {}", reply.status, reply.body);
             }
         }
         Ok(())
@@ -170,26 +140,22 @@ fn a_poll_repeated_on_its_connection_sees_new_messages_at_once() -> Result<()> {
         let edge = &cluster.node(0).edge;
         let first = get(edge, "/v1/poll?topic=news").await?;
         let next = first.next().context("no next")?;
-        let resumes = async || -> Result<f64> {
-            let text = get(cluster.ops(0), "/metrics").await?.text();
-            let told = http::metrics(&text);
-            told.get("fanfare_resumes_total")
-                .copied()
-                .context("no count")
-        };
+        let resumes = || metric(cluster.ops(0), "fanfare_resumes_total");
         let before = resumes().await?;
-        let mut client = Client::of(edge).await?;
+        let mut client = Plain::open(edge).await?;
         let mut ids = BTreeSet::new();
         for _ in 0..5 {
-            let Reply { headers, body, .. } = client.get(&next, None).await?;
-            ensure!(body.contains("\"items\":[]"), "{body}");
-            let id = headers.get("fanfare-request-id").context("no id")?;
-            ensure!(ids.insert(id.clone()), "an id twice");
+            let reply = poll(&mut client, &next, None).await?;
+            contains(&reply.body, &["\"items\":[]"])?;
+            ensure!(
+                ids.insert(header(&reply, "fanfare-request-id")?),
+                "an id twice"
+            );
         }
         ensure!(resumes().await? - before == 5.0, "not all were counted");
         for offset in 3..8 {
             cluster.publish(0, "news", offset..=offset).await?;
-            let body = client.get(&next, None).await?.body;
+            let body = poll(&mut client, &next, None).await?.body;
             ensure!(body.contains(&format!("\"data\":\"{offset}\"")), "{body}");
         }
         Ok(())

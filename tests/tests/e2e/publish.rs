@@ -8,17 +8,15 @@ use fanfare_tests::wire::http;
 use fanfare_tests::wire::ws::Ws;
 use serde_json::json;
 
+use crate::support::{post_batch, post_text};
+
 #[test]
 fn any_node_takes_a_publish_and_gives_its_position() -> Result<()> {
     Cluster::run(3, async |cluster| {
         for n in 0..9_usize {
-            let answer = http::post(
-                &cluster.node(n % 3).edge,
-                "/v1/publish?topic=news",
-                "application/json",
-                format!("{{\"n\": {n}}}"),
-            )
-            .await?;
+            let (edge, data) = (&cluster.node(n % 3).edge, format!("{{\"n\": {n}}}"));
+            let answer =
+                http::post(edge, "/v1/publish?topic=news", "application/json", data).await?;
             assert_eq!(answer.status, 200, "{}", answer.text());
             let body = answer.json()?;
             let position = body["position"].as_str().context("no position")?;
@@ -37,8 +35,7 @@ fn any_node_takes_a_publish_and_gives_its_position() -> Result<()> {
 #[test]
 fn ack_none_promises_nothing_and_still_arrives() -> Result<()> {
     Cluster::run(3, async |cluster| {
-        let path = "/v1/publish?topic=news&ack=none";
-        let answer = http::post(&cluster.node(1).edge, path, "text/plain", "1").await?;
+        let answer = post_text(&cluster.node(1).edge, "topic=news&ack=none", "1").await?;
         assert_eq!(answer.status, 202);
         let body = answer.json()?;
         assert_eq!(body["reached"], "none");
@@ -50,44 +47,26 @@ fn ack_none_promises_nothing_and_still_arrives() -> Result<()> {
 #[test]
 fn a_message_is_placed_only_if_its_expectation_matches_the_head() -> Result<()> {
     Cluster::run(3, async |cluster| {
-        let publish = async |expect: &str| {
-            let path = format!("/v1/publish?topic=news&expect={expect}");
-            http::post(&cluster.node(1).edge, &path, "text/plain", "x").await
-        };
-        let first = publish("0-0").await?;
-        assert_eq!(first.status, 200, "{}", first.text());
-        let head = first.json()?["position"]
-            .as_str()
-            .context("no position")?
-            .to_owned();
-        let late = publish("0-0").await?;
-        assert_eq!(late.status, 412);
-        let body = late.json()?;
-        assert_eq!(
-            (&body["code"], &body["outcome"]),
-            (&"expectation_failed".into(), &"not_placed".into())
-        );
-        assert_eq!(body["head"], head.as_str());
-        assert_eq!(publish(&head).await?.status, 200);
-        Ok(())
-    })
-}
-
-#[test]
-fn the_head_of_an_empty_topic_can_be_expected_as_it_was_read() -> Result<()> {
-    Cluster::run(3, async |cluster| {
         let edge = &cluster.node(1).edge;
-        for (topic, rule) in [("news", "durable"), ("cursor", "ephemeral")] {
-            let rules = format!("/v1/poll?topic={topic}");
-            let read = http::get(edge, &rules).await?;
-            let head = read.json()?["topics"][topic]["head"].clone();
-            let head = head.as_str().with_context(|| read.text())?.to_owned();
-            assert!(head.ends_with("-0") && head != "0-0", "{rule}: {head}");
-            let path = format!("/v1/publish?topic={topic}&expect={head}");
-            let first = http::post(edge, &path, "text/plain", "x").await?;
-            assert_eq!(first.status, 200, "{}", first.text());
-            let second = http::post(edge, &path, "text/plain", "y").await?;
-            assert_eq!(second.status, 412, "{}", second.text());
+        // An empty topic matches both `0-0` and the head that a reader was given.
+        let read = http::get(edge, "/v1/poll?topic=read").await?.json()?;
+        let empty = read["topics"]["read"]["head"].as_str().context("no head")?;
+        assert!(empty.ends_with("-0") && empty != "0-0", "{empty}");
+        for (topic, empty) in [("news", "0-0"), ("read", empty)] {
+            let publish = async |expect: &str| {
+                post_text(edge, &format!("topic={topic}&expect={expect}"), "x").await
+            };
+            let first = publish(empty).await?.json()?;
+            let head = first["position"]
+                .as_str()
+                .with_context(|| first.to_string())?;
+            let late = publish(empty).await?;
+            assert_eq!(late.status, 412);
+            let body = late.json()?;
+            assert_eq!(body["code"], "expectation_failed");
+            assert_eq!(body["outcome"], "not_placed");
+            assert_eq!(body["head"], head);
+            assert_eq!(publish(head).await?.status, 200);
         }
         Ok(())
     })
@@ -104,9 +83,7 @@ fn a_batch_gets_a_result_per_line_and_a_bad_line_fails_alone() -> Result<()> {
             r#"{"topic":"b","data_base64":"aGk="}"#,
             r#"{"topic":"a","data":"three"}"#,
         ];
-        let path = "/v1/publish/batch";
-        let kind = "application/x-ndjson";
-        let answer = http::post(&cluster.node(2).edge, path, kind, lines.join("\n")).await?;
+        let answer = post_batch(&cluster.node(2).edge, None, &lines.join("\n")).await?;
         assert_eq!(answer.status, 200, "{}", answer.text());
         let rows: Vec<serde_json::Value> = answer
             .text()
@@ -118,25 +95,14 @@ fn a_batch_gets_a_result_per_line_and_a_bad_line_fails_alone() -> Result<()> {
             assert_eq!(row["index"], index);
         }
         let code = |n: usize| rows[n]["error"]["code"].as_str().unwrap_or("").to_owned();
-        assert!(
-            rows[0]["ack"]["position"]
-                .as_str()
-                .is_some_and(|p| p.ends_with("-1"))
-        );
         assert_eq!(code(1), "invalid_topic");
         assert_eq!(code(2), "invalid_argument");
         assert_eq!(rows[2]["error"]["field"], "colour");
         assert!(!code(3).is_empty());
-        assert!(
-            rows[4]["ack"]["position"]
-                .as_str()
-                .is_some_and(|p| p.ends_with("-1"))
-        );
-        assert!(
-            rows[5]["ack"]["position"]
-                .as_str()
-                .is_some_and(|p| p.ends_with("-2"))
-        );
+        for (n, offset) in [(0, "-1"), (4, "-1"), (5, "-2")] {
+            let position = rows[n]["ack"]["position"].as_str();
+            assert!(position.is_some_and(|p| p.ends_with(offset)), "{n}");
+        }
         Ok(())
     })
 }

@@ -1,8 +1,8 @@
 //! Bad input is refused with its code and the field as it was sent; nothing is clamped.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use fanfare_tests::cluster::Cluster;
+use fanfare_tests::cluster::{Cluster, authorized};
 use fanfare_tests::wire::grpc::pb::publisher_client::PublisherClient;
 use fanfare_tests::wire::grpc::pb::subscriber_client::SubscriberClient;
 use fanfare_tests::wire::grpc::{self, pb};
@@ -10,6 +10,8 @@ use fanfare_tests::wire::http;
 use tonic_types::StatusExt as _;
 
 use ::http::Method;
+
+use crate::support::{expect_status, get_with};
 
 #[test]
 fn every_reader_refuses_bad_queries_by_name() -> Result<()> {
@@ -60,56 +62,19 @@ fn every_reader_refuses_bad_queries_by_name() -> Result<()> {
 fn publishing_refuses_what_it_cannot_place() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
-        let post = async |query: &str, kind: &str, body: Vec<u8>| {
-            http::post(edge, &format!("/v1/publish?{query}"), kind, body).await
-        };
-        let cases: [(&str, &str, Vec<u8>, u16, &str); 6] = [
-            (
-                "topic=bad%20topic",
-                "text/plain",
-                b"x".to_vec(),
-                400,
-                "invalid_topic",
-            ),
-            (
-                "topic=$sys.a",
-                "text/plain",
-                b"x".to_vec(),
-                400,
-                "invalid_topic",
-            ),
-            (
-                "topic=a",
-                "application/json",
-                b"{".to_vec(),
-                400,
-                "invalid_payload",
-            ),
-            (
-                "topic=a",
-                "text/plain",
-                vec![b'x'; 65_537],
-                413,
-                "payload_too_large",
-            ),
-            (
-                "topic=a&event=open",
-                "text/plain",
-                b"x".to_vec(),
-                400,
-                "invalid_argument",
-            ),
-            (
-                "topic=a&tag=novalue",
-                "text/plain",
-                b"x".to_vec(),
-                400,
-                "invalid_argument",
-            ),
+        let (text, large) = ("text/plain", "x".repeat(65_537));
+        let cases = [
+            ("topic=bad%20topic", text, "x", 400, "invalid_topic"),
+            ("topic=$sys.a", text, "x", 400, "invalid_topic"),
+            ("topic=a", "application/json", "{", 400, "invalid_payload"),
+            ("topic=a", text, &large, 413, "payload_too_large"),
+            ("topic=a&event=open", text, "x", 400, "invalid_argument"),
+            ("topic=a&tag=novalue", text, "x", 400, "invalid_argument"),
         ];
         for (query, kind, body, status, code) in cases {
-            let answer = post(query, kind, body).await?;
-            assert_eq!(answer.status, status, "{query}: {}", answer.text());
+            let path = format!("/v1/publish?{query}");
+            let answer = http::post(edge, &path, kind, body.to_owned()).await?;
+            expect_status(&answer, status).context(query)?;
             let body = answer.json()?;
             assert_eq!(
                 (&body["code"], &body["outcome"]),
@@ -140,14 +105,7 @@ fn an_unlisted_origin_cannot_read_responses() -> Result<()> {
         let edge = &cluster.node(0).edge;
         let ask = async |origin: &str, host: &str| {
             let headers = [("origin", origin), ("host", host)];
-            http::send(
-                edge,
-                Method::GET,
-                "/v1/poll?topic=a",
-                &headers,
-                Bytes::new(),
-            )
-            .await
+            get_with(edge, "/v1/poll?topic=a", &headers).await
         };
         let own = ask("http://localhost:3000", edge).await?;
         assert_eq!(
@@ -179,19 +137,9 @@ fn grpc_names_the_field_and_the_outcome() -> Result<()> {
             (info.reason.as_str(), info.domain.as_str()),
             ("INVALID_TOPIC", "fanfare")
         );
-        assert_eq!(
-            info.metadata.get("outcome").map(String::as_str),
-            Some("not_placed")
-        );
-        assert_eq!(
-            info.metadata.get("advice").map(String::as_str),
-            Some("give_up")
-        );
-        assert!(
-            info.metadata
-                .get("field")
-                .is_some_and(|f| f.contains("topic"))
-        );
+        assert_eq!(info.metadata["outcome"], "not_placed");
+        assert_eq!(info.metadata["advice"], "give_up");
+        assert!(info.metadata["field"].contains("topic"));
 
         let request = pb::SubscribeRequest {
             cursor: "AQHOpqnA".to_owned(),
@@ -209,22 +157,11 @@ fn grpc_names_the_field_and_the_outcome() -> Result<()> {
 #[test]
 fn a_credential_that_cannot_be_checked_opens_no_admin_service() -> Result<()> {
     Cluster::run(1, async |cluster| {
-        let channel = grpc::channel(&cluster.node(0).grpc).await?;
-        let mut admin = pb::cluster_admin_client::ClusterAdminClient::new(channel);
-        let with_token = |body| {
-            let mut request = tonic::Request::new(body);
-            let token = "Bearer forged".parse().expect("ASCII");
-            request.metadata_mut().insert("authorization", token);
-            request
-        };
-        let refused = admin
-            .get_view(with_token(pb::GetViewRequest {}))
-            .await
-            .unwrap_err();
+        let mut admin = cluster.admin(0).await?;
+        let view = authorized(pb::GetViewRequest {}, Some("forged"))?;
+        let refused = admin.get_view(view).await.unwrap_err();
         assert_eq!(refused.code(), tonic::Code::Unauthenticated);
-        let mut dump = tonic::Request::new(pb::DumpShardRequest { shard: 0 });
-        dump.metadata_mut()
-            .insert("authorization", "Bearer forged".parse()?);
+        let dump = authorized(pb::DumpShardRequest { shard: 0 }, Some("forged"))?;
         let refused = admin.dump_shard(dump).await.unwrap_err();
         assert_eq!(refused.code(), tonic::Code::Unauthenticated);
         assert!(admin.get_view(pb::GetViewRequest {}).await.is_ok());

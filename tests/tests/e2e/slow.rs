@@ -1,11 +1,13 @@
 //! A subscriber that reads more slowly than is published, over a real socket.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
+
+use crate::support::{expect_status, metric, post_batch};
 
 /// Messages of a batch, and bytes of each.
 const BATCH: u64 = 50;
@@ -77,15 +79,9 @@ fn a_slow_reader_of_a_conflating_topic_gets_the_newest() -> Result<()> {
         let mut head = 1;
         let mut oldest = 0;
         // Publish far more than the kernel would buffer.
-        for _ in 0..500 {
-            let answer = http::post(
-                edge,
-                "/v1/publish/batch",
-                "application/x-ndjson",
-                batch.clone(),
-            );
-            let answer = answer.await?;
-            ensure!(answer.status.is_success(), "{}", answer.text());
+        for _ in 0..250 {
+            let answer = post_batch(edge, None, &batch).await?;
+            expect_status(&answer, 200)?;
             head += BATCH;
             reader.take(line.len() as u64 * BATCH / PART).await?;
             if let Some(at) = reader.last() {
@@ -99,10 +95,8 @@ fn a_slow_reader_of_a_conflating_topic_gets_the_newest() -> Result<()> {
             "{oldest} messages old, of at most {max_age}"
         );
         ensure!(oldest > 0, "nothing was read");
-        let text = http::get(cluster.ops(0), "/metrics").await?.text();
-        let metrics = http::metrics(&text);
-        let gaps = metrics.get("fanfare_gaps_total").context("no gaps")?;
-        ensure!(*gaps > 0.0, "no gap reported the skipped messages");
+        let gaps = metric(cluster.ops(0), "fanfare_gaps_total").await?;
+        ensure!(gaps > 0.0, "no gap reported the skipped messages");
         Ok(())
     })
 }

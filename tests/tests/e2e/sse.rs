@@ -1,14 +1,13 @@
 //! SSE as an EventSource needs it (protocol section 5).
 
 use anyhow::{Context as _, Result};
-use bytes::Bytes;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::sse::{Event, Parser, Part};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 
-use ::http::Method;
+use crate::support::{contains, open_stream};
 
 struct Source {
     body: Incoming,
@@ -20,15 +19,13 @@ impl Source {
     async fn open(edge: &str, query: &str, last: Option<&str>) -> Result<Self> {
         let path = format!("/v1/sse?{query}");
         let headers: Vec<_> = last.map(|id| ("last-event-id", id)).into_iter().collect();
-        let answer = http::open(edge, Method::GET, &path, &headers, Bytes::new()).await?;
+        let answer = open_stream(edge, &path, &headers).await?;
         assert_eq!(answer.status(), 200);
         let header = |name: &str| {
             answer
                 .headers()
                 .get(name)
-                .and_then(|v| v.to_str().ok())
-                .unwrap_or("")
-                .to_owned()
+                .map_or("", |v| v.to_str().unwrap())
         };
         assert_eq!(header("content-type"), "text/event-stream");
         assert_eq!(header("cache-control"), "no-store, no-transform");
@@ -132,11 +129,6 @@ fn events_have_their_names_and_html_its_lines() -> Result<()> {
         html.event().await?;
         let event = html.event().await?;
         assert_eq!(event.name, "score");
-        assert!(
-            event.data.contains("<p>line 1\nline 2</p>"),
-            "{}",
-            event.data
-        );
-        Ok(())
+        contains(&event.data, &["<p>line 1\nline 2</p>"])
     })
 }

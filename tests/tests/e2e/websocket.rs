@@ -1,11 +1,11 @@
 //! The WebSocket protocol frame by frame (protocol section 4).
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wire::grpc::pb;
-use fanfare_tests::wire::http;
 use fanfare_tests::wire::ws::{Ws, WsEvent};
 use serde_json::json;
+
+use crate::support::{ending, ephemeral, post_batch};
 
 #[test]
 fn hello_subscribe_unsubscribe_ping() -> Result<()> {
@@ -81,37 +81,15 @@ fn a_bad_frame_gets_an_error_and_the_session_goes_on() -> Result<()> {
     })
 }
 
-async fn ending(ws: &mut Ws) -> Result<(String, u16)> {
-    let mut code = String::new();
-    loop {
-        match ws.next_event().await? {
-            WsEvent::Frame(frame) if frame["type"] == "disconnect" => {
-                code = frame["code"].as_str().unwrap_or("").to_owned();
-            }
-            WsEvent::Closed {
-                code: close,
-                reason,
-            } => {
-                assert_eq!(reason, code, "the reason is the code");
-                return Ok((code, close));
-            }
-            WsEvent::Frame(_) | WsEvent::Ping => {}
-            WsEvent::Cut => bail!("closed without a close frame"),
-        }
-    }
-}
-
 #[test]
 fn an_invalid_frame_ends_the_session_with_its_code() -> Result<()> {
     Cluster::run(1, async |cluster| {
         for text in ["not json", "[1]", "42"] {
             let mut ws = Ws::open(&cluster.node(0).edge, "topic=news").await?;
             ws.send_text(text).await?;
-            assert_eq!(
-                ending(&mut ws).await?,
-                ("protocol_error".to_owned(), 4605),
-                "{text}"
-            );
+            ending(&mut ws, "protocol_error", 4605)
+                .await
+                .context(text)?;
         }
         Ok(())
     })
@@ -127,7 +105,7 @@ fn an_error_in_the_url_is_reported_after_the_upgrade() -> Result<()> {
         ];
         for (query, code, close) in cases {
             let mut ws = Ws::open(&cluster.node(0).edge, query).await?;
-            assert_eq!(ending(&mut ws).await?, (code.to_owned(), close), "{query}");
+            ending(&mut ws, code, close).await.context(query)?;
         }
         Ok(())
     })
@@ -155,11 +133,7 @@ async fn receive_without_stall(ws: &mut Ws, first: u64, count: u64) -> Result<()
 #[test]
 fn a_burst_is_delivered_without_delay_live_and_after_a_pause() -> Result<()> {
     Cluster::run(1, async |cluster| {
-        let ephemeral = pb::Rules {
-            class: pb::Class::Ephemeral.into(),
-            ..pb::Rules::default()
-        };
-        cluster.put_rule("live.>", ephemeral).await?;
+        cluster.put_rule("live.>", ephemeral()).await?;
         let node = &cluster.node(0).edge;
         for topic in ["news", "live.news"] {
             let mut ws = Ws::open(node, &format!("topic={topic}&heartbeat=55")).await?;
@@ -168,12 +142,7 @@ fn a_burst_is_delivered_without_delay_live_and_after_a_pause() -> Result<()> {
             }
             let line = json!({"topic": topic, "data": "x".repeat(500)}).to_string();
             let batch = format!("{line}\n").repeat(1_000);
-            let answer = http::post(
-                node,
-                "/v1/publish/batch",
-                "application/x-ndjson",
-                batch.clone(),
-            );
+            let answer = post_batch(node, None, &batch);
             let (answer, received) = tokio::join!(answer, receive_without_stall(&mut ws, 1, 1_000));
             assert_eq!(answer?.status, 200);
             received?;

@@ -15,8 +15,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::BUSY;
 use super::people::{Follower, Person, Seen, TOPIC};
-use super::{BUSY, TIMEOUT};
+use crate::support::TIMEOUT;
 
 /// An SSE stream that has joined.
 async fn sse(edge: &str, name: &str) -> Result<TcpStream> {
@@ -109,7 +110,7 @@ fn a_silent_member_is_removed_in_time_and_one_that_polls_once_a_minute_stays() -
             let silent = Instant::now();
             let is_alone = |seen: &Seen| seen.count() == Some(1);
             let seen = follower
-                .until("the silent member to be removed", TIMEOUT * 3, is_alone)
+                .until("the silent member to be removed", TIMEOUT * 2, is_alone)
                 .await?;
             ensure!(
                 seen.gone() == ["once", "websocket", "sse"] && seen.came.is_empty(),

@@ -6,12 +6,13 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_core::name::TopicName;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::process::Processes;
-use fanfare_tests::wait::within;
 use fanfare_tests::wire::plain::Plain;
 
+use super::BUSY;
 use super::people::{Follower, MEMBERS, Person, Seen, TOPIC, settled};
-use super::{BUSY, TIMEOUT};
+use crate::support::{TIMEOUT, with_processes};
 
+/// The number of shards in `with_processes`.
 const SHARDS: u32 = 4;
 
 /// Starts three processes with `count` members spread over them. Member `n` starts at node `n % 3`.
@@ -19,16 +20,11 @@ fn with_people(
     count: usize,
     story: impl AsyncFnOnce(&mut Processes, Vec<Person>, Follower) -> Result<()>,
 ) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async {
-        let dir = tempfile::tempdir()?;
-        let mut cluster = Processes::start(3, dir.path(), SHARDS).await?;
-        let mut edges: Vec<String> = cluster
-            .nodes
-            .iter()
-            .map(|one| one.node.edge.clone())
+    with_processes(async |cluster| {
+        let mut edges: Vec<_> = cluster
+            .endpoints()
+            .into_iter()
+            .map(|node| node.edge)
             .collect();
         let follower = Follower::start(&edges).await?;
         let mut people = Vec::new();
@@ -37,12 +33,7 @@ fn with_people(
             edges.rotate_left(1);
         }
         follower.until_count(count as u64).await?;
-        within(
-            "the story",
-            TIMEOUT * 8,
-            story(&mut cluster, people, follower),
-        )
-        .await?
+        story(cluster, people, follower).await
     })
 }
 
@@ -84,8 +75,7 @@ fn losing_the_leader_and_a_third_of_the_connections_removes_only_absent_members(
 fn a_rolling_restart_causes_no_joins_or_leaves() -> Result<()> {
     with_people(60, async |cluster, mut people, follower| {
         for at in 0..3 {
-            cluster.nodes[at].signal("TERM")?;
-            ensure!(cluster.nodes[at].exited(TIMEOUT).await? == Some(0));
+            cluster.nodes[at].stop(TIMEOUT).await?;
             cluster.nodes[at].start()?;
             cluster.ready().await?;
         }
@@ -108,13 +98,8 @@ fn five_thousand_members_make_at_most_one_message_a_second() -> Result<()> {
         let follower = Follower::start(std::slice::from_ref(edge)).await?;
         let mut polls = Plain::open(edge).await?;
         let mut come = async |n: u64| {
-            let answer = polls
-                .request(
-                    &format!("GET /v1/poll?join={TOPIC}&member=p{n}&stay=300"),
-                    "",
-                    b"",
-                )
-                .await?;
+            let poll = format!("GET /v1/poll?join={TOPIC}&member=p{n}&stay=300");
+            let answer = polls.request(&poll, "", b"").await?;
             ensure!(answer.status == 200, "{}", answer.body);
             Ok(())
         };

@@ -9,6 +9,5 @@ mod transports;
 
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The allowance on contract times for a busy machine. Exact times are tested with a mock clock.
 const BUSY: Duration = Duration::from_secs(15);

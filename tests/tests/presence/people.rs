@@ -13,16 +13,10 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::TIMEOUT;
+use crate::support::{TIMEOUT, round_trip};
 
 pub(super) const TOPIC: &str = "chat.7";
 pub(super) const MEMBERS: &str = "$members.chat.7";
-
-/// Sends a frame and returns the response.
-pub(super) async fn round_trip(ws: &mut Ws, frame: Value) -> Result<Value> {
-    ws.send(&frame).await?;
-    ws.frame().await
-}
 
 /// Opens a session and sends `hello`.
 pub(super) async fn session(edge: &str) -> Result<Ws> {
@@ -40,11 +34,8 @@ pub(super) async fn session(edge: &str) -> Result<Ws> {
 /// Opens a session that has joined. It responds to pings only while it is being read.
 pub(super) async fn join(edge: &str, name: &str) -> Result<Ws> {
     let mut ws = session(edge).await?;
-    let joined = round_trip(
-        &mut ws,
-        json!({"type": "join", "id": 1, "topic": TOPIC, "member": name}),
-    )
-    .await?;
+    let join = json!({"type": "join", "id": 1, "topic": TOPIC, "member": name});
+    let joined = round_trip(&mut ws, join).await?;
     ensure!(
         joined == json!({"type": "joined", "id": 1, "topic": TOPIC, "member": name}),
         "{joined}"

@@ -1,18 +1,17 @@
 //! Joining, following and querying members on each transport, and the errors for each.
 
+use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::grpc::pb::presence_client::PresenceClient;
 use fanfare_tests::wire::grpc::pb::subscriber_client::SubscriberClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
-use http_::Method;
 use http_body_util::BodyExt as _;
 use serde_json::json;
 
-use super::people::{Follower, MEMBERS, TOPIC, join, round_trip, session, settled};
-use ::http as http_;
+use super::people::{Follower, MEMBERS, TOPIC, join, session, settled};
+use crate::support::{contains, open_stream, post_text, round_trip};
 
 fn grpc_join(data: &str) -> pb::SubscribeRequest {
     pb::SubscribeRequest {
@@ -31,53 +30,28 @@ fn grpc_join(data: &str) -> pb::SubscribeRequest {
 fn every_transport_joins_and_receives_the_same_list() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let edge = |at: usize| cluster.node(at).edge.as_str();
-        let stream = async |at, path: String| {
-            http::open(edge(at), Method::GET, &path, &[], Bytes::new()).await
-        };
+        let stream = async |at, path: String| open_stream(edge(at), &path, &[]).await;
         let channel = grpc::channel(&cluster.node(1).grpc).await?;
         let follower = Follower::start(&[edge(0).to_owned()]).await?;
 
         let _ws = join(edge(0), "ws").await?;
         let _sse = stream(1, format!("/v1/sse?join={TOPIC}&member=sse")).await?;
-        let _tail = stream(
-            2,
-            format!("/v1/tail?topic=news&join=other&join={TOPIC}&member=tail"),
-        )
-        .await?;
+        let tail = format!("/v1/tail?topic=news&join=other&join={TOPIC}&member=tail");
+        let _tail = stream(2, tail).await?;
         let guest = stream(2, format!("/v1/sse?join={TOPIC}&member=shy&guest=true")).await?;
         let _grpc = SubscriberClient::new(channel.clone())
             .subscribe(grpc_join("{ \"name\": \"G\" }"))
             .await?;
-        let _waits = stream(
-            0,
-            format!("/v1/poll?topic=news&join={TOPIC}&member=long&wait=1"),
-        )
-        .await?;
-        let polled = http::get(
-            edge(1),
-            &format!("/v1/poll?topic=news&join={TOPIC}&member=html&format=html&follow=5"),
-        )
-        .await?;
+        let long = format!("/v1/poll?topic=news&join={TOPIC}&member=long&wait=1");
+        let _waits = stream(0, long).await?;
+        let html = format!("/v1/poll?topic=news&join={TOPIC}&member=html&format=html&follow=5");
+        let polled = http::get(edge(1), &html).await?;
         ensure!(polled.header("cache-control") == "no-store");
-        ensure!(
-            polled.text().contains("join=chat.7&amp;member=html"),
-            "{}",
-            polled.text()
-        );
-        ensure!(
-            polled
-                .next()
-                .context("no link")?
-                .contains("join=chat.7&member=html")
-        );
-        http::send(
-            edge(1),
-            Method::HEAD,
-            &format!("/v1/poll?join={TOPIC}&member=head"),
-            &[],
-            "",
-        )
-        .await?;
+        contains(&polled.text(), &["join=chat.7&amp;member=html"])?;
+        let link = polled.next().context("no link")?;
+        contains(&link, &["join=chat.7&member=html"])?;
+        let head = format!("/v1/poll?join={TOPIC}&member=head");
+        http::send(edge(1), Method::HEAD, &head, &[], "").await?;
 
         let seen = follower.until_count(7).await?;
         ensure!(
@@ -134,12 +108,8 @@ fn every_transport_joins_and_receives_the_same_list() -> Result<()> {
                 == json!({"topic": TOPIC, "count": 6, "guests": 0, "members": grpc, "more": false}),
             "{friends}"
         );
-        let html = http::get(
-            edge(0),
-            &format!("/v1/members?topic={TOPIC}&member=grpc&format=html&follow=5"),
-        )
-        .await?
-        .text();
+        let path = format!("/v1/members?topic={TOPIC}&member=grpc&format=html&follow=5");
+        let html = http::get(edge(0), &path).await?.text();
         ensure!(
             html.contains("every 5s")
                 && html.ends_with("<li data-member=\"grpc\">G</li></ul></div>\n"),
@@ -235,13 +205,7 @@ fn each_limit_has_its_refusal() -> Result<()> {
             format!("topic={MEMBERS}"),
             format!("topic={TOPIC}&event=$change"),
         ] {
-            let answer = http::post(
-                &node.edge,
-                &format!("/v1/publish?{query}"),
-                "text/plain",
-                "x",
-            )
-            .await?;
+            let answer = post_text(&node.edge, &query, "x").await?;
             ensure!(answer.status == 400, "{query}");
         }
         let refused = SubscriberClient::new(grpc::channel(&node.grpc).await?)
@@ -252,11 +216,8 @@ fn each_limit_has_its_refusal() -> Result<()> {
         let mut ws = session(&node.edge).await?;
         let mut codes = Vec::new();
         for n in 0..300 {
-            let answer = round_trip(
-                &mut ws,
-                json!({"type": "join", "id": 1, "topic": format!("t{n}")}),
-            )
-            .await?;
+            let join = json!({"type": "join", "id": 1, "topic": format!("t{n}")});
+            let answer = round_trip(&mut ws, join).await?;
             codes.push(answer["code"].as_str().unwrap_or_default().to_owned());
         }
         ensure!(
@@ -266,11 +227,8 @@ fn each_limit_has_its_refusal() -> Result<()> {
         let mut pace = tokio::time::interval(std::time::Duration::from_millis(100));
         loop {
             pace.tick().await;
-            let answer = round_trip(
-                &mut ws,
-                json!({"type": "join", "id": 1, "topic": "one.more"}),
-            )
-            .await?;
+            let join = json!({"type": "join", "id": 1, "topic": "one.more"});
+            let answer = round_trip(&mut ws, join).await?;
             if answer["code"] != "rate_limited" {
                 ensure!(answer["code"] == "limit_exceeded", "{answer}");
                 return Ok(());

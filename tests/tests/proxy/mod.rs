@@ -10,30 +10,31 @@ mod streams;
 mod survive;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::identity;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_checker::Event;
-use fanfare_tests::load::{Plan, Traffic};
-use fanfare_tests::operator::fanfare;
+use fanfare_tests::load::Traffic;
+use fanfare_tests::operator::KillOnDrop;
 use fanfare_tests::process::Processes;
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::seen::Seen;
-use fanfare_tests::wire::session::{Begin, Node, Session, Transport};
-use nginx::Nginx;
+use fanfare_tests::wire::session::{Begin, Session, TRANSPORTS, Transport};
+use others::Proxy;
 use serde_json::Value;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-const TEST_TIMEOUT: Duration = Duration::from_secs(600);
+use crate::support::{TIMEOUT, command, in_temp_dir, load_plan, run_to_end, subscribe};
+
 /// Much longer than a delivery takes, and much shorter than a buffered message would be delayed.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns false, and prints a notice, if the proxy is not installed.
 fn installed(program: &str) -> Result<bool> {
-    let there = nginx::find_program(program).is_some();
+    let there = others::find_program(program).is_some();
     if !there {
         let required = std::env::var("PROXIES").is_ok_and(|value| value == "required");
         ensure!(!required, "there is no {program}: .ci/install has it");
@@ -43,36 +44,24 @@ fn installed(program: &str) -> Result<bool> {
     Ok(there)
 }
 
-/// Runs a test with nginx in front of the last two of three nodes, if nginx is installed.
-fn story<F>(tell: impl FnOnce(Processes, Nginx) -> F) -> Result<()>
-where
-    F: Future<Output = Result<()>>,
-{
-    edited(|shipped| shipped, tell)
-}
-
-/// Like `story`, with an edited configuration. The nodes run until their new owner is dropped.
-fn edited<F>(
-    edit: impl Fn(String) -> String,
-    tell: impl FnOnce(Processes, Nginx) -> F,
-) -> Result<()>
-where
-    F: Future<Output = Result<()>>,
-{
-    if !installed("nginx")? {
+/// Runs a test with a cluster of processes, if the proxy is installed.
+fn with_cluster(
+    program: &str,
+    nodes: usize,
+    story: impl AsyncFnOnce(&mut Processes) -> Result<()>,
+) -> Result<()> {
+    if !installed(program)? {
         return Ok(());
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    let told = async {
-        let dir = tempfile::tempdir()?;
-        let cluster = Processes::start(3, dir.path(), 4).await?;
-        let behind: Vec<Node> = cluster.nodes[1..].iter().map(|n| n.node.clone()).collect();
-        let nginx = Nginx::start(&behind, edit).await?;
+    in_temp_dir(async |dir| story(&mut Processes::start(nodes, dir, 2).await?).await)
+}
+
+/// Runs a test with nginx in front of the last two of three nodes.
+fn story(tell: impl AsyncFnOnce(&mut Processes, Proxy) -> Result<()>) -> Result<()> {
+    with_cluster("nginx", 3, async |cluster| {
+        let (nginx, _) = nginx::start(&cluster.endpoints()[1..], identity).await?;
         tell(cluster, nginx).await
-    };
-    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, told).await })?
+    })
 }
 
 /// Returns the next message of an open session. A message that the proxy buffers never arrives.
@@ -84,14 +73,11 @@ async fn at_once(session: &mut Session, what: &str) -> Result<String> {
 
 #[test]
 fn every_transport_passes_and_nothing_is_held_back() -> Result<()> {
-    story(|cluster, nginx| async move {
-        let _running = cluster;
-        for transport in Transport::ALL {
+    story(async |_, nginx| {
+        for transport in TRANSPORTS {
             let topic = format!("pass.{transport}");
-            let topics = [topic.as_str()];
             http::publish(&nginx.endpoint.edge, &topic, "first").await?;
-            let begin = Begin::From("earliest".to_owned());
-            let mut session = Session::open(transport, &nginx.endpoint, &topics, &begin).await?;
+            let mut session = subscribe(transport, &nginx.endpoint, &topic, "earliest").await?;
             for text in ["first", "second", "third"] {
                 if text != "first" {
                     http::publish(&nginx.endpoint.edge, &topic, text).await?;
@@ -106,11 +92,11 @@ fn every_transport_passes_and_nothing_is_held_back() -> Result<()> {
 
 #[test]
 fn a_page_is_served_over_tls_and_http2() -> Result<()> {
-    story(|cluster, nginx| async move {
-        let _running = cluster;
+    with_cluster("nginx", 1, async |cluster| {
+        let (nginx, tls) = nginx::start(&cluster.endpoints(), identity).await?;
         http::publish(&nginx.endpoint.edge, "news", "over tls").await?;
-        let url = format!("https://{}/v1/sse?topic=news&from=earliest", nginx.tls);
-        let said = tempfile::NamedTempFile::new()?;
+        let url = format!("https://{tls}/v1/sse?topic=news&from=earliest");
+        let output = tempfile::NamedTempFile::new()?;
         let mut curl = Command::new("curl");
         curl.args([
             "--insecure",
@@ -120,10 +106,10 @@ fn a_page_is_served_over_tls_and_http2() -> Result<()> {
             "--silent",
             &url,
         ]);
-        let curl = curl.stdin(Stdio::null()).stdout(said.reopen()?);
-        let mut curl = Killed(curl.spawn().context("curl")?);
+        let curl = curl.stdin(Stdio::null()).stdout(output.reopen()?);
+        let mut curl = KillOnDrop(curl.spawn().context("curl")?);
         wait::until("the event through TLS", DELIVERY_TIMEOUT, || async {
-            let text = std::fs::read_to_string(said.path())?;
+            let text = std::fs::read_to_string(output.path())?;
             ensure!(text.starts_with("HTTP/2 200"), "{text}");
             ensure!(text.contains(r#""data":"over tls""#), "{text}");
             Ok(())
@@ -134,32 +120,14 @@ fn a_page_is_served_over_tls_and_http2() -> Result<()> {
     })
 }
 
-struct Killed(std::process::Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
 #[test]
 fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
-    story(|mut cluster, nginx| async move {
-        let plan = Plan {
-            rate: 150,
-            topics: 12,
-            subscribers: 24,
-            streams: 3,
-            ..Plan::story()
-        };
+    story(async |cluster, nginx| {
         let endpoint = [nginx.endpoint.clone()];
-        let traffic = Traffic::start(&plan, &endpoint).await?;
+        let traffic = Traffic::start(&load_plan(150, 12, 24, 3), &endpoint).await?;
         traffic.acks(300, TIMEOUT).await?;
         for node in &cluster.nodes[1..] {
-            let metrics = http::get(&node.ops, "/metrics").await?;
-            let served = http::metrics(&metrics.text());
-            let sessions = served.get("fanfare_sessions").copied().unwrap_or_default();
+            let sessions = node.metric("fanfare_sessions").await?;
             ensure!(sessions > 0.0, "the proxy sent no client to {}", node.name);
         }
         let victim = cluster.nodes.last_mut().context("no node")?;
@@ -173,14 +141,14 @@ fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
         ensure!(outcome.is_clean(), "{outcome}\n{}", nginx.log());
 
         let mut carried: BTreeMap<String, String> = BTreeMap::new();
-        let (mut heard, mut resumed) = (BTreeSet::new(), 0);
+        let (mut received, mut resumed) = (BTreeSet::new(), 0);
         for line in lines {
             match line.event {
                 Event::Subscribe {
                     session, transport, ..
                 } => drop(carried.insert(session, transport)),
                 Event::Message { session, .. } => {
-                    heard.insert(carried.get(&session).cloned().unwrap_or_default());
+                    received.insert(carried.get(&session).cloned().unwrap_or_default());
                 }
                 Event::Attached {
                     session, answer, ..
@@ -188,10 +156,10 @@ fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
                 _ => {}
             }
         }
-        let all = Transport::ALL.map(|transport| transport.to_string());
+        let all = TRANSPORTS.map(|transport| transport.to_string());
         ensure!(
-            heard == BTreeSet::from(all),
-            "messages came over {heard:?} only"
+            received == BTreeSet::from(all),
+            "messages came over {received:?} only"
         );
         ensure!(
             resumed > 0,
@@ -203,10 +171,9 @@ fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
 
 #[test]
 fn a_graceful_stop_behind_the_proxy_fails_no_poll() -> Result<()> {
-    story(|mut cluster, nginx| async move {
+    story(async |cluster, nginx| {
         http::publish(&nginx.endpoint.edge, "news", "before").await?;
-        let begin = Begin::From("earliest".to_owned());
-        let mut stream = Session::open(Transport::Sse, &nginx.endpoint, &["news"], &begin).await?;
+        let mut stream = subscribe(Transport::Sse, &nginx.endpoint, "news", "earliest").await?;
         ensure!(at_once(&mut stream, "the stream").await? == "before");
 
         let stopping = cluster.nodes.last_mut().context("no node")?;
@@ -265,17 +232,12 @@ fn a_proxy_misconfiguration_is_found_and_its_directive_named() -> Result<()> {
             .replace("proxy_read_timeout 75s;", "proxy_read_timeout 10s;")
             .replace("proxy_set_header Upgrade $http_upgrade;", "")
     };
-    edited(spoil, |cluster, nginx| async move {
-        let _running = cluster;
+    with_cluster("nginx", 1, async |cluster| {
+        let (nginx, _) = nginx::start(&cluster.endpoints(), spoil).await?;
         let url = format!("http://{}", nginx.endpoint.edge);
-        let said = fanfare(
-            &["doctor", &url, "--patience", "30s", "--json"],
-            &[],
-            TIMEOUT,
-        )
-        .await?;
-        ensure!(said.code == Some(1), "{said}");
-        let report: Value = serde_json::from_str(&said.stdout)?;
+        let args = &["doctor", &url, "--patience", "30s", "--json"];
+        let output = run_to_end(&mut command(args)?).await?.exits(1)?;
+        let report: Value = serde_json::from_str(&output.stdout)?;
         for (fault, directive) in [
             ("buffering", "proxy_buffering off"),
             ("idle_cut", "proxy_read_timeout 75s"),
@@ -283,7 +245,7 @@ fn a_proxy_misconfiguration_is_found_and_its_directive_named() -> Result<()> {
         ] {
             let findings = report["findings"].as_array().context("no findings")?;
             let found = findings.iter().find(|finding| finding["name"] == fault);
-            let found = found.with_context(|| format!("no {fault} in {said}"))?;
+            let found = found.with_context(|| format!("no {fault} in {output}"))?;
             let advice = found["do"].to_string();
             ensure!(advice.contains(directive), "{fault}: {advice}");
             ensure!(
@@ -297,15 +259,14 @@ fn a_proxy_misconfiguration_is_found_and_its_directive_named() -> Result<()> {
 
 #[test]
 fn nothing_is_wrong_with_the_shipped_proxy() -> Result<()> {
-    story(|cluster, nginx| async move {
-        let _running = cluster;
+    story(async |_, nginx| {
         let url = format!("http://{}", nginx.endpoint.edge);
         let grpc = format!("http://{}", nginx.endpoint.grpc);
         // The timeout can be generous, because a buffered message never arrives.
         let args = ["doctor", &url, "--grpc", &grpc, "--within", "30s", "--json"];
-        let said = fanfare(&args, &[], TIMEOUT).await?.done()?;
-        let report: Value = serde_json::from_str(&said.stdout)?;
-        ensure!(report["sound"] == true, "{said}");
+        let output = run_to_end(&mut command(&args)?).await?.done()?;
+        let report: Value = serde_json::from_str(&output.stdout)?;
+        ensure!(report["sound"] == true, "{output}");
         Ok(())
     })
 }

@@ -1,34 +1,34 @@
-//! Runs Caddy and HAProxy with the configurations from deploy/, changing only names, ports and
-//! certificates.
+//! A running proxy, and Caddy and HAProxy with the configurations from deploy/, changing only names,
+//! ports and certificates.
 
 use std::fs;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::port::free_port;
+use fanfare_tests::operator::KillOnDrop;
+use fanfare_tests::port::free_address;
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Node;
 
-use crate::proxy::nginx::find_program;
+use crate::support::TIMEOUT;
 
 const CADDY: &str = include_str!("../../../deploy/caddy/Caddyfile");
 const HAPROXY: &str = include_str!("../../../deploy/haproxy/haproxy.cfg");
-const READY: Duration = Duration::from_secs(60);
 
 /// A running proxy.
-pub struct Running {
-    /// The address for clients.
-    pub edge: String,
+pub struct Proxy {
+    /// The cleartext addresses for HTTP/1.1 and gRPC clients.
+    pub endpoint: Node,
+    _child: KillOnDrop,
     dir: tempfile::TempDir,
-    child: Child,
 }
 
-impl Running {
+impl Proxy {
     /// Starts Caddy in front of three nodes.
     pub async fn caddy(nodes: &[Node]) -> Result<Self> {
-        let (edge, grpc) = (local()?, local()?);
+        let (edge, grpc) = (free_address()?, free_address()?);
         let mut places = vec![
             ("push.example {".to_owned(), format!("http://{edge} {{")),
             (
@@ -52,12 +52,12 @@ impl Running {
         let mut command = Command::new(find_program("caddy").context("no caddy")?);
         command.args(["run", "--adapter", "caddyfile", "--config"]);
         command.arg(&file).env("HOME", dir.path());
-        Self::start(command, dir, edge).await
+        Self::start(command, dir, Node { edge, grpc }).await
     }
 
-    /// Starts HAProxy in front of three nodes.
+    /// Starts HAProxy in front of the edges of three nodes. gRPC clients connect to the first node.
     pub async fn haproxy(nodes: &[Node]) -> Result<Self> {
-        let edge = local()?;
+        let edge = free_address()?;
         let bind = "bind :443 ssl crt /etc/ssl/push.example.pem alpn h2,http/1.1";
         let mut places = vec![
             (bind.to_owned(), format!("bind {edge}")),
@@ -71,16 +71,26 @@ impl Running {
         fs::write(&file, put(HAPROXY, &places)?)?;
         let mut command = Command::new(find_program("haproxy").context("no haproxy")?);
         command.arg("-db").arg("-f").arg(&file);
-        Self::start(command, dir, edge).await
+        let grpc = nodes[0].grpc.clone();
+        Self::start(command, dir, Node { edge, grpc }).await
     }
 
-    async fn start(mut command: Command, dir: tempfile::TempDir, edge: String) -> Result<Self> {
+    /// Starts a proxy whose files are in `dir`, and waits until it forwards a request.
+    pub async fn start(
+        mut command: Command,
+        dir: tempfile::TempDir,
+        endpoint: Node,
+    ) -> Result<Self> {
         let log = fs::File::create(dir.path().join("log"))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?);
         let child = command.stderr(log).spawn().context("starting a proxy")?;
-        let running = Self { edge, dir, child };
-        let answers = wait::until("the proxy to respond", READY, || async {
-            let answer = http::get(&running.edge, "/v1/poll?topic=proxy.ready").await?;
+        let running = Self {
+            endpoint,
+            dir,
+            _child: KillOnDrop(child),
+        };
+        let answers = wait::until("the proxy to respond", TIMEOUT, || async {
+            let answer = http::get(&running.endpoint.edge, "/v1/poll?topic=proxy.ready").await?;
             ensure!(answer.status.is_success(), "{}", answer.status);
             Ok(())
         });
@@ -95,23 +105,20 @@ impl Running {
     }
 }
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        drop(self.child.kill());
-        drop(self.child.wait());
-    }
-}
-
-fn local() -> Result<String> {
-    Ok(format!("127.0.0.1:{}", free_port()?))
-}
-
 /// Substitutes local values into the shipped text. Every pattern must occur in it.
-fn put(shipped: &str, places: &[(String, String)]) -> Result<String> {
+pub fn put(shipped: &str, places: &[(String, String)]) -> Result<String> {
     places
         .iter()
         .try_fold(shipped.to_owned(), |text, (there, here)| {
             ensure!(text.contains(there), "the shipped file has no {there}");
             Ok(text.replace(there, here))
         })
+}
+
+/// Returns the path of a program, if it is installed.
+pub fn find_program(program: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let dirs = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/usr/local/sbin".into()]);
+    dirs.map(|dir| dir.join(program))
+        .find(|file| file.is_file())
 }

@@ -1,23 +1,16 @@
 //! Cookie sessions: nginx asks the application to authenticate each user, as configured in
 //! deploy/nginx/sessions.conf.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
-use bytes::Bytes;
-use fanfare_core::grant::Grants;
-use fanfare_host::{Clock as _, RealClock};
-use fanfare_server::token::Claims;
-use fanfare_tests::process::Processes;
 use fanfare_tests::wire::http;
+use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::TEST_TIMEOUT;
-use super::nginx::Nginx;
+use super::nginx;
+use crate::support::{SECRET, token, with_node};
 
 const SHIPPED: &str = include_str!("../../../deploy/nginx/sessions.conf");
-const SECRET: &str = "what-the-application-and-the-nodes-share";
 
 /// The application. It identifies users by a cookie, lets guests read `proxy.ready`, and rejects
 /// the rest.
@@ -31,26 +24,16 @@ async fn answer(mut request: TcpStream) -> Result<()> {
         let end = rest.find(|c: char| !c.is_ascii_alphanumeric());
         rest[..end.unwrap_or(rest.len())].to_owned()
     });
-    let told = match user {
+    let status = match user {
         Some(user) => {
-            let own = [format!("user.{user}.>").parse()?];
-            let claims = Claims {
-                subject: user,
-                grants: Grants {
-                    subscribe: own.to_vec(),
-                    publish: own.to_vec(),
-                    ..Grants::default()
-                },
-                issued_ms: RealClock::new().wall_ms(),
-                lifetime: Duration::from_secs(3_600),
-            };
-            let token = claims.sign(SECRET, "fanfare")?;
+            let own = [format!("user.{user}.>")];
+            let token = token(&user, json!({"subscribe": own, "publish": own}));
             format!("204 No Content\r\nAuthorization: Bearer {token}")
         }
         None if head.contains("topic=proxy.ready") => "204 No Content".to_owned(),
         None => "401 Unauthorized\r\nContent-Length: 0".to_owned(),
     };
-    let answer = format!("HTTP/1.1 {told}\r\nConnection: close\r\n\r\n");
+    let answer = format!("HTTP/1.1 {status}\r\nConnection: close\r\n\r\n");
     Ok(request.write_all(answer.as_bytes()).await?)
 }
 
@@ -59,13 +42,7 @@ fn a_page_without_a_token_is_known_by_its_session() -> Result<()> {
     if !super::installed("nginx")? {
         return Ok(());
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    let told = async {
-        let dir = tempfile::tempdir()?;
-        let secret = [("FANFARE_AUTH__SECRET", SECRET)];
-        let cluster = Processes::single_with(dir.path(), &secret).await?;
+    with_node(&[("FANFARE_AUTH__SECRET", SECRET)], async |node| {
         let application = TcpListener::bind("127.0.0.1:0").await?;
         let address = application.local_addr()?.to_string();
         let asked = tokio::spawn(async move {
@@ -78,19 +55,13 @@ fn a_page_without_a_token_is_known_by_its_session() -> Result<()> {
             let first = "    server_name push.example;\n";
             conf.replacen(first, &format!("{first}{include}"), 1)
         };
-        let nodes = [cluster.nodes[0].node.clone()];
-        let nginx = Nginx::start(&nodes, with).await?;
+        let nodes = [node.node.clone()];
+        let (nginx, _) = nginx::start(&nodes, with).await?;
         let ask = async |method: ::http::Method, route: &str, topic: &str, cookie: &str| {
             let path = format!("/v1/{route}?topic={topic}");
             // An `Authorization` header from the page itself is ignored.
             let headers = [("cookie", cookie), ("authorization", "Bearer forged")];
-            let answer = http::send(
-                &nginx.endpoint.edge,
-                method,
-                &path,
-                &headers,
-                Bytes::from("hello"),
-            );
+            let answer = http::send(&nginx.endpoint.edge, method, &path, &headers, "hello");
             Ok::<_, anyhow::Error>(answer.await?.status.as_u16())
         };
         let (get, post) = (::http::Method::GET, ::http::Method::POST);
@@ -105,6 +76,5 @@ fn a_page_without_a_token_is_known_by_its_session() -> Result<()> {
         ensure!(ask(options, "publish", "user.anna.inbox", "").await? == 204);
         asked.abort();
         Ok(())
-    };
-    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, told).await })?
+    })
 }

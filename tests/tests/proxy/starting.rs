@@ -6,27 +6,20 @@ use fanfare_tests::process::Processes;
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::seen::Seen;
-use fanfare_tests::wire::session::{Begin, Session, Transport};
+use fanfare_tests::wire::session::Transport;
 
-use crate::proxy::nginx::Nginx;
-use crate::proxy::{TEST_TIMEOUT, TIMEOUT, installed};
+use super::{nginx, with_cluster};
+use crate::support::{TIMEOUT, post_text, subscribe};
 
 const TRIES: usize = 60;
 
 #[test]
 fn a_starting_node_behind_nginx_blocks_no_client() -> Result<()> {
-    if !installed("nginx")? {
-        return Ok(());
-    }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, story()).await })?
+    with_cluster("nginx", 3, story)
 }
 
-async fn story() -> Result<()> {
-    let (of_cluster, of_other) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let cluster = Processes::start(3, of_cluster.path(), 4).await?;
+async fn story(cluster: &mut Processes) -> Result<()> {
+    let of_other = tempfile::tempdir()?;
     // This node is never initialized.
     let starting = Processes::uninitialized(1, of_other.path(), None)?;
     let behind = [&cluster.nodes[1], &cluster.nodes[2], &starting.nodes[0]];
@@ -35,12 +28,11 @@ async fn story() -> Result<()> {
         http::get(&behind[2].edge, "/v1/ready")
     })
     .await?;
-    let nginx = Nginx::start(&behind, |shipped| shipped).await?;
+    let (nginx, _) = nginx::start(&behind, |shipped| shipped).await?;
 
     let mut served = Vec::new();
-    let begin = Begin::From("latest".to_owned());
     for _ in 0..TRIES {
-        let mut page = Session::open(Transport::Sse, &nginx.endpoint, &["news"], &begin).await?;
+        let mut page = subscribe(Transport::Sse, &nginx.endpoint, "news", "latest").await?;
         if let Some(Seen::Attached(_)) = page.next().await? {
             served.push(page);
         }
@@ -50,8 +42,7 @@ async fn story() -> Result<()> {
 
     let mut placed = 0;
     for n in 0..TRIES {
-        let path = "/v1/publish?topic=news";
-        let answer = http::post(&nginx.endpoint.edge, path, "text/plain", n.to_string()).await?;
+        let answer = post_text(&nginx.endpoint.edge, "topic=news", &n.to_string()).await?;
         placed += usize::from(answer.status == 200);
     }
     // An election may fail a few publishes.

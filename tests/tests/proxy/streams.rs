@@ -4,15 +4,15 @@ use anyhow::{Context as _, Result, ensure};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::story;
+use super::{nginx, with_cluster};
 
 /// The preface of HTTP/2 and empty SETTINGS.
 const HELLO: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 #[test]
 fn a_grpc_connection_may_carry_thousands_of_streams() -> Result<()> {
-    story(|cluster, nginx| async move {
-        let _running = cluster;
+    with_cluster("nginx", 1, async |cluster| {
+        let (nginx, _) = nginx::start(&cluster.endpoints(), |shipped| shipped).await?;
         let mut grpc = TcpStream::connect(&nginx.endpoint.grpc).await?;
         grpc.write_all(HELLO).await?;
         let mut head = [0; 9];

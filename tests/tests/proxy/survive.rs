@@ -2,43 +2,26 @@
 //! that are rejected, one disconnects during each upload, one waits for a position that never
 //! comes, and a node is killed.
 
-use ::http::Method;
 use anyhow::{Context as _, Result, bail, ensure};
-use bytes::Bytes;
 use fanfare_tests::process::Processes;
 use fanfare_tests::wait;
 use fanfare_tests::wire::http::{self, Answer};
 use fanfare_tests::wire::plain::Plain;
 use fanfare_tests::wire::session::Node;
 
-use crate::proxy::nginx::Nginx;
-use crate::proxy::others::Running;
-use crate::proxy::{TEST_TIMEOUT, TIMEOUT, installed};
+use super::others::Proxy;
+use super::{nginx, with_cluster};
+use crate::support::{TIMEOUT, get_with, open_stream, publish_keyed};
 
 /// Rounds of publishing and connecting that must all be served.
 const ROUNDS: usize = 60;
 
-fn story<P>(
-    program: &str,
-    start: impl AsyncFnOnce(&[Node]) -> Result<P>,
-    edge: impl Fn(&P) -> &str,
-    log: impl Fn(&P) -> String,
-) -> Result<()> {
-    if !installed(program)? {
-        return Ok(());
-    }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    let lived = async {
-        let dir = tempfile::tempdir()?;
-        let mut cluster = Processes::start(3, dir.path(), 4).await?;
-        let nodes: Vec<Node> = cluster.nodes.iter().map(|n| n.node.clone()).collect();
-        let proxy = start(&nodes).await?;
-        let survived = survive(&mut cluster, edge(&proxy)).await;
-        survived.with_context(|| format!("{program}:\n{}", log(&proxy)))
-    };
-    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, lived).await })?
+fn story(program: &str, start: impl AsyncFnOnce(&[Node]) -> Result<Proxy>) -> Result<()> {
+    with_cluster(program, 3, async |cluster| {
+        let proxy = start(&cluster.endpoints()).await?;
+        let survived = Box::pin(survive(cluster, &proxy.endpoint.edge)).await;
+        survived.with_context(|| format!("{program}:\n{}", proxy.log()))
+    })
 }
 
 async fn survive(cluster: &mut Processes, edge: &str) -> Result<()> {
@@ -72,7 +55,7 @@ async fn long_request(edge: &str) -> Result<()> {
     let path = format!("/v1/poll?{}", topics.collect::<Vec<_>>().join("&"));
     let token = "x".repeat(16 << 10);
     let headers = [("x-token", token.as_str())];
-    let polled = http::send(edge, Method::GET, &path, &headers, Bytes::new()).await?;
+    let polled = get_with(edge, &path, &headers).await?;
     ensure!(polled.status == 200, "{}: {}", polled.status, polled.text());
     Ok(())
 }
@@ -122,12 +105,10 @@ async fn abort_uploads(edge: &str) -> Result<()> {
 async fn others(edge: &str, rounds: usize) -> Result<()> {
     for round in 0..rounds {
         let key = format!("{round}");
-        let headers = [("content-type", "text/plain"), ("idempotency-key", &*key)];
-        let path = "/v1/publish?topic=others";
-        let answer = http::send(edge, Method::POST, path, &headers, key.clone()).await?;
+        let answer = publish_keyed(edge, "others", &key, &key).await?;
         verify_from_node(&answer)?;
         let path = "/v1/sse?topic=others&from=earliest";
-        let stream = http::open(edge, Method::GET, path, &[], Bytes::new()).await?;
+        let stream = open_stream(edge, path, &[]).await?;
         ensure!(stream.status() == 200, "a stream: {}", stream.status());
     }
     Ok(())
@@ -144,21 +125,17 @@ fn verify_from_node(answer: &Answer) -> Result<()> {
 
 #[test]
 fn behind_nginx_an_error_of_one_client_affects_no_other() -> Result<()> {
-    let start = async |nodes: &[Node]| Nginx::start(nodes, |shipped| shipped).await;
-    story("nginx", start, |nginx| &nginx.endpoint.edge, Nginx::log)
+    story("nginx", async |nodes| {
+        Ok(nginx::start(nodes, |shipped| shipped).await?.0)
+    })
 }
 
 #[test]
 fn behind_caddy_an_error_of_one_client_affects_no_other() -> Result<()> {
-    story("caddy", Running::caddy, |caddy| &caddy.edge, Running::log)
+    story("caddy", Proxy::caddy)
 }
 
 #[test]
 fn behind_haproxy_an_error_of_one_client_affects_no_other() -> Result<()> {
-    story(
-        "haproxy",
-        Running::haproxy,
-        |haproxy| &haproxy.edge,
-        Running::log,
-    )
+    story("haproxy", Proxy::haproxy)
 }

@@ -1,21 +1,25 @@
 //! Checks which routes and gRPC methods require a credential, including any that are added later.
 
-use std::process::Stdio;
-
 use anyhow::{Context as _, Result, ensure};
 use bytes::{Buf as _, BufMut as _, Bytes};
-use fanfare_tests::process::binary;
+use fanfare_server::keys::DEV_SECRET;
+use fanfare_tests::cluster::authorized;
 use fanfare_tests::wire::grpc::{self, METHODS, pb};
 use fanfare_tests::wire::http;
-use fanfare_tests::wire::ws::{Ws, WsEvent};
+use fanfare_tests::wire::ws::Ws;
 use prost::Message;
+use serde_json::json;
 use tokio_stream::StreamExt as _;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
 use ::http::Method;
 
-use super::{closed, code, get, now, signed, token};
+use super::{closed, code, denied, get};
+use crate::support::{
+    command, contains, ending, hello, now, post_batch, post_text, round_trip, run_to_end, signed,
+    token,
+};
 
 /// A codec that passes messages through as raw bytes.
 #[derive(Clone, Copy, Default)]
@@ -147,11 +151,7 @@ async fn call(address: &str, path: &str, token: Option<&str>) -> Result<Option<S
     let method = path.rsplit('/').next().unwrap_or_default();
     let mut client = tonic::client::Grpc::new(grpc::channel(address).await?);
     client.ready().await?;
-    let mut asked = Request::new(tokio_stream::iter([request(path)]));
-    if let Some(token) = token {
-        let bearer = format!("Bearer {token}").parse()?;
-        asked.metadata_mut().insert("authorization", bearer);
-    }
+    let asked = authorized(tokio_stream::iter([request(path)]), token)?;
     let answer = match client.streaming(asked, path.parse()?, Raw).await {
         Ok(answer) => answer,
         Err(status) => return Ok(Some(status)),
@@ -180,42 +180,18 @@ fn s01_every_endpoint_requires_a_credential() -> Result<()> {
             ensure!(answer.status == 401 && answer.header("www-authenticate") == "Bearer");
             ensure!(code(&answer)? == "unauthenticated", "{route}");
         }
-        let path = format!("/v1/publish?{topic}");
-        let answer = http::post(&node.edge, &path, "text/plain", "x").await?;
+        let answer = post_text(&node.edge, topic, "x").await?;
         ensure!(code(&answer)? == "unauthenticated");
         let line = r#"{"topic":"orders.new","data":1}"#;
-        let batch = http::post(
-            &node.edge,
-            "/v1/publish/batch",
-            "application/x-ndjson",
-            line,
-        );
-        let answer = batch.await?;
+        let answer = post_batch(&node.edge, None, line).await?;
         ensure!(answer.status == 401 && code(&answer)? == "unauthenticated");
-        for query in ["", topic] {
-            let mut ws = Ws::open(&node.edge, query).await?;
-            if query.is_empty() {
-                // An anonymous client may connect in order to read `public.…`, and do nothing else.
-                ws.send(&serde_json::json!({ "type": "hello" })).await?;
-                ensure!(ws.frame().await?["type"] == "welcome");
-                let wanted =
-                    serde_json::json!({ "type": "subscribe", "id": 1, "topic": "orders.new" });
-                ws.send(&wanted).await?;
-                let refused = ws.frame().await?;
-                ensure!(refused["code"] == "unauthenticated", "{refused}");
-                continue;
-            }
-            loop {
-                match ws.next_event().await? {
-                    WsEvent::Closed { code, .. } => {
-                        ensure!(code == 4500, "{code}");
-                        break;
-                    }
-                    WsEvent::Frame(_) | WsEvent::Ping => {}
-                    WsEvent::Cut => anyhow::bail!("cut"),
-                }
-            }
-        }
+        // An anonymous client may connect in order to read `public.…`, and do nothing else.
+        let mut ws = hello(&node.edge, None).await?;
+        let subscribe = json!({ "type": "subscribe", "id": 1, "topic": "orders.new" });
+        let refused = round_trip(&mut ws, subscribe).await?;
+        ensure!(refused["code"] == "unauthenticated", "{refused}");
+        let mut ws = Ws::open(&node.edge, topic).await?;
+        ending(&mut ws, "unauthenticated", 4500).await?;
         for path in METHODS {
             let status = call(&node.grpc, path, None).await?;
             let status = status.with_context(|| format!("{path} asks nobody"))?;
@@ -239,7 +215,7 @@ fn s01_every_endpoint_requires_a_credential() -> Result<()> {
 #[test]
 fn s29_admin_calls_require_the_admin_grant() -> Result<()> {
     closed(1, async |cluster| {
-        let all = serde_json::json!({ "subscribe": [">"], "publish": [">"], "history": [">"] });
+        let all = json!({ "subscribe": [">"], "publish": [">"], "history": [">"] });
         let user = token("anna", all);
         let address = &cluster.node(0).grpc;
         let admin = |path: &&&str| path.contains("Admin/");
@@ -249,13 +225,12 @@ fn s29_admin_calls_require_the_admin_grant() -> Result<()> {
             let code = status.as_ref().map(Status::code);
             ensure!(code == Some(Code::PermissionDenied), "{path}: {status:?}");
         }
-        let admin = token("root", serde_json::json!({ "admin": true }));
+        let admin = token("root", json!({ "admin": true }));
         let seen = call(address, "/fanfare.v1.ClusterAdmin/GetView", Some(&admin)).await?;
         ensure!(seen.is_none(), "{seen:?}");
         // The admin grant gives no access to topics.
-        let answer = get(cluster, "/v1/poll?topic=orders.new", Some(&admin)).await?;
-        ensure!(code(&answer)? == "forbidden");
-        Ok(())
+        let poll = "/v1/poll?topic=orders.new";
+        denied(cluster, poll, Some(&admin), "forbidden").await
     })
 }
 
@@ -263,12 +238,12 @@ fn s29_admin_calls_require_the_admin_grant() -> Result<()> {
 #[test]
 fn s17_a_call_ends_with_its_token() -> Result<()> {
     closed(1, async |cluster| {
-        let grants = serde_json::json!({ "subscribe": [">"], "publish": [">"], "admin": true });
+        let grants = json!({ "subscribe": [">"], "publish": [">"], "admin": true });
         // Wait for the shard with a long-lived token, because a new shard does not serve at once.
         let long = token("anna", grants.clone());
         get(cluster, "/v1/poll?topic=orders.new", Some(&long)).await?;
-        let claims = serde_json::json!({ "sub": "anna", "exp": now() + 15, "fanfare": grants });
-        let short = signed(&serde_json::json!({ "alg": "HS256" }), &claims);
+        let claims = json!({ "sub": "anna", "exp": now() + 15, "fanfare": grants });
+        let short = signed(&json!({ "alg": "HS256" }), &claims);
         let ends = async |path: &str| {
             let method = path.rsplit('/').next().unwrap_or_default();
             let channel = grpc::channel(&cluster.node(0).grpc).await?;
@@ -276,9 +251,8 @@ fn s17_a_call_ends_with_its_token() -> Result<()> {
             client.ready().await?;
             // A publisher keeps its request stream open.
             let later = tokio_stream::pending().take(usize::from(method == "PublishStream"));
-            let mut asked = Request::new(tokio_stream::iter([request(path)]).chain(later));
-            let bearer = format!("Bearer {short}").parse()?;
-            asked.metadata_mut().insert("authorization", bearer);
+            let messages = tokio_stream::iter([request(path)]).chain(later);
+            let asked = authorized(messages, Some(&short))?;
             let mut answers = client
                 .streaming(asked, path.parse()?, Raw)
                 .await?
@@ -307,66 +281,39 @@ fn s17_a_call_ends_with_its_token() -> Result<()> {
     })
 }
 
-#[test]
-fn s02_a_node_that_nobody_could_use_does_not_start() -> Result<()> {
-    let serve = |more: &[&str], secret: Option<&str>| {
-        let mut command = std::process::Command::new(binary()?);
-        command.args([
-            "serve",
-            "--single-node",
-            "--cluster=x",
-            "--name=n1",
-            "--data=/nowhere",
-        ]);
-        command.args(more).env_remove("FANFARE_AUTH__SECRET");
-        if let Some(secret) = secret {
-            command.env("FANFARE_AUTH__SECRET", secret);
-        }
-        let output = command.stdin(Stdio::null()).output()?;
-        let error_text = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.code() == Some(2), "{error_text}");
-        Ok(error_text)
-    };
-    let error_text = serve(&[], None)?;
-    ensure!(
-        error_text.contains("`insecure_open`") && error_text.contains("auth.secret"),
-        "{error_text}"
-    );
-    let secret = "s".repeat(32);
-    let error_text = serve(&["--peer=0.0.0.0:0"], Some(&secret))?;
-    ensure!(error_text.contains("`peer.cleartext`"), "{error_text}");
-    let error_text = serve(&["--ops=0.0.0.0:0"], Some(&secret))?;
-    ensure!(error_text.contains("`ops.token`"), "{error_text}");
-    let error_text = serve(&[], Some(&"s".repeat(31)))?;
-    ensure!(
-        error_text.contains("`auth.secret`") && !error_text.contains("sss"),
-        "{error_text}"
-    );
-    let error_text = serve(&[], Some(fanfare_server::keys::DEV_SECRET))?;
-    ensure!(
-        error_text.contains("fanfare dev") && error_text.contains("everybody knows"),
-        "{error_text}"
-    );
+#[tokio::test]
+async fn s02_a_node_that_nobody_could_use_does_not_start() -> Result<()> {
+    let (good, short) = ("s".repeat(32), "s".repeat(31));
+    for (flag, secret, parts) in [
+        (None, None, &["`insecure_open`", "auth.secret"][..]),
+        (
+            Some("--peer=0.0.0.0:0"),
+            Some(&*good),
+            &["`peer.cleartext`"],
+        ),
+        (Some("--ops=0.0.0.0:0"), Some(&*good), &["`ops.token`"]),
+        (None, Some(&*short), &["`auth.secret`"]),
+        (None, Some(DEV_SECRET), &["fanfare dev", "everybody knows"]),
+    ] {
+        let mut serve = command(&["serve", "--single-node", "--cluster=x", "--name=n1"])?;
+        serve.arg("--data=/nowhere").args(flag);
+        serve.env_remove("FANFARE_AUTH__SECRET");
+        serve.envs(secret.map(|secret| ("FANFARE_AUTH__SECRET", secret)));
+        let output = run_to_end(&mut serve).await?.exits(2)?;
+        contains(&output.stderr, parts)?;
+        ensure!(!output.stderr.contains("sss"), "{output}");
+    }
     Ok(())
 }
 
-#[test]
-fn an_unrelated_variable_that_is_not_utf8_is_ignored() -> Result<()> {
+#[tokio::test]
+async fn an_unrelated_variable_that_is_not_utf8_is_ignored() -> Result<()> {
     use std::os::unix::ffi::OsStrExt as _;
     let foreign = std::ffi::OsStr::from_bytes(b"caf\xe9");
-    let issue = |name: &str| {
-        let mut command = std::process::Command::new(binary()?);
-        command.args(["token", "issue", "anna"]).env(name, foreign);
-        Ok::<_, anyhow::Error>(command.stdin(Stdio::null()).output()?)
+    let issue = async |name: &str| {
+        run_to_end(command(&["token", "issue", "anna"])?.env(name, foreign)).await
     };
-    let output = issue("LEGACY")?;
-    ensure!(output.status.success(), "{output:?}");
-    let output = issue("FANFARE_AUTH__SECRET")?;
-    let error_text = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.code() == Some(2), "{error_text}");
-    ensure!(
-        error_text.contains("FANFARE_AUTH__SECRET is not UTF-8"),
-        "{error_text}"
-    );
-    Ok(())
+    issue("LEGACY").await?.done()?;
+    let output = issue("FANFARE_AUTH__SECRET").await?.exits(2)?;
+    contains(&output.stderr, &["FANFARE_AUTH__SECRET is not UTF-8"])
 }

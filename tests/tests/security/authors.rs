@@ -3,16 +3,15 @@
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::within;
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::pb::history_client::HistoryClient;
 use fanfare_tests::wire::grpc::pb::item::Item;
 use fanfare_tests::wire::grpc::{self, pb};
-use fanfare_tests::wire::http::{self, Answer};
+use fanfare_tests::wire::http::Answer;
 use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
-use tonic::Request;
 
-use super::{TIMEOUT, code, get, publish, setup, token};
+use super::{code, get, operate, published, setup};
+use crate::support::{TIMEOUT, expect_status, open_stream, post_batch, post_text, send_as, token};
 
 use ::http::Method;
 
@@ -25,43 +24,21 @@ fn half_open() -> Setup {
     setup
 }
 
-fn with<T>(message: T, credential: &str) -> Result<Request<T>> {
-    let mut request = Request::new(message);
-    let bearer = format!("Bearer {credential}").parse()?;
-    request.metadata_mut().insert("authorization", bearer);
-    Ok(request)
-}
-
-/// An API key that may publish to `open.…`.
-async fn api_key(cluster: &Cluster) -> Result<String> {
-    let mut admin = ClusterAdminClient::new(grpc::channel(&cluster.node(0).grpc).await?);
-    let key_request = pb::CreateKeyRequest {
-        name: "billing".to_owned(),
-        publish: vec!["open.>".to_owned()],
-        ..pb::CreateKeyRequest::default()
-    };
-    let operator = cluster.operator().context("an operator")?;
-    let made = admin.create_key(with(key_request, operator)?).await?;
-    Ok(made.into_inner().key)
-}
-
 /// Publishes with an idempotency key.
 async fn keyed(cluster: &Cluster, who: Option<&str>, key: &str) -> Result<Answer> {
-    let bearer = who.map(|who| format!("Bearer {who}"));
-    let mut headers = vec![("content-type", "text/plain"), ("idempotency-key", key)];
-    headers.extend(bearer.as_deref().map(|bearer| ("authorization", bearer)));
+    let headers = [("content-type", "text/plain"), ("idempotency-key", key)];
     let path = "/v1/publish?topic=open.keyed&timeout=30";
-    http::send(&cluster.node(0).edge, Method::POST, path, &headers, "hello").await
+    let edge = &cluster.node(0).edge;
+    send_as(edge, Method::POST, path, who, &headers, "hello").await
 }
 
 #[test]
 fn s83_a_message_names_its_author_on_every_transport() -> Result<()> {
     Cluster::run_with(half_open(), async |cluster| {
         let anna = token("anna", Value::Null);
-        let key = api_key(cluster).await?;
+        let key = operate(cluster, 0, "token key create billing --publish=open.>").await?;
         for who in [Some(anna.as_str()), Some(key.as_str()), None] {
-            let answer = publish(cluster, "open.a", who).await?;
-            ensure!(answer.status == 200, "{}", answer.text());
+            published(cluster, "open.a", who).await?;
         }
         let wanted = [json!("anna"), json!(null), json!(null)];
         let authors = |items: &Value| -> Vec<Value> {
@@ -90,7 +67,7 @@ fn s83_a_message_names_its_author_on_every_transport() -> Result<()> {
         for route in ["sse", "tail"] {
             let path = format!("/v1/{route}?{query}");
             let edge = &cluster.node(0).edge;
-            let answer = http::open(edge, Method::GET, &path, &[], bytes::Bytes::new());
+            let answer = open_stream(edge, &path, &[]);
             let text = within(route, TIMEOUT, three(answer.await?.into_body())).await??;
             ensure!(text.matches("\"by\":").count() == 1, "{route}: {text}");
             ensure!(text.contains("\"by\":\"anna\""), "{route}: {text}");
@@ -132,9 +109,8 @@ fn s83_the_author_cannot_be_forged() -> Result<()> {
         let anna = token("anna", Value::Null);
         let ben = token("ben", Value::Null);
         let edge = &cluster.node(0).edge;
-        let path = "/v1/publish?topic=open.a&by=ben";
-        let answer = http::post(edge, path, "text/plain", "x").await?;
-        ensure!(answer.status == 400, "{}", answer.text());
+        let answer = post_text(edge, "topic=open.a&by=ben", "x").await?;
+        expect_status(&answer, 400)?;
         // An exported message can be published again unchanged, by any caller.
         let lines = [
             json!({ "topic": "open.a", "data": "x", "by": "ben" }),
@@ -144,13 +120,7 @@ fn s83_the_author_cannot_be_forged() -> Result<()> {
             }),
         ];
         let lines = lines.map(|line| format!("{line}\n")).concat();
-        let bearer = format!("Bearer {anna}");
-        let headers = [
-            ("content-type", "application/x-ndjson"),
-            ("authorization", bearer.as_str()),
-        ];
-        let answers = http::send(edge, Method::POST, "/v1/publish/batch", &headers, lines).await?;
-        let answers = answers.text();
+        let answers = post_batch(edge, Some(&anna), &lines).await?.text();
         let answers: Vec<&str> = answers.lines().collect();
         ensure!(
             answers[0].contains("invalid_argument") && answers[1].contains("position"),
@@ -171,12 +141,7 @@ fn s83_the_author_cannot_be_forged() -> Result<()> {
             (Some(ben.as_str()), "k2", 200),
         ] {
             let answer = keyed(cluster, who, key).await?;
-            ensure!(
-                answer.status == wanted,
-                "{key}: {} {}",
-                answer.status,
-                answer.text()
-            );
+            expect_status(&answer, wanted).context(key)?;
             if wanted != 200 {
                 ensure!(code(&answer)? == "idempotency_mismatch");
             }
@@ -191,7 +156,7 @@ fn a_cluster_can_hide_authors() -> Result<()> {
     setup.auth.author = false;
     Cluster::run_with(setup, async |cluster| {
         let anna = token("anna", Value::Null);
-        ensure!(publish(cluster, "open.a", Some(&anna)).await?.status == 200);
+        published(cluster, "open.a", Some(&anna)).await?;
         let read = get(cluster, "/v1/poll?topic=open.a&from=earliest", None)
             .await?
             .json()?;

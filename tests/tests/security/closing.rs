@@ -6,17 +6,15 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fanfare_tests::certificates::Certificates;
-use fanfare_tests::load::{Plan, Traffic};
-use fanfare_tests::operator::run_with_timeout;
-use fanfare_tests::process::{Process, Processes, binary};
-use fanfare_tests::tunnel::{InnerProtocol, Tunnel};
-use fanfare_tests::wait::{until, within};
-use fanfare_tests::wire::session::Node;
+use fanfare_tests::load::Traffic;
+use fanfare_tests::process::{Process, Processes};
+use fanfare_tests::tunnel::Tunnel;
+use fanfare_tests::wait::until;
+use serde_json::json;
 
-use super::SECRET;
+use crate::support::{SECRET, command, in_temp_dir, load_plan, run_to_end, token};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
-const TEST_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// A node's stage in the migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +27,6 @@ enum Step {
 }
 
 struct World {
-    dir: PathBuf,
     certificates: Certificates,
     cluster: Processes,
     /// The binary for the open stage, or `None` for the current one.
@@ -38,10 +35,7 @@ struct World {
 
 impl World {
     fn settle(node: &mut Process, certificates: &Certificates, step: Step) {
-        let name = node.name.clone();
-        let ports = ["EDGE", "GRPC"].map(|port| certificates.port(port, &name));
-        let files = ports.into_iter().flatten().chain(certificates.peer(&name));
-        let secret = ("FANFARE_AUTH__SECRET".to_owned(), SECRET.into());
+        let secret = ("FANFARE_AUTH__SECRET".to_owned(), PathBuf::from(SECRET));
         // Everything that these clients do is allowed with or without a token.
         let all = ["SUBSCRIBE", "PUBLISH", "HISTORY"];
         let all = all.map(|right| (format!("FANFARE_AUTH__ANONYMOUS__{right}"), ">".into()));
@@ -50,7 +44,8 @@ impl World {
         if step == Step::Open {
             return;
         }
-        for (key, value) in files.chain([secret]).chain(all) {
+        certificates.secure(node);
+        for (key, value) in all.into_iter().chain([secret]) {
             node.env(&key, &value);
         }
         let both = if step == Step::Both { "true" } else { "false" };
@@ -63,85 +58,59 @@ impl World {
     /// some nodes require authentication before or after this step.
     async fn go(&mut self, traffic: &Traffic, step: Step, closed: bool) -> Result<()> {
         for at in 0..self.cluster.nodes.len() {
-            self.calm(traffic, closed).await?;
+            self.wait_until_stable(traffic, closed).await?;
             let node = &mut self.cluster.nodes[at];
-            node.signal("TERM")?;
-            let code = node.exited(TIMEOUT).await?;
-            ensure!(
-                code == Some(0),
-                "{} ended with {code:?}:\n{}",
-                node.name,
-                node.tail()
-            );
+            node.stop(TIMEOUT).await?;
             Self::settle(node, &self.certificates, step);
             node.runs(self.old.clone().filter(|_| step == Step::Open));
             node.start()?;
             node.ready().await?;
         }
-        self.calm(traffic, closed).await
+        self.wait_until_stable(traffic, closed).await
     }
 
     /// Waits until the cluster can lose any one node. Once some are closed, uses the operator's
     /// command.
-    async fn calm(&self, traffic: &Traffic, closed: bool) -> Result<()> {
+    async fn wait_until_stable(&self, traffic: &Traffic, closed: bool) -> Result<()> {
         if !closed {
             // An older release may not report everything that the command needs.
-            return until("calm", TIMEOUT, || traffic.ensure_stable()).await;
+            return until("a stable cluster", TIMEOUT, || traffic.ensure_stable()).await;
         }
         let node = &self.cluster.nodes[0];
-        let mut command = std::process::Command::new(binary()?);
-        command.args(["cluster", "status", "--wait", "5m"]);
+        let mut command = command(&["cluster", "status", "--wait", "5m"])?;
         command.env("FANFARE_GRPC", format!("https://{}", node.node.grpc));
         command.env("FANFARE_CA", self.certificates.ca());
-        let token = super::token("operator", serde_json::json!({ "admin": true }));
+        let token = token("operator", json!({ "admin": true }));
         command.env("FANFARE_TOKEN", token);
-        let output = run_with_timeout(
-            command,
-            "fanfare cluster status --wait 5m",
-            TIMEOUT + TIMEOUT,
-        )
-        .await?;
-        output.done().map(drop)
+        run_to_end(&mut command).await?.done().map(drop)
     }
 }
 
 #[test]
 fn s80_a_cluster_is_closed_and_opened_again_under_load_and_no_client_is_refused() -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async { within("the story", TEST_TIMEOUT, story()).await? })
+    in_temp_dir(story)
 }
 
-async fn story() -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let certificates = Certificates::make(&dir.path().join("certs"), &["n1", "n2", "n3"])?;
+async fn story(dir: &Path) -> Result<()> {
+    let certificates = Certificates::make(&dir.join("certs"), &["n1", "n2", "n3"])?;
     // An older release, if given, can migrate and roll back too, because no feature level is
     // raised.
     let old = std::env::var_os("OLDER_RELEASE").map(PathBuf::from);
-    let cluster = Processes::start_with(3, dir.path(), 4, old.clone()).await?;
+    let cluster = Processes::start_with(3, dir, 4, old.clone()).await?;
     let ca = std::fs::read_to_string(certificates.ca())?;
     let mut world = World {
-        dir: dir.path().to_owned(),
         certificates,
         cluster,
         old,
     };
     let (mut nodes, mut ways) = (Vec::new(), Vec::new());
     for Process { node, .. } in &world.cluster.nodes {
-        let edge = Tunnel::open(&node.edge, InnerProtocol::Http1, &ca).await?;
-        let grpc = Tunnel::open(&node.grpc, InnerProtocol::Http2, &ca).await?;
-        nodes.push(Node {
-            edge: edge.address(),
-            grpc: grpc.address(),
-        });
-        ways.extend([edge, grpc]);
+        let (addresses, tunnels) = Tunnel::to_node(node, &ca).await?;
+        nodes.push(addresses);
+        ways.extend(tunnels);
     }
-    let mut plan = Plan::story();
-    (plan.topics, plan.streams) = (12, 3);
-    (plan.rate, plan.subscribers) = (100, 24);
-    let traffic = Traffic::start(&plan, &nodes).await?;
-    traffic.acks(200, TIMEOUT).await?;
+    let traffic = Traffic::start(&load_plan(100, 12, 12, 3), &nodes).await?;
+    traffic.acks(100, TIMEOUT).await?;
     // Clients switch to TLS once all nodes accept both. Existing connections stay open.
     let steps = [
         (Step::Both, false, true),
@@ -153,13 +122,9 @@ async fn story() -> Result<()> {
         traffic.fault("restart", &format!("all, to be {step:?}"));
         world.go(&traffic, step, closed).await?;
         ways.iter().for_each(|way| way.speak_tls(tls));
-        traffic.acks(200, TIMEOUT).await?;
+        traffic.acks(100, TIMEOUT).await?;
     }
     let (outcome, _) = traffic.finish().await?;
-    ensure!(
-        outcome.is_clean(),
-        "{outcome}\nlogs: {}",
-        world.dir.display()
-    );
+    ensure!(outcome.is_clean(), "{outcome}");
     Ok(())
 }

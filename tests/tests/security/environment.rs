@@ -1,21 +1,17 @@
 //! How commands behave with and without the node's secret in their environment.
 
-use std::process::Output;
-
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::process::binary;
-use tokio::process::Command;
+use fanfare_tests::operator::CommandOutput;
 
-use super::{SECRET, closed};
+use super::closed;
+use crate::support::{SECRET, command, run_to_end};
 
-async fn fanfare(args: &[&str], env: &[(&str, &str)]) -> Result<Output> {
-    let mut command = Command::new(binary()?);
-    command.args(args).env_clear().envs(env.iter().copied());
-    Ok(command.output().await?)
+async fn fanfare(args: &[&str], env: &[(&str, &str)]) -> Result<CommandOutput> {
+    run_to_end(command(args)?.env_clear().envs(env.iter().copied())).await
 }
 
-async fn list_keys(cluster: &Cluster, secret: &str) -> Result<Output> {
+async fn list_keys(cluster: &Cluster, secret: &str) -> Result<CommandOutput> {
     let grpc = format!("http://{}", cluster.node(0).grpc);
     let env = [("FANFARE_GRPC", &*grpc), ("FANFARE_AUTH__SECRET", secret)];
     fanfare(&["token", "key", "list"], &env).await
@@ -25,8 +21,7 @@ async fn list_keys(cluster: &Cluster, secret: &str) -> Result<Output> {
 fn an_administrators_command_signs_its_own_token_with_the_nodes_secret() -> Result<()> {
     closed(1, async |cluster| {
         for (secret, exit_code) in [(SECRET, 0), (&"x".repeat(32), 4), ("", 4)] {
-            let output = list_keys(cluster, secret).await?;
-            ensure!(output.status.code() == Some(exit_code), "{output:?}");
+            list_keys(cluster, secret).await?.exits(exit_code)?;
         }
         Ok(())
     })
@@ -35,8 +30,7 @@ fn an_administrators_command_signs_its_own_token_with_the_nodes_secret() -> Resu
 #[test]
 fn an_open_node_without_a_key_is_not_sent_a_token() -> Result<()> {
     Cluster::run_with(Setup::of(1), async |cluster| {
-        let output = list_keys(cluster, SECRET).await?;
-        ensure!(output.status.success(), "{output:?}");
+        list_keys(cluster, SECRET).await?.done()?;
         Ok(())
     })
 }
@@ -49,13 +43,13 @@ async fn token_issue_fails_without_a_secret_unless_the_token_can_be_for_dev() ->
         ("FANFARE_URL", "https://push.example:443"),
     ] {
         let output = fanfare(&["token", "issue", "anna"], &[variable]).await?;
-        let names_it = String::from_utf8_lossy(&output.stderr).contains(variable.0);
-        let failed = output.status.code() == Some(2) && output.stdout.is_empty();
+        let names_it = output.stderr.contains(variable.0);
+        let failed = output.code == Some(2) && output.stdout.is_empty();
         ensure!(failed && names_it, "{output:?}");
-        let asked = fanfare(&["token", "issue", "anna", "--dev"], &[variable]).await?;
-        ensure!(asked.status.success(), "{asked:?}");
+        fanfare(&["token", "issue", "anna", "--dev"], &[variable])
+            .await?
+            .done()?;
     }
-    let plain = fanfare(&["token", "issue", "anna"], &[]).await?;
-    ensure!(plain.status.success(), "{plain:?}");
+    fanfare(&["token", "issue", "anna"], &[]).await?.done()?;
     Ok(())
 }

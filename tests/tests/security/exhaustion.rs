@@ -18,24 +18,20 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
-use super::{TIMEOUT, code};
+use super::code;
+use crate::support::{TIMEOUT, expect_status, in_temp_dir, metric, post_batch, post_text};
 use ::http::Method;
 
 /// Publishes once, without retrying.
 async fn publish(edge: &str, topic: &str, payload: &str) -> Result<Answer> {
-    let path = format!("/v1/publish?topic={topic}&timeout=30");
-    http::post(edge, &path, "text/plain", payload.to_owned()).await
+    post_text(edge, &format!("topic={topic}&timeout=30"), payload).await
 }
 
 #[test]
 fn s48_a_node_survives_descriptor_exhaustion() -> Result<()> {
     const DESCRIPTORS: u32 = 256;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async {
-        let dir = tempfile::tempdir()?;
-        let mut node = Process::alone(dir.path())?;
+    in_temp_dir(async |dir| {
+        let mut node = Process::alone(dir)?;
         node.descriptors(DESCRIPTORS);
         // Make the node open new files constantly, and keep connections from timing out.
         for (name, value) in [
@@ -129,9 +125,7 @@ fn s50_drafts_for_a_shard_without_a_majority_leave_capacity_for_others() -> Resu
         let others = async {
             // Wait until every draft of the flood has a response or is queued.
             until("the flood", TIMEOUT, || async {
-                let text = http::get(cluster.ops(0), "/metrics").await?.text();
-                let waits = http::metrics(&text).get("fanfare_edge_drafts").copied();
-                let waits = waits.context("no number of drafts")? as usize;
+                let waits = metric(cluster.ops(0), "fanfare_edge_drafts").await? as usize;
                 let answered = answers.lock().len();
                 ensure!(
                     waits + answered == DRAFTS,
@@ -211,7 +205,7 @@ fn s51_topic_creation_is_limited_and_reading_creates_none() -> Result<()> {
         for n in 0..200 {
             let path = format!("/v1/poll?topic=read.{n}");
             let answer = http::get(edge, &path).await?;
-            ensure!(answer.status == 200, "{}", answer.text());
+            expect_status(&answer, 200)?;
         }
         ensure!(!cluster.topic_exists("read.0").await?);
         for name in made {
@@ -245,9 +239,7 @@ fn s52_keys_beyond_the_shard_limit_are_refused_and_known_keys_are_kept() -> Resu
         let publish = async |keys: &[String]| -> Result<Vec<String>> {
             let line = |key: &String| json!({ "topic": "orders", "data": key, "key": key });
             let lines: String = keys.iter().map(|key| format!("{}\n", line(key))).collect();
-            let kind = "application/x-ndjson";
-            let answer = http::post(edge, "/v1/publish/batch?timeout=30", kind, lines).await?;
-            let ends = answer.text();
+            let ends = post_batch(edge, None, &lines).await?.text();
             let ends = ends.lines().map(|line| {
                 let line: Value = serde_json::from_str(line)?;
                 let end = match (&line["ack"], &line["error"]) {

@@ -4,13 +4,12 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
-use fanfare_tests::wire::ws::Ws;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::TIMEOUT;
 use super::alone::{alone, verify_no_leak};
+use crate::support::{TIMEOUT, contains, hello, post_batch};
 
 const LAST: u8 = 0x80;
 const TEXT: u8 = 1;
@@ -216,9 +215,7 @@ fn s40_malicious_json_is_refused_with_its_cause() -> Result<()> {
                 "invalid_argument",
             ),
         ];
-        let mut ws = Ws::open(edge, "").await?;
-        ws.send(&json!({ "type": "hello" })).await?;
-        ensure!(ws.frame().await?["type"] == "welcome");
+        let mut ws = hello(edge, None).await?;
         for (text, code) in cases {
             ws.send_text(&text).await?;
             let shown = &text[..text.len().min(80)];
@@ -238,14 +235,8 @@ fn s40_malicious_json_is_refused_with_its_cause() -> Result<()> {
         ensure!(ws.frame().await?["code"] == "protocol_error");
 
         let batch = format!(r#"{{"topic":"news","data":{deep}}}"#);
-        let kind = "application/x-ndjson";
-        let answer =
-            fanfare_tests::wire::http::post(edge, "/v1/publish/batch", kind, batch).await?;
-        ensure!(
-            answer.text().contains("invalid_payload"),
-            "{}",
-            answer.text()
-        );
+        let answer = post_batch(edge, None, &batch).await?;
+        contains(&answer.text(), &["invalid_payload"])?;
         ensure!(!cluster.topic_exists("news").await?);
         Ok(())
     })

@@ -1,19 +1,17 @@
 //! What the gRPC and peer ports refuse before they look at a call: web pages, and callers without a credential.
 
-use ::http::{Method, Request, StatusCode};
+use ::http::{Method, StatusCode};
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
+use fanfare_host::{Connector as _, TcpConnector};
 use fanfare_server::config::Allowed;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::grpc::METHODS;
 use fanfare_tests::wire::http;
-use http_body_util::{BodyExt as _, Full};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::net::TcpStream;
 use tonic::Code;
 
 use super::alone::alone;
 use super::setup;
+use crate::support::post_http2;
 
 const GRPC: (&str, &str) = ("content-type", "application/grpc");
 const TEXT: (&str, &str) = ("content-type", "text/plain");
@@ -30,20 +28,9 @@ async fn post(
     headers: &[(&str, &str)],
     body: &'static [u8],
 ) -> Result<(StatusCode, Code)> {
-    let io = TokioIo::new(TcpStream::connect(address).await?);
-    let (mut client, connection) =
-        hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await?;
-    tokio::spawn(connection);
-    let mut request = Request::post(format!("http://{address}{path}"));
-    for (name, value) in headers {
-        request = request.header(*name, *value);
-    }
-    let request = request.body(Full::new(Bytes::from_static(body)))?;
-    let (head, body) = client.send_request(request).await?.into_parts();
-    let body = body.collect().await?;
-    let fields = body.trailers().unwrap_or(&head.headers);
-    let code = fields.get("grpc-status").context("no gRPC status")?;
-    Ok((head.status, Code::from_bytes(code.as_bytes())))
+    let stream = TcpConnector.connect(address).await?;
+    let (status, code) = post_http2(stream, path, headers, body.to_vec()).await?;
+    Ok((status, code.context("no gRPC status")?))
 }
 
 #[test]

@@ -4,16 +4,16 @@
 use std::convert::Infallible;
 use std::future::pending;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::{until, within};
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::plain::Plain;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::TIMEOUT;
 use super::alone::{alone, verify_no_leak};
+use crate::support::{TIMEOUT, wait_for_metric};
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -46,6 +46,12 @@ fn field(name: u8, value: &str) -> Vec<u8> {
 /// The headers of a request: `0x82` is GET, `0x83` POST.
 fn head(method: u8, path: &str) -> Vec<u8> {
     [vec![method, 0x86], field(4, path), field(1, "localhost")].concat()
+}
+
+/// A complete request on stream 3, which gets a response if the connection is still open.
+fn ready_request() -> Vec<u8> {
+    let fields = head(0x82, "/v1/ready");
+    frame(HEADERS, END_STREAM | END_HEADERS, 3, &fields)
 }
 
 /// What the node sent until it closed: its frames by kind and stream, with their payloads.
@@ -156,13 +162,7 @@ fn s33_streams_that_are_opened_and_reset_leak_nothing() -> Result<()> {
             let ended = received.of(GOAWAY).count() + received.of(HEADERS).count();
             ensure!(ended > 0, "{path}: neither a response nor a GOAWAY");
         }
-        until("no session is left", TIMEOUT, || async {
-            let text = http::get(cluster.ops(0), "/metrics").await?.text();
-            let sessions = http::metrics(&text).get("fanfare_sessions").copied();
-            ensure!(sessions.context("no such metric")? == 0.0, "{sessions:?}");
-            Ok::<_, anyhow::Error>(())
-        })
-        .await
+        wait_for_metric(cluster.ops(0), "fanfare_sessions", 0.0).await
     })
 }
 
@@ -185,17 +185,13 @@ fn s34_endless_headers_are_rejected() -> Result<()> {
         let large = frame(CONTINUATION, 0, 1, &large);
         verify_no_leak(node, async || {
             for (again, times) in [(&small, 1_000_000), (&large, 10_000)] {
-                let received = exchange(
-                    edge,
-                    ClientBytes {
-                        begin: &begin,
-                        again,
-                        times,
-                        end: &[],
-                    },
-                    |kind, _| kind == GOAWAY,
-                )
-                .await?;
+                let bytes = ClientBytes {
+                    begin: &begin,
+                    again,
+                    times,
+                    end: &[],
+                };
+                let received = exchange(edge, bytes, |kind, _| kind == GOAWAY).await?;
                 ensure!(received.of(HEADERS).count() == 0, "there is no request yet");
             }
             let received = exchange(edge, once(&bomb), is_response).await?;
@@ -232,12 +228,7 @@ fn s35_empty_frames_use_no_resources() -> Result<()> {
             1,
             &head(0x83, "/v1/publish?topic=news"),
         );
-        let ready = frame(
-            HEADERS,
-            END_STREAM | END_HEADERS,
-            3,
-            &head(0x82, "/v1/ready"),
-        );
+        let ready = ready_request();
         let floods = [
             frame(SETTINGS, 0, 0, &[]),
             frame(PING, 0, 0, &[7; 8]),
@@ -280,12 +271,7 @@ fn s36_no_request_becomes_a_tunnel() -> Result<()> {
         for fields in [connect, extended] {
             let request = frame(HEADERS, END_HEADERS, 1, &fields);
             // Follow it with a request that gets a response.
-            let next = frame(
-                HEADERS,
-                END_STREAM | END_HEADERS,
-                3,
-                &head(0x82, "/v1/ready"),
-            );
+            let next = ready_request();
             let both = [request, next].concat();
             let refused = |kind, stream| stream == 1 || kind == GOAWAY;
             let received = exchange(edge, once(&both), refused).await?;

@@ -1,19 +1,24 @@
 //! Tokens from an issuer that publishes its keys, as Keycloak does. The test runs the issuer on
 //! loopback.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_host::{Certificate, Listener as _, Stream, TcpListener, TlsAcceptor};
-use fanfare_tests::process::{Processes, binary};
+use fanfare_tests::process::Processes;
 use fanfare_tests::wait::until;
-use fanfare_tests::wire::http::{self, Answer};
+use fanfare_tests::wire::http::Answer;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{TIMEOUT, code, now};
+use super::code;
+use crate::support::{
+    TIMEOUT, command, contains, expect_status, in_temp_dir, now, run_to_end, send_as,
+};
 
 const ISSUER: &str = "https://login.example/realms/shop";
 
@@ -71,24 +76,22 @@ fn token(id: &str, claims: &Value) -> Result<String> {
 
 #[test]
 fn s20_a_token_of_an_issuer_reads_only_the_topics_of_its_user() -> Result<()> {
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.enable_all().build()?.block_on(async {
+    in_temp_dir(async |dir| {
         let issuer = Arc::new(Issuer::default());
         let endpoint = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("https://{}/realms/shop/certs", endpoint.local_addr()?);
         tokio::select! {
             ended = Arc::clone(&issuer).serve(endpoint) => ended,
-            inspected = story(&issuer, &url) => inspected,
+            inspected = story(dir, &issuer, &url) => inspected,
         }
     })
 }
 
-async fn story(issuer: &Issuer, url: &str) -> Result<()> {
+async fn story(dir: &Path, issuer: &Issuer, url: &str) -> Result<()> {
     let ca = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../crates/host/testdata/ca.pem"
     );
-    let dir = tempfile::tempdir()?;
     let env = [
         ("SSL_CERT_FILE", ca),
         ("FANFARE_AUTH__JWKS_URL", url),
@@ -96,17 +99,15 @@ async fn story(issuer: &Issuer, url: &str) -> Result<()> {
         ("FANFARE_AUTH__AUDIENCE", "push"),
         ("FANFARE_AUTH__USER__SUBSCRIBE", "user.{sub}.>"),
     ];
-    let nodes = Processes::single_with(dir.path(), &env).await?;
+    let nodes = Processes::single_with(dir, &env).await?;
     let node = nodes.nodes.first().context("a node")?;
     let claims = json!({
         "iss": ISSUER, "aud": ["push", "account"], "sub": "7f3a", "exp": now() + 300,
         "iat": now(), "typ": "Bearer", "scope": "openid email", "realm_access": { "roles": ["user"] },
     });
     let read = async |topic: &str, token: &str| -> Result<Answer> {
-        let bearer = format!("Bearer {token}");
         let path = format!("/v1/poll?topic={topic}");
-        let headers = [("authorization", &*bearer)];
-        http::send(&node.node.edge, ::http::Method::GET, &path, &headers, "").await
+        send_as(&node.node.edge, Method::GET, &path, Some(token), &[], "").await
     };
     let good = token("rsa", &claims)?;
     // The node is ready without the issuer, and its error is retryable.
@@ -119,8 +120,7 @@ async fn story(issuer: &Issuer, url: &str) -> Result<()> {
     issuer.published.store(true, Ordering::Relaxed);
     until("the issuer's keys", TIMEOUT, || async {
         let answer = read("user.7f3a.inbox", &good).await?;
-        ensure!(answer.status == 200, "{}", answer.text());
-        Ok(())
+        expect_status(&answer, 200)
     })
     .await?;
     for topic in ["user.other.inbox", "news"] {
@@ -128,17 +128,8 @@ async fn story(issuer: &Issuer, url: &str) -> Result<()> {
         ensure!(code(&answer)? == "forbidden", "{topic}: {}", answer.text());
     }
     // `token inspect` uses the same keys.
-    let mut inspect = tokio::process::Command::new(binary()?);
-    let inspected = inspect
-        .args(["token", "inspect", &good])
-        .envs(env)
-        .output()
-        .await?;
-    let text = String::from_utf8(inspected.stdout)?;
-    ensure!(
-        inspected.status.success() && text.contains("user.7f3a.>"),
-        "{text}"
-    );
+    let inspected = run_to_end(command(&["token", "inspect", &good])?.envs(env)).await?;
+    contains(&inspected.done()?.stdout, &["user.7f3a.>"])?;
     // An unknown key is rejected after a fetch, and key ids are never used as paths or URLs.
     let made_up = ["unknown", "../../dev/null", "https://127.0.0.1:1/"];
     let asked = issuer.asked.load(Ordering::Relaxed);

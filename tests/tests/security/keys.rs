@@ -1,59 +1,26 @@
 //! The credential state that the cluster stores: API keys and revoked subjects.
 
-use std::process::{Output, Stdio};
-
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
-use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::process::binary;
+use fanfare_tests::cluster::{Cluster, Setup, authorized};
 use fanfare_tests::wait::{until, within};
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use fanfare_tests::wire::grpc::{self, pb};
+use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http::{self, Answer};
-use fanfare_tests::wire::ws::{Ws, WsEvent};
+use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
-use tokio::process::Command;
-use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
-use tonic::{Request, Status};
+use tonic::Status;
 
-use super::{TIMEOUT, closed, code, get, now, setup, signed, token};
+use super::{allowed, ask, closed, code, denied, get, invalid_field, operate};
+use crate::support::{
+    TIMEOUT, contains, cursor_of, ending, get_with, hello, issued_at, now, piped_with, send_as,
+    token,
+};
 
 use ::http::Method;
 
-/// Runs a command against a node with the operator's token.
-async fn fanfare(cluster: &Cluster, at: usize, args: &[&str]) -> Result<Output> {
-    let mut command = Command::new(binary()?);
-    command.args(args).stdin(Stdio::null());
-    let node = cluster.node(at);
-    command.env("FANFARE_URL", format!("http://{}", node.edge));
-    command.env("FANFARE_GRPC", format!("http://{}", node.grpc));
-    command.env("FANFARE_TOKEN", cluster.operator().unwrap_or_default());
-    Ok(command.output().await?)
-}
-
-/// Runs a command that must succeed, and returns its output.
-pub(super) async fn done(cluster: &Cluster, at: usize, args: &[&str]) -> Result<String> {
-    let output = fanfare(cluster, at, args).await?;
-    ensure!(output.status.success(), "{args:?}: {output:?}");
-    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
-}
-
 /// Publishes through a node.
 async fn publish(cluster: &Cluster, at: usize, topic: &str, key: &str) -> Result<Answer> {
-    let bearer = format!("Bearer {key}");
-    let headers = [
-        ("authorization", bearer.as_str()),
-        ("content-type", "text/plain"),
-    ];
     let path = format!("/v1/publish?topic={topic}&timeout=30");
-    let edge = &cluster.node(at).edge;
-    until("an answer", TIMEOUT, || async {
-        let answer = http::send(edge, Method::POST, &path, &headers, "hello").await?;
-        ensure!(answer.status != 503, "{}", answer.text());
-        Ok(answer)
-    })
-    .await
+    ask(cluster.node(at), Method::POST, &path, Some(key), "hello").await
 }
 
 /// Waits until a node accepts a key, or no longer does.
@@ -74,27 +41,10 @@ async fn wait_until_key_accepted(
 #[test]
 fn s05_s06_an_api_key_is_valid_at_every_node_until_it_is_revoked() -> Result<()> {
     closed(3, async |cluster| {
-        let first = done(
-            cluster,
-            0,
-            &["token", "key", "create", "billing", "--publish", "orders.>"],
-        )
-        .await?;
+        let first = operate(cluster, 0, "token key create billing --publish orders.>").await?;
         ensure!(first.starts_with("ffk_") && first.len() == 47, "{first}");
-        let again = done(
-            cluster,
-            1,
-            &[
-                "token",
-                "key",
-                "create",
-                "billing-2",
-                "--publish",
-                "orders.>",
-                "--json",
-            ],
-        );
-        let again: Value = serde_json::from_str(&again.await?)?;
+        let create = "token key create billing-2 --publish orders.> --json";
+        let again: Value = operate(cluster, 1, create).await?.parse()?;
         let second = again["key"].as_str().context("no key")?;
         for at in 0..3 {
             wait_until_key_accepted(cluster, at, &first, true).await?;
@@ -103,28 +53,16 @@ fn s05_s06_an_api_key_is_valid_at_every_node_until_it_is_revoked() -> Result<()>
         let elsewhere = publish(cluster, 0, "chat.7", &first).await?;
         ensure!(code(&elsewhere)? == "forbidden");
         // A key is shown only when it is created.
-        let listed = done(cluster, 2, &["token", "key", "list"]).await?;
-        ensure!(
-            listed.contains("billing-2") && listed.contains("publish orders.>"),
-            "{listed}"
-        );
+        let listed = operate(cluster, 2, "token key list").await?;
+        contains(&listed, &["billing-2", "publish orders.>"])?;
         ensure!(
             !listed.contains(&first[4..]) && !listed.contains(&second[4..]),
             "{listed}"
         );
 
-        let short = [
-            "token",
-            "key",
-            "create",
-            "short",
-            "--publish",
-            "orders.>",
-            "--expires",
-            "1s",
-        ];
-        let short = done(cluster, 0, &short).await?;
-        done(cluster, 2, &["token", "key", "revoke", "billing"]).await?;
+        let create = "token key create short --publish orders.> --expires 1s";
+        let short = operate(cluster, 0, create).await?;
+        operate(cluster, 2, "token key revoke billing").await?;
         for at in 0..3 {
             wait_until_key_accepted(cluster, at, &first, false).await?;
             wait_until_key_accepted(cluster, at, &short, false).await?;
@@ -148,36 +86,18 @@ fn s05_s06_an_api_key_is_valid_at_every_node_until_it_is_revoked() -> Result<()>
 #[test]
 fn s03_an_api_key_is_accepted_only_in_the_header() -> Result<()> {
     closed(1, async |cluster| {
-        let create = [
-            "token",
-            "key",
-            "create",
-            "reader",
-            "--subscribe",
-            "orders.>",
-        ];
-        let key = done(cluster, 0, &create).await?;
+        let key = operate(cluster, 0, "token key create reader --subscribe orders.>").await?;
         let edge = &cluster.node(0).edge;
-        ensure!(
-            get(cluster, "/v1/poll?topic=orders.new", Some(&key))
-                .await?
-                .status
-                == 200
-        );
+        allowed(cluster, "/v1/poll?topic=orders.new", Some(&key)).await?;
         let by_url = format!("/v1/sse?topic=orders.new&token={key}");
         let cookie = format!("fanfare_token={key}");
         let cookie = [("cookie", cookie.as_str())];
-        let by_cookie = http::send(edge, Method::GET, "/v1/poll?topic=orders.new", &cookie, "");
+        let by_cookie = get_with(edge, "/v1/poll?topic=orders.new", &cookie);
         for (field, answer) in [
             ("token", get(cluster, &by_url, None).await?),
             ("Cookie", by_cookie.await?),
         ] {
-            ensure!(answer.status == 400, "{}", answer.text());
-            let body = answer.json()?;
-            ensure!(
-                body["code"] == "invalid_argument" && body["field"] == field,
-                "{body}"
-            );
+            invalid_field(&answer, field)?;
         }
         let mut ws = Ws::open(edge, "").await?;
         ws.send(&json!({ "type": "hello", "token": key })).await?;
@@ -194,17 +114,12 @@ fn s03_an_api_key_is_accepted_only_in_the_header() -> Result<()> {
 #[test]
 fn an_open_node_without_a_key_for_tokens_takes_api_keys() -> Result<()> {
     Cluster::run_with(Setup::of(1), async |cluster| {
-        let create = ["token", "key", "create", "billing", "--publish", "orders.>"];
-        let key = done(cluster, 0, &create).await?;
+        let key = operate(cluster, 0, "token key create billing --publish orders.>").await?;
         wait_until_key_accepted(cluster, 0, &key, true).await?;
         // The key identifies the caller, who gets only the key's grants.
         let elsewhere = publish(cluster, 0, "chat.7", &key).await?;
         ensure!(code(&elsewhere)? == "forbidden");
-        ensure!(
-            http::publish(&cluster.node(0).edge, "chat.7", "hello")
-                .await
-                .is_ok()
-        );
+        http::publish(&cluster.node(0).edge, "chat.7", "hello").await?;
         Ok(())
     })
 }
@@ -212,12 +127,7 @@ fn an_open_node_without_a_key_for_tokens_takes_api_keys() -> Result<()> {
 #[test]
 fn an_unusable_key_is_not_created() -> Result<()> {
     closed(1, async |cluster| {
-        done(
-            cluster,
-            0,
-            &["token", "key", "create", "billing", "--admin"],
-        )
-        .await?;
+        operate(cluster, 0, "token key create billing --admin").await?;
         for (args, why) in [
             (
                 &["token", "key", "create", "billing", "--admin"][..],
@@ -234,59 +144,28 @@ fn an_unusable_key_is_not_created() -> Result<()> {
             ),
             (&["token", "revoke", "$key.billing"], "begins with `$`"),
         ] {
-            let output = fanfare(cluster, 0, args).await?;
-            let said = String::from_utf8(output.stderr)?;
-            ensure!(
-                !output.status.success() && said.contains(why),
-                "{args:?}: {said}"
-            );
+            let env = [("FANFARE_TOKEN", cluster.operator().unwrap_or_default())];
+            let output = piped_with(cluster.node(0), args, &env).await?;
+            ensure!(output.code != Some(0), "{output}");
+            contains(&output.stderr, &[why])?;
         }
         Ok(())
     })
 }
 
-type Admin = ClusterAdminClient<InterceptedService<Channel, Bearer>>;
-
-/// Adds a credential to each call.
-#[derive(Clone)]
-struct Bearer(String);
-
-impl tonic::service::Interceptor for Bearer {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let bearer = format!("Bearer {}", self.0).parse();
-        let bearer = bearer.map_err(|_| Status::internal("no header"))?;
-        request.metadata_mut().insert("authorization", bearer);
-        Ok(request)
-    }
-}
-
-async fn admin(cluster: &Cluster, at: usize, credential: &str) -> Result<Admin> {
-    let channel = grpc::channel(&cluster.node(at).grpc).await?;
-    Ok(ClusterAdminClient::with_interceptor(
-        channel,
-        Bearer(credential.to_owned()),
-    ))
-}
-
 async fn revoke(cluster: &Cluster, at: usize, subject: &str) -> Result<()> {
-    let operator = cluster.operator().context("an operator")?;
     let subject = subject.to_owned();
-    let request = pb::RevokeSubjectRequest { subject };
-    admin(cluster, at, operator)
-        .await?
-        .revoke_subject(request)
-        .await?;
+    let request = authorized(pb::RevokeSubjectRequest { subject }, cluster.operator())?;
+    cluster.admin(at).await?.revoke_subject(request).await?;
     Ok(())
 }
 
 /// Waits on a stream or poll and returns its final output.
 async fn waits(cluster: &Cluster, at: usize, path: &str, credential: &str) -> Result<String> {
-    let bearer = format!("Bearer {credential}");
-    let headers = [("authorization", bearer.as_str())];
     let edge = &cluster.node(at).edge;
     // A busy machine may have no leader for a moment.
     until(path, TIMEOUT, || async {
-        let answer = http::send(edge, Method::GET, path, &headers, Bytes::new()).await?;
+        let answer = send_as(edge, Method::GET, path, Some(credential), &[], "").await?;
         let text = answer.text();
         ensure!(!text.contains("not_ready"), "{text}");
         Ok(text)
@@ -302,8 +181,8 @@ async fn all_end(
 ) -> Result<()> {
     let mut watched = Vec::new();
     for at in 0..3 {
-        let watch = pb::WatchViewRequest {};
-        let mut admin = admin(cluster, at, credential).await?;
+        let watch = authorized(pb::WatchViewRequest {}, Some(credential))?;
+        let mut admin = cluster.admin(at).await?;
         watched.push(admin.watch_view(watch).await?.into_inner());
     }
     let hold = async |at: usize| {
@@ -345,16 +224,10 @@ async fn all_end(
 fn s19_a_revocation_ends_only_the_revoked_among_shared_polls() -> Result<()> {
     closed(1, async |cluster| {
         let grants = json!({ "subscribe": ["orders.>"], "publish": ["orders.>"] });
-        let [anna, ben, cem, dora] = ["anna", "ben", "cem", "dora"].map(|sub| {
-            let claims =
-                json!({ "sub": sub, "exp": now() + 600, "iat": now() - 5, "fanfare": grants });
-            signed(&json!({ "alg": "HS256" }), &claims)
-        });
+        let [anna, ben, cem, dora] =
+            ["anna", "ben", "cem", "dora"].map(|sub| issued_at(sub, now() - 5, grants.clone()));
         super::publish(cluster, "orders.new", Some(&cem)).await?;
-        let first = get(cluster, "/v1/poll?topic=orders.new", Some(&cem))
-            .await?
-            .json()?;
-        let cursor = first["cursor"].as_str().unwrap_or_default();
+        let cursor = cursor_of(&get(cluster, "/v1/poll?topic=orders.new", Some(&cem)).await?)?;
         let path = format!("/v1/poll?topic=orders.new&cursor={cursor}&wait=50");
         let behind = async |others: u64, token: &str| {
             cluster.sessions(0, others).await?;
@@ -401,35 +274,21 @@ fn s19_a_revocation_ends_only_the_revoked_among_shared_polls() -> Result<()> {
 fn s19_sessions_of_a_revoked_credential_end_on_all_nodes() -> Result<()> {
     closed(3, async |cluster| {
         let grants = json!({ "subscribe": ["orders.>"], "admin": true });
-        let claims =
-            json!({ "sub": "anna", "exp": now() + 600, "iat": now() - 5, "fanfare": grants });
-        let anna = signed(&json!({ "alg": "HS256" }), &claims);
+        let anna = issued_at("anna", now() - 5, grants.clone());
         let revoke_anna = async || revoke(cluster, 1, "anna").await;
         Box::pin(all_end(cluster, &anna, revoke_anna)).await?;
-        let create = [
-            "token",
-            "key",
-            "create",
-            "reader",
-            "--subscribe",
-            "orders.>",
-            "--admin",
-        ];
-        let key = done(cluster, 0, &create).await?;
+        let create = "token key create reader --subscribe orders.> --admin";
+        let key = operate(cluster, 0, create).await?;
         for at in 0..3 {
-            until("the key on every node", TIMEOUT, || {
-                admin(cluster, at, &key)
-            })
-            .await?;
             until("the key on every node", TIMEOUT, || async {
-                let asked = pb::ListKeysRequest {};
-                admin(cluster, at, &key).await?.list_keys(asked).await?;
+                let asked = authorized(pb::ListKeysRequest {}, Some(&key))?;
+                cluster.admin(at).await?.list_keys(asked).await?;
                 Ok::<_, anyhow::Error>(())
             })
             .await?;
         }
         let revoke_key = async || {
-            done(cluster, 2, &["token", "key", "revoke", "reader"])
+            operate(cluster, 2, "token key revoke reader")
                 .await
                 .map(drop)
         };
@@ -439,23 +298,20 @@ fn s19_sessions_of_a_revoked_credential_end_on_all_nodes() -> Result<()> {
         // unaffected.
         let path = "/v1/poll?topic=orders.quiet";
         let carl = token("carl", json!({ "subscribe": ["orders.>"] }));
-        ensure!(get(cluster, path, Some(&carl)).await?.status == 200);
+        allowed(cluster, path, Some(&carl)).await?;
         cluster.kill(0).await?;
         // The stopped node may have been the metadata leader.
         until("another leader", TIMEOUT, || revoke(cluster, 1, "carl")).await?;
         cluster.start_node(0).await?;
         for credential in [&carl, &anna, &key] {
-            ensure!(code(&get(cluster, path, Some(credential)).await?)? == "unauthenticated");
+            denied(cluster, path, Some(credential), "unauthenticated").await?;
         }
         let ben = token("ben", json!({ "subscribe": ["orders.>"] }));
-        ensure!(get(cluster, path, Some(&ben)).await?.status == 200);
+        allowed(cluster, path, Some(&ben)).await?;
         // A new login gets a token that is issued in a later second.
         until("the next second", TIMEOUT, || async {
-            let claims =
-                json!({ "sub": "anna", "exp": now() + 600, "iat": now(), "fanfare": grants });
-            let later = signed(&json!({ "alg": "HS256" }), &claims);
-            ensure!(get(cluster, path, Some(&later)).await?.status == 200);
-            Ok(())
+            let later = issued_at("anna", now(), grants.clone());
+            allowed(cluster, path, Some(&later)).await.map(drop)
         })
         .await
     })
@@ -464,25 +320,10 @@ fn s19_sessions_of_a_revoked_credential_end_on_all_nodes() -> Result<()> {
 /// A WebSocket reports the reason both in a frame and in its close code.
 #[test]
 fn s19_a_socket_is_told_why_it_ends() -> Result<()> {
-    let setup = setup(1);
-    Cluster::run_with(setup, async |cluster| {
+    closed(1, async |cluster| {
         let anna = token("anna", json!({ "subscribe": ["orders.>"] }));
-        let mut ws = Ws::open(&cluster.node(0).edge, "").await?;
-        ws.send(&json!({ "type": "hello", "token": anna })).await?;
-        ensure!(ws.frame().await?["type"] == "welcome");
+        let mut ws = hello(&cluster.node(0).edge, Some(&anna)).await?;
         revoke(cluster, 0, "anna").await?;
-        loop {
-            match ws.next_event().await? {
-                WsEvent::Frame(frame) if frame["type"] == "disconnect" => {
-                    ensure!(frame["code"] == "unauthenticated", "{frame}");
-                }
-                WsEvent::Closed { code, .. } => {
-                    ensure!(code == 4500, "{code}");
-                    return Ok(());
-                }
-                WsEvent::Frame(_) | WsEvent::Ping => {}
-                WsEvent::Cut => anyhow::bail!("cut"),
-            }
-        }
+        ending(&mut ws, "unauthenticated", 4500).await
     })
 }

@@ -2,12 +2,10 @@
 //! are still served. The limits here are lower than any realistic setting.
 
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
 use fanfare_server::config::{Edge, PerIp, PerSubject};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::{until, within};
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use fanfare_tests::wire::grpc::{self, pb};
+use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http::{self, Answer};
 use fanfare_tests::wire::ws::{self, Ws, WsEvent};
 use http_body_util::BodyExt as _;
@@ -16,7 +14,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::Mutex;
 
-use super::{TIMEOUT, closed, code, get, publish, setup, token};
+use super::{allowed, closed, code, get, publish, published, setup};
+use crate::support::{
+    TIMEOUT, expect_status, get_with, hello, metric, open_stream, round_trip, send_as, token,
+};
 use ::http::Method;
 
 /// More requests than any of these limits lets through in the time they take.
@@ -44,7 +45,7 @@ async fn stream(
     let mut headers = vec![("x-forwarded-for", address)];
     headers.extend(bearer.as_deref().map(|bearer| ("authorization", bearer)));
     let (edge, path) = (&cluster.node(0).edge, "/v1/tail?topic=public.news");
-    let answer = http::open(edge, Method::GET, path, &headers, Bytes::new()).await?;
+    let answer = open_stream(edge, path, &headers).await?;
     if answer.status().is_success() {
         return Ok(Ok(answer));
     }
@@ -56,6 +57,25 @@ async fn stream(
         body,
     };
     Ok(Err(code(&refusal)?))
+}
+
+async fn operator_is_served(cluster: &Cluster) -> Result<()> {
+    until("a response to the operator", TIMEOUT, || async {
+        expect_status(&http::get(cluster.ops(0), "/readyz").await?, 200)
+    })
+    .await
+}
+
+/// Allows one request per second from each address.
+fn one_request_a_second() -> Edge {
+    let per_ip = PerIp {
+        requests: 1,
+        ..PerIp::default()
+    };
+    Edge {
+        per_ip,
+        ..Edge::default()
+    }
 }
 
 #[test]
@@ -98,21 +118,11 @@ fn s46_sessions_are_limited_and_a_freed_slot_is_reused() -> Result<()> {
         let _fifth = open("192.0.2.5", None).await?;
         let refused = stream(cluster, "192.0.2.6", None).await?.err();
         ensure!(refused.as_deref() == Some("overloaded"), "{refused:?}");
-        until("a response to the operator", TIMEOUT, || async {
-            ensure!(http::get(cluster.ops(0), "/readyz").await?.status == 200);
-            Ok(())
-        })
-        .await?;
-        let text = http::get(cluster.ops(0), "/metrics").await?.text();
-        let counted = |code: &str| {
-            let name = format!("fanfare_refusals_total{{code=\"{code}\"}} ");
-            text.lines()
-                .find_map(|line| line.strip_prefix(&name)?.parse::<u64>().ok())
-        };
-        ensure!(
-            counted("rate_limited") >= Some(2) && counted("overloaded") >= Some(1),
-            "{text}"
-        );
+        operator_is_served(cluster).await?;
+        for (code, least) in [("rate_limited", 2.0), ("overloaded", 1.0)] {
+            let name = format!("fanfare_refusals_total{{code=\"{code}\"}}");
+            ensure!(metric(cluster.ops(0), &name).await? >= least, "{code}");
+        }
         Ok(())
     })
 }
@@ -124,30 +134,17 @@ fn s46_the_subject_limit_applies_to_hello_and_refresh() -> Result<()> {
     Cluster::run_with(setup, async |cluster| {
         let edge = &cluster.node(0).edge;
         let anna = token("anna", Value::Null);
-        let mut first = Ws::open(edge, "").await?;
-        first
-            .send(&json!({ "type": "hello", "token": anna }))
-            .await?;
-        ensure!(first.frame().await?["type"] == "welcome");
+        let first = hello(edge, Some(&anna)).await?;
         let mut second = Ws::open(edge, "").await?;
-        second
-            .send(&json!({ "type": "hello", "token": anna }))
-            .await?;
-        ensure!(second.frame().await?["code"] == "rate_limited");
-        let mut third = Ws::open(edge, "").await?;
-        third.send(&json!({ "type": "hello" })).await?;
-        ensure!(third.frame().await?["type"] == "welcome");
+        let again = json!({ "type": "hello", "token": anna });
+        ensure!(round_trip(&mut second, again).await?["code"] == "rate_limited");
+        let mut third = hello(edge, None).await?;
         let refresh = json!({ "type": "refresh", "id": 1, "token": anna });
         third.send(&refresh).await?;
         ensure!(third.frame().await?["code"] == "rate_limited");
         first.close().await?;
         until("her session slot", TIMEOUT, || async {
-            let mut next = Ws::open(edge, "").await?;
-            next.send(&json!({ "type": "hello", "token": anna }))
-                .await?;
-            let response = next.frame().await?;
-            ensure!(response["type"] == "welcome", "{response}");
-            next.close().await
+            hello(edge, Some(&anna)).await?.close().await
         })
         .await?;
         // The session continued anonymously, and may now authenticate as her.
@@ -170,38 +167,31 @@ async fn until_refused(cluster: &Cluster, address: impl Fn(u64) -> String) -> Re
         let headers = [("x-forwarded-for", &*address)];
         let edge = &cluster.node(0).edge;
         let path = "/v1/errors/internal";
-        let answer = http::send(edge, Method::GET, path, &headers, "").await?;
+        let answer = get_with(edge, path, &headers).await?;
         if answer.status == 429 {
             ensure!(code(&answer)? == "rate_limited");
             return Ok(asked);
         }
-        ensure!(answer.status == 200, "{}", answer.text());
+        expect_status(&answer, 200)?;
     }
     anyhow::bail!("none of {MANY} requests was rate limited")
 }
 
 #[test]
 fn s47_an_address_is_the_one_that_a_trusted_proxy_has_seen() -> Result<()> {
-    let limits = || Edge {
-        per_ip: PerIp {
-            requests: 1,
-            ..PerIp::default()
-        },
-        ..Edge::default()
-    };
-    Cluster::run_with(behind_a_proxy(limits()), async |cluster| {
+    Cluster::run_with(behind_a_proxy(one_request_a_second()), async |cluster| {
         // Entries to the left of the last one are supplied by the client.
         until_refused(cluster, |n| format!("198.51.100.{}, 192.0.2.1", n % 250)).await?;
         // An IPv6 network counts as one client.
         until_refused(cluster, |n| format!("2001:db8::{:x}", n + 1)).await?;
         let other = [("x-forwarded-for", "192.0.2.2")];
         let edge = &cluster.node(0).edge;
-        let answer = http::send(edge, Method::GET, "/v1/errors/internal", &other, "").await?;
+        let answer = get_with(edge, "/v1/errors/internal", &other).await?;
         ensure!(answer.status == 200, "others are served");
         Ok(())
     })?;
     let mut stranger = setup(1);
-    stranger.edge = limits();
+    stranger.edge = one_request_a_second();
     stranger.edge.trusted_proxies = vec!["10.0.0.0/8".to_owned()];
     Cluster::run_with(stranger, async |cluster| {
         until_refused(cluster, |n| format!("198.51.100.{}", n % 250)).await?;
@@ -218,25 +208,15 @@ fn s46_connections_per_address_are_limited() -> Result<()> {
     setup.edge.hello_timeout = 10 * TIMEOUT;
     Cluster::run_with(setup, async |cluster| {
         let edge = &cluster.node(0).edge;
-        let open = || async {
-            let ws = Ws::open(edge, "").await?;
-            Ok::<_, anyhow::Error>(ws)
-        };
+        let open = || Ws::open(edge, "");
         let mut held = Vec::new();
         for _ in 0..3 {
             held.push(until("a connection", TIMEOUT, open).await?);
         }
         ensure!(open().await.is_err(), "one above the limit");
-        until("a response to the operator", TIMEOUT, || async {
-            ensure!(http::get(cluster.ops(0), "/readyz").await?.status == 200);
-            Ok(())
-        })
-        .await?;
-        let text = http::get(cluster.ops(0), "/metrics").await?.text();
-        let closed = http::metrics(&text)
-            .get("fanfare_connections_closed_total")
-            .copied();
-        ensure!(closed >= Some(1.0), "{closed:?}");
+        operator_is_served(cluster).await?;
+        let closed = metric(cluster.ops(0), "fanfare_connections_closed_total").await?;
+        ensure!(closed >= 1.0, "{closed}");
         held.pop().context("a connection")?.close().await?;
         until("room for another", TIMEOUT, open).await?;
         Ok(())
@@ -261,7 +241,7 @@ fn s49_what_a_subject_publishes_too_fast_is_refused_and_never_delivered() -> Res
         };
         ensure!(code(&refused)? == "rate_limited", "{}", refused.text());
         ensure!(refused.json()?["outcome"] == "not_placed");
-        ensure!(publish(cluster, "user.bert.out", Some(&bert)).await?.status == 200);
+        published(cluster, "user.bert.out", Some(&bert)).await?;
         let path = "/v1/poll?topic=user.anna.out&from=earliest&limit=1000";
         let found = get(cluster, path, Some(&anna)).await?.json()?;
         let items = found["items"].as_array().context("items")?.len();
@@ -353,12 +333,7 @@ fn s39_a_flood_of_empty_frames_ends_the_session() -> Result<()> {
             let last = received.contains("\"disconnect\"") && received.contains("rate_limited");
             ensure!(last, "{} bytes", received.len());
         }
-        ensure!(
-            get(cluster, "/v1/poll?topic=public.news", None)
-                .await?
-                .status
-                == 200
-        );
+        allowed(cluster, "/v1/poll?topic=public.news", None).await?;
         Ok(())
     })
 }
@@ -370,9 +345,7 @@ fn publishes_after_a_login_count_towards_the_subject() -> Result<()> {
     setup.closed = false;
     Cluster::run_with(setup, async |cluster| {
         let node = cluster.node(0);
-        let mut ws = Ws::open(&node.edge, "").await?;
-        ws.send(&json!({ "type": "hello" })).await?;
-        ensure!(ws.frame().await?["type"] == "welcome");
+        let mut ws = hello(&node.edge, None).await?;
         let draft =
             |id: u64| json!({ "type": "publish", "id": id, "topic": "user.anna.out", "data": 1 });
         ws.send(&draft(1)).await?;
@@ -385,7 +358,7 @@ fn publishes_after_a_login_count_towards_the_subject() -> Result<()> {
             ws.send(&draft(id)).await?;
             ensure!(ws.frame().await?["type"] == "ack");
         }
-        let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
+        let mut admin = cluster.admin(0).await?;
         let asked = admin
             .list_clients(pb::ListClientsRequest::default())
             .await?;
@@ -403,30 +376,23 @@ fn publishes_after_a_login_count_towards_the_subject() -> Result<()> {
 
 #[test]
 fn s07_token_guessing_is_rate_limited_and_others_are_served() -> Result<()> {
-    let setup = behind_a_proxy(Edge {
-        per_ip: PerIp {
-            requests: 1,
-            ..PerIp::default()
-        },
-        ..Edge::default()
-    });
+    let setup = behind_a_proxy(one_request_a_second());
     Cluster::run_with(setup, async |cluster| {
         let edge = &cluster.node(0).edge;
         let ask = async |address: &str, shown: &str| {
-            let bearer = format!("Bearer {shown}");
-            let headers = [("x-forwarded-for", address), ("authorization", &*bearer)];
+            let headers = [("x-forwarded-for", address)];
             let path = "/v1/poll?topic=public.news";
-            http::send(edge, Method::GET, path, &headers, "").await
+            send_as(edge, Method::GET, path, Some(shown), &headers, "").await
         };
         for tried in 0..MANY {
             let answer = ask("192.0.2.1", &format!("a.b.{tried}")).await?;
             if answer.status == 429 {
                 let good = token("anna", Value::Null);
                 let answer = ask("192.0.2.2", &good).await?;
-                ensure!(answer.status == 200, "{}", answer.text());
+                expect_status(&answer, 200)?;
                 return Ok(());
             }
-            ensure!(answer.status == 401, "{}", answer.text());
+            expect_status(&answer, 401)?;
         }
         anyhow::bail!("none of {MANY} tokens was rate limited")
     })

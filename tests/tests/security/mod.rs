@@ -28,26 +28,15 @@ mod slow;
 mod tls;
 mod tokens;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
+use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bytes::Bytes;
 use fanfare_server::config::{Allowed, Auth, Hidden};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
-use fanfare_tests::wire::http::{self, Answer};
-use http_::Method;
-use jsonwebtoken::{Algorithm, EncodingKey};
-use serde_json::{Value, json};
+use fanfare_tests::wire::http::Answer;
+use fanfare_tests::wire::session::Node;
 
-use ::http as http_;
-
-/// The secret shared by the nodes and the token issuer of these tests.
-const SECRET: &str = "a-secret-of-stories-that-has-32-bytes-and-more";
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{SECRET, TIMEOUT, expect_status, piped_with, send_as};
 
 /// Configures nodes that require a token for everything except reading `public.…`.
 fn setup(nodes: usize) -> Setup {
@@ -75,47 +64,18 @@ fn closed(nodes: usize, story: impl AsyncFnOnce(&Cluster) -> Result<()>) -> Resu
     Cluster::run_with(setup(nodes), story)
 }
 
-/// Seconds since 1970.
-fn now() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_secs())
-}
-
-/// Signs a token that is valid for an hour. With `null` grants, the token has none.
-fn token(subject: &str, grants: Value) -> String {
-    let mut claims = json!({ "sub": subject, "exp": now() + 3_600 });
-    if !grants.is_null() {
-        claims["fanfare"] = grants;
-    }
-    signed(&json!({ "alg": "HS256", "typ": "JWT" }), &claims)
-}
-
-/// Signs this header and these claims with the correct secret, regardless of the header's
-/// algorithm.
-fn signed(head: &Value, claims: &Value) -> String {
-    let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
-    let text = format!("{}.{}", part(head), part(claims));
-    let key = EncodingKey::from_secret(SECRET.as_bytes()).unwrap();
-    let mark = jsonwebtoken::crypto::sign(text.as_bytes(), &key, Algorithm::HS256).unwrap();
-    format!("{text}.{mark}")
-}
-
 /// Sends a request with an optional token. Retries if a busy machine has no leader for a moment,
 /// because that is unrelated to the token.
 async fn ask(
-    cluster: &Cluster,
+    node: &Node,
     method: Method,
     path: &str,
     token: Option<&str>,
     body: &str,
 ) -> Result<Answer> {
-    let bearer = token.map(|token| format!("Bearer {token}"));
-    let mut headers = vec![("content-type", "text/plain")];
-    headers.extend(bearer.as_deref().map(|bearer| ("authorization", bearer)));
-    let edge = &cluster.node(0).edge;
-    until("an answer", TIMEOUT, || async {
-        let body = Bytes::from(body.to_owned());
-        let answer = http::send(edge, method.clone(), path, &headers, body).await?;
+    let headers = [("content-type", "text/plain")];
+    until("a response", TIMEOUT, || async {
+        let answer = send_as(&node.edge, method.clone(), path, token, &headers, body).await?;
         ensure!(answer.status != 503, "{}", answer.text());
         Ok(answer)
     })
@@ -123,12 +83,39 @@ async fn ask(
 }
 
 async fn get(cluster: &Cluster, path: &str, token: Option<&str>) -> Result<Answer> {
-    ask(cluster, Method::GET, path, token, "").await
+    ask(cluster.node(0), Method::GET, path, token, "").await
 }
 
 async fn publish(cluster: &Cluster, topic: &str, token: Option<&str>) -> Result<Answer> {
     let path = format!("/v1/publish?topic={topic}&timeout=30");
-    ask(cluster, Method::POST, &path, token, "hello").await
+    ask(cluster.node(0), Method::POST, &path, token, "hello").await
+}
+
+/// Sends a GET request that must succeed, and returns the response.
+async fn allowed(cluster: &Cluster, path: &str, token: Option<&str>) -> Result<Answer> {
+    let answer = get(cluster, path, token).await?;
+    expect_status(&answer, 200).with_context(|| path.to_owned())?;
+    Ok(answer)
+}
+
+/// Sends a GET request that must fail with this error code.
+async fn denied(cluster: &Cluster, path: &str, token: Option<&str>, expected: &str) -> Result<()> {
+    let answer = get(cluster, path, token).await?;
+    ensure!(code(&answer)? == expected, "{path}: {}", answer.text());
+    Ok(())
+}
+
+/// Publishes a message that must be accepted.
+async fn published(cluster: &Cluster, topic: &str, token: Option<&str>) -> Result<()> {
+    expect_status(&publish(cluster, topic, token).await?, 200)
+}
+
+/// Runs a command against a node with the operator's token. Its arguments are split at spaces.
+async fn operate(cluster: &Cluster, at: usize, line: &str) -> Result<String> {
+    let args: Vec<&str> = line.split(' ').collect();
+    let env = [("FANFARE_TOKEN", cluster.operator().unwrap_or_default())];
+    let output = piped_with(cluster.node(at), &args, &env).await?.done()?;
+    Ok(output.stdout.trim().to_owned())
 }
 
 /// Returns the code of an error response.
@@ -138,4 +125,13 @@ fn code(answer: &Answer) -> Result<String> {
     Ok(code
         .with_context(|| format!("no refusal: {body}"))?
         .to_owned())
+}
+
+/// Verifies that a response rejects this field as an invalid argument.
+fn invalid_field(answer: &Answer, field: &str) -> Result<()> {
+    expect_status(answer, 400)?;
+    let body = answer.json()?;
+    ensure!(body["code"] == "invalid_argument", "{body}");
+    ensure!(body["field"] == field, "{body}");
+    Ok(())
 }

@@ -1,36 +1,21 @@
 //! Mutual TLS between nodes, and other callers on the peer port.
 
-use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use bytes::{BufMut as _, Bytes, BytesMut};
 use fanfare_host::{Connector, Stream, TcpConnector};
 use fanfare_tests::certificates::Certificates;
-use fanfare_tests::operator::run_with_timeout;
-use fanfare_tests::process::{Process, Processes, binary};
-use fanfare_tests::wait::{until, within};
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use fanfare_tests::wire::grpc::{self, pb};
+use fanfare_tests::process::{Process, Processes};
+use fanfare_tests::wait::until;
+use fanfare_tests::wire::grpc;
 use fanfare_tests::wire::http;
-use http_body_util::{BodyExt as _, Full};
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
+use tonic::Code;
 
-use super::{SECRET, token};
-
-const TIMEOUT: Duration = Duration::from_secs(120);
-/// `UNIMPLEMENTED`: there is no such service here.
-const ABSENT: &str = "12";
-
-fn run_test(story: impl Future<Output = Result<()>>) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()?;
-    runtime.block_on(async { within("the story", 4 * TIMEOUT, story).await? })
-}
+use crate::support::{
+    SECRET, TIMEOUT, contains, expect_status, grpc_message, in_temp_dir, piped, piped_with,
+    post_http2, token, with_node, with_processes,
+};
 
 fn use_certificate(node: &mut Process, certificates: &Certificates, name: &str) {
     for (key, path) in certificates.peer(name) {
@@ -40,48 +25,28 @@ fn use_certificate(node: &mut Process, certificates: &Certificates, name: &str) 
 
 /// The names of the nodes that a cluster knows.
 async fn known(node: &Process) -> Result<Vec<String>> {
-    let mut admin = ClusterAdminClient::new(grpc::channel(&node.node.grpc).await?);
-    let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();
+    let view = grpc::view(&node.node.grpc).await?;
     Ok(view.nodes.into_iter().map(|node| node.name).collect())
 }
 
-/// Makes a call over HTTP/2 and returns its gRPC status, which is empty if the response is not
-/// gRPC.
-async fn call(stream: Stream, path: &str, message: &[u8]) -> Result<String> {
-    let (mut to, connection) =
-        hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
-    tokio::spawn(connection);
-    let mut framed = BytesMut::new();
-    framed.put_u8(0);
-    framed.put_u32(u32::try_from(message.len())?);
-    framed.put_slice(message);
-    let request = hyper::Request::post(format!("http://localhost{path}"))
-        .header("content-type", "application/grpc")
-        .header("te", "trailers")
-        .body(Full::new(Bytes::from(framed)))?;
-    let answer = to.send_request(request).await?;
-    let of = |headers: &hyper::HeaderMap| {
-        let status = headers.get("grpc-status")?;
-        Some(status.to_str().unwrap_or_default().to_owned())
-    };
-    if let Some(status) = of(answer.headers()) {
-        return Ok(status);
-    }
-    let trailers = answer.into_body().collect().await?.trailers().and_then(of);
-    Ok(trailers.unwrap_or_default())
+/// Makes a call over HTTP/2 and returns its gRPC status, or `None` if the response is not gRPC.
+async fn call(stream: Stream, path: &str, message: &[u8]) -> Result<Option<Code>> {
+    let headers = [("content-type", "application/grpc")];
+    Ok(post_http2(stream, path, &headers, grpc_message(message))
+        .await?
+        .1)
 }
 
-async fn call_without_tls(at: &str, path: &str, message: &[u8]) -> Result<String> {
+async fn call_without_tls(at: &str, path: &str, message: &[u8]) -> Result<Option<Code>> {
     call(TcpConnector.connect(at).await?, path, message).await
 }
 
 #[test]
 fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> Result<()> {
-    run_test(async {
-        let dir = tempfile::tempdir()?;
+    in_temp_dir(async |dir| {
         let names = ["n1", "n2", "n3", "n4"];
-        let certificates = Certificates::make(&dir.path().join("certs"), &names)?;
-        let mut cluster = Processes::prepared(3, dir.path(), |node| {
+        let certificates = Certificates::make(&dir.join("certs"), &names)?;
+        let mut cluster = Processes::prepared(3, dir, |node| {
             let name = node.name.clone();
             use_certificate(node, &certificates, &name);
         })?;
@@ -92,8 +57,7 @@ fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> R
         cluster.nodes[at].ready().await?;
         ensure!(known(&cluster.nodes[0]).await?.len() == 4);
         // A certificate from another CA is rejected, even if it names this cluster.
-        let foreign_certificates =
-            Certificates::make(&dir.path().join("strangers"), &["n5", "n6"])?;
+        let foreign_certificates = Certificates::make(&dir.join("strangers"), &["n5", "n6"])?;
         let at = cluster.add_prepared("n5", |node| {
             use_certificate(node, &foreign_certificates, "n5")
         })?;
@@ -111,7 +75,7 @@ fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> R
 async fn alone(node: &Process) -> Result<String> {
     until("a log line about it", TIMEOUT, || async {
         let answer = http::get(&node.ops, "/readyz").await?;
-        ensure!(answer.status == 503, "{}", answer.text());
+        expect_status(&answer, 503)?;
         let log = std::fs::read_to_string(node.log())?;
         ensure!(
             log.contains("does not belong to a cluster yet"),
@@ -125,10 +89,9 @@ async fn alone(node: &Process) -> Result<String> {
 
 #[test]
 fn s61_a_node_with_the_certificate_of_another_does_not_start() -> Result<()> {
-    run_test(async {
-        let dir = tempfile::tempdir()?;
-        let certificates = Certificates::make(&dir.path().join("certs"), &["n1", "n2"])?;
-        let mut node = Process::alone(dir.path())?;
+    in_temp_dir(async |dir| {
+        let certificates = Certificates::make(&dir.join("certs"), &["n1", "n2"])?;
+        let mut node = Process::alone(dir)?;
         use_certificate(&mut node, &certificates, "n2");
         node.start()?;
         let code = node.exited(TIMEOUT).await?;
@@ -143,10 +106,9 @@ fn s61_a_node_with_the_certificate_of_another_does_not_start() -> Result<()> {
 
 #[test]
 fn s62_a_caller_without_node_credentials_is_refused_whatever_its_token() -> Result<()> {
-    run_test(async {
-        let dir = tempfile::tempdir()?;
-        let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
-        let mut node = Process::alone(dir.path())?;
+    in_temp_dir(async |dir| {
+        let certificates = Certificates::make(&dir.join("certs"), &["n1"])?;
+        let mut node = Process::alone(dir)?;
         use_certificate(&mut node, &certificates, "n1");
         node.start()?;
         node.ready().await?;
@@ -167,13 +129,10 @@ fn s62_a_caller_without_node_credentials_is_refused_whatever_its_token() -> Resu
 
 #[test]
 fn s64_peer_calls_are_served_only_to_nodes() -> Result<()> {
-    run_test(async {
-        let dir = tempfile::tempdir()?;
-        let cluster = Processes::single(dir.path()).await?;
-        let node = &cluster.nodes[0];
+    with_node(&[], async |node| {
         let identify = "/fanfare.peer.v1.Members/Identify";
         ensure!(
-            call_without_tls(&node.peer, identify, b"").await? == "0",
+            call_without_tls(&node.peer, identify, b"").await? == Some(Code::Ok),
             "nodes get a response"
         );
         for path in [
@@ -182,13 +141,19 @@ fn s64_peer_calls_are_served_only_to_nodes() -> Result<()> {
             "/fanfare.peer.v1.Peer/Publish",
         ] {
             let status = call_without_tls(&node.node.grpc, path, b"").await?;
-            ensure!(status == ABSENT, "{path} for backends: {status}");
+            ensure!(
+                status == Some(Code::Unimplemented),
+                "{path} for backends: {status:?}"
+            );
             let status = call_without_tls(&node.node.edge, path, b"").await?;
-            ensure!(status != "0", "{path} for browsers: {status}");
+            ensure!(status != Some(Code::Ok), "{path} for browsers: {status:?}");
         }
         for path in grpc::METHODS {
             let status = call_without_tls(&node.peer, path, b"").await?;
-            ensure!(status == ABSENT, "{path} for nodes: {status}");
+            ensure!(
+                status == Some(Code::Unimplemented),
+                "{path} for nodes: {status:?}"
+            );
         }
         // A cluster can be initialized only once.
         let again = http::post(&node.ops, "/cluster/init?shards=4", "text/plain", "").await?;
@@ -200,13 +165,10 @@ fn s64_peer_calls_are_served_only_to_nodes() -> Result<()> {
 
 #[test]
 fn s65_a_message_that_is_too_large_for_nodes_changes_nothing() -> Result<()> {
-    run_test(async {
-        let dir = tempfile::tempdir()?;
-        let cluster = Processes::single(dir.path()).await?;
-        let node = &cluster.nodes[0];
+    with_node(&[], async |node| {
         let large = vec![0; 33 << 20];
         let status = call_without_tls(&node.peer, "/fanfare.peer.v1.Members/Adopt", &large).await;
-        ensure!(!matches!(status.as_deref(), Ok("0")), "{status:?}");
+        ensure!(!matches!(status, Ok(Some(Code::Ok))), "{status:?}");
         http::publish(&node.node.edge, "news", "as before").await?;
         ensure!(known(node).await? == ["n1"]);
         Ok(())
@@ -215,9 +177,7 @@ fn s65_a_message_that_is_too_large_for_nodes_changes_nothing() -> Result<()> {
 
 #[test]
 fn a_secured_node_that_is_left_alone_can_repair_its_cluster() -> Result<()> {
-    run_test(async {
-        let dir = tempfile::tempdir()?;
-        let mut cluster = Processes::start(3, dir.path(), 4).await?;
+    with_processes(async |cluster| {
         for node in &mut cluster.nodes {
             node.kill()?;
             node.open_to_all(false);
@@ -228,16 +188,12 @@ fn a_secured_node_that_is_left_alone_can_repair_its_cluster() -> Result<()> {
         last.start()?;
         let admin = token("me", json!({ "admin": true }));
         let repair = async |token: &str| {
-            let mut command = Command::new(binary()?);
-            command.args(["cluster", "repair", "metadata"]);
-            command.env("FANFARE_GRPC", format!("http://{}", last.node.grpc));
-            command.env("FANFARE_TOKEN", token);
-            run_with_timeout(command, "fanfare cluster repair metadata", TIMEOUT).await
+            let args = ["cluster", "repair", "metadata"];
+            piped_with(&last.node, &args, &[("FANFARE_TOKEN", token)]).await
         };
         until("what is left", TIMEOUT, || async {
             let output = repair(&admin).await?;
-            ensure!(output.stdout.contains("--lost n1,n2"), "{output}");
-            Ok(())
+            contains(&output.stdout, &["--lost n1,n2"])
         })
         .await?;
         let stranger = repair(&token("anna", json!(null))).await?;
@@ -250,22 +206,16 @@ fn a_secured_node_that_is_left_alone_can_repair_its_cluster() -> Result<()> {
 
 #[test]
 fn a_node_with_another_secret_is_named() -> Result<()> {
-    run_test(async {
-        let dir = tempfile::tempdir()?;
+    in_temp_dir(async |dir| {
         let other = "the secret of a node that was forgotten in a change";
-        let mut cluster = Processes::prepared(2, dir.path(), |node| {
+        let mut cluster = Processes::prepared(2, dir, |node| {
             let secret = if node.name == "n2" { other } else { SECRET };
             node.env("FANFARE_AUTH__SECRET", secret.as_ref());
         })?;
         cluster.init(2).await?;
         cluster.ready().await?;
-        let endpoint = format!("http://{}", cluster.nodes[0].node.grpc);
-        let status = async || {
-            let mut command = Command::new(binary()?);
-            command.args(["cluster", "status"]);
-            command.env("FANFARE_GRPC", &endpoint);
-            run_with_timeout(command, "fanfare cluster status", TIMEOUT).await
-        };
+        let first = cluster.nodes[0].node.clone();
+        let status = || piped(&first, &["cluster", "status"]);
         until("the warning", TIMEOUT, || async {
             let output = status().await?;
             ensure!(

@@ -1,25 +1,17 @@
 //! The ops listener with a token: load balancer health checks need none, and all other routes do.
 
-use std::path::Path;
-use std::process::Command;
-
-use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::process::{Process, binary};
+use anyhow::{Result, ensure};
 use fanfare_tests::wire::http;
 
 use ::http::Method;
+
+use crate::support::{command, contains, run_to_end, with_node};
 
 const TOKEN: &str = "a-token-of-the-operator";
 
 #[test]
 fn s67_the_operators_listener_may_ask_for_a_token() -> Result<()> {
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.enable_all().build()?.block_on(async {
-        let dir = tempfile::tempdir()?;
-        let mut node = Process::alone(dir.path())?;
-        node.env("FANFARE_OPS__TOKEN", Path::new(TOKEN));
-        node.start()?;
-        node.ready().await?;
+    with_node(&[("FANFARE_OPS__TOKEN", TOKEN)], async |node| {
         let bearer = format!("Bearer {TOKEN}");
         let asked = async |method: Method, path: &str, headers: &[(&str, &str)]| -> Result<u16> {
             let answer = http::send(&node.ops, method, path, headers, "").await?;
@@ -45,24 +37,18 @@ fn s67_the_operators_listener_may_ask_for_a_token() -> Result<()> {
         ensure!(asked(Method::GET, "/metrics", &[with, page]).await? == 403);
 
         // The commands send the token. Only an authorized caller learns that the cluster exists.
-        let binary = binary()?;
-        let init = |token: Option<&str>| -> Result<String> {
-            let mut command = Command::new(&binary);
-            let ops = format!("http://{}", node.ops);
-            command.args(["cluster", "init", "--shards=4", "--ops", &ops]);
-            command.env_remove("FANFARE_OPS_TOKEN");
-            command.envs(token.map(|token| ("FANFARE_OPS_TOKEN", token)));
-            let output = command.output()?;
-            ensure!(!output.status.success(), "{output:?}");
-            String::from_utf8(output.stderr).context("text")
-        };
-        let refused = init(None)?;
-        ensure!(refused.contains("FANFARE_OPS_TOKEN"), "{refused}");
-        let init_output = init(Some(TOKEN))?;
-        ensure!(
-            init_output.contains("already belongs to cluster"),
-            "{init_output}"
-        );
+        let ops = format!("http://{}", node.ops);
+        for (token, why) in [
+            (None, "FANFARE_OPS_TOKEN"),
+            (Some(TOKEN), "already belongs to cluster"),
+        ] {
+            let mut init = command(&["cluster", "init", "--shards=4", "--ops", &ops])?;
+            init.env_remove("FANFARE_OPS_TOKEN");
+            init.envs(token.map(|token| ("FANFARE_OPS_TOKEN", token)));
+            let output = run_to_end(&mut init).await?;
+            ensure!(output.code != Some(0), "{output}");
+            contains(&output.stderr, &[why])?;
+        }
         Ok(())
     })
 }

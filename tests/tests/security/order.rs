@@ -4,19 +4,14 @@
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
 use fanfare_client::{
     Draft, Endpoints, FixedToken, Machine, PublishOptions, PublishTimeouts, Publisher, Secret, Via,
 };
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::process::binary;
-use fanfare_tests::wire::http;
-use http_::Method;
 use serde_json::Value;
-use tokio::io::AsyncWriteExt as _;
-use tokio::process::Command;
 
-use super::{TIMEOUT, get, http_, setup, token};
+use super::{get, setup};
+use crate::support::{Running, TIMEOUT, fanfare, post_batch, token};
 
 /// The rate limit per subject, in messages per second. The burst is twice that.
 const LIMIT: u32 = 15;
@@ -28,8 +23,8 @@ fn limited() -> Setup {
     setup
 }
 
-/// The numbers that a topic has, in its order.
-async fn numbers(cluster: &Cluster, topic: &str, token: &str) -> Result<Vec<u64>> {
+/// Verifies that a topic has all the numbers in order.
+async fn verify_order(cluster: &Cluster, topic: &str, token: &str) -> Result<()> {
     let path = format!("/v1/poll?topic={topic}&from=earliest&limit=1000");
     let page = get(cluster, &path, Some(token)).await?.json()?;
     let items = page["items"].as_array().context("no items")?;
@@ -38,30 +33,23 @@ async fn numbers(cluster: &Cluster, topic: &str, token: &str) -> Result<Vec<u64>
         Some(number) => Ok(number),
         None => Ok(item["data"].as_str().context("no text")?.parse()?),
     };
-    items.iter().map(number).collect()
+    let placed: Vec<u64> = items.iter().map(number).collect::<Result<_>>()?;
+    ensure!(placed.iter().copied().eq(1..=MANY), "{topic}: {placed:?}");
+    Ok(())
 }
 
 #[test]
 fn lines_from_stdin_are_placed_in_their_order_whatever_is_refused_between() -> Result<()> {
     Cluster::run_with(limited(), async |cluster| {
         let anna = token("anna", Value::Null);
-        let node = cluster.node(0);
-        let mut command = Command::new(binary()?);
-        command.args(["pub", "user.anna.out", "-"]);
-        command.env("FANFARE_URL", format!("http://{}", node.edge));
-        command.env("FANFARE_GRPC", format!("http://{}", node.grpc));
-        command.env("FANFARE_TOKEN", &anna);
-        let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut publish = piped.stderr(Stdio::piped()).spawn()?;
-        let lines: String = (1..=MANY).map(|n| format!("{n}\n")).collect();
-        let mut stdin = publish.stdin.take().context("no stdin")?;
-        stdin.write_all(lines.as_bytes()).await?;
-        drop(stdin);
-        let output = tokio::time::timeout(TIMEOUT, publish.wait_with_output()).await??;
-        ensure!(output.status.success(), "{output:?}");
-        let placed = numbers(cluster, "user.anna.out", &anna).await?;
-        ensure!(placed == (1..=MANY).collect::<Vec<_>>(), "{placed:?}");
-        Ok(())
+        let mut command = fanfare(cluster.node(0), &["pub", "user.anna.out", "-"])?;
+        let mut publish =
+            Running::start(command.env("FANFARE_TOKEN", &anna).stdin(Stdio::piped()))?;
+        for n in 1..=MANY {
+            publish.feed(&n.to_string()).await?;
+        }
+        publish.output().await?.done()?;
+        verify_order(cluster, "user.anna.out", &anna).await
     })
 }
 
@@ -70,7 +58,7 @@ fn a_throttled_publisher_keeps_its_order_on_every_transport() -> Result<()> {
     Cluster::run_with(limited(), async |cluster| {
         let node = cluster.node(0);
         let url = |address: &str| [format!("http://{address}")];
-        for (subject, via) in [("grpc", Via::Grpc), ("ws", Via::Ws), ("http", Via::Http)] {
+        let publish = async |(subject, via): (&str, Via)| {
             let shown = token(subject, Value::Null);
             let machine = Machine {
                 tokens: std::sync::Arc::new(FixedToken(Some(Secret::new(shown.as_str())))),
@@ -100,13 +88,13 @@ fn a_throttled_publisher_keeps_its_order_on_every_transport() -> Result<()> {
             let refused = via == Via::Http || publisher.sent_again() > 0;
             ensure!(refused, "{subject}: none was refused");
             ensure!(publisher.overtaken() == 0, "{subject}");
-            let placed = numbers(cluster, &topic, &shown).await?;
-            ensure!(
-                placed == (1..=MANY).collect::<Vec<_>>(),
-                "{subject}: {placed:?}"
-            );
-        }
-        Ok(())
+            verify_order(cluster, &topic, &shown).await
+        };
+        // Each subject has its own limit, so they can wait at the same time.
+        let ways = [("grpc", Via::Grpc), ("ws", Via::Ws), ("http", Via::Http)];
+        futures_util::future::try_join_all(ways.map(publish))
+            .await
+            .map(drop)
     })
 }
 
@@ -114,28 +102,20 @@ fn a_throttled_publisher_keeps_its_order_on_every_transport() -> Result<()> {
 fn no_line_of_a_batch_overtakes_a_retryable_one() -> Result<()> {
     Cluster::run_with(limited(), async |cluster| {
         let anna = token("anna", Value::Null);
-        let bearer = format!("Bearer {anna}");
-        let headers = [
-            ("authorization", bearer.as_str()),
-            ("content-type", "application/x-ndjson"),
-        ];
         let mut left: Vec<u64> = (1..=MANY).collect();
         let mut refused = 0;
         while !left.is_empty() {
             let line = |n: &u64| format!("{{\"topic\":\"user.anna.out\",\"data\":\"{n}\"}}\n");
             let body: String = left.iter().map(line).collect();
-            let edge = &cluster.node(0).edge;
-            let path = "/v1/publish/batch?timeout=30";
-            let answer = http::send(edge, Method::POST, path, &headers, Bytes::from(body)).await?;
-            let text = answer.text();
+            let text = post_batch(&cluster.node(0).edge, Some(&anna), &body)
+                .await?
+                .text();
             let again = text.lines().zip(&left);
             let again = again.filter(|(line, _)| line.contains("\"retry_later\""));
             left = again.map(|(_, n)| *n).collect();
             refused += left.len();
         }
         ensure!(refused > 0, "none was refused");
-        let placed = numbers(cluster, "user.anna.out", &anna).await?;
-        ensure!(placed == (1..=MANY).collect::<Vec<_>>(), "{placed:?}");
-        Ok(())
+        verify_order(cluster, "user.anna.out", &anna).await
     })
 }

@@ -3,19 +3,22 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::port::free_port;
+use fanfare_tests::operator::run_with_timeout;
+use fanfare_tests::port::free_address;
 use fanfare_tests::process::binary;
+
+use crate::support::{TIMEOUT, contains};
 
 const PAGE: &str = include_str!("../../../docs/security.md");
 
-#[test]
-fn a_topic_is_secured_as_the_page_says() -> Result<()> {
+#[tokio::test]
+async fn a_topic_is_secured_as_the_page_says() -> Result<()> {
     let typed = PAGE.split("```sh\n").nth(1);
     let typed = typed.and_then(|rest| rest.split("```").next());
     let typed = typed.context("the page begins with commands")?;
     let dir = tempfile::tempdir()?;
-    let local = || Ok::<_, anyhow::Error>(format!("127.0.0.1:{}", free_port()?));
-    let (edge, grpc, peer, ops) = (local()?, local()?, local()?, local()?);
+    let (edge, grpc) = (free_address()?, free_address()?);
+    let (peer, ops) = (free_address()?, free_address()?);
     let typed = typed.replace("localhost:8080", &edge);
     // The script stops its background jobs and checks that an anonymous request is rejected. It has
     // a fallback because openssl may not be installed.
@@ -47,15 +50,9 @@ fn a_topic_is_secured_as_the_page_says() -> Result<()> {
     shell.env("FANFARE_GRPC", format!("http://{grpc}"));
     shell.env("FANFARE_URL", format!("http://{edge}"));
     shell.env("FANFARE_OPS", format!("http://{ops}"));
-    let output = shell.output()?;
-    let (printed, noted) = (
-        String::from_utf8(output.stdout)?,
-        String::from_utf8(output.stderr)?,
-    );
-    ensure!(output.status.success(), "{printed}\n{noted}");
-    ensure!(
-        printed.contains(r#""data":"hello""#) && printed.ends_with("401"),
-        "{printed}\n{noted}"
-    );
-    Ok(())
+    let output = run_with_timeout(shell, "docs/security.md", TIMEOUT)
+        .await?
+        .done()?;
+    ensure!(output.stdout.ends_with("401"), "{output}");
+    contains(&output.stdout, &[r#""data":"hello""#])
 }

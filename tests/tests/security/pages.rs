@@ -2,7 +2,6 @@
 //! elements.
 
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http::{self, encode};
@@ -12,7 +11,8 @@ use serde_json::json;
 use ::http::Method;
 
 use super::alone::alone;
-use super::{closed, code, get, token};
+use super::{closed, code, get};
+use crate::support::{get_with, open_stream, token};
 
 /// A handshake as a browser sends it.
 const UPGRADE: [(&str, &str); 4] = [
@@ -50,7 +50,7 @@ fn s70_a_foreign_origin_cannot_open_a_session() -> Result<()> {
                 headers.extend(UPGRADE.iter().filter(|_| route.starts_with("/v1/ws")));
                 for more in [None, Some(("cookie", "fanfare_token=x"))] {
                     headers.extend(more);
-                    let answer = http::send(edge, Method::GET, route, &headers, "").await?;
+                    let answer = get_with(edge, route, &headers).await?;
                     ensure!(
                         answer.status == 403 && code(&answer)? == "origin_not_allowed",
                         "{route} {origin}: {} {}",
@@ -62,14 +62,7 @@ fn s70_a_foreign_origin_cannot_open_a_session() -> Result<()> {
         }
         let mut headers = vec![("origin", own.as_str())];
         headers.extend(UPGRADE);
-        let answer = http::open(
-            edge,
-            Method::GET,
-            "/v1/ws?topic=news",
-            &headers,
-            Bytes::new(),
-        )
-        .await?;
+        let answer = open_stream(edge, "/v1/ws?topic=news", &headers).await?;
         ensure!(answer.status() == 101, "{}", answer.status());
         Ok(())
     })
@@ -157,7 +150,7 @@ fn s71_a_cookie_publishes_nothing_and_reads_for_no_other_site() -> Result<()> {
             ];
             for (headers, status) in gets {
                 let path = "/v1/poll?topic=news";
-                let answer = http::send(edge, Method::GET, path, &headers, "").await?;
+                let answer = get_with(edge, path, &headers).await?;
                 ensure!(answer.status == status, "{headers:?}: {}", answer.text());
             }
         }
@@ -187,10 +180,10 @@ fn s72_a_preflight_admits_only_allowed_origins() -> Result<()> {
                 ];
                 let path = format!("/v1/{route}");
                 let answer = http::send(edge, Method::OPTIONS, &path, &asks, "").await?;
-                let told = answer.header("access-control-allow-origin");
+                let found = answer.header("access-control-allow-origin");
                 ensure!(
-                    told == if allowed { origin } else { "" },
-                    "{route} {origin}: {told}"
+                    found == if allowed { origin } else { "" },
+                    "{route} {origin}: {found}"
                 );
                 let headers = answer.header("access-control-allow-headers");
                 ensure!(
@@ -248,7 +241,7 @@ fn s73_user_content_cannot_inject_an_element() -> Result<()> {
         .into_iter()
         .enumerate()
         {
-            let (calm, topic) = (format!("calm.{number}"), format!("evil.{number}"));
+            let (harmless, topic) = (format!("harmless.{number}"), format!("evil.{number}"));
             for text in evil {
                 let json = kind == "application/json";
                 let quoted = |text: &str| {
@@ -258,12 +251,13 @@ fn s73_user_content_cannot_inject_an_element() -> Result<()> {
                         text.to_owned()
                     }
                 };
-                write(&calm, kind, &quoted("x"), "").await?;
+                write(&harmless, kind, &quoted("x"), "").await?;
                 write(&topic, kind, &quoted(text), "").await?;
             }
             for format in ["format=html", "format=html&follow=5"] {
-                let (calm, told) = (read(&calm, format).await?, read(&topic, format).await?);
-                ensure!(elements(&calm) == elements(&told), "{kind}: {told}");
+                let (harmless, found) =
+                    (read(&harmless, format).await?, read(&topic, format).await?);
+                ensure!(elements(&harmless) == elements(&found), "{kind}: {found}");
             }
         }
         // These names are valid, and appear in attributes.
@@ -273,13 +267,13 @@ fn s73_user_content_cannot_inject_an_element() -> Result<()> {
         {
             let topic = format!("names.{at}.{name}");
             write(&topic, "text/plain", "x", "").await?;
-            let told = read(&topic, "format=html&follow=5").await?;
+            let found = read(&topic, "format=html&follow=5").await?;
             write(&format!("names.{at}"), "text/plain", "x", "").await?;
-            let calm = read(&format!("names.{at}"), "format=html&follow=5").await?;
-            ensure!(elements(&calm) == elements(&told), "{told}");
+            let harmless = read(&format!("names.{at}"), "format=html&follow=5").await?;
+            ensure!(elements(&harmless) == elements(&found), "{found}");
             ensure!(
-                !told.contains("\"onclick") && !told.contains("<img"),
-                "{told}"
+                !found.contains("\"onclick") && !found.contains("<img"),
+                "{found}"
             );
         }
         // Content is left unescaped only where an operator has configured that.

@@ -2,22 +2,22 @@
 //! messages. It is either delivered unchanged or rejected with a specific error.
 
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
+use fanfare_host::{Connector as _, TcpConnector};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::http::{self, encode};
-use fanfare_tests::wire::session::{Begin, Session, Transport};
+use fanfare_tests::wire::session::{TRANSPORTS, Transport};
 use fanfare_tests::wire::sse::{Parser, Part};
-use fanfare_tests::wire::ws::Ws;
-use http_body_util::{BodyExt as _, Full};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use http_body_util::BodyExt as _;
 use serde_json::json;
-use tokio::net::TcpStream;
+use tonic::Code;
 
-use ::http::{Method, Request};
-
-use super::TIMEOUT;
 use super::alone::{alone, verify_no_leak};
+use super::invalid_field;
+use crate::support::{
+    TIMEOUT, cursor_of, expect_status, grpc_message, hello, next_message, open_stream, post_batch,
+    post_http2, subscribe,
+};
 
 /// Payloads that an event stream could mistake for a line end, an event end or a field.
 const TRICKY: [&[u8]; 12] = [
@@ -46,13 +46,12 @@ fn s41_a_payload_is_one_event_with_the_same_bytes() -> Result<()> {
             for payload in TRICKY {
                 let path = format!("/v1/publish?topic={topic}&timeout=30");
                 let answer = http::post(&node.edge, &path, kind, payload).await?;
-                ensure!(answer.status == 200, "{}", answer.text());
+                expect_status(&answer, 200)?;
             }
-            for transport in Transport::ALL {
-                let begin = Begin::From("earliest".to_owned());
-                let mut session = Session::open(transport, node, &[topic], &begin).await?;
+            for transport in TRANSPORTS {
+                let mut session = subscribe(transport, node, topic, "earliest").await?;
                 for payload in TRICKY {
-                    let message = within("a message", TIMEOUT, session.message()).await??;
+                    let message = next_message(&mut session).await?;
                     let shown = payload.escape_ascii();
                     ensure!(
                         message.payload == payload,
@@ -64,7 +63,7 @@ fn s41_a_payload_is_one_event_with_the_same_bytes() -> Result<()> {
         }
         // Repeat this for HTML, whose lines become lines of the stream.
         let path = "/v1/sse?topic=text&from=earliest&format=html";
-        let mut body = http::open(&node.edge, Method::GET, path, &[], Bytes::new()).await?;
+        let mut body = open_stream(&node.edge, path, &[]).await?;
         let (mut parser, mut events) = (Parser::default(), Vec::new());
         while events.len() < TRICKY.len() {
             let piece = within("an event", TIMEOUT, body.body_mut().frame()).await?;
@@ -97,20 +96,12 @@ fn s42_message_metadata_cannot_inject_a_line() -> Result<()> {
             "a\u{85}",
             "a\u{2028}",
         ];
-        let mut ws = Ws::open(edge, "").await?;
-        ws.send(&json!({ "type": "hello" })).await?;
-        ws.frame().await?;
+        let mut ws = hello(edge, None).await?;
         for text in evil {
             for (name, value) in [("event", text.to_owned()), ("tag", format!("{text}:b"))] {
                 let path = format!("/v1/publish?topic=news&{name}={}", encode(&value));
                 let answer = http::post(edge, &path, "text/plain", "x").await?;
-                let body = answer.json()?;
-                ensure!(
-                    answer.status == 400
-                        && body["field"] == name
-                        && body["code"] == "invalid_argument",
-                    "{value:?}: {body}"
-                );
+                invalid_field(&answer, name).with_context(|| format!("{value:?}"))?;
             }
             let tags = json!({ text: "a" });
             for (member, value) in [
@@ -120,9 +111,7 @@ fn s42_message_metadata_cannot_inject_a_line() -> Result<()> {
             ] {
                 let mut draft = json!({ "topic": "news", "data": "x" });
                 draft[member] = value;
-                let line = draft.to_string();
-                let kind = "application/x-ndjson";
-                let answer = http::post(edge, "/v1/publish/batch", kind, line).await?;
+                let answer = post_batch(edge, None, &draft.to_string()).await?;
                 ensure!(
                     answer.text().contains("invalid_argument"),
                     "{draft}: {}",
@@ -142,12 +131,10 @@ fn s42_message_metadata_cannot_inject_a_line() -> Result<()> {
             let answer = http::post(edge, &path, "text/plain", "x").await?;
             ensure!(answer.status == 200, "{text:?}: {}", answer.text());
         }
-        let begin = Begin::From("earliest".to_owned());
-        let node = cluster.node(0);
-        let mut events = Session::open(Transport::Sse, node, &["tagged"], &begin).await?;
+        let mut events = subscribe(Transport::Sse, cluster.node(0), "tagged", "earliest").await?;
         let page = http::get(edge, "/v1/poll?topic=tagged&from=earliest").await?;
         for (at, text) in evil.into_iter().enumerate() {
-            let message = within("a message", TIMEOUT, events.message()).await??;
+            let message = next_message(&mut events).await?;
             ensure!(
                 message.text() == "x" && message.event.is_none(),
                 "{message:?}"
@@ -168,10 +155,7 @@ fn s43_a_forged_cursor_is_refused_or_gets_a_correct_response() -> Result<()> {
         let edge = &cluster.node(0).edge;
         cluster.publish(0, "news", 1..=3).await?;
         let whole = http::get(edge, "/v1/poll?topic=news&from=earliest&limit=1").await?;
-        let whole = whole.json()?["cursor"]
-            .as_str()
-            .context("a cursor")?
-            .to_owned();
+        let whole = cursor_of(&whole)?;
         let poll = async |cursor: &str| {
             let path = format!("/v1/poll?topic=news&cursor={}", encode(cursor));
             http::get(edge, &path).await
@@ -216,9 +200,7 @@ fn s43_a_forged_cursor_is_refused_or_gets_a_correct_response() -> Result<()> {
             let honest = answer.status == 400 || body["items"][0]["type"] == "gap";
             ensure!(honest, "{from}: {body}");
         }
-        let mut ws = Ws::open(edge, "").await?;
-        ws.send(&json!({ "type": "hello" })).await?;
-        ensure!(ws.frame().await?["type"] == "welcome");
+        let mut ws = hello(edge, None).await?;
         for (length, code) in [(5_000, "bad_cursor"), (1 << 20, "payload_too_large")] {
             let cursor = "A".repeat(length);
             let request_json =
@@ -251,13 +233,7 @@ fn s44_a_number_is_in_its_range_or_refused() -> Result<()> {
             ] {
                 let path = format!("/v1/poll?topic=news&{name}={value}");
                 let answer = http::get(edge, &path).await?;
-                let body = answer.json()?;
-                ensure!(
-                    answer.status == 400
-                        && body["code"] == "invalid_argument"
-                        && body["field"] == name,
-                    "{name}={value}: {body}"
-                );
+                invalid_field(&answer, name).context(path)?;
             }
             let twice = http::get(edge, &format!("/v1/poll?topic=news&{name}=1&{name}=1")).await?;
             ensure!(twice.json()?["field"] == name, "{}", twice.text());
@@ -267,35 +243,12 @@ fn s44_a_number_is_in_its_range_or_refused() -> Result<()> {
 }
 
 /// Sends raw bytes as the messages of a call, and returns its status.
-async fn call(address: &str, method: &str, body: Vec<u8>) -> Result<u32> {
-    let io = TokioIo::new(TcpStream::connect(address).await?);
-    let (mut client, connection) =
-        hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await?;
-    let connection = tokio::spawn(connection);
-    let request = Request::post(format!("http://{address}/fanfare.v1.{method}"))
-        .header("content-type", "application/grpc")
-        .header("te", "trailers")
-        .body(Full::new(Bytes::from(body)))?;
-    let answer = within("an answer", TIMEOUT, client.send_request(request)).await??;
-    let status = |headers: &::http::HeaderMap| -> Option<u32> {
-        headers.get("grpc-status")?.to_str().ok()?.parse().ok()
-    };
-    let known = status(answer.headers());
-    let known = match known {
-        Some(known) => known,
-        None => {
-            let body = within("its end", TIMEOUT, answer.into_body().collect()).await??;
-            body.trailers().and_then(status).context("no status")?
-        }
-    };
-    connection.abort();
-    Ok(known)
-}
-
-/// Adds the gRPC length prefix to a message.
-fn message(bytes: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-    [&[0][..], &length.to_be_bytes(), bytes].concat()
+async fn call(address: &str, method: &str, body: Vec<u8>) -> Result<Code> {
+    let stream = TcpConnector.connect(address).await?;
+    let path = format!("/fanfare.v1.{method}");
+    let headers = [("content-type", "application/grpc")];
+    let (_, code) = post_http2(stream, &path, &headers, body).await?;
+    code.context("no status")
 }
 
 #[test]
@@ -308,41 +261,42 @@ fn s45_a_malformed_grpc_message_gets_a_status() -> Result<()> {
         let deep = [vec![0x0a, 0], vec![0x7b; 100_000]].concat();
         // Topics (1) without a name.
         let many = [0x0a, 0].repeat(400_000);
-        let compressed = [&[1][..], &message(&no_text)[1..]].concat();
+        let compressed = [&[1][..], &grpc_message(&no_text)[1..]].concat();
+        let publish = "Publisher/Publish";
         let cases = [
             (
-                "Publisher/Publish",
+                publish,
                 "a length of 4 GiB",
                 vec![0, 0xff, 0xff, 0xff, 0xff, 1],
             ),
             (
-                "Publisher/Publish",
+                publish,
                 "above the limit",
-                message(&vec![0; (4 << 20) + 1]),
+                grpc_message(&vec![0; (4 << 20) + 1]),
             ),
-            ("Publisher/Publish", "compressed", compressed),
-            ("Publisher/Publish", "cut", message(&no_text)[..7].to_vec()),
-            ("Publisher/Publish", "no text", message(&no_text)),
-            ("Publisher/Publish", "deep", message(&deep)),
+            (publish, "compressed", compressed),
+            (publish, "cut", grpc_message(&no_text)[..7].to_vec()),
+            (publish, "no text", grpc_message(&no_text)),
+            (publish, "deep", grpc_message(&deep)),
             (
-                "Publisher/Publish",
+                publish,
                 "a length beyond its end",
-                message(&[0x0a, 0x7f]),
+                grpc_message(&[0x0a, 0x7f]),
             ),
+            (publish, "a number without end", grpc_message(&[0xff; 20])),
+            (publish, "nothing", Vec::new()),
             (
-                "Publisher/Publish",
-                "a number without end",
-                message(&[0xff; 20]),
+                "Subscriber/Subscribe",
+                "a million topics",
+                grpc_message(&many),
             ),
-            ("Publisher/Publish", "nothing", Vec::new()),
-            ("Subscriber/Subscribe", "a million topics", message(&many)),
-            ("History/Page", "no text", message(&[0x0a, 1, 0xff])),
+            ("History/Page", "no text", grpc_message(&[0x0a, 1, 0xff])),
         ];
         verify_no_leak(node, async || {
             for (method, name, body) in &cases {
                 let status = call(grpc, method, body.clone()).await;
                 let status = status.with_context(|| format!("{method}: {name}"))?;
-                ensure!(status != 0, "{method}: {name} was accepted");
+                ensure!(status != Code::Ok, "{method}: {name} was accepted");
             }
             Ok(())
         })

@@ -3,17 +3,10 @@
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use fanfare_tests::wire::grpc::{self, pb};
-use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 
-use super::{TIMEOUT, closed, code, get, setup, token};
-
-async fn round_trip(ws: &mut Ws, frame: Value) -> Result<Value> {
-    ws.send(&frame).await?;
-    ws.frame().await
-}
+use super::{allowed, closed, denied, get, operate, setup};
+use crate::support::{TIMEOUT, hello, round_trip, token};
 
 /// Waits until an authorized viewer sees these members in `chat.7`.
 async fn until_members(cluster: &Cluster, count: u64, members: Value) -> Result<()> {
@@ -49,31 +42,16 @@ fn only_the_grant_presence_shows_members_and_it_shows_nothing_else() -> Result<(
         ] {
             let path = format!("/v1/{path}");
             for token in [&reader, &elsewhere] {
-                ensure!(
-                    code(&get(cluster, &path, Some(token)).await?)? == "forbidden",
-                    "{path}"
-                );
+                denied(cluster, &path, Some(token), "forbidden").await?;
             }
-            ensure!(
-                code(&get(cluster, &path, None).await?)? == "unauthenticated",
-                "{path}"
-            );
+            denied(cluster, &path, None, "unauthenticated").await?;
         }
-        ensure!(
-            get(cluster, "/v1/poll?topic=$members.chat.7", Some(&visitor))
-                .await?
-                .status
-                == 200
-        );
+        allowed(cluster, "/v1/poll?topic=$members.chat.7", Some(&visitor)).await?;
         // A request that is refused joins nothing.
-        let both = get(cluster, "/v1/poll?topic=chat.7&join=chat.7", Some(&visitor)).await?;
-        ensure!(code(&both)? == "forbidden");
-        get(
-            cluster,
-            "/v1/poll?join=chat.7",
-            Some(&token("ben", json!({"presence": [">"]}))),
-        )
-        .await?;
+        let both = "/v1/poll?topic=chat.7&join=chat.7";
+        denied(cluster, both, Some(&visitor), "forbidden").await?;
+        let ben = token("ben", json!({"presence": [">"]}));
+        allowed(cluster, "/v1/poll?join=chat.7", Some(&ben)).await?;
         until_members(cluster, 1, json!([{"id": "ben"}])).await
     })
 }
@@ -85,34 +63,20 @@ fn a_member_id_comes_only_from_the_subject_or_a_backend() -> Result<()> {
     Cluster::run_with(setup, async |cluster| {
         let as_anna = "/v1/poll?join=chat.7&member=anna";
         for who in [Some(token("mallory", json!({}))), None] {
-            ensure!(code(&get(cluster, as_anna, who.as_deref()).await?)? == "invalid_argument");
+            denied(cluster, as_anna, who.as_deref(), "invalid_argument").await?;
         }
-        let mut anonymous_socket = Ws::open(&cluster.node(0).edge, "").await?;
-        round_trip(&mut anonymous_socket, json!({"type": "hello"})).await?;
-        let joined = round_trip(
-            &mut anonymous_socket,
-            json!({"type": "join", "id": 1, "topic": "chat.7", "member": "anna"}),
-        )
-        .await?;
+        let mut anonymous = hello(&cluster.node(0).edge, None).await?;
+        let join = json!({"type": "join", "id": 1, "topic": "chat.7", "member": "anna"});
+        let joined = round_trip(&mut anonymous, join).await?;
         ensure!(
             joined == json!({"type": "joined", "id": 1, "topic": "chat.7"}),
             "{joined}"
         );
         until_members(cluster, 1, json!([])).await?;
 
-        let mut request = tonic::Request::new(pb::CreateKeyRequest {
-            name: "backend".to_owned(),
-            presence: vec!["chat.*".to_owned()],
-            ..pb::CreateKeyRequest::default()
-        });
-        let operator = format!("Bearer {}", cluster.operator().unwrap());
-        request
-            .metadata_mut()
-            .insert("authorization", operator.parse()?);
-        let mut admin = ClusterAdminClient::new(grpc::channel(&cluster.node(0).grpc).await?);
-        let key = admin.create_key(request).await?.into_inner().key;
+        let key = operate(cluster, 0, "token key create backend --presence=chat.*").await?;
         let both = format!("{as_anna}&join=chat.8");
-        ensure!(get(cluster, &both, Some(&key)).await?.status == 200);
+        allowed(cluster, &both, Some(&key)).await?;
         until_members(cluster, 2, json!([{"id": "anna"}])).await
     })
 }
@@ -122,33 +86,20 @@ fn a_token_sets_the_member_data_and_a_new_one_changes_it_or_ends_the_membership(
     let mut setup = setup(1);
     setup.auth.user.presence = vec!["chat.*".to_owned()];
     Cluster::run_with(setup, async |cluster| {
+        let listed = |name: &str| json!([{"id": "anna", "data": {"name": name}}]);
         let named = |name: &str| token("anna", json!({"member_data": {"name": name}}));
-        let mut ws = Ws::open(&cluster.node(0).edge, "").await?;
-        round_trip(&mut ws, json!({"type": "hello", "token": named("Anna")})).await?;
+        let mut ws = hello(&cluster.node(0).edge, Some(&named("Anna"))).await?;
         let lie = json!({"type": "join", "id": 1, "topic": "chat.7", "data": {"name": "The boss"}});
         ensure!(round_trip(&mut ws, lie).await?["code"] == "invalid_argument");
         ensure!(
             round_trip(&mut ws, json!({"type": "join", "id": 2, "topic": "chat.7"})).await?["member"]
                 == "anna"
         );
-        until_members(
-            cluster,
-            1,
-            json!([{"id": "anna", "data": {"name": "Anna"}}]),
-        )
-        .await?;
+        until_members(cluster, 1, listed("Anna")).await?;
 
-        round_trip(
-            &mut ws,
-            json!({"type": "refresh", "id": 3, "token": named("Anna K.")}),
-        )
-        .await?;
-        until_members(
-            cluster,
-            1,
-            json!([{"id": "anna", "data": {"name": "Anna K."}}]),
-        )
-        .await?;
+        let refresh = json!({"type": "refresh", "id": 3, "token": named("Anna K.")});
+        round_trip(&mut ws, refresh).await?;
+        until_members(cluster, 1, listed("Anna K.")).await?;
 
         let less = token("anna", json!({"subscribe": ["chat.7"]}));
         let left = round_trip(&mut ws, json!({"type": "refresh", "id": 4, "token": less})).await?;

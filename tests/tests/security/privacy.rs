@@ -2,12 +2,10 @@
 //! lines.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
-use fanfare_tests::process::{Process, Processes, binary};
-use fanfare_tests::wait::until;
+use fanfare_tests::cluster::authorized;
+use fanfare_tests::process::Process;
 use fanfare_tests::wire::grpc::pb::publisher_client::PublisherClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
@@ -16,22 +14,18 @@ use serde_json::json;
 
 use ::http::Method;
 
-use super::{SECRET, TIMEOUT, token};
+use crate::support::{
+    SECRET, TIMEOUT, command, contains, expect_status, get_with, hello, open_stream, run_to_end,
+    send_as, succeeds, token, with_node,
+};
 
 /// Runs a test with a node that verifies the tokens presented to it and logs at its most verbose.
-fn with_verbose_node(story: impl AsyncFnOnce(&Process) -> Result<()>) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async {
-        let dir = tempfile::tempdir()?;
-        let env = [
-            ("FANFARE_LOGS__FILTER", "fanfare=trace"),
-            ("FANFARE_AUTH__SECRET", SECRET),
-        ];
-        let node = Processes::single_with(dir.path(), &env).await?;
-        story(&node.nodes[0]).await
-    })
+fn with_verbose_node(story: impl AsyncFnOnce(&mut Process) -> Result<()>) -> Result<()> {
+    let env = [
+        ("FANFARE_LOGS__FILTER", "fanfare=trace"),
+        ("FANFARE_AUTH__SECRET", SECRET),
+    ];
+    with_node(&env, story)
 }
 
 #[test]
@@ -45,47 +39,20 @@ fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
         // Replace the last characters, so that the token is invalid but still looks like one.
         let bad = format!("{}marked", &good[..good.len() - 6]);
         let mut refusals = String::new();
-        let posts = [
-            (
-                format!("/v1/publish?topic={topic}"),
-                "text/plain",
-                payload.to_owned(),
-            ),
-            (
-                format!("/v1/publish?topic={topic}"),
-                "text/plain",
-                format!("{payload}, another"),
-            ),
-            (
-                format!("/v1/publish?topic={topic}"),
-                "application/json",
-                format!("{{\"{payload}\""),
-            ),
-            (
-                "/v1/publish?topic=secret.topic".to_owned(),
-                "text/plain",
-                "x".to_owned(),
-            ),
-            (
-                format!("/v1/publish?topic={topic}&token={good}"),
-                "text/plain",
-                "x".to_owned(),
-            ),
-            (
-                "/v1/publish/batch".to_owned(),
-                "application/x-ndjson",
-                format!("{{\"data\":\"{payload}\"\n{payload}\n"),
-            ),
+        let (publish, text) = (format!("/v1/publish?topic={topic}"), "text/plain");
+        let lines = format!("{{\"data\":\"{payload}\"\n{payload}\n");
+        let posts: [(&str, &str, &str); 6] = [
+            (&publish, text, payload),
+            (&publish, text, &format!("{payload}, another")),
+            (&publish, "application/json", &format!("{{\"{payload}\"")),
+            ("/v1/publish?topic=secret.topic", text, "x"),
+            (&format!("{publish}&token={good}"), text, "x"),
+            ("/v1/publish/batch", "application/x-ndjson", &lines),
         ];
         for (path, kind, body) in posts {
             for token in [&good, &bad] {
-                let bearer = format!("Bearer {token}");
-                let headers = [
-                    ("content-type", kind),
-                    ("authorization", &*bearer),
-                    ("idempotency-key", key),
-                ];
-                let answer = http::send(edge, Method::POST, &path, &headers, body.clone()).await?;
+                let headers = [("content-type", kind), ("idempotency-key", key)];
+                let answer = send_as(edge, Method::POST, path, Some(token), &headers, body).await?;
                 if answer.status != 200 || kind == "application/x-ndjson" {
                     refusals.push_str(&answer.text());
                 }
@@ -93,22 +60,20 @@ fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
         }
         for token in [&good, &bad] {
             let path = format!("/v1/sse?topic={topic}&from=earliest&token={token}");
-            let answer = http::open(edge, Method::GET, &path, &[], Bytes::new()).await?;
+            let answer = open_stream(edge, &path, &[]).await?;
             let opened = answer.status() == 200;
             ensure!(opened == (token == &good), "{}", answer.status());
             let cookie = format!("fanfare_token={token}");
             let path = format!("/v1/poll?topic={topic}");
             let headers = [("cookie", &*cookie)];
-            let answer = http::send(edge, Method::GET, &path, &headers, Bytes::new()).await?;
+            let answer = get_with(edge, &path, &headers).await?;
             ensure!(
                 (answer.status == 200) == (token == &good),
                 "{}",
                 answer.text()
             );
         }
-        let mut ws = Ws::open(edge, "").await?;
-        ws.send(&json!({ "type": "hello", "token": good })).await?;
-        ensure!(ws.frame().await?["type"] == "welcome");
+        let mut ws = hello(edge, Some(&good)).await?;
         for frame in [
             json!({ "type": "publish", "id": 1, "topic": topic, "data": payload, "key": key }),
             json!({ "type": "publish", "id": 2, "topic": topic, "data": payload, "colour": key }),
@@ -124,29 +89,21 @@ fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
                 payload: payload.into(),
                 ..pb::Draft::default()
             };
-            let mut request = tonic::Request::new(pb::PublishRequest { draft: Some(draft) });
-            let bearer = format!("Bearer {token}").parse()?;
-            request.metadata_mut().insert("authorization", bearer);
+            let request = authorized(pb::PublishRequest { draft: Some(draft) }, Some(token))?;
             let answer = PublisherClient::new(channel.clone()).publish(request).await;
             refusals.extend(answer.err().map(|status| status.to_string()));
         }
         let numbers = http::get(&node.ops, "/metrics").await?.text();
-        let mut print = Command::new(binary()?);
-        print
-            .args(["config", "print"])
-            .env("FANFARE_AUTH__SECRET", SECRET);
-        let print = print.output()?;
-        let printed = [print.stdout, print.stderr].concat();
+        let mut print = command(&["config", "print"])?;
+        let printed = run_to_end(print.env("FANFARE_AUTH__SECRET", SECRET))
+            .await?
+            .text();
         ensure!(!printed.is_empty());
         let pid = node.pid().context("it runs")?;
         let typed = std::fs::read(Path::new("/proc").join(pid.to_string()).join("cmdline"))?;
-        node.signal("TERM")?;
-        let log = until("its last line", TIMEOUT, || async {
-            let log = std::fs::read_to_string(node.log())?;
-            ensure!(log.contains(": stopped\n"), "it runs");
-            Ok::<_, anyhow::Error>(log)
-        })
-        .await?;
+        node.stop(TIMEOUT).await?;
+        let log = std::fs::read_to_string(node.log())?;
+        contains(&log, &[": stopped\n"])?;
         ensure!(
             log.contains("TRACE") || log.contains("DEBUG"),
             "the log is too short: {log}"
@@ -156,7 +113,7 @@ fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
             ("log", log.as_str()),
             ("metrics", &numbers),
             ("refusals", &refusals),
-            ("configuration", &String::from_utf8_lossy(&printed)),
+            ("configuration", &printed),
             ("command line", &String::from_utf8_lossy(&typed)),
         ];
         for (place, text) in places {
@@ -192,14 +149,14 @@ fn s69_clients_cannot_inject_log_lines() -> Result<()> {
             let bearer = format!("Bearer {token}");
             let headers = [("authorization", &*bearer), ("user-agent", "a\tb")];
             let answer = http::send(edge, Method::POST, &path, &headers, "x").await?;
-            ensure!(answer.status == 401, "{}", answer.text());
+            expect_status(&answer, 401)?;
             let mut ws = Ws::open(edge, "").await?;
             let hello = json!({ "type": "hello", "id": 1, "client": evil, "token": token });
             ws.send(&hello).await?;
             ws.frame().await?;
         }
         let answer = http::post(edge, &path, "text/plain", "x").await?;
-        ensure!(answer.status == 400, "{}", answer.text());
+        expect_status(&answer, 400)?;
         let mut ws = Ws::open(edge, "").await?;
         ws.send(&json!({ "type": "hello", "client": evil })).await?;
         ws.send(&json!({ "type": "subscribe", "id": 1, "topic": evil }))
@@ -208,10 +165,8 @@ fn s69_clients_cannot_inject_log_lines() -> Result<()> {
         http::publish(edge, "news", evil).await?;
 
         // Terminal control sequences in a message must not reach the terminal.
-        let mut sub = Command::new(binary()?);
-        sub.args(["sub", "news", "--from=earliest", "--until-head", "--url"]);
-        let shown = sub.arg(format!("http://{edge}")).output()?;
-        let shown = String::from_utf8(shown.stdout)?;
+        let sub = ["sub", "news", "--from=earliest", "--until-head"];
+        let shown = succeeds(&node.node, &sub).await?;
         ensure!(
             shown.contains("forged") && shown.lines().count() == 1,
             "{shown:?}"
@@ -221,13 +176,9 @@ fn s69_clients_cannot_inject_log_lines() -> Result<()> {
             "{shown:?}"
         );
 
-        node.signal("TERM")?;
-        let log = until("its last line", TIMEOUT, || async {
-            let log = std::fs::read_to_string(node.log())?;
-            ensure!(log.contains(": stopped\n"), "it runs");
-            Ok::<_, anyhow::Error>(log)
-        })
-        .await?;
+        node.stop(TIMEOUT).await?;
+        let log = std::fs::read_to_string(node.log())?;
+        contains(&log, &[": stopped\n"])?;
         ensure!(
             !log.contains('\u{1b}') && !log.contains('\r'),
             "the log contains a control character"

@@ -8,8 +8,8 @@ use fanfare_tests::wire::plain::Plain;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::TIMEOUT;
 use super::alone::{alone, verify_no_leak};
+use crate::support::TIMEOUT;
 
 /// A smuggled request that must never be executed.
 const SMUGGLED: &str =
@@ -20,7 +20,8 @@ async fn exchange_raw(address: &str, bytes: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(bytes.as_bytes()).await?;
     let mut answer = Vec::new();
-    within("the end", TIMEOUT, stream.read_to_end(&mut answer)).await??;
+    let read = within("the end", TIMEOUT, stream.read_to_end(&mut answer)).await;
+    read.with_context(|| bytes.to_owned())??;
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
@@ -36,6 +37,8 @@ fn s30_request_smuggling_is_refused() -> Result<()> {
         let (whole, inside) = (ended.len(), SMUGGLED.len());
         // A proxy could disagree about where these requests end, so the node responds once and
         // closes.
+        let closing = format!("Connection: close\r\nContent-Length: {inside}\r\n");
+        let closing = post(&closing, SMUGGLED);
         let two_ends = [
             post(
                 &format!("Content-Length: {whole}\r\nTransfer-Encoding: chunked\r\n"),
@@ -45,25 +48,12 @@ fn s30_request_smuggling_is_refused() -> Result<()> {
                 &format!("Transfer-Encoding: chunked\r\nContent-Length: {whole}\r\n"),
                 &ended,
             ),
-            post(
-                &format!("Connection: close\r\nContent-Length: {inside}\r\n"),
-                SMUGGLED,
-            ),
-            post(
-                &format!("Connection: close\r\nContent-Length: {inside}\r\n"),
-                SMUGGLED,
-            )
-            .replacen("\r\n", "\n", 5),
-            post(
-                &format!("Connection: close\r\nContent-Length: {inside}\r\n"),
-                SMUGGLED,
-            )
-            .replacen("POST /v1/publish", "GET /v1/poll", 1),
+            closing.clone(),
+            closing.replacen("\r\n", "\n", 5),
+            closing.replacen("POST /v1/publish", "GET /v1/poll", 1),
         ];
         for request in two_ends {
-            let answer = exchange_raw(edge, &request)
-                .await
-                .with_context(|| request.clone())?;
+            let answer = exchange_raw(edge, &request).await?;
             let answers = answer.matches("HTTP/1.1 ").count();
             ensure!(answers == 1, "{request}\n\n{answer}");
         }
@@ -86,9 +76,7 @@ fn s30_request_smuggling_is_refused() -> Result<()> {
             post("Transfer-Encoding: chunked\r\n", "1\r\nxy\r\n0\r\n\r\n"),
         ];
         for request in senseless {
-            let answer = exchange_raw(edge, &request)
-                .await
-                .with_context(|| request.clone())?;
+            let answer = exchange_raw(edge, &request).await?;
             ensure!(
                 answer.starts_with("HTTP/1.1 400 ") || answer.starts_with("HTTP/1.0 400 "),
                 "{request}\n\n{answer}"

@@ -6,11 +6,11 @@ use anyhow::{Result, ensure};
 use fanfare_core::name::TopicPattern;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
-use fanfare_tests::wire::http;
 use fanfare_tests::wire::ws::{Ws, WsEvent};
 use serde_json::json;
 
-use super::{ask, closed, code, get, publish, token};
+use super::{ask, closed, code, denied, get, published};
+use crate::support::{cursor_of, get_with, hello, post_batch, token};
 
 use ::http::Method;
 
@@ -21,7 +21,7 @@ const REJECTION_TIMEOUT: Duration = Duration::from_secs(30);
 fn s22_a_topic_without_a_grant_looks_the_same_whether_it_exists_or_not() -> Result<()> {
     closed(1, async |cluster| {
         let writer = token("shop", json!({ "publish": ["orders.>"] }));
-        ensure!(publish(cluster, "orders.old", Some(&writer)).await?.status == 200);
+        published(cluster, "orders.old", Some(&writer)).await?;
         let anna = token("anna", json!({ "subscribe": ["user.anna.>"] }));
         for (method, route) in [
             (Method::GET, "poll"),
@@ -32,7 +32,7 @@ fn s22_a_topic_without_a_grant_looks_the_same_whether_it_exists_or_not() -> Resu
             let mut said = Vec::new();
             for topic in ["orders.old", "orders.new"] {
                 let path = format!("/v1/{route}?topic={topic}");
-                let answer = ask(cluster, method.clone(), &path, Some(&anna), "x").await?;
+                let answer = ask(cluster.node(0), method.clone(), &path, Some(&anna), "x").await?;
                 ensure!(
                     answer.status == 403 && code(&answer)? == "forbidden",
                     "{route}"
@@ -46,7 +46,7 @@ fn s22_a_topic_without_a_grant_looks_the_same_whether_it_exists_or_not() -> Resu
         // Permissions are checked before the payload size.
         let large = "x".repeat(100 << 10);
         let path = "/v1/publish?topic=orders.new";
-        let answer = ask(cluster, Method::POST, path, Some(&anna), &large).await?;
+        let answer = ask(cluster.node(0), Method::POST, path, Some(&anna), &large).await?;
         ensure!(code(&answer)? == "forbidden");
         Ok(())
     })
@@ -101,13 +101,8 @@ fn s24_a_name_has_one_spelling() -> Result<()> {
             ensure!(answer.status == 400, "{name}: {}", answer.text());
         }
         // The topic is percent-decoded exactly once.
-        let twice = get(
-            cluster,
-            "/v1/poll?topic=user%252Eanna%252Einbox",
-            Some(&token),
-        )
-        .await?;
-        ensure!(code(&twice)? == "forbidden");
+        let twice = "/v1/poll?topic=user%252Eanna%252Einbox";
+        denied(cluster, twice, Some(&token), "forbidden").await?;
         let once = get(cluster, "/v1/poll?topic=user%2Eanna%2Einbox", Some(&token)).await?;
         ensure!(once.status == 200);
         Ok(())
@@ -120,11 +115,9 @@ fn s25_one_forbidden_topic_refuses_a_request_and_one_subscription() -> Result<()
         let token = token("anna", json!({ "subscribe": ["user.anna.>"] }));
         for route in ["poll", "sse", "tail"] {
             let path = format!("/v1/{route}?topic=user.anna.inbox&topic=user.ben.inbox");
-            ensure!(code(&get(cluster, &path, Some(&token)).await?)? == "forbidden");
+            denied(cluster, &path, Some(&token), "forbidden").await?;
         }
-        let mut ws = Ws::open(&cluster.node(0).edge, "").await?;
-        ws.send(&json!({ "type": "hello", "token": token })).await?;
-        ensure!(ws.frame().await?["type"] == "welcome");
+        let mut ws = hello(&cluster.node(0).edge, Some(&token)).await?;
         for (topic, kind) in [
             ("user.ben.inbox", "error"),
             ("user.anna.inbox", "subscribed"),
@@ -147,13 +140,10 @@ fn s26_a_resume_is_authorized_again() -> Result<()> {
             json!({ "subscribe": ["user.anna.>", "chat.>"], "publish": ["chat.>"] }),
         );
         let narrow = token("anna", json!({ "subscribe": ["user.anna.>"] }));
-        ensure!(publish(cluster, "chat.7", Some(&both)).await?.status == 200);
+        published(cluster, "chat.7", Some(&both)).await?;
         let read = get(cluster, "/v1/poll?topic=chat.7", Some(&both)).await?;
-        let cursor = read.json()?["cursor"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
-        ensure!(publish(cluster, "chat.7", Some(&both)).await?.status == 200);
+        let cursor = cursor_of(&read)?;
+        published(cluster, "chat.7", Some(&both)).await?;
         let bearer = format!("Bearer {narrow}");
         for at in 0..3 {
             let edge = &cluster.node(at).edge;
@@ -162,7 +152,7 @@ fn s26_a_resume_is_authorized_again() -> Result<()> {
                 let headers = [("authorization", bearer.as_str())];
                 // A stream that is wrongly accepted might never end.
                 let what = format!("{route} of n{}", at + 1);
-                let answer = http::send(edge, Method::GET, &path, &headers, "");
+                let answer = get_with(edge, &path, &headers);
                 let answer = within(&what, REJECTION_TIMEOUT, answer).await??;
                 ensure!(answer.status == 403, "{what} is open: {}", answer.text());
                 ensure!(code(&answer)? == "forbidden", "{what}");
@@ -190,24 +180,11 @@ fn s27_a_withdrawn_grant_ends_a_long_catch_up() -> Result<()> {
         );
         let narrow = token("anna", json!({ "subscribe": ["user.>"] }));
         let payload = "x".repeat(900);
-        let lines: String = (0..900)
-            .map(|n| {
-                format!(
-                    "{}\n",
-                    json!({ "topic": "log.a", "data": format!("{n} {payload}") })
-                )
-            })
-            .collect();
-        let bearer = format!("Bearer {wide}");
-        let headers = [
-            ("authorization", bearer.as_str()),
-            ("content-type", "application/x-ndjson"),
-        ];
+        let line = |n| json!({ "topic": "log.a", "data": format!("{n} {payload}") });
+        let lines: String = (0..900).map(|n| format!("{}\n", line(n))).collect();
         let edge = &cluster.node(0).edge;
-        http::send(edge, Method::POST, "/v1/publish/batch", &headers, lines).await?;
-        let mut ws = Ws::open(edge, "").await?;
-        ws.send(&json!({ "type": "hello", "token": wide })).await?;
-        ensure!(ws.frame().await?["type"] == "welcome");
+        post_batch(edge, Some(&wide), &lines).await?;
+        let mut ws = hello(edge, Some(&wide)).await?;
         ws.send(&json!({ "type": "subscribe", "id": 1, "topic": "log.a", "from": "earliest" }))
             .await?;
         ws.send(&json!({ "type": "refresh", "id": 2, "token": narrow }))
@@ -237,11 +214,9 @@ fn s28_history_alone_reads_and_holds_no_session() -> Result<()> {
         ensure!(read.status == 200);
         for route in ["sse", "tail"] {
             let path = format!("/v1/{route}?topic=orders.new");
-            ensure!(code(&get(cluster, &path, Some(&token)).await?)? == "forbidden");
+            denied(cluster, &path, Some(&token), "forbidden").await?;
         }
-        let mut ws = Ws::open(&cluster.node(0).edge, "").await?;
-        ws.send(&json!({ "type": "hello", "token": token })).await?;
-        ensure!(ws.frame().await?["type"] == "welcome");
+        let mut ws = hello(&cluster.node(0).edge, Some(&token)).await?;
         ws.send(&json!({ "type": "subscribe", "id": 1, "topic": "orders.new" }))
             .await?;
         ensure!(ws.frame().await?["code"] == "forbidden");

@@ -18,8 +18,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::TIMEOUT;
 use super::http2::{PING, PREFACE, SETTINGS, frame};
+use crate::support::{TIMEOUT, metric, wait_for_metric};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -38,22 +38,6 @@ fn node(edge: Edge, connections: u32) -> Setup {
         },
         ..Setup::of(1)
     }
-}
-
-async fn number(cluster: &Cluster, name: &str) -> Result<f64> {
-    let text = http::get(cluster.ops(0), "/metrics").await?.text();
-    let number = http::metrics(&text).get(name).copied();
-    number.with_context(|| format!("no {name}"))
-}
-
-/// Waits until a metric of the node has this value.
-async fn wait_for_metric(cluster: &Cluster, name: &str, wanted: f64) -> Result<()> {
-    until(name, TIMEOUT, || async {
-        let found = number(cluster, name).await?;
-        ensure!(found == wanted, "{found}, not {wanted}");
-        Ok(())
-    })
-    .await
 }
 
 /// Reads until the node closes or resets the connection.
@@ -101,18 +85,18 @@ fn s54_a_silent_connection_is_closed_unless_it_is_http2() -> Result<()> {
                 (true, ""),
                 (true, "G"),
             ];
-            let silent = says.map(async |(secured, said)| {
+            let silent = says.map(async |(secured, sent)| {
                 let mut stream = open(secured).await?;
-                stream.write_all(said.as_bytes()).await?;
+                stream.write_all(sent.as_bytes()).await?;
                 let answer = rest(&mut stream).await?;
-                ensure!(!answer.contains("HTTP/1.1 200"), "{said:?}: {answer}");
+                ensure!(!answer.contains("HTTP/1.1 200"), "{sent:?}: {answer}");
                 Ok(())
             });
             try_join_all(silent).await?;
         }
         let asked = *b"is there";
         patient.write_all(&frame(PING, 0, 0, &asked)).await?;
-        let heard = async {
+        let acknowledged = async {
             let mut all = Vec::new();
             while !all.ends_with(&asked) {
                 let read = patient.read_buf(&mut all).await?;
@@ -120,7 +104,7 @@ fn s54_a_silent_connection_is_closed_unless_it_is_http2() -> Result<()> {
             }
             Ok(())
         };
-        within("an answer to a ping", TIMEOUT, heard).await?
+        within("an answer to a ping", TIMEOUT, acknowledged).await?
     })
 }
 
@@ -170,7 +154,7 @@ fn s56_a_stalled_body_times_out() -> Result<()> {
         for n in 0..20 {
             ensure!(!cluster.topic_exists(&format!("slow.{n}")).await?);
         }
-        wait_for_metric(cluster, "fanfare_publishing_bytes", 0.0).await
+        wait_for_metric(cluster.ops(0), "fanfare_publishing_bytes", 0.0).await
     })
 }
 
@@ -212,10 +196,10 @@ fn s57_a_client_that_stops_reading_is_dropped_and_others_get_everything() -> Res
                 let frame = within("a message", TIMEOUT, well.frame()).await??;
                 ensure!(frame["items"][0]["data"] == text, "{frame}");
             }
-            wait_for_metric(cluster, "fanfare_sessions", 1.0).await?;
+            wait_for_metric(cluster.ops(0), "fanfare_sessions", 1.0).await?;
             let named = "fanfare_refusals_total{code=\"slow_consumer\"}";
-            wait_for_metric(cluster, named, f64::from(READERS * round)).await?;
-            wait_for_metric(cluster, "fanfare_waiting_bytes", 0.0).await?;
+            wait_for_metric(cluster.ops(0), named, f64::from(READERS * round)).await?;
+            wait_for_metric(cluster.ops(0), "fanfare_waiting_bytes", 0.0).await?;
         }
         Ok(())
     })
@@ -312,7 +296,7 @@ fn s58_a_very_slow_reader_gets_a_gap_or_can_resume() -> Result<()> {
         };
         let mut setup = node(edge, 0);
         // The budget holds only a few messages of each topic.
-        setup.history_budget = Some(2 << 20);
+        (setup.history_budget, setup.shards) = (Some(2 << 20), 4);
         Cluster::run_with(setup, async |cluster| {
             let edge = &cluster.node(0).edge;
             let first = http::publish(edge, "slow", "first").await?;
@@ -326,14 +310,14 @@ fn s58_a_very_slow_reader_gets_a_gap_or_can_resume() -> Result<()> {
                     lines.read.push(byte);
                 }
                 for name in ["waiting", "tail"] {
-                    let held = number(cluster, &format!("fanfare_{name}_bytes")).await?;
+                    let held = metric(cluster.ops(0), &format!("fanfare_{name}_bytes")).await?;
                     ensure!(held <= f64::from(3 << 20), "{name}: {held}");
                 }
             }
             if ends {
-                wait_for_metric(cluster, "fanfare_sessions", 0.0).await?;
+                wait_for_metric(cluster.ops(0), "fanfare_sessions", 0.0).await?;
                 wait_for_metric(
-                    cluster,
+                    cluster.ops(0),
                     "fanfare_refusals_total{code=\"slow_consumer\"}",
                     1.0,
                 )
@@ -392,7 +376,7 @@ fn s59_a_client_that_ignores_pings_is_dropped_but_a_slow_one_is_not() -> Result<
             ended = reads => return ended,
         };
         ensure!(last.contains("heartbeat_timeout"), "{last}");
-        wait_for_metric(cluster, "fanfare_sessions", 1.0).await?;
+        wait_for_metric(cluster.ops(0), "fanfare_sessions", 1.0).await?;
         let mut all = Vec::new();
         let whole = async {
             let last = b"the last one";
@@ -427,17 +411,17 @@ fn s59_a_disconnect_during_an_upgrade_leaks_nothing() -> Result<()> {
         );
         let hello = [&request, "\u{1}"].concat();
         for _ in 0..20 {
-            for said in ["", &request[..40], &request, &hello] {
+            for sent in ["", &request[..40], &request, &hello] {
                 let gone = (0..10).map(|_| async move {
                     let mut stream = TcpStream::connect(edge).await?;
                     stream.set_zero_linger()?;
-                    stream.write_all(said.as_bytes()).await?;
+                    stream.write_all(sent.as_bytes()).await?;
                     Ok::<_, anyhow::Error>(())
                 });
                 try_join_all(gone).await?;
             }
         }
-        wait_for_metric(cluster, "fanfare_sessions", 0.0).await?;
+        wait_for_metric(cluster.ops(0), "fanfare_sessions", 0.0).await?;
         // All of their slots must be free again.
         let all = || async {
             let some = (0..AT_ONCE).map(|_| Ws::open(edge, ""));

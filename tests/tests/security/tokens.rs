@@ -1,24 +1,26 @@
 //! Token validation: signatures, headers and claims.
 
+use std::fmt::Display;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use fanfare_server::config::Auth;
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
-use fanfare_tests::wire::ws::{Ws, WsEvent};
+use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 
-use super::{closed, code, get, now, publish, setup, signed, token};
+use super::{allowed, closed, code, denied, get, publish, published, setup};
+use crate::support::{
+    ending, expect_status, get_with, hello, metric, now, signed, token, wait_for_metric,
+};
 
-const HEAD: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 const READ: &str = "/v1/poll?topic=user.anna.inbox";
 
 fn head() -> Value {
-    serde_json::from_str(HEAD).unwrap()
+    json!({ "alg": "HS256", "typ": "JWT" })
 }
 
 fn claims() -> Value {
@@ -32,20 +34,17 @@ fn with(name: &str, value: Value) -> Value {
     claims
 }
 
-/// Returns the tokens that are not rejected with `code`.
-async fn taken(
+/// Verifies that each of these named tokens is rejected as invalid.
+async fn all_invalid(
     cluster: &Cluster,
-    tokens: impl IntoIterator<Item = (String, String)>,
-    wanted: &str,
-) -> Result<Vec<String>> {
-    let mut taken = Vec::new();
+    tokens: impl IntoIterator<Item = (impl Display, String)>,
+) -> Result<()> {
     for (what, token) in tokens {
         let answer = get(cluster, READ, Some(&token)).await?;
-        if answer.status != 401 || code(&answer)? != wanted {
-            taken.push(format!("{what}: {} {}", answer.status, answer.text()));
-        }
+        expect_status(&answer, 401).with_context(|| what.to_string())?;
+        ensure!(code(&answer)? == "unauthenticated", "{what}");
     }
-    Ok(taken)
+    Ok(())
 }
 
 #[test]
@@ -58,8 +57,7 @@ fn s03_only_one_credential_is_accepted_per_request() -> Result<()> {
             ensure!(answer.status == 400 && answer.json()?["field"] == "token");
         }
         let path = format!("/v1/sse?topic=user.anna.inbox&token={token}");
-        let twice = get(cluster, &path, Some(&token)).await?;
-        ensure!(code(&twice)? == "invalid_argument");
+        denied(cluster, &path, Some(&token), "invalid_argument").await?;
         let path = format!("/v1/publish?topic=user.anna.inbox&token={token}");
         let answer = http::post(&cluster.node(0).edge, &path, "text/plain", "x").await?;
         ensure!(answer.status == 400);
@@ -71,13 +69,12 @@ fn s03_only_one_credential_is_accepted_per_request() -> Result<()> {
 fn s04_a_bad_token_is_refused_where_none_is_needed() -> Result<()> {
     closed(1, async |cluster| {
         let path = "/v1/poll?topic=public.news";
-        ensure!(get(cluster, path, None).await?.status == 200);
-        let answer = get(cluster, path, Some("a.b.c")).await?;
-        ensure!(code(&answer)? == "unauthenticated");
+        allowed(cluster, path, None).await?;
+        denied(cluster, path, Some("a.b.c"), "unauthenticated").await?;
         // Basic credentials are meant for a proxy that requires a password.
         let basic = [("authorization", "Basic YW5uYTpzZWNyZXQ=")];
         let edge = &cluster.node(0).edge;
-        let answer = http::send(edge, ::http::Method::GET, path, &basic, "").await?;
+        let answer = get_with(edge, path, &basic).await?;
         ensure!(answer.status == 200);
         Ok(())
     })
@@ -85,19 +82,11 @@ fn s04_a_bad_token_is_refused_where_none_is_needed() -> Result<()> {
 
 #[test]
 fn s08_a_socket_without_hello_ends() -> Result<()> {
-    closed(1, async |cluster| {
+    let mut setup = setup(1);
+    setup.edge.hello_timeout = Duration::from_secs(1);
+    Cluster::run_with(setup, async |cluster| {
         let mut ws = Ws::open(&cluster.node(0).edge, "").await?;
-        loop {
-            match ws.next_event().await? {
-                WsEvent::Frame(frame) => ensure!(frame["code"] == "hello_timeout", "{frame}"),
-                WsEvent::Closed { reason, .. } => {
-                    ensure!(reason == "hello_timeout", "{reason}");
-                    return Ok(());
-                }
-                WsEvent::Ping => {}
-                WsEvent::Cut => anyhow::bail!("cut"),
-            }
-        }
+        ending(&mut ws, "hello_timeout", 4002).await
     })
 }
 
@@ -105,7 +94,7 @@ fn s08_a_socket_without_hello_ends() -> Result<()> {
 fn s09_no_byte_of_a_token_can_be_changed() -> Result<()> {
     closed(1, async |cluster| {
         let good = signed(&head(), &claims());
-        ensure!(get(cluster, READ, Some(&good)).await?.status == 200);
+        allowed(cluster, READ, Some(&good)).await?;
         let mut tokens = Vec::new();
         for none in ["none", "None", "nOnE", ""] {
             let head = URL_SAFE_NO_PAD.encode(json!({ "alg": none }).to_string());
@@ -123,9 +112,7 @@ fn s09_no_byte_of_a_token_can_be_changed() -> Result<()> {
                 tokens.push((format!("byte {at}"), String::from_utf8(bytes)?));
             }
         }
-        let taken = taken(cluster, tokens, "unauthenticated").await?;
-        ensure!(taken.is_empty(), "{taken:#?}");
-        Ok(())
+        all_invalid(cluster, tokens).await
     })
 }
 
@@ -141,19 +128,15 @@ fn s10_s11_s12_a_token_header_cannot_choose_the_key_or_algorithm() -> Result<()>
             ("enc", json!({ "alg": "HS256", "enc": "A128GCM" })),
             ("a long kid", json!({ "alg": "HS256", "kid": long })),
         ];
-        let tokens = heads.map(|(what, head)| (what.to_owned(), signed(&head, &claims())));
-        let taken = taken(cluster, tokens, "unauthenticated").await?;
-        ensure!(taken.is_empty(), "{taken:#?}");
+        let tokens = heads.map(|(what, head)| (what, signed(&head, &claims())));
+        all_invalid(cluster, tokens).await?;
         // The key id is ignored for a secret, and no path or URL in a header is ever opened.
         for head in [
             json!({ "alg": "HS256", "kid": "../../dev/null" }),
             json!({ "alg": "HS256", "jku": "http://127.0.0.1:9/", "x5u": "http://127.0.0.1:9/" }),
         ] {
             let token = signed(&head, &claims());
-            ensure!(
-                get(cluster, READ, Some(&token)).await?.status == 200,
-                "{head}"
-            );
+            allowed(cluster, READ, Some(&token)).await.context(head)?;
         }
         Ok(())
     })
@@ -183,18 +166,16 @@ fn s13_s14_times_and_subjects_are_validated() -> Result<()> {
             ("a long sub", with("sub", json!("a".repeat(129)))),
             ("sub with a line end", with("sub", json!("a\nb"))),
         ];
-        let tokens = cases.map(|(what, claims)| (what.to_owned(), signed(&head(), &claims)));
-        let taken = taken(cluster, tokens, "unauthenticated").await?;
-        ensure!(taken.is_empty(), "{taken:#?}");
+        let tokens = cases.map(|(what, claims)| (what, signed(&head(), &claims)));
+        all_invalid(cluster, tokens).await?;
 
-        let past = with("exp", json!(now() - 5));
-        let answer = get(cluster, READ, Some(&signed(&head(), &past))).await?;
-        ensure!(code(&answer)? == "token_expired");
-        let forged = signed(&head(), &past).replace("eyJhbGci", "eyJhbGcj");
-        ensure!(code(&get(cluster, READ, Some(&forged)).await?)? == "unauthenticated");
+        let past = signed(&head(), &with("exp", json!(now() - 5)));
+        denied(cluster, READ, Some(&past), "token_expired").await?;
+        let forged = past.replace("eyJhbGci", "eyJhbGcj");
+        denied(cluster, READ, Some(&forged), "unauthenticated").await?;
         // An issuer's clock may be a little ahead.
         let within = signed(&head(), &with("iat", json!(now() + 3)));
-        ensure!(get(cluster, READ, Some(&within)).await?.status == 200);
+        allowed(cluster, READ, Some(&within)).await?;
         Ok(())
     })
 }
@@ -210,13 +191,12 @@ fn s14_an_issuer_and_an_audience_that_are_named_must_be_right() -> Result<()> {
             ("aud", with("aud", json!("shop"))),
             ("auds", with("aud", json!(["shop", "mail"]))),
         ];
-        let tokens = cases.map(|(what, claims)| (what.to_owned(), signed(&head(), &claims)));
-        let taken = taken(cluster, tokens, "unauthenticated").await?;
-        ensure!(taken.is_empty(), "{taken:#?}");
+        let tokens = cases.map(|(what, claims)| (what, signed(&head(), &claims)));
+        all_invalid(cluster, tokens).await?;
         // Tokens signed with the secret need not have these claims.
         for claims in [claims(), with("aud", json!(["shop", "push"]))] {
             let token = signed(&head(), &claims);
-            ensure!(get(cluster, READ, Some(&token)).await?.status == 200);
+            allowed(cluster, READ, Some(&token)).await?;
         }
         Ok(())
     })
@@ -238,10 +218,8 @@ fn s15_a_claim_that_is_not_understood_is_refused() -> Result<()> {
             ("admin as text", json!({ "admin": "true" })),
             ("no object", json!(["user.>"])),
         ];
-        let tokens = cases.map(|(what, grants)| (what.to_owned(), token("anna", grants)));
-        let taken = taken(cluster, tokens, "unauthenticated").await?;
-        ensure!(taken.is_empty(), "{taken:#?}");
-        Ok(())
+        let tokens = cases.map(|(what, grants)| (what, token("anna", grants)));
+        all_invalid(cluster, tokens).await
     })
 }
 
@@ -297,19 +275,7 @@ fn s17_a_session_ends_when_its_token_expires() -> Result<()> {
         ensure!(sse.text().contains("token_expired"), "{}", sse.text());
         ensure!(tail.text().contains("token_expired"), "{}", tail.text());
         ensure!(code(&poll)? == "token_expired");
-        loop {
-            match ws.next_event().await? {
-                WsEvent::Frame(frame) if frame["type"] == "disconnect" => {
-                    ensure!(frame["code"] == "token_expired", "{frame}");
-                }
-                WsEvent::Closed { code, .. } => {
-                    ensure!(code == 4501, "{code}");
-                    return Ok(());
-                }
-                WsEvent::Frame(_) | WsEvent::Ping => {}
-                WsEvent::Cut => anyhow::bail!("cut"),
-            }
-        }
+        ending(&mut ws, "token_expired", 4501).await
     })
 }
 
@@ -319,9 +285,7 @@ fn s18_a_session_continues_with_a_new_token_of_the_same_subject() -> Result<()> 
         let both =
             json!({ "subscribe": ["user.anna.>", "chat.>"], "publish": ["user.anna.>", "chat.>"] });
         let wide = token("anna", both);
-        let mut ws = Ws::open(&cluster.node(0).edge, "").await?;
-        ws.send(&json!({ "type": "hello", "token": wide })).await?;
-        ensure!(ws.frame().await?["type"] == "welcome");
+        let mut ws = hello(&cluster.node(0).edge, Some(&wide)).await?;
         for (id, topic) in [(1, "user.anna.inbox"), (2, "chat.7")] {
             ws.send(&json!({ "type": "subscribe", "id": id, "topic": topic }))
                 .await?;
@@ -346,7 +310,7 @@ fn s18_a_session_continues_with_a_new_token_of_the_same_subject() -> Result<()> 
         ensure!(left["code"] == "forbidden", "{left}");
         ensure!(ws.frame().await?["type"] == "refreshed");
         for topic in ["chat.7", "user.anna.inbox"] {
-            ensure!(publish(cluster, topic, Some(&wide)).await?.status == 200);
+            published(cluster, topic, Some(&wide)).await?;
         }
         let items = ws.frame().await?;
         ensure!(items["items"][0]["topic"] == "user.anna.inbox", "{items}");
@@ -397,47 +361,21 @@ fn s79_an_open_node_with_a_key_counts_anonymous_clients() -> Result<()> {
         ..setup(1)
     };
     Cluster::run_with(open, async |cluster| {
-        let count = async |name: &str| {
-            let text = http::get(cluster.ops(0), "/metrics").await?.text();
-            let count = http::metrics(&text).get(name).copied();
-            Ok::<_, anyhow::Error>(count.unwrap_or(-1.0))
-        };
-        const OPEN_REQUESTS_METRIC: &str = "fanfare_open_requests_total";
-        ensure!(count(OPEN_REQUESTS_METRIC).await? == 0.0);
-        ensure!(publish(cluster, "chat.7", None).await?.status == 200);
-        ensure!(count(OPEN_REQUESTS_METRIC).await? == 1.0);
+        let ops = cluster.ops(0);
+        let open_requests = || metric(ops, "fanfare_open_requests_total");
+        ensure!(open_requests().await? == 0.0);
+        published(cluster, "chat.7", None).await?;
+        ensure!(open_requests().await? == 1.0);
         // Requests that would still be allowed, and those with a token, are not counted.
-        ensure!(
-            get(cluster, "/v1/poll?topic=public.news", None)
-                .await?
-                .status
-                == 200
-        );
+        allowed(cluster, "/v1/poll?topic=public.news", None).await?;
         let anna = token("anna", Value::Null);
-        ensure!(
-            publish(cluster, "user.anna.inbox", Some(&anna))
-                .await?
-                .status
-                == 200
-        );
+        published(cluster, "user.anna.inbox", Some(&anna)).await?;
         ensure!(publish(cluster, "chat.7", Some(&anna)).await?.status == 403);
         ensure!(publish(cluster, "chat.7", Some("a.b.c")).await?.status == 401);
-        ensure!(count(OPEN_REQUESTS_METRIC).await? == 1.0);
+        ensure!(open_requests().await? == 1.0);
         let ws = Ws::open(&cluster.node(0).edge, "topic=chat.7").await?;
-        let sessions = |wanted: f64| {
-            until(
-                "open sessions",
-                Duration::from_secs(30),
-                move || async move {
-                    let open = count("fanfare_open_sessions").await?;
-                    ensure!(open == wanted, "{open}");
-                    Ok(())
-                },
-            )
-        };
-        sessions(1.0).await?;
+        wait_for_metric(ops, "fanfare_open_sessions", 1.0).await?;
         ws.close().await?;
-        sessions(0.0).await?;
-        Ok(())
+        wait_for_metric(ops, "fanfare_open_sessions", 0.0).await
     })
 }

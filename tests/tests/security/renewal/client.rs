@@ -2,27 +2,19 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_client::{
     Client, Endpoints, Event, FixedToken, Item, Machine, Secret, Since, SubscribeOptions,
     Subscriber, Subscription, TokenRequest, Transport,
 };
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
+use fanfare_tests::wire::session::TRANSPORTS;
 use serde_json::json;
 use tokio::sync::watch;
 
-use crate::security::keys::done;
-use crate::security::{TIMEOUT, closed, now, signed, token};
-
-const TRANSPORTS: [Transport; 6] = [
-    Transport::Ws,
-    Transport::Sse,
-    Transport::Tail,
-    Transport::LongPoll,
-    Transport::Poll,
-    Transport::Grpc,
-];
+use crate::security::{closed, operate};
+use crate::support::{TIMEOUT, issued_at, now, token};
 
 /// A client with a gRPC address publishes over gRPC, so only that transport gets one.
 fn endpoints(cluster: &Cluster, transport: Transport) -> Result<Endpoints> {
@@ -51,8 +43,7 @@ fn client_of(cluster: &Cluster, transport: Transport) -> Result<(Client, watch::
         let Account { user, mut rooms } = known.borrow().clone();
         rooms.retain(|room| request.topics.iter().any(|topic| topic.as_str() == room));
         let grants = json!({"subscribe": rooms, "publish": rooms, "presence": rooms});
-        let claims = json!({"sub": user, "iat": now(), "exp": now() + 3_600, "fanfare": grants});
-        let token = user.map(|_| signed(&json!({"alg": "HS256"}), &claims));
+        let token = user.map(|user| issued_at(&user, now(), grants));
         std::future::ready(Ok::<_, String>(token.unwrap_or_default()))
     };
     let client = Client::with(Machine::real(), endpoints(cluster, transport)?);
@@ -67,6 +58,16 @@ async fn next(subscription: &mut Subscription) -> Result<String> {
         Ok(gap @ Item::Gap(_)) => bail!("{gap}"),
         Err(error) => Ok(error.code().to_owned()),
     }
+}
+
+/// Runs a test on all transports at once, with one node.
+fn on_every_transport(story: impl AsyncFn(&Cluster, Transport) -> Result<()>) -> Result<()> {
+    closed(1, async |cluster| {
+        let on = async |transport| Box::pin(story(cluster, transport)).await.context(transport);
+        futures_util::future::try_join_all(TRANSPORTS.map(on))
+            .await
+            .map(drop)
+    })
 }
 
 async fn rooms_come_and_go(cluster: &Cluster, transport: Transport) -> Result<()> {
@@ -103,7 +104,7 @@ async fn rooms_come_and_go(cluster: &Cluster, transport: Transport) -> Result<()
 
     // She is removed from one room.
     account.send_modify(|account| account.rooms.retain(|room| *room != lost));
-    done(cluster, 0, &["token", "revoke", &user]).await?;
+    operate(cluster, 0, &format!("token revoke {user}")).await?;
     ensure!(next(&mut loses).await? == "forbidden");
     client.publish(&kept, "still here").await?;
     ensure!(next(&mut keeps).await? == "still here");
@@ -128,14 +129,7 @@ async fn rooms_come_and_go(cluster: &Cluster, transport: Transport) -> Result<()
 
 #[test]
 fn a_user_logs_in_gains_and_loses_rooms_and_logs_out_with_one_client() -> Result<()> {
-    closed(1, async |cluster| {
-        let story = async |transport| {
-            let told = Box::pin(rooms_come_and_go(cluster, transport)).await;
-            told.map_err(|error| error.context(transport))
-        };
-        futures_util::future::try_join_all(TRANSPORTS.map(story)).await?;
-        Ok(())
-    })
+    on_every_transport(rooms_come_and_go)
 }
 
 /// Anna logs out with unread messages, and Ben, who may read the same room, logs in at once.
@@ -168,14 +162,7 @@ async fn users_switch(cluster: &Cluster, transport: Transport) -> Result<()> {
 
 #[test]
 fn a_logout_ends_private_subscriptions_before_the_next_login() -> Result<()> {
-    closed(1, async |cluster| {
-        let story = async |transport| {
-            let result = Box::pin(users_switch(cluster, transport)).await;
-            result.map_err(|error| error.context(transport))
-        };
-        futures_util::future::try_join_all(TRANSPORTS.map(story)).await?;
-        Ok(())
-    })
+    on_every_transport(users_switch)
 }
 
 #[test]

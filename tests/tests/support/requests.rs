@@ -1,0 +1,148 @@
+//! Single requests to a node: publishes, reads, metrics and raw gRPC calls.
+
+use ::http::{Method, Request, Response, StatusCode};
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use fanfare_host::Stream;
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::wait::{until, within};
+use fanfare_tests::wire::grpc::pb;
+use fanfare_tests::wire::http::{self, Answer};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tonic::Code;
+
+use super::TIMEOUT;
+
+type Headers<'a> = &'a [(&'a str, &'a str)];
+
+/// Fails with the body of a response that has another status.
+pub fn expect_status(response: &Answer, expected: u16) -> Result<()> {
+    let (status, body) = (response.status, response.text());
+    ensure!(status == expected, "{status} instead of {expected}: {body}");
+    Ok(())
+}
+
+/// Sends a request with an optional bearer token.
+pub async fn send_as(
+    edge: &str,
+    method: Method,
+    path: &str,
+    token: Option<&str>,
+    headers: Headers<'_>,
+    body: &str,
+) -> Result<Answer> {
+    let bearer = token.map(|token| format!("Bearer {token}"));
+    let mut headers = headers.to_vec();
+    headers.extend(bearer.as_deref().map(|bearer| ("authorization", bearer)));
+    http::send(edge, method, path, &headers, body.to_owned()).await
+}
+
+/// Sends a GET request with these headers.
+pub async fn get_with(edge: &str, path: &str, headers: Headers<'_>) -> Result<Answer> {
+    http::send(edge, Method::GET, path, headers, "").await
+}
+
+/// Like `get_with`, for a response whose body is a stream.
+pub async fn open_stream(
+    edge: &str,
+    path: &str,
+    headers: Headers<'_>,
+) -> Result<Response<Incoming>> {
+    http::open(edge, Method::GET, path, headers, Bytes::new()).await
+}
+
+/// Publishes text once, without a key. `query` holds the topic and any other parameters.
+pub async fn post_text(edge: &str, query: &str, text: &str) -> Result<Answer> {
+    let path = format!("/v1/publish?{query}");
+    http::post(edge, &path, "text/plain", text.to_owned()).await
+}
+
+/// Publishes text once with a key, which makes a retry safe.
+pub async fn publish_keyed(edge: &str, topic: &str, key: &str, text: &str) -> Result<Answer> {
+    let path = format!("/v1/publish?topic={topic}");
+    let headers = [("content-type", "text/plain"), ("idempotency-key", key)];
+    send_as(edge, Method::POST, &path, None, &headers, text).await
+}
+
+/// Publishes a batch of JSON lines.
+pub async fn post_batch(edge: &str, token: Option<&str>, lines: &str) -> Result<Answer> {
+    let path = "/v1/publish/batch?timeout=30";
+    let headers = [("content-type", "application/x-ndjson")];
+    send_as(edge, Method::POST, path, token, &headers, lines).await
+}
+
+/// Returns the cursor in the response to a poll.
+pub fn cursor_of(response: &Answer) -> Result<String> {
+    let body = response.json()?;
+    Ok(body["cursor"].as_str().context("no cursor")?.to_owned())
+}
+
+/// Returns the rules of an ephemeral topic.
+pub fn ephemeral() -> pb::Rules {
+    pb::Rules {
+        class: pb::Class::Ephemeral.into(),
+        ..pb::Rules::default()
+    }
+}
+
+/// Returns the value of a metric. `name` includes any labels.
+pub async fn metric(ops: &str, name: &str) -> Result<f64> {
+    let text = http::get(ops, "/metrics").await?.text();
+    let value = http::metrics(&text).get(name).copied();
+    value.with_context(|| format!("no metric {name}"))
+}
+
+/// Returns the sum of a metric over all nodes.
+pub async fn metric_total(cluster: &Cluster, name: &str) -> Result<f64> {
+    let mut sum = 0.0;
+    for at in 0..cluster.nodes().len() {
+        sum += metric(cluster.ops(at), name).await?;
+    }
+    Ok(sum)
+}
+
+/// Waits until a metric has this value.
+pub async fn wait_for_metric(ops: &str, name: &str, expected: f64) -> Result<()> {
+    until(name, TIMEOUT, || async {
+        let found = metric(ops, name).await?;
+        ensure!(found == expected, "{found}, not {expected}");
+        Ok(())
+    })
+    .await
+}
+
+/// Adds the gRPC length prefix to a message.
+pub fn grpc_message(bytes: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+    [&[0][..], &length.to_be_bytes(), bytes].concat()
+}
+
+/// Sends a POST over HTTP/2. Returns its HTTP status, and its gRPC status if it has one.
+pub async fn post_http2(
+    stream: Stream,
+    path: &str,
+    headers: Headers<'_>,
+    body: Vec<u8>,
+) -> Result<(StatusCode, Option<Code>)> {
+    let (mut client, connection) =
+        hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+    let _connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
+    let mut request = Request::post(format!("http://localhost{path}")).header("te", "trailers");
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    let response = client.send_request(request.body(Full::new(Bytes::from(body)))?);
+    let (head, body) = within("a response", TIMEOUT, response).await??.into_parts();
+    let mut status = head.headers.get("grpc-status").cloned();
+    if status.is_none() {
+        let body = within("the trailers", TIMEOUT, body.collect()).await??;
+        status = body
+            .trailers()
+            .and_then(|all| all.get("grpc-status"))
+            .cloned();
+    }
+    let code = status.map(|status| Code::from_bytes(status.as_bytes()));
+    Ok((head.status, code))
+}
