@@ -286,7 +286,8 @@ fn counter() -> Counter {
 #[test]
 fn the_snapshot_file_keeps_its_encoding() {
     let written = MemDisk::new();
-    let (snapshots, mut state) = (open_snapshots(&written).unwrap(), counter().freeze());
+    let snapshots = open_snapshots(&written).unwrap();
+    let mut state = counter().freeze();
     let speed = WriteSpeed::Unthrottled;
     snapshots.write(&meta(), state.as_mut(), speed).unwrap();
     let old = values("v1", "snapshot.txt", &files(&written));

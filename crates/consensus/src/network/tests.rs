@@ -60,10 +60,8 @@ fn request(previous: u64, entry: Option<u64>) -> AppendEntriesRequest<Types<Coun
 
 #[tokio::test]
 async fn an_old_response_is_not_matched_to_a_new_request() {
-    let (wire, clock) = (
-        Arc::new(ScriptedPeer::default()),
-        Arc::new(ManualClock::default()),
-    );
+    let wire = Arc::new(ScriptedPeer::default());
+    let clock = Arc::new(ManualClock::default());
     let network = Network {
         wire: wire.clone(),
         clock: clock.clone(),

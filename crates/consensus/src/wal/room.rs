@@ -212,7 +212,8 @@ mod tests {
         let clock = Arc::new(ManualClock::default());
         let mut options = options();
         options.clock = clock.clone();
-        (options.reserve.bytes, options.reserve.percent) = (0, 0);
+        options.reserve.bytes = 0;
+        options.reserve.percent = 0;
         let context = StoreContext::new(Arc::new(RealDisk), &options, never());
         let monitor = SpaceMonitor::new(context, dir.to_path_buf());
         (Arc::new(monitor.unwrap()), clock)

@@ -176,6 +176,7 @@ mod tests {
     #[test]
     fn the_window_extends_into_the_previous_segment() {
         let mut roster = Roster::default();
+        roster.note(1, (2, 70), 40);
         roster.note(1, (2, (64 << 20) - 5_000), 40);
         roster.written(40, (2, (64 << 20) - 4_000));
         let mut bytes = Vec::new();
@@ -183,5 +184,6 @@ mod tests {
         let stored = StoredRoster::read(&record::decode(&bytes, 5).unwrap(), 3).unwrap();
         assert_eq!(stored.horizon, (2, 63 << 20));
         assert_eq!(stored.rows[&1].last, (2, (64 << 20) - 5_000));
+        assert_eq!(stored.rows[&1].count, 2);
     }
 }

@@ -218,6 +218,28 @@ fn a_segment_that_is_missing_or_whose_head_is_bad_is_refused() {
 }
 
 #[test]
+fn after_a_failed_commit_no_other_is_accepted() {
+    for operation in [
+        Operation::Write,
+        Operation::Sync,
+        Operation::Rename,
+        Operation::Create,
+    ] {
+        let faults = Faults::default();
+        let mut wal = open(FaultyDisk::new(Arc::new(MemDisk::new()), faults.clone())).unwrap();
+        faults.fail(operation, 1, io::ErrorKind::StorageFull);
+        // These entries do not fit in one segment, so the commit also creates a file.
+        commit(&mut wal, 1, entries(1, 0..200)).unwrap_err();
+        let refused = commit(&mut wal, 2, entries(1, 0..1)).unwrap_err();
+        assert_eq!(
+            refused.to_string(),
+            "the log failed earlier",
+            "{operation:?}"
+        );
+    }
+}
+
+#[test]
 fn recovery_rewrites_the_bytes_that_it_verified_without_rereading_them() {
     let (_, below) = with_entries(5);
     let faults = Faults::default();

@@ -128,7 +128,7 @@ async fn other_certificates_are_rejected() {
         assert!(greeted.is_err(), "{what}: {greeted:?}");
     }
     let plain = greeted(TcpConnector.connect(&address).await).await;
-    // The client receives the HTTP error that client for TLS.
+    // The client receives the HTTP error that asks for TLS.
     assert_eq!(plain.unwrap(), b'H');
 }
 

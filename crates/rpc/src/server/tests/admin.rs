@@ -100,8 +100,14 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
         rules: Some(html),
     };
     assert_eq!(bad_field(admin.create(create)).await, "rules.forget_after");
-    let (mut negative, mut unknown) = (pb::Rules::default(), pb::Rules::default());
-    (negative.dedup_age, unknown.class) = (seconds(-1), 9);
+    let negative = pb::Rules {
+        dedup_age: seconds(-1),
+        ..Default::default()
+    };
+    let unknown = pb::Rules {
+        class: 9,
+        ..Default::default()
+    };
     for (bad, field) in [(negative, "rules.dedup_age"), (unknown, "rules.class")] {
         assert_eq!(bad_field(admin.put_rule(put(bad))).await, field);
     }

@@ -159,7 +159,8 @@ async fn open() -> (
     mpsc::Sender<pb::PublishStreamRequest>,
     tonic::Streaming<pb::PublishStreamResponse>,
 ) {
-    let (public, (drafts, rx)) = (public().await, mpsc::channel(16));
+    let public = public().await;
+    let (drafts, rx) = mpsc::channel(16);
     let mut client = PublisherClient::new(public.channel.clone());
     let responses = ok(client.publish_stream(ReceiverStream::new(rx))).await;
     (public, drafts, responses)
