@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::grant::Grants;
 use fanfare_core::id::NodeId;
+use fanfare_core::limit;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::pause::Backlog;
 use fanfare_core::view::View;
@@ -129,8 +130,8 @@ impl Default for PublishLimits {
             bytes: 64 << 20,
             room_wait: Duration::from_millis(100),
             body_timeout: Duration::from_secs(15),
-            batch_lines: 1_000,
-            batch_bytes: 8 << 20,
+            batch_lines: limit::BATCH_LINES,
+            batch_bytes: limit::BATCH_BYTES,
             per_subject: None,
             bytes_per_subject: None,
         }
@@ -164,17 +165,15 @@ pub struct SessionLimits {
 }
 
 impl SessionLimits {
-    /// The default of `topics`.
-    pub const DEFAULT_TOPICS: usize = 100;
     /// The largest allowed value of `topics`.
-    pub const MAX_TOPICS: usize = 1_000;
+    pub const MAX_TOPICS: usize = limit::MAX_TOPICS;
 
     /// Returns the maximum size of a request head or a `hello` frame, given the topics that a
     /// session may have. The default leaves room for a token of 16 KiB, a cursor of 4 KiB, and 12
     /// KiB of names and headers.
     pub fn head_bytes(topics: usize) -> usize {
         const PER_TOPIC: usize = 100;
-        (32 << 10) + PER_TOPIC * topics.saturating_sub(Self::DEFAULT_TOPICS)
+        (32 << 10) + PER_TOPIC * topics.saturating_sub(limit::TOPICS)
     }
 }
 
@@ -184,9 +183,9 @@ impl Default for SessionLimits {
             sessions: 100_000,
             per_address: 10_000,
             per_subject: 0,
-            topics: Self::DEFAULT_TOPICS,
-            ws_frame: 256 << 10,
-            ws_in_flight: 64,
+            topics: limit::TOPICS,
+            ws_frame: limit::FRAME,
+            ws_in_flight: limit::IN_FLIGHT,
             write_stall: Duration::from_secs(60),
             hello_timeout: Duration::from_secs(10),
             tail_bytes: 128 << 20,

@@ -39,9 +39,6 @@ use dispatcher::{Inbox, Input};
 use in_flight::InFlight;
 use publishers::{PublisherId, Publishers, Sent};
 
-/// The payload limit, in bytes, while this node has no view.
-const DEFAULT_PAYLOAD_LIMIT: u64 = 64 << 10;
-
 /// Opens publish streams. Cheap to clone.
 #[derive(Clone)]
 pub struct Publisher {
@@ -134,7 +131,7 @@ impl Shared {
         if view.is_bootstrapped() {
             view.payload_limit
         } else {
-            DEFAULT_PAYLOAD_LIMIT
+            fanfare_core::limit::PAYLOAD as u64
         }
     }
 }
@@ -323,17 +320,16 @@ impl PublishStream {
     /// Places a message without the dispatcher, if this node can do so at once without overtaking
     /// another. `since` is when the message arrived.
     fn place(&self, shard: ShardId, draft: &Draft, since: Duration) -> Option<Receipt> {
-        let shared = &self.shared;
+        let Shared {
+            deps, directory, ..
+        } = &*self.shared;
         if !self.opened.in_flight.is_clear(&draft.topic) {
             return None;
         }
-        let receipt = shared
-            .directory
-            .peer(shared.deps.node)?
-            .place(shard, draft)?;
-        let took = shared.deps.clock.now().saturating_sub(since);
-        shared.deps.metrics.acked.inc();
-        shared.deps.metrics.acks.add(took);
+        let receipt = directory.peer(deps.node)?.place(shard, draft)?;
+        let took = deps.clock.now().saturating_sub(since);
+        deps.metrics.acked.inc();
+        deps.metrics.acks.add(took);
         Some(match draft.ack {
             Ack::Committed => receipt,
             Ack::None => self.taken(draft),

@@ -292,9 +292,8 @@ impl TopicAdmin for Topics {
 
     fn delete(&self, caller: Caller, name: TopicName, epoch: Option<Epoch>) -> Reply<()> {
         self.run(caller, move |topics, operator| async move {
-            let get = topics
-                .clone()
-                .one(name.clone(), TopicCommand::Get { name: name.clone() });
+            let get = TopicCommand::Get { name: name.clone() };
+            let get = topics.clone().one(name.clone(), get);
             let held = within(&*topics.state.deps.clock, IMPACT_TIMEOUT, get).await;
             let command = TopicCommand::Delete {
                 name: name.clone(),

@@ -17,16 +17,9 @@ mod stream;
 mod ws;
 
 use axum::Router;
-use fanfare_edge::config::SessionLimits;
-use fanfare_edge::token::MAX_DATA_DEPTH;
-use fanfare_protocol::{limit, presence};
 
 use crate::Gateway;
 pub use poll::PollShortcut;
-
-// The edge does not depend on the protocol, so each has its own copy of these limits.
-const _: () = assert!(SessionLimits::MAX_TOPICS == limit::MAX_TOPICS);
-const _: () = assert!(MAX_DATA_DEPTH == presence::MAX_DATA_DEPTH);
 
 pub(crate) fn router(gateway: &Gateway) -> Router {
     let routers = [

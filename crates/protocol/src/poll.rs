@@ -1,6 +1,7 @@
 //! The JSON body of a poll, its `ETag`, and the URL of the next one (protocol section 6).
 
 use fanfare_core::gap::{Item, Since};
+use fanfare_core::limit::MAX_TOPICS;
 use fanfare_core::name::{BadTopicName, TopicName};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -9,7 +10,6 @@ use crate::json::{
     InvalidMember, Malformed, Members, Received, put_item, put_list, put_number, put_plain,
     put_string, put_string_field,
 };
-use crate::limit::MAX_TOPICS;
 use crate::query::{BodyFormat, ReadQuery, put_encoded};
 
 /// Appends the body of a poll's response. `more` is true if a limit has cut it short.

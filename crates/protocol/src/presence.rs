@@ -1,6 +1,7 @@
 //! Validates member data, renders member lists as HTML, and decodes them for clients. The URL
 //! parameters for presence are in `query`, and its frames are in `json`.
 
+use fanfare_core::limit::MAX_DATA_DEPTH;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{Counts, Member, MemberData, MemberId, MemberList};
 use fanfare_core::receipt::Refusal;
@@ -12,10 +13,6 @@ use crate::json::{
     InvalidMember, Malformed, Members, depth_exceeded, put_minified, put_plain, read_string,
     replace_lone_surrogates,
 };
-
-/// The deepest nesting in a member's data. The data is embedded in member lists, which every
-/// client's JSON parser must be able to read.
-pub const MAX_DATA_DEPTH: usize = 32;
 
 /// Validates and minifies a member's data. It goes into everyone's member lists, so it must be JSON
 /// that every parser accepts.

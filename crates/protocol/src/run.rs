@@ -233,11 +233,11 @@ fn put_frames(
     while !rest.is_empty() {
         let (frame, others) = rest.split_at(frame_len(rest, room));
         rest = others;
-        let told = match rest.is_empty() {
+        let frame_cursor = match rest.is_empty() {
             true => last.take(),
             false => after(frame.last()),
         };
-        let end = frame_end(told.as_deref());
+        let end = frame_end(frame_cursor.as_deref());
         let items: usize = frame.iter().map(|span| span.end - span.begin).sum();
         let commas = frame.len() - 1;
         let len = FRAME_BEGIN.len() + items + commas + end.len();

@@ -37,19 +37,19 @@ impl Carrier {
     /// with one topic, and with several at the end of a write (on a WebSocket, only with
     /// `hello.cursors`).
     pub fn put_gap(self, out: &mut Vec<u8>, topic: &TopicName, gap: &Gap, cursor: Option<&str>) {
-        let told = ReceivedGap::new(topic.clone(), gap);
+        let item = ReceivedGap::new(topic.clone(), gap);
         let mut data = Vec::new();
         match self {
             Self::Ws => {
-                let items = vec![Received::Gap(told)];
+                let items = vec![Received::Gap(item)];
                 let cursor = cursor.map(str::to_owned);
                 return self.put(out, &ServerFrame::Items { items, cursor });
             }
             Self::Tail => {
-                told.put(out, cursor);
+                item.put(out, cursor);
                 return out.push(b'\n');
             }
-            Self::Sse => told.put(&mut data, None),
+            Self::Sse => item.put(&mut data, None),
             Self::Html => html::put_gap(&mut data, topic, gap),
         }
         sse::put_event(out, cursor, Some(sse::GAP), &data);
@@ -60,11 +60,11 @@ impl Carrier {
 fn put_event(out: &mut Vec<u8>, frame: &ServerFrame) {
     let mut data = Vec::new();
     if let ServerFrame::Subscribed(subscribed) = frame {
-        let told = Subscribed {
+        let without_cursor = Subscribed {
             cursor: None,
             ..subscribed.clone()
         };
-        ServerFrame::Subscribed(told).put(&mut data);
+        ServerFrame::Subscribed(without_cursor).put(&mut data);
         let id = subscribed.cursor.as_deref();
         sse::put_event(out, id, Some(sse::SUBSCRIBED), &data);
     } else if let ServerFrame::Disconnect(end) = frame {

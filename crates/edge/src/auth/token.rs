@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 
 pub(crate) use api_key::key_digest;
 pub use api_key::new_key;
-pub use claims::{Claims, MAX_DATA_DEPTH, Templates, TokenRules, is_template, patterns};
+pub use claims::{Claims, Templates, TokenRules, is_template, patterns};
 pub use keys::{BadKey, Keys};
 
 /// The maximum size of a token, in bytes.

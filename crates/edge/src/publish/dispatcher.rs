@@ -137,7 +137,7 @@ pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<In
             () = stop.cancelled() => break,
             () = inbox.wake.notified() => {}
             Some(node) = dispatcher.congested.next() => dispatcher.relieve(node),
-            heard = news.recv() => match heard {
+            change = news.recv() => match change {
                 Ok((shard, redirect)) => {
                     let now = dispatcher.deps.clock.now();
                     dispatcher.publishing.leader(now, shard, Some(redirect));

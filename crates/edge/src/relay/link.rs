@@ -52,7 +52,7 @@ struct State {
     /// The term in which the node last confirmed that it leads each shard.
     terms: BTreeMap<ShardId, Term>,
     /// When the last message arrived.
-    heard: Duration,
+    received: Duration,
     transit: DelayEstimator,
     attach: Vec<Attach>,
     detach: Vec<AttachId>,
@@ -66,7 +66,7 @@ impl Link {
         let (tx, rx) = mpsc::channel(16);
         let from = peer.deliver(deps.node, rx);
         let state = State {
-            heard: deps.clock.now(),
+            received: deps.clock.now(),
             ..State::default()
         };
         let link = Arc::new(Self {
@@ -161,7 +161,7 @@ impl Link {
 
     /// Returns true if nothing has arrived for [`SILENCE_TIMEOUT`].
     pub(super) fn is_quiet(&self, now: Duration) -> bool {
-        now.saturating_sub(self.state.lock().heard) > SILENCE_TIMEOUT
+        now.saturating_sub(self.state.lock().received) > SILENCE_TIMEOUT
     }
 
     /// Closes the link from this side.
@@ -267,7 +267,7 @@ impl Link {
     ) {
         let (mut work, mut wrong) = (Vec::with_capacity(messages.size_hint().0), Vec::new());
         let mut state = self.state.lock();
-        state.heard = now;
+        state.received = now;
         for message in messages {
             let following = &mut state.following;
             match message {

@@ -103,7 +103,7 @@ impl Origin {
     ///
     /// An allowed page may send any header. None of them grants more than its origin does, and
     /// tracing libraries add headers that cannot be listed in advance.
-    pub(crate) fn preflight(&self, allow: &'static str, asked: &HeaderMap) -> Response {
+    pub(crate) fn preflight(&self, allow: &'static str, sent: &HeaderMap) -> Response {
         let mut response = StatusCode::NO_CONTENT.into_response();
         let headers = response.headers_mut();
         headers.insert(header::ALLOW, HeaderValue::from_static(allow));
@@ -116,7 +116,7 @@ impl Origin {
             for (name, value) in rows {
                 headers.insert(name, HeaderValue::from_static(value));
             }
-            headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, request_headers(asked));
+            headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, request_headers(sent));
         }
         response
     }
@@ -162,9 +162,9 @@ fn every_page(allowed: &Origins) -> Origin {
 }
 
 /// Returns our request headers, followed by the others that a preflight requests.
-fn request_headers(asked: &HeaderMap) -> HeaderValue {
+fn request_headers(sent: &HeaderMap) -> HeaderValue {
     let mut all = REQUEST_HEADERS.to_owned();
-    let values = asked.get_all(header::ACCESS_CONTROL_REQUEST_HEADERS);
+    let values = sent.get_all(header::ACCESS_CONTROL_REQUEST_HEADERS);
     let names = values.iter().filter_map(|value| value.to_str().ok());
     for name in names.flat_map(|value| value.split(',')).map(str::trim) {
         let ours = |ours: &str| ours.eq_ignore_ascii_case(name);

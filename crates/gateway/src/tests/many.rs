@@ -1,7 +1,7 @@
 //! Requests with many topics: how many are allowed, and which one a refusal names.
 
 use fanfare_core::cursor::Cursor;
-use fanfare_edge::config::SessionLimits;
+use fanfare_core::limit::{MAX_TOPICS, TOPICS};
 
 use super::signed_in::SignedIn;
 use super::*;
@@ -54,14 +54,13 @@ async fn a_refusal_names_the_topic_as_it_was_sent() {
 
 #[tokio::test(start_paused = true)]
 async fn the_most_topics_can_be_polled_streamed_and_resumed_on_a_websocket() {
-    const TOPIC_LIMIT: usize = SessionLimits::MAX_TOPICS;
-    let fixture = Fixture::with(|config| config.edge.sessions.topics = TOPIC_LIMIT).await;
-    let topics = numbered("topic", TOPIC_LIMIT);
+    let fixture = Fixture::with(|config| config.edge.sessions.topics = MAX_TOPICS).await;
+    let topics = numbered("topic", MAX_TOPICS);
     let polled = get(&fixture, &format!("/v1/poll?{topics}")).await;
     let cursor = polled.poll().cursor;
     let events = Events::listen(&fixture, &format!("/v1/sse?{topics}")).await;
     let streamed: Cursor = events.last_id().parse().unwrap();
-    assert_eq!(streamed.rows().len(), TOPIC_LIMIT);
+    assert_eq!(streamed.rows().len(), MAX_TOPICS);
     drop(events);
     let missed = fixture.cluster.publish("t999", "missed");
 
@@ -74,18 +73,15 @@ async fn the_most_topics_can_be_polled_streamed_and_resumed_on_a_websocket() {
         ))
         .await;
     let welcome = socket.welcome().await;
-    assert_eq!(welcome.limits.max_topics, TOPIC_LIMIT as u64);
+    assert_eq!(welcome.limits.max_topics, MAX_TOPICS as u64);
     let subscribe = |n| format!(r#"{{"type":"subscribe","id":1,"topic":"t{n}"}}"#);
-    for n in 0..TOPIC_LIMIT {
+    for n in 0..MAX_TOPICS {
         socket.send_json(&subscribe(n)).await;
         let subscribed = socket.subscribed().await;
-        assert_eq!(
-            subscribed.cursor.is_some(),
-            n < SessionLimits::DEFAULT_TOPICS
-        );
+        assert_eq!(subscribed.cursor.is_some(), n < TOPICS);
     }
     assert_eq!(socket.one_item().await, format!("{missed} missed"));
-    socket.send_json(&subscribe(TOPIC_LIMIT)).await;
+    socket.send_json(&subscribe(MAX_TOPICS)).await;
     let (_, problem) = socket.error().await;
     assert_eq!(problem.code.as_str(), "limit_exceeded");
     socket.close().await;

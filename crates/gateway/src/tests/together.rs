@@ -48,9 +48,12 @@ async fn each_poll_has_its_own_timeout() {
     let (fixture, head) = opened().await;
     let wait = |begins, wait| poll(&fixture, begins, format!("from={head}&wait={wait}"));
     let (first, shorter, longer) = tokio::join!(wait(0, 10), wait(1, 4), wait(1, 20));
-    for ((items, took), asked) in [(first, 10_000), (shorter, 4_000), (longer, 20_000)] {
+    for ((items, took), wait_ms) in [(first, 10_000), (shorter, 4_000), (longer, 20_000)] {
         assert!(items.is_empty());
-        assert!((asked * 9 / 10..=asked + 100).contains(&took), "{took} ms");
+        assert!(
+            (wait_ms * 9 / 10..=wait_ms + 100).contains(&took),
+            "{took} ms"
+        );
     }
     fixture.close().await;
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fanfare_core::credential::check_subject;
 use fanfare_core::grant::{Grants, Rights};
+use fanfare_core::limit::MAX_DATA_DEPTH;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::presence::MemberData;
 use fanfare_host::escape_controls;
@@ -352,10 +353,6 @@ impl Claims {
         Ok(token)
     }
 }
-
-/// The deepest nesting of lists and objects in a member's data. The data is embedded in member
-/// lists, which every client's JSON parser must be able to read.
-pub const MAX_DATA_DEPTH: usize = 32;
 
 fn member_data(value: &Value) -> Result<MemberData, String> {
     if depth(value) > MAX_DATA_DEPTH {

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::grant::Act;
+use fanfare_core::limit;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 
 use super::{Event, Msg, SessionRef, State};
-use crate::config::SessionLimits;
 use crate::session::attach::{AttachRequest, Attached, TopicStart, attach};
 
 /// Returns the reason for a topic that ends after a `refresh`.
@@ -135,7 +135,7 @@ impl State {
         if matches!(resumed.answer, fanfare_core::gap::Answer::Recovered(_)) {
             self.stats.resumed.fetch_add(1, Ordering::Relaxed);
         }
-        let few = self.control.topics().count() <= SessionLimits::DEFAULT_TOPICS;
+        let few = self.control.topics().count() <= limit::TOPICS;
         self.output
             .clone()
             .begin(id, &topic, source, &resumed, few || needs_cursor);

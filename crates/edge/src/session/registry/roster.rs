@@ -126,7 +126,7 @@ impl Roster {
 
     /// Ends the matching sessions with `disconnected`, and returns their number.
     pub fn disconnect(&self, target: &Target) -> u64 {
-        let told = match target {
+        let ended = match target {
             Target::Session(name) => {
                 let number = self.0.number(name);
                 let row = number.and_then(|number| self.0.row(number));
@@ -139,7 +139,7 @@ impl Roster {
                 rows.flat_map(|rows: Vec<Row>| rows).filter(end).count()
             }
         };
-        u64::try_from(told).unwrap_or(u64::MAX)
+        u64::try_from(ended).unwrap_or(u64::MAX)
     }
 }
 
