@@ -15,9 +15,6 @@ runs:
     - uses: Swatinem/rust-cache@v2
       with:
         shared-key: ${{ inputs.cache }}
-        workspaces: |
-          .
-          tests/sim
     - uses: actions/setup-node@v4
       with:
         node-version: 22

@@ -26,6 +26,9 @@ pub use fanfare_workload::grpc::pb;
 /// process.
 pub fn tame(seed: u64) {
     use rand::{SeedableRng as _, rngs::StdRng};
+    if !cfg!(tokio_unstable) {
+        panic!("this build cannot be seeded: run cargo in tests/sim, or use .ci/sim");
+    }
     static TAMED: std::sync::Once = std::sync::Once::new();
     TAMED.call_once(|| {
         mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
