@@ -32,20 +32,23 @@ enum Command {
     Members(MembersPlan),
 }
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
-    let text = match Command::parse() {
-        Command::Idle(plan) => measure::idle(&plan).await?,
-        Command::Stalled(plan) => measure::stalled(&plan).await?,
-        Command::Headers(plan) => measure::headers(&plan).await?,
-        Command::Abuse(plan) => measure::abuse(&plan).await?,
-        Command::Returns(plan) => measure::returns(&plan).await?,
-        Command::Acks(plan) => measure::acks(&plan).await?,
-        Command::IdleCluster(plan) => measure::idle_cluster(&plan).await?,
-        Command::Topics(plan) => measure::topics(&plan).await?,
-        Command::Failover(plan) => measure::failover(&plan).await?,
-        Command::History(plan) => measure::history(&plan).await?,
-        Command::Members(plan) => measure::members(&plan).await?,
+fn main() -> anyhow::Result<()> {
+    let command = Command::parse();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()?;
+    let text = match command {
+        Command::Idle(plan) => runtime.block_on(measure::idle(&plan))?,
+        Command::Stalled(plan) => runtime.block_on(measure::stalled(&plan))?,
+        Command::Headers(plan) => runtime.block_on(measure::headers(&plan))?,
+        Command::Abuse(plan) => runtime.block_on(measure::abuse(&plan))?,
+        Command::Returns(plan) => runtime.block_on(measure::returns(&plan))?,
+        Command::Acks(plan) => runtime.block_on(measure::acks(&plan))?,
+        Command::IdleCluster(plan) => runtime.block_on(measure::idle_cluster(&plan))?,
+        Command::Topics(plan) => runtime.block_on(measure::topics(&plan))?,
+        Command::Failover(plan) => runtime.block_on(measure::failover(&plan))?,
+        Command::History(plan) => runtime.block_on(measure::history(&plan))?,
+        Command::Members(plan) => runtime.block_on(measure::members(&plan))?,
         Command::Positions(plan) => measure::positions(&plan)?,
     };
     writeln!(std::io::stdout(), "{text}")?;
