@@ -5,7 +5,6 @@
 mod burst;
 mod client;
 mod closing;
-
 mod crowd;
 mod first;
 mod grpc;

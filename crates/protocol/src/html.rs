@@ -140,7 +140,6 @@ pub fn put_error(out: &mut Vec<u8>, refusal: &Refusal) {
 #[cfg(test)]
 mod tests {
     use fanfare_core::code::Code;
-
     use fanfare_core::position::Position;
     use proptest::prelude::*;
 

@@ -1,7 +1,6 @@
 //! Fixtures for this crate's tests.
 
 use fanfare_core::code::Code;
-
 use fanfare_core::gap::{Gap, TrimmedBy};
 use fanfare_core::message::{ContentType, Draft, Message};
 use fanfare_core::position::Position;

@@ -4,7 +4,6 @@
 
 use fanfare_core::presence::{Counts, Member, MemberList};
 use fanfare_protocol::json::client_frame::ClientFrame;
-
 use fanfare_protocol::limit::Limits;
 use fanfare_protocol::poll::next_url;
 use fanfare_protocol::presence::{ReceivedMembers, member_data, put_html};

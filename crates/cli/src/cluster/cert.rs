@@ -102,9 +102,12 @@ pub fn run(args: &Cert) -> Result<(), Failure> {
         }
         replace(&at, &cert)?;
         let key = file(args, &format!("{node}.key"));
-        let json = json!({ "node": node, "cert": at, "key": key, "ca": file(args, "ca.pem") });
-        let text = format!("{node}: {}, {}", at.display(), key.display());
-        output::result(args.json, json, text)?;
+        // The JSON is built only on request, because it cannot hold a path that is not UTF-8.
+        output::line(&match args.json {
+            true => json!({ "node": node, "cert": at, "key": key, "ca": file(args, "ca.pem") })
+                .to_string(),
+            false => format!("{node}: {}, {}", at.display(), key.display()),
+        })?;
     }
     output::note(&format!(
         "copy to each node its two files and {}; keep {} secret, and off the nodes",

@@ -5,7 +5,6 @@ use fanfare_core::testing::{retain, topic};
 use parking_lot::Mutex;
 
 use super::*;
-
 use crate::testing::{Fixture, LeaderBehavior, NODES};
 
 #[derive(Default)]

@@ -35,7 +35,6 @@ pub(super) fn check(
 
 #[cfg(test)]
 mod tests {
-
     use fanfare_core::readiness::Reason;
     use fanfare_edge::config::EdgeConfig;
 

@@ -13,7 +13,6 @@ struct Direction {
     bytes: VecDeque<u8>,
     /// True once the writer has shut down, or either end has been dropped.
     ended: bool,
-
     reader: Option<Waker>,
     writer: Option<Waker>,
 }

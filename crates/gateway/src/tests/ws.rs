@@ -14,6 +14,8 @@ async fn a_session_from_hello_to_close() {
     let welcome = socket.welcome().await;
     assert_eq!((welcome.id, welcome.heartbeat_ms), (Some(1), 15_000));
     assert_eq!((&*welcome.node, welcome.limits.max_topics), ("n1", 100));
+    assert_eq!(welcome.limits.max_frame, 262_144);
+    assert_eq!(welcome.limits.in_flight, 64);
     socket.request("subscribe", 2, "news").await;
     let response = socket.subscribed().await;
     assert!(response.id == Some(2) && response.cursor.is_some());

@@ -46,7 +46,6 @@ fn respond(gateway: &Gateway) -> Response {
 mod tests {
     use axum::extract::ConnectInfo;
     use fanfare_core::readiness::Reason;
-
     use fanfare_edge::limits::Rate;
     use http::Request;
 

@@ -9,7 +9,6 @@ use fanfare_core::testing::resumed;
 
 use super::*;
 use crate::json::server_frame::Disconnect;
-
 use crate::testing::{shown, topic, trimmed, written};
 
 const B: &str = "AQLAJ6Rr_qIryQcDzqapwI6tASQHKrvFycM";

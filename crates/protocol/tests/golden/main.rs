@@ -11,7 +11,6 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::{Answer, Gap, GapReason, Item, Since, TrimmedBy};
 use fanfare_core::message::{Content, Message, Meta, Tags};
-
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::rule::Html;
