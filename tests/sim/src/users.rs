@@ -29,9 +29,11 @@ pub(crate) async fn run(plan: Plan, env: Environment, frozen: CancellationToken)
             options: UserOptions {
                 transports: &[Poll, Sse, Sse, Ws, Ws, Ws, Ws, Ws, Ws, Ws],
                 heartbeat: None,
+                tab_lifetimes_ms: &[4_000, 20_000, 60_000],
                 // Some absences are shorter than the grace period, and some longer.
                 absence: |rng| Duration::from_millis(rng.below(30_000)),
                 reconnect_delay: |rng| Duration::from_millis(rng.below(2_000)),
+                fails_over: false,
                 data_bytes: plan.member_data,
                 repeats_data: false,
                 // The count of the other room stays exact.

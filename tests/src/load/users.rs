@@ -32,6 +32,8 @@ const USER: UserOptions = UserOptions {
     // With the shortest heartbeat that a node allows, a tab can leave a silent node and rejoin
     // within the grace period.
     heartbeat: Some(Duration::from_secs(5)),
+    // A tab stays open for 45 s on average, so most users are connected when a fault begins.
+    tab_lifetimes_ms: &[20_000, 90_000, 160_000],
     absence: |rng| match rng.below(10) {
         // Return within the grace period.
         0..3 => Duration::from_millis(rng.below(13_000)),
@@ -44,6 +46,7 @@ const USER: UserOptions = UserOptions {
         0 => Duration::from_millis(1_000 + rng.below(11_000)),
         _ => Duration::from_millis(rng.below(1_000)),
     },
+    fails_over: true,
     data_bytes: 8,
     repeats_data: true,
     suspends: true,

@@ -17,6 +17,8 @@ use crate::{Environment, Node, nanos};
 
 /// The timeout for a node's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The delay before a tab fails over to another node.
+const FAILOVER_DELAY: Duration = Duration::from_millis(300);
 /// The time within which the member of a silent client must be removed (C31). The longer one
 /// applies to a heartbeat other than the default, except over HTTP/2.
 const SILENT_MS: u64 = 60_000;
@@ -31,10 +33,14 @@ pub struct UserOptions {
     pub transports: &'static [Transport],
     /// With a heartbeat, a tab also reconnects when its node is silent.
     pub heartbeat: Option<Duration>,
+    /// The longest time in ms that a tab stays open. One is drawn each time the user returns.
+    pub tab_lifetimes_ms: &'static [u64],
     /// Draws the time between closing the last tab and opening the next.
     pub absence: fn(&dyn Rng) -> Duration,
     /// Draws the delay between two sessions of a tab.
     pub reconnect_delay: fn(&dyn Rng) -> Duration,
+    /// Whether a tab whose session fails goes to another node without that delay.
+    pub fails_over: bool,
     /// The size of a member's data.
     pub data_bytes: usize,
     /// Whether half of the joins repeat the previous data. Otherwise all data is unique in the run.
@@ -81,18 +87,19 @@ impl User {
         self.linger(self.up_to(3_000)).await;
         loop {
             let tabs = self.choose(&[1, 1, 2, 3]);
-            let longest = self.choose(&[4_000, 20_000, 60_000]);
+            let longest = self.choose(self.options.tab_lifetimes_ms);
             join_all((0..tabs).map(|_| self.tab(self.now() + self.up_to(longest)))).await;
             self.linger((self.options.absence)(self.rng())).await;
         }
     }
 
-    /// Runs one session after another, each on a random node.
+    /// Runs one session after another, each on a random node unless the tab fails over.
     async fn tab(&self, until: Duration) {
         let transport = match self.choose(self.options.transports) {
             transport if self.is_guest && is_poll(transport) => Transport::Sse,
             transport => transport,
         };
+        let mut fallback = None;
         loop {
             let reload = self.now() + self.up_to(40_000);
             let ending = match self.rng().below(20) {
@@ -101,24 +108,30 @@ impl User {
                 1..=9 => Ending::Leave,
                 _ => Ending::Close,
             };
-            let Some(node) = self.env.nodes.at(self.rng().next_u64() as usize) else {
+            let random_node = || self.env.nodes.at(self.rng().next_u64() as usize);
+            let Some(node) = fallback.take().or_else(random_node) else {
                 return;
             };
             let session = Session {
                 user: self,
                 id: format!("{}/{}/{transport}", self.name, self.env.events.op()),
                 transport,
-                node,
+                node: node.clone(),
                 last_contact: self.now(),
             };
-            match is_poll(transport) {
+            let succeeded = match is_poll(transport) {
                 true => session.poll().await,
                 false => session.hold(reload.min(until), ending).await,
-            }
+            };
             if self.now() >= until && !self.frozen.is_cancelled() {
                 return;
             }
-            sleep((self.options.reconnect_delay)(self.rng())).await;
+            if !succeeded && self.options.fails_over {
+                sleep(FAILOVER_DELAY).await;
+                fallback = self.env.nodes.lease(&node).map(|lease| lease.node.clone());
+            } else {
+                sleep((self.options.reconnect_delay)(self.rng())).await;
+            }
         }
     }
 
@@ -171,22 +184,25 @@ impl User {
 }
 
 impl Session<'_> {
-    async fn poll(self) {
+    /// Polls once, and waits until the next poll is due. Returns whether the poll succeeded.
+    async fn poll(self) -> bool {
         let stay_ms = self.user.choose(&[0, 18_000, 20_000]);
         let visit = Visit {
             stay: Duration::from_millis(stay_ms),
             ..self.user.visit()
         };
         // A poll that failed may still have joined, so it ends in the same way.
-        drop(self.open(&visit).await);
+        let succeeded = self.open(&visit).await.is_ok();
         self.record_parting(self.unless_lost(Parting::Polled { stay_ms }));
         sleep(self.user.up_to(10_000)).await;
+        succeeded
     }
 
-    /// Keeps a connection until its time is up or the node ends it.
-    async fn hold(mut self, until: Duration, ending: Ending) {
+    /// Keeps a connection until its time is up. Returns false if it fails before that.
+    async fn hold(mut self, until: Duration, ending: Ending) -> bool {
         let Ok(mut connection) = self.open(&self.user.visit()).await else {
-            return self.record_parting(self.unless_lost(Parting::Closed));
+            self.record_parting(self.unless_lost(Parting::Closed));
+            return false;
         };
         let stayed = self.stay(&mut connection, until).await.is_ok();
         let can_choose = stayed && self.transport == Transport::Ws;
@@ -210,6 +226,7 @@ impl Session<'_> {
         };
         // The connection is still open, so its end is recorded before the node can see it.
         self.record_parting(how);
+        stayed
     }
 
     async fn open(&self, visit: &Visit) -> Result<Connection> {
