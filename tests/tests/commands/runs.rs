@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use fanfare_bench::{self as bench, BenchError, Outcome, Pace, Phase, Plan};
 use fanfare_client::{Endpoints, Machine, Transport, Via};
 use fanfare_core::rule::{Class, RuleLayer};
-use fanfare_tests::cluster::Cluster;
+use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::port::free_port;
 use fanfare_tests::wait;
 use fanfare_tests::wire::session::TRANSPORTS;
@@ -111,7 +111,12 @@ fn subscribers_that_drop_and_resume_miss_nothing() -> Result<()> {
 
 #[test]
 fn a_node_that_dies_under_the_load_loses_nothing() -> Result<()> {
-    Cluster::run(3, async |cluster| {
+    // With four shards, the node that is killed leads one.
+    let setup = Setup {
+        shards: 4,
+        ..Setup::of(3)
+    };
+    Cluster::run_with(setup, async |cluster| {
         let (interrupt, interrupts) = watch::channel(0);
         let (seen, mut phase) = watch::channel(Phase::Connecting);
         let plan = Plan {

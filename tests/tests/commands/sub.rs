@@ -16,7 +16,7 @@ use crate::support::{Running, TIMEOUT, contains, fanfare, piped, succeeds};
 const MAX_REPEATED: u64 = 256;
 /// Printed by each run before it is killed: more than one write of the cursor.
 const MESSAGES_PER_RUN: u64 = 1_000;
-const KILLS: u64 = 3;
+const KILLS: u64 = 6;
 
 #[test]
 fn session_events_are_printed_on_a_terminal_only() -> Result<()> {

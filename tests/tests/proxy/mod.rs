@@ -53,7 +53,8 @@ fn with_cluster(
     if !installed(program)? {
         return Ok(());
     }
-    in_temp_dir(async |dir| story(&mut Processes::start(nodes, dir, 2).await?).await)
+    // With four shards, the last node leads one, so that stopping it causes a failover.
+    in_temp_dir(async |dir| story(&mut Processes::start(nodes, dir, 4).await?).await)
 }
 
 /// Runs a test with nginx in front of the last two of three nodes.

@@ -247,7 +247,8 @@ async fn call(address: &str, method: &str, body: Vec<u8>) -> Result<Code> {
     let stream = TcpConnector.connect(address).await?;
     let path = format!("/fanfare.v1.{method}");
     let headers = [("content-type", "application/grpc")];
-    let (_, code) = post_http2(stream, &path, &headers, body).await?;
+    let response = post_http2(stream, &path, &headers, body);
+    let (_, code) = within("a status", TIMEOUT, response).await??;
     code.context("no status")
 }
 

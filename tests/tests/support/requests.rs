@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use fanfare_host::Stream;
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::{until, within};
+use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http::{self, Answer};
 use http_body_util::{BodyExt as _, Full};
@@ -119,7 +119,8 @@ pub fn grpc_message(bytes: &[u8]) -> Vec<u8> {
     [&[0][..], &length.to_be_bytes(), bytes].concat()
 }
 
-/// Sends a POST over HTTP/2. Returns its HTTP status, and its gRPC status if it has one.
+/// Sends a POST over HTTP/2. Returns its HTTP status, and its gRPC status if it has one. It has
+/// no timeout, because callers would mistake that error for a refusal.
 pub async fn post_http2(
     stream: Stream,
     path: &str,
@@ -134,10 +135,10 @@ pub async fn post_http2(
         request = request.header(*name, *value);
     }
     let response = client.send_request(request.body(Full::new(Bytes::from(body)))?);
-    let (head, body) = within("a response", TIMEOUT, response).await??.into_parts();
+    let (head, body) = response.await?.into_parts();
     let mut status = head.headers.get("grpc-status").cloned();
     if status.is_none() {
-        let body = within("the trailers", TIMEOUT, body.collect()).await??;
+        let body = body.collect().await?;
         status = body
             .trailers()
             .and_then(|all| all.get("grpc-status"))

@@ -55,15 +55,15 @@ impl Terminal {
 
     /// Waits until the output contains `text` at least `times` times.
     pub async fn wait_for(&mut self, text: &str, times: usize) -> Result<()> {
-        while self.shown.matches(text).count() < times {
-            let more = within("more output", TIMEOUT, self.more.recv())
-                .await
-                .ok()
-                .flatten();
-            let more = more.with_context(|| format!("no {text:?} in {:?}", self.shown))?;
-            self.shown.push_str(&more);
-        }
-        Ok(())
+        let read = async {
+            while self.shown.matches(text).count() < times {
+                let more = self.more.recv().await.context("the terminal is closed")?;
+                self.shown.push_str(&more);
+            }
+            anyhow::Ok(())
+        };
+        let found = within("the output", TIMEOUT, read).await.flatten();
+        found.with_context(|| format!("no {text:?} in {:?}", self.shown))
     }
 
     /// Returns the output read so far.
