@@ -132,15 +132,13 @@ fn segments(data: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Counts the occurrences of the text in a node's log on disk.
-pub fn count_in_log(data: &Path, text: &str) -> Result<usize> {
+/// Counts up to `limit` occurrences of the text in a node's log. Scanning all of it is slow.
+pub fn count_in_log(data: &Path, text: &str, limit: usize) -> Result<usize> {
     let mut count = 0;
     for path in segments(data)? {
         let bytes = fs::read(&path)?;
-        count += bytes
-            .windows(text.len())
-            .filter(|w| *w == text.as_bytes())
-            .count();
+        let found = bytes.windows(text.len()).filter(|w| *w == text.as_bytes());
+        count += found.take(limit - count).count();
     }
     Ok(count)
 }
@@ -188,7 +186,7 @@ fn corruption_loses_one_replica_which_is_rebuilt_under_a_new_id() -> Result<()> 
         // The victim is killed, because a graceful stop might replace these entries with a
         // snapshot.
         until("the victim to have the messages", TIMEOUT, || async {
-            ensure!(count_in_log(&cluster.data(victim), body)? >= 3);
+            ensure!(count_in_log(&cluster.data(victim), body, 3)? == 3);
             Ok(())
         })
         .await?;

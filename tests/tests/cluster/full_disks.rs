@@ -47,7 +47,7 @@ async fn keyed(cluster: &Cluster, at: usize, body: &str) -> Result<http::Answer>
 
 /// Returns true if the node's log on disk contains the text, as it would after a power loss.
 fn has(data: &Path, text: &str) -> Result<bool> {
-    Ok(count_in_log(data, text)? > 0)
+    Ok(count_in_log(data, text, 1)? == 1)
 }
 
 /// Publishes through a node; what is acked is on two disks by then.
