@@ -49,7 +49,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
         with:
-          packages: nginx:nginx-light caddy haproxy openssl curl
+          packages: nginx:nginx-light caddy haproxy curl
       - run: cargo test --locked -p fanfare-tests
         env:
           PROXIES: required

@@ -45,9 +45,12 @@ impl Raw {
 
     /// The next JSON frame.
     async fn next_frame(&mut self) -> Result<Value> {
-        match within("a frame", TIMEOUT, self.next()).await?? {
-            (CLOSE, payload) => bail!("closed: {payload:?}"),
-            (_, payload) => Ok(serde_json::from_slice(&payload)?),
+        loop {
+            match within("a frame", TIMEOUT, self.next()).await?? {
+                (CLOSE, payload) => bail!("closed: {payload:?}"),
+                (PING, _) => {}
+                (_, payload) => return Ok(serde_json::from_slice(&payload)?),
+            }
         }
     }
 
