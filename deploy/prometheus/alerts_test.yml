@@ -4,7 +4,7 @@
 rule_files: [alerts.yml]
 evaluation_interval: 45s
 tests:
-  - name: a node does not answer, scraped every 15s
+  - name: a node does not respond, scraped every 15s
     interval: 15s
     input_series:
       - {series: 'up{job="fanfare",instance="n3"}', values: '1x11 0x3 1x15 0x31'}
@@ -20,7 +20,7 @@ tests:
               description: "Two of three nodes can serve everything. If a second one goes down, durable topics stop."
               do: "Start it, if you can: `systemctl start fanfare`. If its process hangs, kill it first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, run `fanfare cluster repair` first. If `fanfare cluster status` does not list it, it was removed: take it off the scrape list, and check that all other nodes are on the list."
               section: "A node is dead"
-  - name: a node does not answer, scraped every 1m
+  - name: a node does not respond, scraped every 1m
     interval: 1m
     input_series:
       - {series: 'up{job="fanfare",instance="n3"}', values: '1x2 0 1x3 0x7'}
@@ -202,7 +202,7 @@ tests:
       - {series: 'fanfare_shards_led{job="fanfare",instance="n1"}', values: '8x3 7x15'}
       - {series: 'fanfare_shards_led{job="fanfare",instance="n2"}', values: '8x4 9x4 8x9'}
     alert_rule_test: *shard_without_leader
-  - name: "publishers wait and nothing is acked; nobody publishes to the other node, scraped every 15s"
+  - name: "publishers wait and nothing is acked; the other node has no publishers, scraped every 15s"
     interval: 15s
     input_series:
       - {series: 'fanfare_edge_drafts{job="fanfare",instance="n1"}', values: '3x79'}
@@ -220,7 +220,7 @@ tests:
               description: "Messages have been in flight for minutes without an ack: there is no leader, a disk hangs, or the network is partitioned."
               do: "Look in `fanfare cluster status` for a shard without a leader, or a node that is not `active`."
               section: "Health checks"
-  - name: "publishers wait and nothing is acked; nobody publishes to the other node, scraped every 1m"
+  - name: "publishers wait and nothing is acked; the other node has no publishers, scraped every 1m"
     interval: 1m
     input_series:
       - {series: 'fanfare_edge_drafts{job="fanfare",instance="n1"}', values: '3x19'}
@@ -587,7 +587,7 @@ tests:
       - {series: 'fanfare_panics_total{job="fanfare",instance="n1"}', values: '0x4 1x89'}
       - {series: 'fanfare_panics_total{job="fanfare",instance="n2"}', values: '_x5 1x89'}
     alert_rule_test: *actor_restarts
-  - name: nobody reads a log, scraped every 15s
+  - name: a log is not read, scraped every 15s
     interval: 15s
     input_series:
       - {series: 'fanfare_logs_lost_total{job="fanfare",instance="n1"}', values: '0x19 0+0.75x39'}
@@ -602,7 +602,7 @@ tests:
               description: "The node still serves. The reader of its stderr has exited or stalled, or the disk for its log is full."
               do: "Free space where the log is written. If its reader has exited, restart the node."
               section: "Metrics to watch"
-  - name: nobody reads a log, scraped every 1m
+  - name: a log is not read, scraped every 1m
     interval: 1m
     input_series:
       - {series: 'fanfare_logs_lost_total{job="fanfare",instance="n1"}', values: '0x4 0+3x9'}

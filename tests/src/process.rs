@@ -264,12 +264,12 @@ impl Process {
     /// Waits until `/readyz` reports that the node is ready.
     pub async fn ready(&self) -> Result<()> {
         let ready = wait::until("readiness", TIMEOUT, || async {
-            let answer = http::get(&self.ops, "/readyz").await?;
+            let response = http::get(&self.ops, "/readyz").await?;
             ensure!(
-                answer.status.is_success(),
+                response.status.is_success(),
                 "{} {}",
-                answer.status,
-                answer.text()
+                response.status,
+                response.text()
             );
             Ok(())
         });

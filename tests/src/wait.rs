@@ -31,7 +31,7 @@ where
     let mut tick = tokio::time::interval(every);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut last = None;
-    let asked = async {
+    let pending = async {
         loop {
             tick.tick().await;
             match probe().await {
@@ -40,7 +40,7 @@ where
             }
         }
     };
-    let given = tokio::time::timeout(limit, asked).await;
+    let given = tokio::time::timeout(limit, pending).await;
     match given {
         Ok(value) => Ok(value),
         Err(_) => bail!("waited {limit:?} for {name}; last: {last:?}"),

@@ -71,7 +71,7 @@ pub struct Delivered {
 /// The gaps that have one reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gaps {
-    pub told: u64,
+    pub reported: u64,
     /// The number of missed messages, where it is known.
     pub missed: u64,
 }
@@ -136,7 +136,7 @@ impl Outcome {
             .gaps
             .iter()
             .map(|(reason, gaps)| {
-                let row = json!({ "told": gaps.told, "missed": gaps.missed });
+                let row = json!({ "told": gaps.reported, "missed": gaps.missed });
                 (reason, row)
             })
             .collect();

@@ -209,8 +209,8 @@ impl PublisherTask {
         }
         let acked = match outcome {
             Ok(acked) => acked,
-            Err(PublishError::Refused(told)) => {
-                return shared.refused.add(told.problem.code.as_str());
+            Err(PublishError::Refused(server_error)) => {
+                return shared.refused.add(server_error.problem.code.as_str());
             }
             Err(PublishError::Unreachable(_)) => {
                 return shared.refused.add("no node could be reached");

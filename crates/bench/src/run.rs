@@ -304,7 +304,7 @@ impl<F: FnMut(&Progress)> Runner<F> {
         let mut stopped = self.done.iter().filter_map(|read| read.stopped.as_ref());
         match stopped.next() {
             Some(why) if self.done.len() == all => Err(match why {
-                Stopped::Told(told) => BenchError::Refused(told.clone()),
+                Stopped::Told(error) => BenchError::Refused(error.clone()),
                 Stopped::NoTopics | Stopped::NoAddress(_) | Stopped::Unreachable(_) => {
                     BenchError::Unreachable(why.to_string())
                 }

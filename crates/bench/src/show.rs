@@ -47,10 +47,10 @@ impl Outcome {
         counted(f, "dropped by us", delivered.drops, ", resumed")?;
         reasons(f, "sessions cut", &delivered.cuts)?;
         for (reason, gaps) in &delivered.gaps {
-            let (told, missed) = (grouped(gaps.told), grouped(gaps.missed));
+            let (reported, missed) = (grouped(gaps.reported), grouped(gaps.missed));
             writeln!(
                 f,
-                "{:<14} {told} {reason}, {missed} messages left out",
+                "{:<14} {reported} {reason}, {missed} messages left out",
                 "gaps told"
             )?;
         }

@@ -173,7 +173,7 @@ impl SubscriberTask {
             }
             Event::Resuming { why, .. } => {
                 self.shared.cuts.add(match why {
-                    Ending::Told(told) => told.problem.code.as_str().to_owned(),
+                    Ending::Told(error) => error.problem.code.as_str().to_owned(),
                     Ending::NotConnected(_) => "not connected".to_owned(),
                     Ending::Cut(why) => why,
                 });
@@ -251,7 +251,7 @@ impl SubscriberTask {
             word.clone()
         };
         self.shared.gaps.count(reason, |gaps| {
-            gaps.told += 1;
+            gaps.reported += 1;
             gaps.missed += gap.missed.unwrap_or(0);
         });
         if let Some((_, reading)) = self.readings.get_mut(&gap.topic) {
@@ -297,7 +297,7 @@ impl SubscriberTask {
 
 fn reason_of(stopped: &Stopped) -> String {
     match stopped {
-        Stopped::Told(told) => told.problem.code.as_str().to_owned(),
+        Stopped::Told(error) => error.problem.code.as_str().to_owned(),
         Stopped::NoTopics | Stopped::NoAddress(_) | Stopped::Unreachable(_) => stopped.to_string(),
     }
 }

@@ -167,7 +167,7 @@ impl DeliveryLink {
     async fn wait_for_drain(&self) {
         loop {
             let drained = self.drained.notified();
-            if self.outbox.lock().answers_waiting() < MAX_REQUESTS || self.closed.is_cancelled() {
+            if self.outbox.lock().responses_waiting() < MAX_REQUESTS || self.closed.is_cancelled() {
                 return;
             }
             tokio::select! { biased;
@@ -232,7 +232,7 @@ impl DeliveryLink {
     /// because they count the attachments that the edge knows about.
     fn take(&self, digests_due: bool) -> (bool, Vec<LeaderMessage>) {
         let mut outbox = self.outbox.lock();
-        if digests_due && outbox.answers_waiting() == 0 {
+        if digests_due && outbox.responses_waiting() == 0 {
             return (true, outbox.digests().collect());
         }
         let next = std::iter::from_fn(|| outbox.next_message());

@@ -11,7 +11,7 @@ use fanfare_core::code::Code;
 use fanfare_core::holds::{Holds, Turn};
 use fanfare_core::id::ShardId;
 use fanfare_core::leader::{self, refusals};
-use fanfare_core::link::{PublishAnswer, PublishRequest, Redirect, Verdict};
+use fanfare_core::link::{PublishReply, PublishRequest, Redirect, Verdict};
 use fanfare_core::message::Ack;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
@@ -63,7 +63,7 @@ type OrderKey = (u64, u32, TopicName);
 
 /// One publish link, with the responses waiting to be sent to the edge.
 pub(crate) struct PublishLink {
-    answers: Mutex<Answers>,
+    responses: Mutex<Responses>,
     wake_writer: Notify,
     runs: Mutex<ClosedRuns>,
     /// The topics, per stream, whose later drafts are blocked behind a refused one.
@@ -74,8 +74,8 @@ pub(crate) struct PublishLink {
 }
 
 #[derive(Default)]
-struct Answers {
-    queue: VecDeque<(PublishAnswer, OwnedSemaphorePermit)>,
+struct Responses {
+    queue: VecDeque<(PublishReply, OwnedSemaphorePermit)>,
     /// The number of tickets that have not been answered yet.
     open: usize,
     /// Set once no more requests can arrive.
@@ -85,7 +85,7 @@ struct Answers {
 impl PublishLink {
     pub(crate) fn new(metrics: Arc<Metrics>) -> Self {
         Self {
-            answers: Mutex::default(),
+            responses: Mutex::default(),
             wake_writer: Notify::new(),
             runs: Mutex::default(),
             // A hold is needed only until the edge receives the refusal, so the in-flight limit
@@ -115,7 +115,7 @@ impl PublishLink {
 
     /// Marks the end of the requests. The link closes once all of them are answered.
     pub(crate) fn close(&self) {
-        self.answers.lock().closed = true;
+        self.responses.lock().closed = true;
         self.wake_writer.notify_one();
     }
 
@@ -125,7 +125,7 @@ impl PublishLink {
         slot: OwnedSemaphorePermit,
         now: Duration,
     ) -> Work {
-        self.answers.lock().open += 1;
+        self.responses.lock().open += 1;
         let draft = request.draft;
         let open = PendingRequest {
             link: Arc::clone(self),
@@ -136,7 +136,7 @@ impl PublishLink {
             turn: Turn {
                 number: request.seq,
                 in_order: request.in_order,
-                answered: draft.ack == Ack::Committed,
+                expects_response: draft.ack == Ack::Committed,
             },
         };
         Work {
@@ -161,16 +161,16 @@ impl PublishLink {
 
     /// Writes responses until the link is closed and all requests are answered, or the edge
     /// disconnects.
-    pub(crate) async fn write(self: Arc<Self>, verdicts: mpsc::Sender<PublishAnswer>) {
+    pub(crate) async fn write(self: Arc<Self>, verdicts: mpsc::Sender<PublishReply>) {
         loop {
             let (next, done) = {
-                let mut answers = self.answers.lock();
-                let next = answers.queue.pop_front();
-                (next, answers.closed && answers.open == 0)
+                let mut responses = self.responses.lock();
+                let next = responses.queue.pop_front();
+                (next, responses.closed && responses.open == 0)
             };
             match next {
-                Some((answer, slot)) => {
-                    if verdicts.send(answer).await.is_err() {
+                Some((response, slot)) => {
+                    if verdicts.send(response).await.is_err() {
                         return self.gone.cancel();
                     }
                     drop(slot);
@@ -213,7 +213,7 @@ impl Ticket {
 
     /// Sends the final verdict.
     pub(crate) fn end(mut self, verdict: Verdict) {
-        self.answer(verdict);
+        self.respond(verdict);
     }
 
     pub(crate) fn refuse(self, refusal: Refusal) {
@@ -224,7 +224,7 @@ impl Ticket {
         self.end(Verdict::Reroute(redirect));
     }
 
-    fn answer(&mut self, verdict: Verdict) {
+    fn respond(&mut self, verdict: Verdict) {
         let Some(open) = self.open.take() else { return };
         let (link, seq) = (open.link, open.seq);
         if let Verdict::Refused(refusal) = &verdict {
@@ -253,12 +253,12 @@ impl Ticket {
                     .close(open.shard, open.order_key.0, open.order_key.1);
             }
         }
-        let mut answers = link.answers.lock();
-        answers.open -= 1;
-        answers
+        let mut responses = link.responses.lock();
+        responses.open -= 1;
+        responses
             .queue
-            .push_back((PublishAnswer { seq, verdict }, open.slot));
-        drop(answers);
+            .push_back((PublishReply { seq, verdict }, open.slot));
+        drop(responses);
         link.wake_writer.notify_one();
     }
 }
@@ -307,7 +307,7 @@ impl Drop for Ticket {
         } else {
             Verdict::Reroute(Redirect::default())
         };
-        self.answer(verdict);
+        self.respond(verdict);
     }
 }
 

@@ -14,7 +14,7 @@ use fanfare_core::gap::{Answer, Gap, GapReason, Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::leader::refusals::REPLICAS_DIFFER;
 use fanfare_core::link::{
-    EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest, ReadError, Redirect,
+    EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
 use fanfare_core::message::Draft;
@@ -65,8 +65,8 @@ impl Service {
 }
 
 impl Peer for Service {
-    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
-        let (verdicts, answers) = mpsc::channel(LINK_CHANNEL_CAPACITY);
+    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
+        let (verdicts, responses) = mpsc::channel(LINK_CHANNEL_CAPACITY);
         let shared = Arc::clone(&self.shared);
         let link = Arc::new(PublishLink::new(Arc::clone(&shared.deps.metrics)));
         let (reading, read, written) = (Arc::clone(&link), Arc::clone(&link), Arc::clone(&link));
@@ -86,7 +86,7 @@ impl Peer for Service {
         };
         tasks.spawn_with_callback(reading, move |_| read.close());
         tasks.spawn_with_callback(link.write(verdicts), move |_| written.gone.cancel());
-        answers
+        responses
     }
 
     fn deliver(
@@ -143,10 +143,10 @@ impl Peer for Service {
             };
             let wait = Duration::from_millis(u64::from(wait_ms));
             let until = shared.deps.now() + wait;
-            let answers = requests
+            let responses = requests
                 .into_iter()
                 .map(|request| resume_one(&leader, request, until));
-            join_all(answers).await
+            join_all(responses).await
         })
     }
 
@@ -307,10 +307,10 @@ async fn read_through_actor<T>(
     request: impl FnOnce(Reply<T>) -> Pending,
 ) -> Result<T, ReadError> {
     let lead = &leader.lead;
-    let (reply, answer) = oneshot::channel();
+    let (reply, response) = oneshot::channel();
     leader.submit(request(reply));
     tokio::select! { biased;
-        answer = answer => answer.unwrap_or_else(|_| Err(ReadError::Reroute(lead.redirect()))),
+        response = response => response.unwrap_or_else(|_| Err(ReadError::Reroute(lead.redirect()))),
         () = lead.clock.sleep(READ_TIMEOUT) => Err(read_timed_out()),
     }
 }

@@ -12,7 +12,9 @@ mod proposing;
 use std::sync::Arc;
 
 use fanfare_consensus::ProposeError;
-use fanfare_core::leader::{Answer, BatchEnd, Decision, Drafts, Handover, NextBatch, Ticket as _};
+use fanfare_core::leader::{
+    BatchEnd, Decision, Drafts, Handover, NextBatch, Response, Ticket as _,
+};
 use fanfare_core::link::Verdict;
 use fanfare_core::shard::Outcome;
 use fanfare_host::Tasks;
@@ -187,7 +189,7 @@ impl State {
 
     async fn execute(&mut self, decision: Decision<Ticket>, me: &ShardRef) {
         match decision {
-            Decision::Answer(answer) => end(answer),
+            Decision::Response(response) => end(response),
             Decision::Reroute(work) => work.ticket.reroute(self.lead.redirect()),
             Decision::Ephemeral(work) => self.publish_ephemeral(work, me).await,
         }
@@ -232,20 +234,20 @@ impl State {
     }
 
     async fn on_settled(&mut self, me: &ShardRef) {
-        while let Some(answers) = self.drafts.next_answers(&self.lead.standing()) {
+        while let Some(responses) = self.drafts.next_responses(&self.lead.standing()) {
             // Sample the latency of the first acknowledged draft of each batch.
-            let acked = answers.iter().find_map(|decision| match decision {
-                Decision::Answer(Answer {
+            let acked = responses.iter().find_map(|decision| match decision {
+                Decision::Response(Response {
                     work,
                     verdict: Verdict::Placed(_),
                 }) => Some(work.arrived),
-                Decision::Answer(_) | Decision::Reroute(_) | Decision::Ephemeral(_) => None,
+                Decision::Response(_) | Decision::Reroute(_) | Decision::Ephemeral(_) => None,
             });
             if let Some(arrived) = acked {
                 let took = self.lead.clock.now().saturating_sub(arrived);
                 self.lead.deps.metrics.acks.add(took);
             }
-            for decision in answers {
+            for decision in responses {
                 self.execute(decision, me).await;
             }
         }
@@ -311,14 +313,14 @@ impl State {
         self.lead.over.cancel();
         let redirect = self.lead.redirect();
         let returned = std::mem::take(&mut self.returned);
-        let answers = self.drafts.abandon(returned, redirect);
-        answers.into_iter().for_each(end);
+        let responses = self.drafts.abandon(returned, redirect);
+        responses.into_iter().for_each(end);
         self.end_handover(redirect);
         self.topics.close(redirect);
     }
 }
 
-fn end(Answer { work, verdict }: Answer<Ticket>) {
+fn end(Response { work, verdict }: Response<Ticket>) {
     work.ticket.end(verdict);
 }
 

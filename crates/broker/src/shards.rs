@@ -381,7 +381,7 @@ impl State {
         };
         shared.directory.set_leader(shard, leader.clone());
         shared.deps.metrics.leaderships.inc();
-        let handed_over = local.group.was_asked_to_lead(term);
+        let handed_over = local.group.was_chosen_to_lead(term);
         if !handed_over {
             shared.deps.metrics.elections.inc();
         }

@@ -23,8 +23,8 @@ use subscriptions::Subscriptions;
 /// The timeouts that apply to a client's calls.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Timeouts {
-    /// The client's `patience` option: the timeout of a call.
-    pub patience: Duration,
+    /// The client's `timeout` option: the timeout of a call.
+    pub call_timeout: Duration,
     /// Extra time that is allowed on every timeout, for a busy machine.
     pub slack: Duration,
 }
@@ -73,7 +73,7 @@ impl Checker {
                 access.token(call, user, now);
             }
             Event::Revoked => access.revoked(now),
-            Event::Subscribe(asked) => subscriptions.subscribe(asked, timeouts.slack, now),
+            Event::Subscribe(request) => subscriptions.subscribe(request, timeouts.slack, now),
             Event::Unsubscribe { name } => subscriptions.unsubscribe(&name),
             Event::Release => subscriptions.released = true,
             Event::Ready { name } => subscriptions.ready(&name, now),
@@ -101,7 +101,7 @@ impl Checker {
             }
             Event::Returned { name, results } => {
                 if let Some(index) = calls.returned(&name, results, now, report) {
-                    calls.justify(index, timeouts.patience, access, now, report);
+                    calls.justify(index, timeouts.call_timeout, access, now, report);
                     calls.learn(index, access, ledger, now, report);
                 }
             }

@@ -15,7 +15,7 @@ use std::collections::btree_map::Entry;
 
 use self::room::Room;
 use self::spans::{MS, NEVER, Span};
-use self::statement::{Answer, Message, Statement};
+use self::statement::{Message, QueryResponse, Statement};
 use self::troubles::FaultIntervals;
 use self::visits::Visit;
 use crate::observation::{Event, Line, Position};
@@ -112,7 +112,7 @@ impl Presence {
                 roll,
             } => {
                 let room = &mut self.topic(topic).room;
-                room.answers.push(Answer {
+                room.responses.push(QueryResponse {
                     during: Span::new(t.min(*asked), t),
                     whole: *whole,
                     statement: Statement::of(roll, &mut room.ids, &mut room.data),

@@ -296,10 +296,10 @@ fn stopped(args: &Subscribe, why: Stopped) -> Failure {
 }
 
 fn attached_note(attached: &Attached) -> String {
-    let (topic, answer, head) = (&attached.topic, &attached.answer, attached.head);
+    let (topic, response, head) = (&attached.topic, &attached.answer, attached.head);
     match attached.from {
-        Some(from) => format!("{topic}: {answer} from {from}, head {head}"),
-        None => format!("{topic}: {answer}, head {head}"),
+        Some(from) => format!("{topic}: {response} from {from}, head {head}"),
+        None => format!("{topic}: {response}, head {head}"),
     }
 }
 

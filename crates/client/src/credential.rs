@@ -227,7 +227,7 @@ impl Credential {
             return Cause::Other;
         };
         let Ending::Told(error) = ending else {
-            self.store.on_unanswered(&token);
+            self.store.on_no_response(&token);
             return Cause::Other;
         };
         let wants_token = error.advice() == Advice::Reauthenticate;

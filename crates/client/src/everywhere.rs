@@ -113,11 +113,11 @@ impl Everywhere {
     pub async fn session_infos(
         &self,
         node: &str,
-        asked: &SessionsAsked,
+        query: &SessionsAsked,
     ) -> Result<SessionsPage<SessionInfo>, AdminError> {
         match self.nodes.iter().find(|one| one.name == node) {
             Some(one) => {
-                let call = async |client: PublicClient| client.sessions(asked.clone()).await;
+                let call = async |client: PublicClient| client.sessions(query.clone()).await;
                 self.call_node(one, DEFAULT_PINGS, &call).await
             }
             None => Ok(SessionsPage::default()),

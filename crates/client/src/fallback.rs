@@ -156,10 +156,10 @@ mod tests {
 
     #[test]
     fn a_node_that_is_not_there_is_no_fault_of_the_transport() {
-        let nobody = Ending::NotConnected("refused".to_owned());
-        let nobody = [nobody.clone(), nobody.clone(), nobody];
+        let unreachable = Ending::NotConnected("refused".to_owned());
+        let unreachable = [unreachable.clone(), unreachable.clone(), unreachable];
         assert_eq!(
-            transports(&mut TransportFallback::new(3, 1), &nobody),
+            transports(&mut TransportFallback::new(3, 1), &unreachable),
             [0, 0, 0]
         );
     }

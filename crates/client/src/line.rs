@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use fanfare_host::within;
-use fanfare_rpc::client::Answers;
+use fanfare_rpc::client::Responses;
 use fanfare_rpc::public::StreamDraft;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
@@ -118,7 +118,7 @@ impl HttpFallback {
 
 /// The receiving half of a publish stream.
 pub(crate) enum ResponseSource {
-    Grpc(Box<Answers>),
+    Grpc(Box<Responses>),
     Ws(Box<socket::Responses>),
 }
 

@@ -132,11 +132,11 @@ mod tests {
     use fanfare_core::code::Code;
 
     use super::*;
-    use crate::testing::{FakeEdge, answer, machine, nowhere};
+    use crate::testing::{FakeEdge, machine, nowhere, respond};
 
     #[tokio::test]
     async fn an_ops_response_is_returned_whatever_its_status() {
-        let node = FakeEdge::start(|_| answer(503, "not ready: draining\n")).await;
+        let node = FakeEdge::start(|_| respond(503, "not ready: draining\n")).await;
         let limit = Duration::from_secs(60);
         let response = ask_ops(&machine(), &ops(&node), "/readyz", limit)
             .await
@@ -156,7 +156,7 @@ mod tests {
     #[tokio::test]
     async fn a_cluster_is_made_by_one_post() {
         let edge =
-            FakeEdge::start(|_| answer(200, r#"{"cluster":"c1","shards":64,"nodes":[]}"#)).await;
+            FakeEdge::start(|_| respond(200, r#"{"cluster":"c1","shards":64,"nodes":[]}"#)).await;
         let made = init_cluster(&machine(), &ops(&edge), 64).await.unwrap();
         assert_eq!((made.cluster.as_str(), made.shards), ("c1", 64));
         assert_eq!(edge.uris()[0], "/cluster/init?shards=64");
@@ -165,18 +165,19 @@ mod tests {
     #[tokio::test]
     async fn a_failed_cluster_creation_reports_its_cause() {
         let edge =
-            FakeEdge::start(|_| answer(409, r#"{"code":"not_ready","detail":"n2 is silent"}"#))
+            FakeEdge::start(|_| respond(409, r#"{"code":"not_ready","detail":"n2 is silent"}"#))
                 .await;
-        let Err(AdminError::Refused(told)) = init_cluster(&machine(), &ops(&edge), 4).await else {
+        let Err(AdminError::Refused(error)) = init_cluster(&machine(), &ops(&edge), 4).await else {
             panic!("made")
         };
-        assert_eq!(told.problem.code.known(), Some(Code::NotReady));
-        assert_eq!(told.problem.detail, "n2 is silent");
-        let plain = FakeEdge::start(|_| answer(403, "origin_not_allowed: no pages\n")).await;
-        let Err(AdminError::Refused(told)) = init_cluster(&machine(), &ops(&plain), 4).await else {
+        assert_eq!(error.problem.code.known(), Some(Code::NotReady));
+        assert_eq!(error.problem.detail, "n2 is silent");
+        let plain = FakeEdge::start(|_| respond(403, "origin_not_allowed: no pages\n")).await;
+        let Err(AdminError::Refused(error)) = init_cluster(&machine(), &ops(&plain), 4).await
+        else {
             panic!("made")
         };
-        assert_eq!(told.problem.detail, "origin_not_allowed: no pages");
+        assert_eq!(error.problem.detail, "origin_not_allowed: no pages");
         let address = Address::read(&nowhere().await).unwrap();
         let failed = init_cluster(&machine(), &address, 4).await;
         assert!(matches!(failed, Err(AdminError::Unreachable(_))));

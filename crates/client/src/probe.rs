@@ -148,8 +148,8 @@ impl Probe {
     /// Returns whether the node sees this connection's own source address, or `None` if it does not
     /// report that. Address translation looks the same as a proxy.
     pub async fn is_direct(&self, within: Duration) -> Option<bool> {
-        let asked = self.send(Method::GET, "/v1/errors/internal", Bytes::new());
-        let (response, from) = timeout(&*self.machine.clock, within, asked).await?.ok()?;
+        let pending = self.send(Method::GET, "/v1/errors/internal", Bytes::new());
+        let (response, from) = timeout(&*self.machine.clock, within, pending).await?.ok()?;
         let seen = response.headers().get("fanfare-seen-from")?;
         let seen: SocketAddr = seen.to_str().ok()?.parse().ok()?;
         let same = |from: SocketAddr| {
@@ -190,11 +190,11 @@ impl Probe {
     ) -> Result<Answered, Silence> {
         let clock = &self.machine.clock;
         let began = clock.now();
-        let asked = async {
+        let pending = async {
             let (response, _) = self.send(method, path, body).await?;
             self.whole(response, began).await
         };
-        timeout(&**clock, within, asked)
+        timeout(&**clock, within, pending)
             .await
             .ok_or(Silence::Late)?
     }
@@ -245,8 +245,8 @@ impl Probe {
             // A connection error surfaces in the response.
             drop(connection.await);
         });
-        let answered = sender.send_request(request).await;
-        let response = answered.map_err(|e| Silence::Cut(e.to_string()))?;
+        let result = sender.send_request(request).await;
+        let response = result.map_err(|e| Silence::Cut(e.to_string()))?;
         Ok((response, from))
     }
 }

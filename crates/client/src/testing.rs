@@ -109,10 +109,10 @@ pub(crate) fn ack_frame(publish: &Value, offset: u64) -> Value {
 }
 
 /// Returns the response to a poll of `news`, whose head is 7-43.
-pub(crate) fn poll(items: &[Value], more: bool, cursor: &str) -> Answer {
+pub(crate) fn poll(items: &[Value], more: bool, cursor: &str) -> FakeResponse {
     let topics = json!({"news": {"class": "durable", "answer": "recovered", "from": "7-39", "head": "7-43"}});
     let body = json!({"topics": topics, "items": items, "more": more, "cursor": cursor});
-    answer(200, &body.to_string())
+    respond(200, &body.to_string())
 }
 
 pub(crate) fn message(topic: &str, epoch: u64, offset: u64) -> Received {
@@ -159,7 +159,7 @@ impl Tokens for Renewing {
     }
 }
 
-pub(crate) type Answer = Response<BoxBody<Bytes, std::io::Error>>;
+pub(crate) type FakeResponse = Response<BoxBody<Bytes, std::io::Error>>;
 
 /// A fake node that responds from a script and records the requests.
 pub(crate) struct FakeEdge {
@@ -196,43 +196,45 @@ impl Recorded {
     }
 
     /// Responds to a publish or a batch. `outcome` returns the ack or the problem for each text.
-    pub(crate) fn respond(&self, outcome: impl Fn(&str) -> Result<String, String>) -> Answer {
+    pub(crate) fn respond(&self, outcome: impl Fn(&str) -> Result<String, String>) -> FakeResponse {
         let mut outcomes = self.texts().into_iter().map(|text| outcome(&text));
         if !self.is_batch() {
             return match outcomes.next().unwrap() {
-                Ok(ack) => answer(200, &ack),
-                Err(problem) => answer(503, &problem),
+                Ok(ack) => respond(200, &ack),
+                Err(problem) => respond(503, &problem),
             };
         }
         let lines = outcomes.enumerate().map(|(index, outcome)| match outcome {
             Ok(ack) => format!("{{\"index\":{index},\"ack\":{ack}}}\n"),
             Err(problem) => format!("{{\"index\":{index},\"error\":{problem}}}\n"),
         });
-        answer(200, &lines.collect::<String>())
+        respond(200, &lines.collect::<String>())
     }
 
     /// Acks every message of a publish or a batch.
-    pub(crate) fn ack_all(&self) -> Answer {
+    pub(crate) fn ack_all(&self) -> FakeResponse {
         self.respond(|_| Ok(ack_json("news", 45)))
     }
 }
 
 impl FakeEdge {
     /// `script` is given the number of the request, from 0.
-    pub(crate) async fn start(script: impl Fn(usize) -> Answer + Send + Sync + 'static) -> Self {
+    pub(crate) async fn start(
+        script: impl Fn(usize) -> FakeResponse + Send + Sync + 'static,
+    ) -> Self {
         Self::routes(move |number, _| script(number)).await
     }
 
     /// `script` is given the path and query, too.
     pub(crate) async fn routes(
-        script: impl Fn(usize, &str) -> Answer + Send + Sync + 'static,
+        script: impl Fn(usize, &str) -> FakeResponse + Send + Sync + 'static,
     ) -> Self {
         Self::requests(move |number, request| script(number, &request.uri)).await
     }
 
     /// Like `start`, but `script` is given the whole request, too.
     pub(crate) async fn requests(
-        script: impl Fn(usize, &Recorded) -> Answer + Send + Sync + 'static,
+        script: impl Fn(usize, &Recorded) -> FakeResponse + Send + Sync + 'static,
     ) -> Self {
         let recorded = Arc::new(Mutex::new(Vec::new()));
         let (script, kept) = (Arc::new(script), recorded.clone());
@@ -285,14 +287,14 @@ impl FakeEdge {
 }
 
 /// Returns a complete response.
-pub(crate) fn answer(status: u16, body: &str) -> Answer {
+pub(crate) fn respond(status: u16, body: &str) -> FakeResponse {
     let body = Full::new(Bytes::from(body.to_owned())).map_err(|never| match never {});
     let body = body.boxed_unsync();
     Response::builder().status(status).body(body).unwrap()
 }
 
 /// Delays the body of a response until `release` is cancelled.
-pub(crate) fn held_back(response: Answer, release: CancellationToken) -> Answer {
+pub(crate) fn held_back(response: FakeResponse, release: CancellationToken) -> FakeResponse {
     response.map(|body| {
         let released = release.cancelled_owned().map(|()| BodyStream::new(body));
         StreamBody::new(released.flatten_stream()).boxed_unsync()
@@ -300,16 +302,16 @@ pub(crate) fn held_back(response: Answer, release: CancellationToken) -> Answer 
 }
 
 /// Returns a response that streams these chunks and is then cut.
-pub(crate) fn cut_after(pieces: &[&str]) -> Answer {
+pub(crate) fn cut_after(pieces: &[&str]) -> FakeResponse {
     stream(pieces, false)
 }
 
 /// Returns a response that streams these chunks and then stays silent.
-pub(crate) fn silent_after(pieces: &[&str]) -> Answer {
+pub(crate) fn silent_after(pieces: &[&str]) -> FakeResponse {
     stream(pieces, true)
 }
 
-fn stream(pieces: &[&str], silent: bool) -> Answer {
+fn stream(pieces: &[&str], silent: bool) -> FakeResponse {
     let pieces: Vec<_> = pieces
         .iter()
         .map(|piece| Ok(Frame::data(Bytes::from((*piece).to_owned()))))

@@ -76,8 +76,8 @@ impl Cluster {
 
 impl Shared {
     /// Records whether a request to another node got a response.
-    pub(crate) fn note_call<T>(&self, address: &str, answer: &Result<T, CallError>) {
-        let why = match answer {
+    pub(crate) fn note_call<T>(&self, address: &str, response: &Result<T, CallError>) {
+        let why = match response {
             Err(CallError::Unreachable(why)) => why.clone(),
             Err(CallError::NoAnswer) => "no answer".to_owned(),
             Err(CallError::NotForMe { .. } | CallError::OldGeneration { .. }) | Ok(_) => {

@@ -41,7 +41,7 @@ pub(crate) struct Balance {
     stable_period: Duration,
     seen: Option<(ClusterState, Duration)>,
     /// The transfers that were requested recently.
-    asked: BTreeMap<ShardId, PendingTransfer>,
+    requested: BTreeMap<ShardId, PendingTransfer>,
 }
 
 /// A requested transfer. Between distant nodes it takes several rounds, and the shard may have no
@@ -63,7 +63,7 @@ impl Balance {
         Self {
             stable_period,
             seen: None,
-            asked: BTreeMap::new(),
+            requested: BTreeMap::new(),
         }
     }
 
@@ -74,9 +74,9 @@ impl Balance {
 
     /// Returns the transfer to request now, if any.
     pub(crate) fn round(&mut self, now: Duration, observed: &Observation<'_>) -> Option<HandOver> {
-        self.asked.retain(|_, asked| asked.until > now);
+        self.requested.retain(|_, requested| requested.until > now);
         let leaders = leaders(observed.reports);
-        let Some(cluster_state) = cluster_state(observed, &leaders, &self.asked) else {
+        let Some(cluster_state) = cluster_state(observed, &leaders, &self.requested) else {
             self.seen = None;
             return None;
         };
@@ -92,25 +92,28 @@ impl Balance {
             let node = observed.view.node_of(leader.replica);
             node.is_some_and(|node| observed.slow.contains(&node))
         };
-        let asked = &self.asked;
+        let requested = &self.requested;
         let led = led(observed, &leaders);
         let hand_over = leaders
             .values()
-            .filter(|leader| !asked.contains_key(&leader.shard) && (is_stable || urgent(leader)))
+            .filter(|leader| {
+                !requested.contains_key(&leader.shard) && (is_stable || urgent(leader))
+            })
             .find_map(|leader| hand_over(observed, leader, &led))?;
-        let asked = PendingTransfer {
+        let requested = PendingTransfer {
             term: hand_over.term,
             until: now + self.stable_period,
         };
-        self.asked.insert(hand_over.shard, asked);
+        self.requested.insert(hand_over.shard, requested);
         Some(hand_over)
     }
 
     /// Returns true if nothing changed between two rounds except the requested transfers.
     fn is_same(&self, before: &ClusterState, now: &ClusterState) -> bool {
         let kept = |(shard, term): (&ShardId, &Term)| {
-            let asked = self.asked.get(shard);
-            asked.is_some_and(|asked| asked.term == *term) || now.terms.get(shard) == Some(term)
+            let requested = self.requested.get(shard);
+            requested.is_some_and(|requested| requested.term == *term)
+                || now.terms.get(shard) == Some(term)
         };
         before.terms.iter().all(kept)
             && (&before.replicas, &before.starts) == (&now.replicas, &now.starts)
@@ -134,7 +137,7 @@ pub(crate) fn leaders(reports: &[ReplicaStatus]) -> BTreeMap<ShardId, &ReplicaSt
 fn cluster_state(
     observed: &Observation<'_>,
     leaders: &BTreeMap<ShardId, &ReplicaStatus>,
-    asked: &BTreeMap<ShardId, PendingTransfer>,
+    requested: &BTreeMap<ShardId, PendingTransfer>,
 ) -> Option<ClusterState> {
     let Observation { view, silent, .. } = observed;
     let stays = |node: &Node| node.state == NodeState::Active;
@@ -143,7 +146,7 @@ fn cluster_state(
     }
     for row in &view.shards {
         let leader = match leaders.get(&row.id) {
-            None if asked.contains_key(&row.id) => continue,
+            None if requested.contains_key(&row.id) => continue,
             leader => leader?,
         };
         let planned: BTreeSet<ReplicaId> = row.replicas.iter().map(|r| r.id).collect();

@@ -216,8 +216,8 @@ impl Shared {
             slow: &self.slow.borrow().clone(),
         };
         let hand_over = balance.round(self.deps.clock().now(), &observed);
-        if let Some(asked) = hand_over {
-            let (shard, heir) = (asked.shard, asked.successor);
+        if let Some(request) = hand_over {
+            let (shard, heir) = (request.shard, request.successor);
             tracing::info!(%shard, %heir, "a shard moves to the node that should lead it");
         }
         self.hand_over.send_replace(hand_over);

@@ -17,20 +17,20 @@ pub(crate) struct DuplicateNodeDetector(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     /// The time of a request whose origin is not known yet.
-    asked: Option<Duration>,
+    requested_at: Option<Duration>,
     count: u64,
 }
 
 impl DuplicateNodeDetector {
     /// Records a request that carries this node's name.
     pub(crate) fn record_request(&self, now: Duration) {
-        self.settled(now).asked.get_or_insert(now);
+        self.settled(now).requested_at.get_or_insert(now);
     }
 
     /// Discards the pending request, because this node sent it to an address that turned out to be
     /// its own.
     pub(crate) fn was_own(&self) {
-        self.0.lock().asked = None;
+        self.0.lock().requested_at = None;
     }
 
     /// Returns how often another process has used the name.
@@ -41,8 +41,8 @@ impl DuplicateNodeDetector {
     fn settled(&self, now: Duration) -> MutexGuard<'_, State> {
         let mut state = self.0.lock();
         let is_over = |at: Duration| now.saturating_sub(at) >= RESPONSE_WINDOW;
-        if state.asked.is_some_and(is_over) {
-            state.asked = None;
+        if state.requested_at.is_some_and(is_over) {
+            state.requested_at = None;
             state.count += 1;
         }
         state

@@ -181,7 +181,7 @@ impl ClusterHandle {
     /// leads that shard in that term acts on it.
     #[must_use]
     pub fn handovers(&self) -> watch::Receiver<Option<HandOver>> {
-        self.shared.asked.subscribe()
+        self.shared.hand_over_request.subscribe()
     }
 
     /// Transfers the metadata leadership, if this node has it and a voter on an active node can
@@ -345,13 +345,13 @@ impl Shared {
         };
         let voters = placement::meta_voters_by(&view, rank);
         let mut voters: Vec<NodeId> = voters.into_iter().map(|r| r.node).collect();
-        let mut asked = BTreeSet::from([me.node]);
+        let mut requested = BTreeSet::from([me.node]);
         loop {
-            let next = leader_hint.take().filter(|node| !asked.contains(node));
+            let next = leader_hint.take().filter(|node| !requested.contains(node));
             let Some(node) = next.or_else(|| voters.pop()) else {
                 return Err(last);
             };
-            let (true, Some(target)) = (asked.insert(node), self.deps.routes.node(node)) else {
+            let (true, Some(target)) = (requested.insert(node), self.deps.routes.node(node)) else {
                 continue;
             };
             let (Some(envelope), Some(left)) = (self.envelope(node), time.left(clock)) else {

@@ -63,15 +63,15 @@ async fn call(shared: Arc<Shared>, node: NodeId) -> NodeId {
     let member = shared.dial(&target.address);
     let clock = shared.deps.clock();
     let began = clock.now();
-    let asked = member.heartbeat(envelope, shared.own_heartbeat());
-    let answer = shared.answer(asked).await;
-    shared.note_call(&target.address, &answer);
-    match answer {
+    let request = member.heartbeat(envelope, shared.own_heartbeat());
+    let response = shared.await_response(request).await;
+    shared.note_call(&target.address, &response);
+    match response {
         Ok(heartbeat) if heartbeat.generation >= target.generation => {
             let took = clock.now().saturating_sub(began);
             shared.note_clock(node, heartbeat.wall_ms, took);
             shared.misrouted.lock().remove(&node);
-            shared.answered(node, &heartbeat);
+            shared.on_response(node, &heartbeat);
         }
         Err(CallError::NotForMe {
             cluster: Some(cluster),
@@ -122,19 +122,19 @@ impl Shared {
 
     /// Records the response to a heartbeat. Peers send no heartbeats to a removed node, so the view
     /// version in this response is how it finds out.
-    fn answered(&self, node: NodeId, answer: &Heartbeat) {
+    fn on_response(&self, node: NodeId, response: &Heartbeat) {
         self.record_contact(node, None);
         let now = self.deps.clock().now();
         let detector = self.detector.lock();
         if detector.silence(node, now).is_some() {
-            self.heartbeats.lock().entry(node).or_default().view = answer.view;
+            self.heartbeats.lock().entry(node).or_default().view = response.view;
         }
     }
 
     /// Publishes the metadata leader's transfer request, in case this node leads that shard.
     pub(crate) fn publish_transfer_request(&self, hand_over: Option<HandOver>) {
         if hand_over.is_some() {
-            publish_if_changed(&self.asked, hand_over);
+            publish_if_changed(&self.hand_over_request, hand_over);
         }
     }
 

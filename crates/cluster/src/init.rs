@@ -99,9 +99,9 @@ impl Cluster {
         let shared = &self.shared;
         let (info, seed) = (shared.empty_info(), None);
         let mut founders = BTreeMap::from([(info.name.clone(), FoundingNode { info, seed })]);
-        for answer in self.responsive_seeds().await {
-            let seed = answer.seed;
-            let info = match answer.info {
+        for response in self.responsive_seeds().await {
+            let seed = response.seed;
+            let info = match response.info {
                 Err(source) => return Err(InitError::SeedSilent { seed, source }),
                 Ok(info) if shared.is_this_node(&info) => continue,
                 Ok(info) => info,
@@ -169,10 +169,10 @@ impl Cluster {
         let clock = shared.deps.clock();
         let deadline = clock.now().saturating_add(shared.config.times.call);
         loop {
-            let answers = shared.ask_seeds().await;
-            let awake = answers.iter().all(|answer| answer.info.is_ok());
+            let responses = shared.ask_seeds().await;
+            let awake = responses.iter().all(|response| response.info.is_ok());
             if awake || clock.now() >= deadline || shared.deps.stop.is_cancelled() {
-                return answers;
+                return responses;
             }
             clock.sleep(shared.config.times.retry).await;
         }

@@ -92,10 +92,10 @@ impl Shared {
         let mut running: Vec<String> = Vec::new();
         let mut found: Option<(ClusterId, Known)> = None;
         let mut alive = false;
-        let answers = self.ask_seeds().await;
-        self.check_seeds(&answers).await?;
-        for answer in answers {
-            let Ok(info) = answer.info else { continue };
+        let responses = self.ask_seeds().await;
+        self.check_seeds(&responses).await?;
+        for response in responses {
+            let Ok(info) = response.info else { continue };
             let Stage::Member {
                 cluster,
                 node,
@@ -107,9 +107,9 @@ impl Shared {
             };
             // A cluster without a view is still being created, and adopts its seeds by itself.
             if view > 0 {
-                running.push(answer.seed.clone());
+                running.push(response.seed.clone());
             }
-            members.push((answer.seed, node));
+            members.push((response.seed, node));
             // A node that has never started has no data to lose. It is being adopted right now.
             let Some(you) = info.you.filter(|you| you.generation > Generation(0)) else {
                 continue;
@@ -193,26 +193,26 @@ impl Shared {
         };
         for (seed, node) in members {
             let member = self.dial(seed);
-            let Ok(view) = self.answer(member.view(envelope(*node))).await else {
+            let Ok(view) = self.await_response(member.view(envelope(*node))).await else {
                 continue;
             };
             if view.is_bootstrapped() && view.level < missed().level() {
                 return true;
             }
-            let mut answer = self
+            let mut response = self
                 .propose_at(&*member, envelope(*node), missed(), time)
                 .await;
             if let Err(ProposeError::NotLeader {
                 leader: Some(leader),
-            }) = answer
+            }) = response
                 && let Some(row) = view.nodes.get(&leader)
             {
                 let leading = self.dial(&row.addresses.peer);
-                answer = self
+                response = self
                     .propose_at(&*leading, envelope(leader), missed(), time)
                     .await;
             }
-            match answer {
+            match response {
                 Ok(Outcome::Refused(refusal)) => {
                     tracing::warn!(%refusal, "the loss of this node's disk was not recorded");
                     return true;

@@ -79,14 +79,14 @@ impl Shared {
 
     /// Fails if a seed belongs to a cluster with another name. One member with a matching name is
     /// enough, because members may have been configured with different names.
-    pub(crate) async fn check_seeds(&self, answers: &[SeedResponse]) -> Result<(), StartError> {
+    pub(crate) async fn check_seeds(&self, responses: &[SeedResponse]) -> Result<(), StartError> {
         let other = |seed: &str, found: &str| StartError::OtherCluster {
             seed: seed.to_owned(),
             found: found.to_owned(),
             name: self.config.cluster.clone(),
         };
         let mut clusters: BTreeMap<ClusterId, Vec<(&str, NodeId, &NodeInfo)>> = BTreeMap::new();
-        for SeedResponse { seed, info } in answers {
+        for SeedResponse { seed, info } in responses {
             let Ok(info) = info else { continue };
             match info.stage {
                 Stage::Member { cluster, node, .. } => {
@@ -132,7 +132,7 @@ impl Shared {
             from: NodeId(0),
             generation: Generation(0),
         };
-        let Ok(view) = self.answer(self.dial(seed).view(envelope)).await else {
+        let Ok(view) = self.await_response(self.dial(seed).view(envelope)).await else {
             return BTreeSet::new();
         };
         let infos = view

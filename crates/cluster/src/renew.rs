@@ -78,14 +78,18 @@ impl Shared {
         let silent = silent.iter();
         let unknown = silent.filter_map(|target| view.nodes.get(&target.node));
         let unknown = unknown.filter(|node| self.renewals.of(node.id, node.generation) == 0);
-        let asked = unknown.map(async |node| {
-            let asked = self.dial(&target.address).identify(node.name.clone());
-            let known = self.answer(asked).await.ok().and_then(|info| info.you);
+        let calls = unknown.map(async |node| {
+            let request = self.dial(&target.address).identify(node.name.clone());
+            let known = self
+                .await_response(request)
+                .await
+                .ok()
+                .and_then(|info| info.you);
             if let Some(you) = known.filter(|known| known.node == node.id) {
                 self.renewals.note(node.id, you.generation, you.renewals);
             }
         });
-        join_all(asked).await;
+        join_all(calls).await;
     }
 
     /// Reads the renewal count from the directory, before this start changes it.

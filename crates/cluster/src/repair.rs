@@ -61,10 +61,10 @@ impl ClusterHandle {
             .member_nodes()
             .map(|node| node.id)
             .filter(|id| *id != me);
-        let asked = others.map(|id| async move { (id, shared.ask_copies(id).await) });
-        let answers = join_all(asked).await.into_iter();
-        let answered = answers.filter_map(|(id, answer)| Some((id, answer.ok()?)));
-        let mut all: BTreeMap<NodeId, Vec<Copy>> = answered.collect();
+        let calls = others.map(|id| async move { (id, shared.ask_copies(id).await) });
+        let responses = join_all(calls).await.into_iter();
+        let reported = responses.filter_map(|(id, response)| Some((id, response.ok()?)));
+        let mut all: BTreeMap<NodeId, Vec<Copy>> = reported.collect();
         if let Ok(own) = shared.copies().await {
             all.insert(me, own);
         }
@@ -181,8 +181,8 @@ impl Shared {
         let envelope = self.envelope(node).ok_or(CallError::NoAnswer)?;
         // Ask even if its heartbeats are missing. A node that responds is not lost, and may have
         // the best copy.
-        let asked = self.dial(&target.address).copies(envelope);
-        self.answer(asked).await
+        let request = self.dial(&target.address).copies(envelope);
+        self.await_response(request).await
     }
 
     /// Creates the first replica of the new group, and returns it with its view.
@@ -252,12 +252,12 @@ impl Shared {
         let known = self.newest_view().version;
         let targets = self.deps.routes.nodes().into_iter();
         let others = targets.filter(|target| target.node != me.node);
-        let asked = others.map(|target| async move {
+        let calls = others.map(|target| async move {
             let envelope = self.envelope(target.node)?;
             let view = self.dial(&target.address).view(envelope);
-            self.answer(view).await.ok()
+            self.await_response(view).await.ok()
         });
-        let views = join_all(asked).await.into_iter().flatten();
+        let views = join_all(calls).await.into_iter().flatten();
         let newest = views.max_by_key(|view| view.version)?;
         (newest.version > known && newest.cluster == me.cluster).then_some(newest)
     }

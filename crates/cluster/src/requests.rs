@@ -36,17 +36,17 @@ impl Shared {
     }
 
     /// Like `with_call_timeout`, but reports a timeout as [`CallError::NoAnswer`].
-    pub(crate) async fn answer<T>(
+    pub(crate) async fn await_response<T>(
         &self,
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        let answer = self.with_call_timeout(call).await;
-        answer.unwrap_or(Err(CallError::NoAnswer))
+        let response = self.with_call_timeout(call).await;
+        response.unwrap_or(Err(CallError::NoAnswer))
     }
 
     pub(crate) async fn identify(&self, address: &str) -> Result<NodeInfo, CallError> {
-        let asked = self.dial(address).identify(self.config.name.clone());
-        let info = self.answer(asked).await;
+        let request = self.dial(address).identify(self.config.name.clone());
+        let info = self.await_response(request).await;
         self.note_call(address, &info);
         if info.as_ref().is_ok_and(|info| self.is_this_node(info)) {
             self.duplicate_names.was_own();
@@ -65,7 +65,7 @@ impl Shared {
     /// Identifies the node at `address`. The request carries no name, because this node would count
     /// a request with its own name as a duplicate of itself.
     pub(crate) async fn identify_anonymously(&self, address: &str) -> Result<NodeInfo, CallError> {
-        self.answer(self.dial(address).identify(String::new()))
+        self.await_response(self.dial(address).identify(String::new()))
             .await
     }
 
@@ -111,7 +111,7 @@ impl Shared {
         let Some(envelope) = self.envelope(node) else {
             return;
         };
-        let Ok(view) = self.answer(self.dial(seed).view(envelope)).await else {
+        let Ok(view) = self.await_response(self.dial(seed).view(envelope)).await else {
             return;
         };
         for row in view.nodes.values() {
@@ -127,9 +127,9 @@ impl Shared {
         command: Command,
         time: Duration,
     ) -> Result<Outcome, ProposeError> {
-        let asked = member.propose(envelope, command, time);
-        let answer = within(&**self.deps.clock(), time, asked).await;
-        answer.unwrap_or(Err(ProposeError::Unknown))
+        let request = member.propose(envelope, command, time);
+        let response = within(&**self.deps.clock(), time, request).await;
+        response.unwrap_or(Err(ProposeError::Unknown))
     }
 
     /// Returns a client for the membership service at `address`.

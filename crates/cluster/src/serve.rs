@@ -81,14 +81,14 @@ impl Members for Cluster {
         envelope: Envelope,
         heartbeat: Heartbeat,
     ) -> BoxFuture<'static, Result<Heartbeat, CallError>> {
-        let answer = self.shared.check(&envelope, false).map(|()| {
+        let response = self.shared.check(&envelope, false).map(|()| {
             self.shared.record_contact(envelope.from, Some(heartbeat));
             Heartbeat {
                 replicas: Vec::new(),
                 ..self.shared.own_heartbeat()
             }
         });
-        async move { answer }.boxed()
+        async move { response }.boxed()
     }
 
     fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Vec<Copy>, CallError>> {

@@ -42,7 +42,7 @@ pub(crate) struct Shared {
     /// The transfer that this node requests as the metadata leader.
     pub(crate) hand_over: watch::Sender<Option<HandOver>>,
     /// The latest transfer that any node has requested.
-    pub(crate) asked: watch::Sender<Option<HandOver>>,
+    pub(crate) hand_over_request: watch::Sender<Option<HandOver>>,
     /// The nodes whose disks are much slower than most.
     pub(crate) slow: watch::Sender<BTreeSet<NodeId>>,
     pub(crate) group: watch::Sender<Option<Group<MetaMachine>>>,
@@ -101,7 +101,7 @@ impl Shared {
             stage: watch::Sender::new(None),
             views: watch::Sender::new(Arc::new(View::empty())),
             hand_over: watch::Sender::new(None),
-            asked: watch::Sender::new(None),
+            hand_over_request: watch::Sender::new(None),
             slow: watch::Sender::new(BTreeSet::new()),
             group: watch::Sender::new(None),
             registration: watch::Sender::new(Registration::Pending),

@@ -85,7 +85,7 @@ impl Shared {
                 })
                 .collect();
         let mut until = clock.now().saturating_add(self.config.times.call);
-        let mut answered = Verdict::NoResponse;
+        let mut result = Verdict::NoResponse;
         loop {
             let verdict = tokio::select! {
                 biased;
@@ -93,11 +93,11 @@ impl Shared {
                 () = clock.sleep_until(until) => None,
             };
             match verdict {
-                None => return answered,
+                None => return result,
                 Some(Verdict::NoResponse) => {}
                 Some(verdict @ Verdict::RunningAt(_)) => return verdict,
                 Some(verdict) => {
-                    answered = answered.max(verdict);
+                    result = result.max(verdict);
                     until = until.min(clock.now().saturating_add(self.config.times.heartbeat));
                 }
             }
@@ -107,10 +107,10 @@ impl Shared {
     fn evaluate(
         &self,
         address: &str,
-        answer: Result<NodeInfo, CallError>,
+        response: Result<NodeInfo, CallError>,
         marker: Identity,
     ) -> Verdict {
-        let Ok(info) = answer else {
+        let Ok(info) = response else {
             return Verdict::NoResponse;
         };
         let Stage::Member {

@@ -199,9 +199,9 @@ mod tests {
         let broken = CancellationToken::new();
         let paced = with_timer(Arc::new(timer), broken, || Runtime::spawn(ask()));
         let other = Runtime::spawn(ask());
-        let asked = Runtime::sleep_until(wanted).sleep.deadline();
-        assert_eq!(other.await.unwrap(), asked);
-        let later = paced.await.unwrap().duration_since(asked);
+        let requested = Runtime::sleep_until(wanted).sleep.deadline();
+        assert_eq!(other.await.unwrap(), requested);
+        let later = paced.await.unwrap().duration_since(requested);
         assert_eq!(later, Duration::from_millis(170));
     }
 

@@ -18,7 +18,7 @@ pub struct Turn {
     pub in_order: bool,
     /// True if the publisher receives the result. Otherwise the draft neither blocks others nor is
     /// blocked, because everything after a refused draft would be lost silently.
-    pub answered: bool,
+    pub expects_response: bool,
 }
 
 /// Records which drafts were refused and where their publishers restarted, keyed by topic or by
@@ -72,7 +72,7 @@ impl<K: Ord + Clone> Holds<K> {
     /// Checks an arriving draft. An `in_order` draft is refused if its predecessor was. Any other
     /// draft restarts the sequence.
     pub fn admit(&mut self, key: &K, turn: Turn) -> Result<(), Refusal> {
-        if self.marks.is_empty() || !turn.answered {
+        if self.marks.is_empty() || !turn.expects_response {
             return Ok(());
         }
         let before = (key.clone(), 0)..(key.clone(), turn.number);
@@ -94,7 +94,7 @@ impl<K: Ord + Clone> Holds<K> {
             refusal.code,
             Code::TokenExpired | Code::Unauthenticated | Code::Forbidden
         );
-        if !(refusal.is_retryable() || needs_token) || !turn.answered {
+        if !(refusal.is_retryable() || needs_token) || !turn.expects_response {
             return;
         }
         let refused = Refused {
@@ -169,7 +169,7 @@ mod tests {
         Turn {
             number,
             in_order: false,
-            answered: true,
+            expects_response: true,
         }
     }
 
@@ -210,7 +210,7 @@ mod tests {
     #[test]
     fn a_draft_without_an_ack_neither_blocks_nor_is_blocked() {
         let without_ack = |number| Turn {
-            answered: false,
+            expects_response: false,
             ..next(number)
         };
         let mut holds = Holds::new(10);

@@ -4,7 +4,7 @@
 //! The model test calls the same code.
 //!
 //! - **A draft** enters through [`Drafts::admit`]. If its topic is durable, it is queued, batched
-//!   by [`Drafts::next_batch`], and acknowledged by [`Drafts::next_answers`] once the batch is
+//!   by [`Drafts::next_batch`], and acknowledged by [`Drafts::next_responses`] once the batch is
 //!   applied. If its topic is ephemeral, it goes through [`ActiveTopics::access`] to
 //!   [`Feed::publish`] and is acknowledged at once.
 //! - **A listener** goes through [`ActiveTopics::access`] to [`Feed::attach`]. After each applied
@@ -36,4 +36,4 @@ pub use handover::{Finished, Handover, MAX_BEHIND};
 pub use listener_timeout::ListenerTimeout;
 pub use maintenance::{Due, Maintenance, Streams, Wanted};
 pub use waiting::{Request, Waiting};
-pub use work::{Answer, Decision, Standing, Ticket, Work, verdict};
+pub use work::{Decision, Response, Standing, Ticket, Work, verdict};

@@ -39,7 +39,7 @@ pub struct PublishRequest {
 /// The response to a [`PublishRequest`]. Responses for one stream and topic arrive in request
 /// order, and others in any order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PublishAnswer {
+pub struct PublishReply {
     pub seq: u64,
     pub verdict: Verdict,
 }

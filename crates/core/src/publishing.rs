@@ -14,7 +14,7 @@ use foldhash::fast::FixedState;
 use crate::code::{Code, Outcome};
 use crate::holds::Turn;
 use crate::id::{NodeId, ShardId};
-use crate::link::{PublishAnswer, PublishRequest, Verdict};
+use crate::link::{PublishReply, PublishRequest, Verdict};
 use crate::message::{Ack, Draft};
 use crate::receipt::{Receipt, Refusal};
 
@@ -35,7 +35,7 @@ pub type StreamId = u64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Deliver the final result of a draft.
-    Answer(Ticket, Result<Receipt, Refusal>),
+    Respond(Ticket, Result<Receipt, Refusal>),
     /// Find the shard's leader and call [`Publishing::leader`], even on failure. If `bypass_cache`
     /// is set, the cached leader was wrong or is unresponsive, so the replicas must be queried.
     FindLeader { shard: ShardId, bypass_cache: bool },
@@ -199,8 +199,8 @@ impl Publishing {
     }
 
     /// Handles a leader's response. It is ignored unless its request is still outstanding.
-    pub fn on_response(&mut self, now: Duration, answer: PublishAnswer) {
-        let Some((shard, stream, ticket)) = self.sent.get(&answer.seq).copied() else {
+    pub fn on_response(&mut self, now: Duration, response: PublishReply) {
+        let Some((shard, stream, ticket)) = self.sent.get(&response.seq).copied() else {
             return;
         };
         let row = self.shards.entry(shard).or_default();
@@ -212,7 +212,7 @@ impl Publishing {
         if current {
             row.outstanding.on_response(now);
         }
-        match answer.verdict {
+        match response.verdict {
             Verdict::Reroute(redirect) => {
                 self.reroute(shard, stream, ticket, false);
                 if current {
@@ -399,7 +399,7 @@ impl Publishing {
         if let Some(seq) = pending.seq {
             self.sent.remove(&seq);
             lane.sent -= 1;
-            row.outstanding.answered();
+            row.outstanding.settle_one();
         }
         let result = result(&pending).map_err(|refusal| match refusal.topic {
             Some(_) => refusal,
@@ -412,7 +412,7 @@ impl Publishing {
         let first = lane.pending_drafts.first_key_value();
         let oldest_pending = first.map_or(u64::MAX, |(ticket, _)| ticket.0);
         lane.holds.settle(&pending.draft.topic, oldest_pending);
-        self.effects.push(Effect::Answer(ticket, result));
+        self.effects.push(Effect::Respond(ticket, result));
         let over = lane.closed && lane.pending_drafts.is_empty();
         if over {
             row.lanes.remove(&stream);
@@ -428,7 +428,7 @@ fn turn(Ticket(number): Ticket, draft: &Draft, in_order: bool) -> Turn {
     Turn {
         number,
         in_order,
-        answered: draft.ack == Ack::Committed,
+        expects_response: draft.ack == Ack::Committed,
     }
 }
 

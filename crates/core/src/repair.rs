@@ -66,12 +66,12 @@ pub enum Verdict {
     Ready { node: NodeId, replica: ReplicaId },
 }
 
-/// Assesses one group. `answers` holds each reachable node's copies of all groups. `lost` lists the
-/// nodes that the operator has declared permanently lost.
+/// Assesses one group. `responses` holds each reachable node's copies of all groups. `lost` lists
+/// the nodes that the operator has declared permanently lost.
 pub fn assess(
     view: &View,
     shard: Option<ShardId>,
-    answers: &BTreeMap<NodeId, Vec<Copy>>,
+    responses: &BTreeMap<NodeId, Vec<Copy>>,
     lost: &BTreeSet<NodeId>,
 ) -> Findings {
     // Replicas from before an earlier repair of the group do not count.
@@ -80,7 +80,7 @@ pub fn assess(
         row.is_some_and(|row| row.predates_repair(id))
     };
     let mut copies: Vec<(NodeId, Copy)> = Vec::new();
-    for (node, reported) in answers {
+    for (node, reported) in responses {
         let of_group = reported.iter().filter(|copy| copy.shard == shard);
         let of_group = of_group.filter(|copy| copy.last.is_some() && !over(copy.replica));
         copies.extend(of_group.map(|copy| (*node, copy.clone())));
@@ -108,7 +108,7 @@ pub fn assess(
     };
     let reachable = voters.iter().filter(|id| there(id)).count();
     let may_have_data = |node: &NodeId| {
-        view.may_have_data(*node) && !answers.contains_key(node) && !lost.contains(node)
+        view.may_have_data(*node) && !responses.contains_key(node) && !lost.contains(node)
     };
     let silent = voters.iter().filter(|id| !there(id));
     let silent = silent.filter_map(|id| view.node_of(*id));
@@ -156,10 +156,10 @@ mod tests {
         (NodeId(node), vec![copy])
     }
 
-    fn verdict(view: &View, answers: &[(NodeId, Vec<Copy>)], lost: &[u64]) -> Verdict {
-        let answers = answers.iter().cloned().collect();
+    fn verdict(view: &View, responses: &[(NodeId, Vec<Copy>)], lost: &[u64]) -> Verdict {
+        let responses = responses.iter().cloned().collect();
         let lost = lost.iter().copied().map(NodeId).collect();
-        assess(view, SHARD, &answers, &lost).verdict
+        assess(view, SHARD, &responses, &lost).verdict
     }
 
     fn ready(view: &View, node: u64) -> Verdict {
@@ -188,43 +188,43 @@ mod tests {
     #[test]
     fn a_node_that_reports_no_copy_is_not_expected_to_return_with_one() {
         let view = running_cluster(3, 1);
-        let answers = [
+        let responses = [
             copy(&view, 1, 4, 90),
             (NodeId(2), vec![]),
             (NodeId(3), vec![]),
         ];
-        assert_eq!(verdict(&view, &answers, &[]), ready(&view, 1));
-        assert_eq!(verdict(&view, &answers[1..], &[1]), Verdict::NoCopy);
+        assert_eq!(verdict(&view, &responses, &[]), ready(&view, 1));
+        assert_eq!(verdict(&view, &responses[1..], &[1]), Verdict::NoCopy);
     }
 
     #[test]
     fn a_group_that_can_recover_by_itself_is_not_repaired() {
         let view = running_cluster(3, 1);
-        let mut answers = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
+        let mut responses = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
         let reachable = 2;
         assert_eq!(
-            verdict(&view, &answers, &[3]),
+            verdict(&view, &responses, &[3]),
             Verdict::Majority { reachable }
         );
-        answers[0].1[0].serves = true;
+        responses[0].1[0].serves = true;
         let serves = Verdict::Serves { node: NodeId(1) };
-        assert_eq!(verdict(&view, &answers[..1], &[2, 3]), serves);
+        assert_eq!(verdict(&view, &responses[..1], &[2, 3]), serves);
     }
 
     #[test]
     fn a_leader_is_not_trusted_if_its_majority_was_not_reached() {
         let view = running_cluster(3, 1);
-        let mut answers = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
-        answers[0].1[0].serves = true;
-        let verdict_of = |answers: &[(NodeId, Vec<Copy>)]| {
-            let answers = answers.iter().cloned().collect();
-            assess(&view, SHARD, &answers, &BTreeSet::new())
+        let mut responses = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
+        responses[0].1[0].serves = true;
+        let verdict_of = |responses: &[(NodeId, Vec<Copy>)]| {
+            let responses = responses.iter().cloned().collect();
+            assess(&view, SHARD, &responses, &BTreeSet::new())
         };
-        assert!(verdict_of(&answers[..1]).needs_another_survey());
-        assert!(!verdict_of(&answers).needs_another_survey());
-        answers[0].1[0].serves = false;
+        assert!(verdict_of(&responses[..1]).needs_another_survey());
+        assert!(!verdict_of(&responses).needs_another_survey());
+        responses[0].1[0].serves = false;
         assert!(
-            !verdict_of(&answers[..1]).needs_another_survey(),
+            !verdict_of(&responses[..1]).needs_another_survey(),
             "it does not serve"
         );
     }
@@ -233,11 +233,11 @@ mod tests {
     fn the_best_copy_is_that_of_the_highest_term_then_of_the_longest_log() {
         let mut view = running_cluster(5, 1);
         view.apply(&place_on(&view, 0, &[1, 2, 3, 4, 5]));
-        let answers = [copy(&view, 1, 4, 90), copy(&view, 2, 5, 70)];
+        let responses = [copy(&view, 1, 4, 90), copy(&view, 2, 5, 70)];
         let lost = [3, 4, 5];
-        assert_eq!(verdict(&view, &answers, &lost), ready(&view, 2));
-        let answers = [copy(&view, 1, 5, 71), copy(&view, 2, 5, 70)];
-        assert_eq!(verdict(&view, &answers, &lost), ready(&view, 1));
+        assert_eq!(verdict(&view, &responses, &lost), ready(&view, 2));
+        let responses = [copy(&view, 1, 5, 71), copy(&view, 2, 5, 70)];
+        assert_eq!(verdict(&view, &responses, &lost), ready(&view, 1));
     }
 
     #[test]
@@ -251,9 +251,9 @@ mod tests {
         view.apply(&lost);
         // It is not running, so it cannot report the voters.
         given_up.1[0].voters.clear();
-        let answers = [given_up.clone(), left.clone()];
-        assert_eq!(verdict(&view, &answers, &[]), Verdict::MayComeBack);
-        assert_eq!(verdict(&view, &answers, &[1]), ready(&view, 3));
+        let responses = [given_up.clone(), left.clone()];
+        assert_eq!(verdict(&view, &responses, &[]), Verdict::MayComeBack);
+        assert_eq!(verdict(&view, &responses, &[1]), ready(&view, 3));
         // Entries that only it has are not discarded.
         left.1[0].last = Some(At {
             term: Term(4),

@@ -28,7 +28,7 @@ pub const MAX_ID: u64 = (1 << 53) - 1;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IoTimes {
     /// When the last byte was received, or `None` on transports where the client sends nothing.
-    pub heard: Option<Duration>,
+    pub last_received: Option<Duration>,
     /// When the transport last accepted a byte.
     pub sent: Duration,
     /// Since when a write has been blocked, if one is.
@@ -51,7 +51,7 @@ struct PendingPing {
     /// When the wait for the response began.
     since: Duration,
     /// When the client last sent something before the heartbeat.
-    heard: Duration,
+    last_received: Duration,
 }
 
 /// The control state of one session.
@@ -69,7 +69,7 @@ pub struct Session {
     /// The subscribed topics. The value is true once the topic is attached.
     topics: BTreeMap<TopicName, bool>,
     hashes: BTreeSet<u64>,
-    unanswered: BTreeSet<u64>,
+    pending: BTreeSet<u64>,
 }
 
 impl Session {
@@ -92,7 +92,7 @@ impl Session {
             pending_ping: None,
             topics: BTreeMap::new(),
             hashes: BTreeSet::new(),
-            unanswered: BTreeSet::new(),
+            pending: BTreeSet::new(),
         }
     }
 
@@ -118,7 +118,7 @@ impl Session {
 
     /// Returns true while reading from the client must pause.
     pub fn is_full(&self) -> bool {
-        self.unanswered.len() >= self.limits.in_flight
+        self.pending.len() >= self.limits.in_flight
     }
 
     /// Handles the `hello` frame. `rights` are those of the credential in it, if any.
@@ -154,7 +154,7 @@ impl Session {
         if id == 0 || id > MAX_ID {
             return Err(invalid("an id must be an integer from 1 to 2^53-1", "id"));
         }
-        if !self.unanswered.insert(id) {
+        if !self.pending.insert(id) {
             return Err(invalid(
                 "another request with this id is still pending",
                 "id",
@@ -164,13 +164,13 @@ impl Session {
     }
 
     /// Records that a request has its response.
-    pub fn on_answered(&mut self, id: Option<u64>) {
+    pub fn on_responded(&mut self, id: Option<u64>) {
         if let Some(id) = id {
-            self.unanswered.remove(&id);
+            self.pending.remove(&id);
         }
         // An emptied set keeps memory, and most sessions send no further requests.
-        if self.unanswered.is_empty() {
-            self.unanswered = BTreeSet::new();
+        if self.pending.is_empty() {
+            self.pending = BTreeSet::new();
         }
     }
 
@@ -258,8 +258,8 @@ impl Session {
             return Due::Close(Code::SlowConsumer);
         }
         let quiet = pulse.stuck.is_none() && since(pulse.sent) >= self.heartbeat;
-        match pulse.heard.map_or(Due::Nothing, |heard| {
-            self.check_liveness(now, heard, pulse.stuck.is_some())
+        match pulse.last_received.map_or(Due::Nothing, |last_received| {
+            self.check_liveness(now, last_received, pulse.stuck.is_some())
         }) {
             Due::Nothing if quiet => Due::Heartbeat,
             due @ (Due::Nothing | Due::Heartbeat | Due::Close(_)) => due,
@@ -268,10 +268,10 @@ impl Session {
 
     /// Checks whether the client must be sent a heartbeat or has failed to respond to one. Outgoing
     /// traffic is irrelevant here, because a client that only reads sends nothing unprompted.
-    fn check_liveness(&mut self, now: Duration, heard: Duration, stuck: bool) -> Due {
+    fn check_liveness(&mut self, now: Duration, last_received: Duration, stuck: bool) -> Due {
         self.pending_ping = self
             .pending_ping
-            .filter(|pending_ping| pending_ping.heard == heard);
+            .filter(|pending_ping| pending_ping.last_received == last_received);
         // In these states the heartbeat cannot be sent, or the response would not be read.
         let is_blocked = stuck || self.is_full();
         match &mut self.pending_ping {
@@ -282,8 +282,11 @@ impl Session {
                     return Due::Close(Code::HeartbeatTimeout);
                 }
             }
-            None if !is_blocked && now.saturating_sub(heard) >= self.heartbeat => {
-                self.pending_ping = Some(PendingPing { since: now, heard });
+            None if !is_blocked && now.saturating_sub(last_received) >= self.heartbeat => {
+                self.pending_ping = Some(PendingPing {
+                    since: now,
+                    last_received,
+                });
                 return Due::Heartbeat;
             }
             None => {}

@@ -129,7 +129,7 @@ impl Directory {
     }
 
     async fn search(&self, shard: ShardId) -> Option<Redirect> {
-        let mut answers: FuturesUnordered<_> = self
+        let mut responses: FuturesUnordered<_> = self
             .readers(shard)
             .into_iter()
             .filter_map(|node| self.deps.peers.peer(node))
@@ -138,19 +138,19 @@ impl Directory {
         let mut best: Option<Redirect> = None;
         let mut end = self.deps.clock.sleep(SEARCH_TIMEOUT);
         loop {
-            let answer = tokio::select! {
+            let response = tokio::select! {
                 biased;
-                answer = answers.next() => answer,
+                response = responses.next() => response,
                 () = &mut end => None,
             };
-            let Some(answer) = answer else { break };
-            if answer.leader.is_none() || best.is_some_and(|best| best.term >= answer.term) {
+            let Some(response) = response else { break };
+            if response.leader.is_none() || best.is_some_and(|best| best.term >= response.term) {
                 continue;
             }
             if best.is_none() {
                 end = self.deps.clock.sleep(SETTLE_TIME);
             }
-            best = Some(answer);
+            best = Some(response);
         }
         if let Some(best) = best {
             self.learn(shard, best);

@@ -166,7 +166,7 @@ impl StreamState {
         Turn {
             number: self.turns.load(Ordering::Relaxed),
             in_order,
-            answered: draft.ack == Ack::Committed,
+            expects_response: draft.ack == Ack::Committed,
         }
     }
 
@@ -297,8 +297,8 @@ impl PublishStream {
         }
         let (reply, published) = match draft.ack {
             Ack::Committed => {
-                let (reply, answer) = oneshot::channel();
-                (Some(reply), State::Waiting(answer, late))
+                let (reply, response) = oneshot::channel();
+                (Some(reply), State::Waiting(response, late))
             }
             Ack::None => (None, State::Ready(Some(Ok(self.taken(&draft))))),
         };
@@ -430,7 +430,7 @@ impl Future for Published {
         let lost = || Refusal::for_publish(Code::OutcomeUnknown, "the node stopped");
         Poll::Ready(match &mut self.0 {
             State::Ready(result) => result.take().unwrap_or_else(|| Err(lost())),
-            State::Waiting(answer, late) => match ready!(Pin::new(answer).poll(cx)) {
+            State::Waiting(response, late) => match ready!(Pin::new(response).poll(cx)) {
                 // Only the pause made the key expire. A publisher that is still there can retry
                 // with the real age.
                 Ok(Err(refusal)) if *late && refusal.code == Code::IdempotencyExpired => {

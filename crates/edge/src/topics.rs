@@ -129,8 +129,8 @@ impl Topics {
         command: TopicCommand,
     ) -> Result<Vec<TopicRow>, Refusal> {
         let ask = |peer: Arc<dyn Peer>| peer.topics(shard, command.clone());
-        let unanswered = || unanswered(&command);
-        self.at_leader(shard, ask, unanswered).await
+        let no_response = || no_response(&command);
+        self.at_leader(shard, ask, no_response).await
     }
 
     /// Sends a request to the leader of a shard, following leader changes.
@@ -138,7 +138,7 @@ impl Topics {
         &self,
         shard: ShardId,
         ask: impl Fn(Arc<dyn Peer>) -> BoxFuture<'static, Result<T, ReadError>>,
-        unanswered: impl Fn() -> Refusal,
+        no_response: impl Fn() -> Refusal,
     ) -> Result<T, Refusal> {
         let clock = &self.state.deps.clock;
         let directory = &self.state.directory;
@@ -150,13 +150,13 @@ impl Topics {
         let mut first = true;
         while clock.now() < end {
             if let Some(peer) = leader.and_then(|node| directory.peer(node)) {
-                let answer = tokio::select! {
+                let response = tokio::select! {
                     biased;
-                    answer = ask(peer) => answer,
-                    () = clock.sleep_until(end) => return Err(unanswered()),
+                    response = ask(peer) => response,
+                    () = clock.sleep_until(end) => return Err(no_response()),
                 };
-                match answer {
-                    Ok(answer) => return Ok(answer),
+                match response {
+                    Ok(response) => return Ok(response),
                     Err(ReadError::Refused(refusal)) => return Err(refusal),
                     Err(ReadError::Reroute(redirect)) => {
                         directory.learn(shard, redirect);
@@ -186,12 +186,12 @@ impl Topics {
         if shards.is_empty() {
             return Err(no_shards());
         }
-        let asked = shards.into_iter().map(|shard| {
+        let calls = shards.into_iter().map(|shard| {
             let ask = move |peer: Arc<dyn Peer>| peer.weigh(shard, change.clone());
             self.at_leader(shard, ask, no_leader)
         });
         let mut all = Toll::default();
-        for toll in try_join_all(asked).await? {
+        for toll in try_join_all(calls).await? {
             all += toll;
         }
         Ok(all)
@@ -224,7 +224,7 @@ fn no_leader() -> Refusal {
 }
 
 /// Returns the refusal for a command that timed out. A change may still be committed.
-fn unanswered(command: &TopicCommand) -> Refusal {
+fn no_response(command: &TopicCommand) -> Refusal {
     match command {
         TopicCommand::Create { .. } | TopicCommand::SetOwn { .. } | TopicCommand::Delete { .. } => {
             let why = "the shard's leader did not respond in time: check the topic to see whether \

@@ -16,7 +16,7 @@ use fanfare_edge::config::EdgeConfig;
 use fanfare_host::SeededRng;
 use parking_lot::Mutex;
 
-pub(crate) use self::http::{Answer, NEWS, batch, call, post};
+pub(crate) use self::http::{HttpResponse, NEWS, batch, call, post};
 use crate::config::{GatewayConfig, GatewayDeps, Hosts};
 use crate::{Gateway, GrpcApi};
 pub(crate) use wait_budget::WaitBudget;

@@ -39,4 +39,4 @@ use fanfare_protocol::json::server_frame::ServerFrame;
 use http::Request;
 
 use self::client::*;
-use crate::testing::{Answer, Config, Fixture, NEWS, assert_contains, batch, post};
+use crate::testing::{Config, Fixture, HttpResponse, NEWS, assert_contains, batch, post};

@@ -45,8 +45,9 @@ impl PeerCertificate {
     fn error_at(&self, seconds: u64) -> Option<CertificateError> {
         let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
         let parsed = ParsedCertificate::try_from(&self.0).ok()?;
-        let nobody = RootCertStore::empty();
-        let verified = verify_server_cert_signed_by_trust_anchor(&parsed, &nobody, &[], time, &[]);
+        let no_roots = RootCertStore::empty();
+        let verified =
+            verify_server_cert_signed_by_trust_anchor(&parsed, &no_roots, &[], time, &[]);
         let Err(rustls::Error::InvalidCertificate(error)) = verified else {
             return None;
         };

@@ -94,7 +94,7 @@ mod tests {
     use crate::testing::topic;
 
     #[test]
-    fn each_line_is_answered_by_its_index() {
+    fn each_response_has_the_index_of_its_line() {
         let receipt = Receipt {
             topic: topic("news"),
             position: Some(Position::new(7, 42)),

@@ -27,7 +27,7 @@ pub fn put_body(
         }
         put_string(out, row.topic.as_str());
         out.extend_from_slice(b":{");
-        row.put_answer(out);
+        row.put_response(out);
         out.push(b'}');
     }
     out.push(b'}');

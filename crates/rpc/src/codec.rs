@@ -33,7 +33,7 @@ pub(crate) enum EncodedResponse {
 impl EncodedResponse {
     fn put(&self, out: &mut impl BufMut) {
         match self {
-            Self::Plain(answer) => answer.encode_raw(out),
+            Self::Plain(response) => response.encode_raw(out),
             Self::Items { encoded, cursor } => {
                 let cursor = cursor.as_deref().unwrap_or("");
                 let tail = match cursor.len() {

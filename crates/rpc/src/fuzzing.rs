@@ -1,6 +1,6 @@
 //! Decodes arbitrary bytes as messages between nodes, for `cargo fuzz`.
 
-use fanfare_core::link::{EdgeMessage, LeaderMessage, PublishAnswer};
+use fanfare_core::link::{EdgeMessage, LeaderMessage, PublishReply};
 use prost::Message as _;
 
 use crate::convert::content::MetaCache;
@@ -22,7 +22,7 @@ pub fn read(bytes: &[u8]) {
     }
     same::<pb::EdgeWord, EdgeMessage>(bytes);
     same::<pb::LeaderWord, LeaderMessage>(bytes);
-    same::<pb::Verdict, PublishAnswer>(bytes);
+    same::<pb::Verdict, PublishReply>(bytes);
     same::<pb::Beat, Heartbeat>(bytes);
     same::<pb::Card, NodeInfo>(bytes);
     if let Ok(raw) = pb::AdoptRequest::decode(bytes) {

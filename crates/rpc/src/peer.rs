@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{
-    EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest, ReadError, Redirect,
+    EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
 use fanfare_core::message::Draft;
@@ -28,7 +28,7 @@ pub trait Peer: Send + Sync + 'static {
     ///
     /// If the verdicts end, the outcome of every unanswered draft is unknown. Dropping the sender
     /// half-closes the link, and the drafts that were sent are still answered.
-    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer>;
+    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply>;
 
     /// Opens a delivery link. When it closes, all its attachments end.
     fn deliver(

@@ -74,13 +74,13 @@ mod tests {
             let mut call = MetadataMap::new();
             let header = local(from).header(NodeId(1), Generation(1)).unwrap();
             put_header(&mut call, header);
-            let answer: Option<http::Response<()>> =
+            let response: Option<http::Response<()>> =
                 local(1).reject_impostor(&call.into_headers(), &proof);
-            answer.map(|answer| tonic::Status::from_header_map(answer.headers()).unwrap())
+            response.map(|response| tonic::Status::from_header_map(response.headers()).unwrap())
         };
         assert!(refused(2).is_none());
-        let told = Misdirected::from_status(&refused(1).unwrap()).unwrap();
-        assert_eq!(told.reason, Reason::SenderUnknown);
+        let reported = Misdirected::from_status(&refused(1).unwrap()).unwrap();
+        assert_eq!(reported.reason, Reason::SenderUnknown);
         // Node 7 joined after this view.
         assert!(refused(7).is_none());
     }

@@ -50,7 +50,7 @@ pub trait Publisher: Send + Sync + 'static {
         &self,
         caller: Caller,
         drafts: mpsc::Receiver<StreamDraft>,
-    ) -> Reply<StreamAnswers>;
+    ) -> Reply<StreamReplies>;
 }
 
 /// The maximum number of unanswered drafts on a publish stream. At the limit, reading pauses.
@@ -72,11 +72,11 @@ pub struct StreamDraft {
 }
 
 /// The responses of a publish stream. A refusal ends the stream.
-pub type StreamAnswers = mpsc::Receiver<Result<StreamAnswer, Refusal>>;
+pub type StreamReplies = mpsc::Receiver<Result<StreamReply, Refusal>>;
 
 /// The result of draft `seq` of a publish stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StreamAnswer {
+pub struct StreamReply {
     pub seq: u64,
     pub result: Result<Receipt, Refusal>,
 }
@@ -274,7 +274,7 @@ pub trait ClusterAdmin: KeyAdmin {
     fn repair(&self, caller: Caller, request: RepairRequest) -> Reply<Repair>;
 
     /// Returns a page of this node's sessions.
-    fn sessions(&self, caller: Caller, asked: SessionsAsked) -> Reply<SessionsPage<SessionInfo>>;
+    fn sessions(&self, caller: Caller, query: SessionsAsked) -> Reply<SessionsPage<SessionInfo>>;
 
     /// Ends sessions on this node with `disconnected`, and returns how many were notified.
     fn disconnect(&self, caller: Caller, target: Target) -> Reply<u64>;

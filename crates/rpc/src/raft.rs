@@ -46,7 +46,7 @@ pub trait RaftHandler: Send + Sync + 'static {
         sender: NodeId,
         route: RaftRoute,
         bodies: mpsc::Receiver<Bytes>,
-        answers: mpsc::Sender<Result<Bytes, RaftError>>,
+        responses: mpsc::Sender<Result<Bytes, RaftError>>,
     ) -> BoxFuture<'static, ()>;
 }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{
-    EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest, ReadError, Redirect,
+    EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
 use fanfare_core::message::Draft;
@@ -51,7 +51,7 @@ fn redirect() -> ReadError {
 }
 
 impl Peer for DeferredPeer {
-    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
+    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
         self.link(|peer| peer.publish(drafts))
     }
 

@@ -119,7 +119,7 @@ pub fn poll(run: &Run) -> Measured {
     engine.settle(POLLING)?;
     match engine.meter.empty - before {
         0 => Err(io::Error::other("no poll was answered")),
-        answers => mark.report(run, answers),
+        responses => mark.report(run, responses),
     }
 }
 

@@ -84,9 +84,9 @@ pub struct Plan {
     pub log_cache: usize,
     /// The kinds of faults that may occur in this run.
     pub faults: Vec<Kind>,
-    /// How long faults are injected. `calm` is how long the load continues after them.
+    /// How long faults are injected. `settle` is how long the load continues after them.
     pub fault_time: Duration,
-    pub calm: Duration,
+    pub settle: Duration,
     /// The number of topics under load.
     pub topics: usize,
     /// How many of the topics are ephemeral.
@@ -107,7 +107,7 @@ pub struct Plan {
 
 impl Plan {
     /// Returns a plan with light load and no faults, as a basis for scenarios.
-    pub fn calm(seed: u64, nodes: usize) -> Self {
+    pub fn healthy(seed: u64, nodes: usize) -> Self {
         Self {
             seed,
             nodes,
@@ -122,7 +122,7 @@ impl Plan {
             log_cache: 64 << 20,
             faults: Vec::new(),
             fault_time: Duration::ZERO,
-            calm: Duration::from_secs(5),
+            settle: Duration::from_secs(5),
             topics: 4,
             ephemeral: 0,
             publishers: 2,
@@ -160,14 +160,14 @@ impl Plan {
             fault_time: ms(rng.random_range(15_000..=35_000)),
             // With so few nodes, every fault excuses every member, so presence needs time to be
             // checked after the last one.
-            calm: ms(if nodes < 3 { 25_000 } else { 15_000 }),
+            settle: ms(if nodes < 3 { 25_000 } else { 15_000 }),
             topics,
             ephemeral: rng.random_range(0..=topics / 2),
             publishers: rng.random_range(1..=4),
             subscribers: rng.random_range(4..=12),
             pace: ms([10, 30, 100][rng.random_range(0..3)]),
             payload: [64, 64, 1_000][rng.random_range(0..3)],
-            ..Self::calm(seed, nodes)
+            ..Self::healthy(seed, nodes)
         };
         let proxies = rng.random_bool(0.3);
         let mut faults = plan.faults.clone();

@@ -67,7 +67,7 @@ pub struct Load {
 pub fn run(plan: Plan) -> Result<Outcome> {
     let (mut world, load) = start(plan)?;
     random_faults::inject(&mut world)?;
-    world.pass(world.plan.calm)?;
+    world.pass(world.plan.settle)?;
     // A list that is settling until the end reports no departure, and every run must check at least
     // one.
     let end = world.now() + SETTLE;

@@ -83,7 +83,7 @@ fn run_script(
     let (mut world, load) = run::start(plan)?;
     script(&mut world)?;
     crate::random_faults::heal(&mut world)?;
-    world.pass(world.plan.calm)?;
+    world.pass(world.plan.settle)?;
     let report = load.finish(world)?.report;
     ensure!(report.is_clean(), "{report}");
     ensure!(report.acked_durable > 0, "nothing was acked\n{report}");

@@ -198,8 +198,8 @@ impl World {
     /// Returns the cluster as node `at` sees it.
     pub fn view(&mut self, at: usize) -> Result<pb::ClusterView> {
         let endpoint = endpoint(&self.places[at]);
-        let asked = async move { grpc::view(&connector(), &endpoint).await };
-        self.ask("the view", Duration::from_secs(10), asked)?
+        let pending = async move { grpc::view(&connector(), &endpoint).await };
+        self.ask("the view", Duration::from_secs(10), pending)?
     }
 
     /// Returns the index of a shard's leader, according to node `seen_by`.
@@ -220,8 +220,8 @@ impl World {
         work: impl AsyncFnOnce(Admin) -> Result<T, AdminError> + 'static,
     ) -> Result<T> {
         let (seed, node) = (self.plan.seed, self.places[at].name.clone());
-        let asked = async move { work(Admin::new(machine(seed), &endpoints(&node))).await };
-        Ok(self.ask("an administrator", Duration::from_secs(30), asked)??)
+        let pending = async move { work(Admin::new(machine(seed), &endpoints(&node))).await };
+        Ok(self.ask("an administrator", Duration::from_secs(30), pending)??)
     }
 
     /// Records a fault, or another event that the checker must know about.

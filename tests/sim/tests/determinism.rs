@@ -8,20 +8,20 @@ use std::process::Command;
 const ALL: &str = "trace,runtime=off,tokio=off";
 
 /// Runs a seed, and returns the summary with its line count and digest.
-fn told(seed: u64) -> String {
+fn output_of(seed: u64) -> String {
     let ran = Command::new(env!("CARGO_BIN_EXE_fanfare-sim"))
         .args([&seed.to_string(), "--filter", ALL])
         .output()
         .expect("the simulation runs");
-    let said = String::from_utf8_lossy(&ran.stdout);
+    let printed = String::from_utf8_lossy(&ran.stdout);
     assert!(ran.status.success(), "seed {seed} fails: just sim {seed}");
-    said.lines().next().unwrap_or_default().to_owned()
+    printed.lines().next().unwrap_or_default().to_owned()
 }
 
 #[test]
 fn one_seed_says_the_same_in_two_processes() {
     for seed in [1, 2] {
-        let (one, other) = (told(seed), told(seed));
+        let (one, other) = (output_of(seed), output_of(seed));
         assert!(one.contains("log lines, digest"), "{one}");
         assert_eq!(
             one, other,

@@ -18,7 +18,7 @@ async fn main() -> anyhow::Result<ExitCode> {
         outcome.to_string()
     };
     writeln!(std::io::stdout(), "{text}")?;
-    Ok(match (outcome.is_clean(), outcome.unjudged) {
+    Ok(match (outcome.is_clean(), outcome.unverified) {
         (false, _) => ExitCode::FAILURE,
         (true, Some(_)) => ExitCode::from(2),
         (true, None) => ExitCode::SUCCESS,

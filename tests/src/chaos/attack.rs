@@ -276,4 +276,4 @@ impl Wound {
 }
 
 /// The maximum time for the cluster to become healthy after a fault is reverted.
-pub(super) const CALM: Duration = Duration::from_secs(120);
+pub(super) const HEALTHY_TIMEOUT: Duration = Duration::from_secs(120);

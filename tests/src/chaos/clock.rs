@@ -18,12 +18,12 @@ pub(super) async fn jump(node: &Container, seconds: i64) -> Result<()> {
     wait::until_every("the node to date a line so", TIMEOUT, LOOK, || async {
         let line = docker::logs(&node.name, "1").await?;
         let date = line.split_whitespace().next().context("no line")?;
-        let said: i64 = run("date", &["--date", date, "+%s"])
+        let output: i64 = run("date", &["--date", date, "+%s"])
             .await?
             .trim()
             .parse()?;
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
-        let off = said - i64::try_from(now.as_secs())?;
+        let off = output - i64::try_from(now.as_secs())?;
         // The line may be some seconds old.
         ensure!((off - seconds).abs() < 5, "{date} is {off} s off");
         Ok::<_, anyhow::Error>(())
@@ -36,9 +36,9 @@ pub(super) async fn strobe(node: Container) {
     let mut tick = tokio::time::interval(Duration::from_secs(1));
     for ahead in [true, false].into_iter().cycle() {
         tick.tick().await;
-        let said = node.control("clock", Some(if ahead { "+60" } else { "-60" }));
+        let output = node.control("clock", Some(if ahead { "+60" } else { "-60" }));
         // The next tick tries again.
-        drop(said);
+        drop(output);
     }
 }
 

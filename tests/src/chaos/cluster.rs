@@ -105,7 +105,7 @@ impl Cluster {
         let spare = Some(spare);
         let old = old.is_some();
         let cluster = Self { nodes, spare, old };
-        cluster.calm(Duration::from_secs(60)).await?;
+        cluster.until_healthy(Duration::from_secs(60)).await?;
         Ok(cluster)
     }
 
@@ -126,7 +126,7 @@ impl Cluster {
     }
 
     /// Waits until all nodes reach each other, every shard has a leader, and no replica lags.
-    pub(super) async fn calm(&self, limit: Duration) -> Result<ClusterStatus> {
+    pub(super) async fn until_healthy(&self, limit: Duration) -> Result<ClusterStatus> {
         let every = Duration::from_millis(200);
         wait::until_every("the cluster to be calm", limit, every, || async {
             let status = self.combined_status(&[]).await?;
@@ -151,8 +151,8 @@ impl Container {
     /// Returns the container's state as reported by Docker.
     pub(super) async fn state(&self) -> Result<State> {
         let format = "{{.State.Status}} {{.State.ExitCode}} {{.State.OOMKilled}}";
-        let said = run("docker", &["inspect", "--format", format, &self.name]).await?;
-        let mut words = said.split_whitespace();
+        let output = run("docker", &["inspect", "--format", format, &self.name]).await?;
+        let mut words = output.split_whitespace();
         let mut word = || words.next().context("no state");
         Ok(State {
             status: word()?.to_owned(),

@@ -122,10 +122,10 @@ impl Disk {
         let file = self.file.display().to_string();
         let mut command = std::process::Command::new("e2fsck");
         command.args(["-p", &file]);
-        let said =
+        let output =
             crate::operator::run_with_timeout(command, "e2fsck", Duration::from_secs(60)).await?;
         // Exit code 1 means that errors were corrected.
-        ensure!(matches!(said.code, Some(0 | 1)), "{said}");
+        ensure!(matches!(output.code, Some(0 | 1)), "{output}");
         Ok(())
     }
 

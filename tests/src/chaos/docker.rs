@@ -57,7 +57,7 @@ impl Daemon {
             .stderr(log)
             .spawn()?;
         let mut daemon = Self(KillOnDrop(child));
-        let answers = wait::until_every(
+        let responds = wait::until_every(
             "dockerd to answer",
             Duration::from_secs(40),
             Duration::from_millis(200),
@@ -72,7 +72,7 @@ impl Daemon {
             },
         )
         .await?;
-        if let Err(code) = answers {
+        if let Err(code) = responds {
             let log = std::fs::read_to_string(scratch.join("dockerd.log"))?;
             let why = log.lines().rev().find(|l| l.contains("fail"));
             anyhow::bail!("dockerd ended with {code}: {}", why.unwrap_or_default());
@@ -154,8 +154,8 @@ pub(super) async fn compose(scratch: &Path, clocks: bool, old: bool, args: &[&st
 pub(super) async fn logs(name: &str, lines: &str) -> Result<String> {
     let mut command = Command::new("docker");
     command.args(["logs", "--tail", lines, name]);
-    let said = run_with_timeout(command, "docker logs", LIMIT)
+    let output = run_with_timeout(command, "docker logs", LIMIT)
         .await?
         .done()?;
-    Ok(said.stdout + &said.stderr)
+    Ok(output.stdout + &output.stderr)
 }

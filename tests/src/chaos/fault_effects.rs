@@ -63,7 +63,7 @@ impl FaultEffects {
     }
 
     /// Records that all nodes reach each other again.
-    pub(super) fn calm(&mut self, cluster: &Cluster) {
+    pub(super) fn recover(&mut self, cluster: &Cluster) {
         for at in std::mem::take(&mut self.cut) {
             let container = cluster.nodes.get(at).or(cluster.spare.as_ref());
             if let Some(container) = container {

@@ -157,15 +157,17 @@ impl HttpPublisher {
             node: node.edge.clone(),
         };
         self.env.events.record(&self.name, event);
-        let asked = tokio::time::timeout(REQUEST_TIMEOUT, self.send_draft(draft, &node.edge)).await;
-        let answer = asked.context("no answer in its time").flatten();
-        let (event, outcome) = match answer.and_then(|answer| parse_response(op, draft, &answer)) {
-            Ok(parsed) => parsed,
-            Err(why) => {
-                let why = format!("{why:#}");
-                (Event::Unknown { op, why }, Outcome::Unknown)
-            }
-        };
+        let result =
+            tokio::time::timeout(REQUEST_TIMEOUT, self.send_draft(draft, &node.edge)).await;
+        let response = result.context("no answer in its time").flatten();
+        let (event, outcome) =
+            match response.and_then(|response| parse_response(op, draft, &response)) {
+                Ok(parsed) => parsed,
+                Err(why) => {
+                    let why = format!("{why:#}");
+                    (Event::Unknown { op, why }, Outcome::Unknown)
+                }
+            };
         if matches!(outcome, Outcome::Acked) && draft.topic.contains('*') {
             self.accepted_invalid.fetch_add(1, Ordering::Relaxed);
         }
@@ -173,7 +175,7 @@ impl HttpPublisher {
         outcome
     }
 
-    async fn send_draft(&self, draft: &Draft, edge: &str) -> Result<http::Answer> {
+    async fn send_draft(&self, draft: &Draft, edge: &str) -> Result<http::HttpResponse> {
         let mut query = vec![("topic", draft.topic.as_str())];
         if draft.ack == AckLevel::None {
             query.push(("ack", "none"));
@@ -192,12 +194,16 @@ impl HttpPublisher {
 }
 
 /// Converts a response into the outcome of an attempt. Fails if the response is inconclusive.
-fn parse_response(op: u64, draft: &Draft, answer: &http::Answer) -> Result<(Event, Outcome)> {
-    let json = answer.json()?;
+fn parse_response(
+    op: u64,
+    draft: &Draft,
+    response: &http::HttpResponse,
+) -> Result<(Event, Outcome)> {
+    let json = response.json()?;
     let text = |member: &str| json[member].as_str().unwrap_or_default().to_owned();
-    if !answer.status.is_success() {
+    if !response.status.is_success() {
         if text("outcome") != "not_placed" {
-            anyhow::bail!("{} {}", answer.status, text("code"));
+            anyhow::bail!("{} {}", response.status, text("code"));
         }
         let (code, outcome) = (text("code"), text("outcome"));
         return Ok((Event::Refused { op, code, outcome }, Outcome::Refused));

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result};
 use fanfare_checker::Event;
 use fanfare_workload::{EventLog, save, verify};
 
-use super::attack::{Attacker, CALM, Wound};
+use super::attack::{Attacker, HEALTHY_TIMEOUT, Wound};
 use super::cluster::{Cluster, SHARDS};
 use super::docker::{self, Daemon};
 use super::fault::Fault;
@@ -55,7 +55,10 @@ pub async fn inside(plan: &Plan, scratch: &Path) -> Result<u8> {
     };
     std::fs::create_dir_all(&dir)?;
     let steps = schedule(plan);
-    let length: Duration = steps.iter().map(|step| step.rest + step.hold + CALM).sum();
+    let length: Duration = steps
+        .iter()
+        .map(|step| step.rest + step.hold + HEALTHY_TIMEOUT)
+        .sum();
     let carried = carry_out(plan, &steps, scratch, &dir, &screen);
     let carried = tokio::time::timeout(length + REST, carried);
     let report = match carried.await.context("the run takes too long").flatten() {
@@ -168,9 +171,9 @@ async fn carry_out(
         length: events.now(),
         planned: planned.collect(),
         // An old release may have no presence.
-        judges_presence: plan.people > 0 && old.is_none(),
+        verifies_presence: plan.people > 0 && old.is_none(),
         tries: siege.tries,
-        judged: verify(&lines, traffic::setup()),
+        checked: verify(&lines, traffic::setup()),
         figures: Figures::of(&lines, &faults),
         pauses: pauses(&lines, &siege.windows, SHARDS),
         recoveries: siege.recoveries,
@@ -189,8 +192,8 @@ async fn commit() -> String {
     };
     let root = root.display().to_string();
     let args = ["-C", &root, "describe", "--always", "--dirty"];
-    let said = docker::run("git", &args).await;
-    said.map_or("unknown".to_owned(), |text| text.trim().to_owned())
+    let output = docker::run("git", &args).await;
+    output.map_or("unknown".to_owned(), |text| text.trim().to_owned())
 }
 
 /// Executes the fault steps of a run in order.
@@ -228,7 +231,7 @@ impl Siege {
         self.screen.now("calm");
         tokio::time::sleep(step.rest).await;
         self.look_after().await?;
-        let before = self.cluster.calm(CALM).await?;
+        let before = self.cluster.until_healthy(HEALTHY_TIMEOUT).await?;
         let from = self.events.now();
         let mut wounds: Vec<(Wound, bool)> = Vec::new();
         for fault in &step.faults {
@@ -249,7 +252,7 @@ impl Siege {
         }
         let healed = self.events.now();
         self.screen.now("healing");
-        let after = match self.cluster.calm(CALM).await {
+        let after = match self.cluster.until_healthy(HEALTHY_TIMEOUT).await {
             Ok(after) => after,
             Err(why) => {
                 let names: Vec<&str> = step.faults.iter().map(|fault| fault.as_str()).collect();
@@ -259,17 +262,17 @@ impl Siege {
                 return Ok(false);
             }
         };
-        self.effects.calm(&self.cluster);
+        self.effects.recover(&self.cluster);
         let to = self.events.now();
         if !wounds.is_empty() {
             self.recoveries.push(to - healed);
         }
-        let anew = after.reelected_since(&before);
+        let reelected = after.reelected_since(&before);
         let mut touched = BTreeSet::new();
         for (wound, installed) in &wounds {
             let led = self.cluster.led(&before, &wound.victims);
             let tries = self.tries.entry(wound.fault).or_default();
-            tries.reelected_since += u64::from(*installed && !led.is_disjoint(&anew));
+            tries.reelected_since += u64::from(*installed && !led.is_disjoint(&reelected));
             touched.extend(led);
             if wound.fault == Fault::Join {
                 touched.extend(before.changed(&after));

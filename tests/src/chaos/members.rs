@@ -31,14 +31,14 @@ pub(super) async fn join(cluster: &mut Cluster) -> Result<()> {
     let name = spare.name.clone();
     cluster.nodes.push(spare);
     started?;
-    heard(cluster, &name).await
+    until_seen(cluster, &name).await
 }
 
 /// Removes the last node, which hands over its replicas and exits. It then becomes the spare again,
 /// with an empty disk.
 pub(super) async fn leave(cluster: &mut Cluster) -> Result<()> {
     let name = cluster.nodes.last().context("no node")?.name.clone();
-    cluster.calm(WORK).await?;
+    cluster.until_healthy(WORK).await?;
     operator(cluster, &["cluster", "remove", &name, "--timeout", "2m"]).await?;
     let mut spare = cluster.nodes.pop().context("no node")?;
     let code = spare.ended().await?;
@@ -57,11 +57,11 @@ pub(super) async fn wipe(cluster: &mut Cluster, at: usize) -> Result<()> {
     node.disk.empty().await?;
     docker::run("docker", &["start", &node.name]).await?;
     let code = node.ended().await?;
-    let said = docker::logs(&node.name, "5").await?;
-    let refused = code != 0 && said.contains("lost its data");
+    let output = docker::logs(&node.name, "5").await?;
+    let refused = code != 0 && output.contains("lost its data");
     let why = || {
         Broken(format!(
-            "{} without its data ended with {code}: {said}",
+            "{} without its data ended with {code}: {output}",
             node.name
         ))
     };
@@ -78,8 +78,8 @@ pub(super) async fn replace(cluster: &mut Cluster, at: usize) -> Result<()> {
     let replace = ["cluster", "replace", &old, &successor, "--timeout", "2m"];
     operator(cluster, &replace).await?;
     cluster.nodes[at].start().await?;
-    heard(cluster, &old).await?;
-    cluster.calm(WORK).await?;
+    until_seen(cluster, &old).await?;
+    cluster.until_healthy(WORK).await?;
     leave(cluster).await
 }
 
@@ -101,14 +101,14 @@ pub(super) async fn roll(
         }
         cluster.nodes[at].start().await?;
         events.trouble(&cluster.nodes[at].node, Trouble::Down, true);
-        cluster.calm(TIMEOUT).await?;
+        cluster.until_healthy(TIMEOUT).await?;
     }
     cluster.old = cluster.old && binary.is_none();
     // A level is raised by one step at a time.
     for _ in 0..binary.map_or(0, |_| LEVELS) {
-        let told = operator(cluster, &["cluster", "upgrade", "--json"]).await?;
-        let told: serde_json::Value = serde_json::from_str(&told)?;
-        if told["raised"] != true {
+        let output = operator(cluster, &["cluster", "upgrade", "--json"]).await?;
+        let output: serde_json::Value = serde_json::from_str(&output)?;
+        if output["raised"] != true {
             return Ok(());
         }
     }
@@ -116,7 +116,7 @@ pub(super) async fn roll(
     Ok(())
 }
 
-async fn heard(cluster: &Cluster, name: &str) -> Result<()> {
+async fn until_seen(cluster: &Cluster, name: &str) -> Result<()> {
     wait::until("the node to be heard", TIMEOUT, || async {
         let status = cluster.combined_status(&[]).await?;
         ensure!(status.is_alive(name), "{name} is not heard");

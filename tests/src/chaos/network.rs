@@ -78,8 +78,8 @@ pub(super) async fn reset(node: &Container) -> Result<()> {
         "--probability",
         "0.02",
     ];
-    let answer = ["-j", "REJECT", "--reject-with", "tcp-reset"];
-    node.inside(&[&rule[..], &chance[..], &answer[..]].concat())
+    let response = ["-j", "REJECT", "--reject-with", "tcp-reset"];
+    node.inside(&[&rule[..], &chance[..], &response[..]].concat())
         .await?;
     counted(node, "REJECT").await
 }
@@ -112,10 +112,10 @@ pub(super) async fn narrow(node: &Container, kbit: u64) -> Result<()> {
     let add = ["tc", "qdisc", "add", "dev", &device, "root"];
     node.inside(&[&add[..], &shape[..]].concat()).await?;
     let seen = wait::until("packets to wait", TIMEOUT, || async {
-        let said = node
+        let output = node
             .inside(&["tc", "-s", "qdisc", "show", "dev", &device])
             .await?;
-        ensure!(!said.contains("overlimits 0 "), "{said}");
+        ensure!(!output.contains("overlimits 0 "), "{output}");
         Ok(())
     });
     seen.await

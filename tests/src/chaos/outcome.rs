@@ -33,7 +33,7 @@ pub(super) struct Resumes {
 pub(super) struct Figures {
     pub(super) resumes: BTreeMap<String, Resumes>,
     /// Microseconds from a draft's first send to its delivery, without and with faults.
-    pub(super) calm: Histogram<u64>,
+    pub(super) baseline: Histogram<u64>,
     pub(super) faulty: Histogram<u64>,
     /// How often an ephemeral topic started a new epoch, and how often it did so without a fault.
     pub(super) epochs: u64,
@@ -97,14 +97,14 @@ impl Figures {
         };
         let mut figures = Self {
             resumes: BTreeMap::new(),
-            calm: histogram(),
+            baseline: histogram(),
             faulty: histogram(),
             epochs: 0,
             unexpected_epochs: 0,
             acked: BTreeMap::new(),
             fates: Fates::of(lines),
         };
-        let mut asked: BTreeMap<&str, (u64, &str)> = BTreeMap::new();
+        let mut requested: BTreeMap<&str, (u64, &str)> = BTreeMap::new();
         let mut sent: BTreeMap<&str, u64> = BTreeMap::new();
         let mut epochs: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
         for line in lines {
@@ -136,12 +136,12 @@ impl Figures {
                     since,
                     ..
                 } if since.position().is_some() && !topic.starts_with(members::PREFIX) => {
-                    asked.insert(session, (line.t, transport));
+                    requested.insert(session, (line.t, transport));
                 }
                 Event::Attached {
                     session, answer, ..
                 } => {
-                    if let Some((t, transport)) = asked.remove(session.as_str()) {
+                    if let Some((t, transport)) = requested.remove(session.as_str()) {
                         figures.resumed(transport, answer, line.t - t, within(line.t));
                     }
                 }
@@ -151,7 +151,7 @@ impl Figures {
                         let into = if within(line.t) || within(*first) {
                             &mut figures.faulty
                         } else {
-                            &mut figures.calm
+                            &mut figures.baseline
                         };
                         into.saturating_record(took);
                     }
@@ -162,7 +162,7 @@ impl Figures {
         figures
     }
 
-    fn resumed(&mut self, transport: &str, answer: &str, took: u64, faulty: bool) {
+    fn resumed(&mut self, transport: &str, response: &str, took: u64, faulty: bool) {
         let entry = self.resumes.entry(transport.to_owned());
         let resumes = entry.or_insert_with(|| Resumes {
             count: 0,
@@ -172,8 +172,8 @@ impl Figures {
             took: histogram(),
         });
         resumes.count += 1;
-        resumes.recovered += u64::from(answer == "recovered");
-        resumes.gaps += u64::from(answer == "gap");
+        resumes.recovered += u64::from(response == "recovered");
+        resumes.gaps += u64::from(response == "gap");
         resumes.under_fault += u64::from(faulty);
         resumes.took.saturating_record(took / 1_000_000);
     }
@@ -199,7 +199,7 @@ impl Figures {
             },
             "acked": self.acked,
             "resumes": resumes.collect::<serde_json::Map<_, _>>(),
-            "delivery_us": {"calm": latency(&self.calm), "under_fault": latency(&self.faulty)},
+            "delivery_us": {"calm": latency(&self.baseline), "under_fault": latency(&self.faulty)},
             "epoch_changes": self.epochs,
             "epoch_changes_unexpected": self.unexpected_epochs,
         })

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use fanfare_checker::{Reached, Report as Judged, Verdict};
+use fanfare_checker::{Reached, Report as CheckerReport, Verdict};
 use serde_json::{Value, json};
 
 use super::fault::Fault;
@@ -76,9 +76,9 @@ pub(super) struct Report {
     pub(super) length: Duration,
     /// The faults that the run had to inject at least once.
     pub(super) planned: BTreeSet<Fault>,
-    pub(super) judges_presence: bool,
+    pub(super) verifies_presence: bool,
     pub(super) tries: BTreeMap<Fault, Tries>,
-    pub(super) judged: Judged,
+    pub(super) checked: CheckerReport,
     pub(super) figures: Figures,
     pub(super) pauses: Vec<Pauses>,
     /// The time from reverting each fault until the cluster was healthy.
@@ -94,7 +94,7 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn colour(&self) -> Colour {
-        if !self.judged.is_clean() || !self.wrongs.is_empty() {
+        if !self.checked.is_clean() || !self.wrongs.is_empty() {
             Colour::Red
         } else if !self.lacks().is_empty() {
             Colour::Inconclusive
@@ -132,8 +132,8 @@ impl Report {
                 "{unknown} of {drafts} drafts unknown, over a fifth"
             ));
         }
-        if self.judges_presence {
-            let presence = self.judged.presence;
+        if self.verifies_presence {
+            let presence = self.checked.presence;
             if let Some(what) = presence.lacks() {
                 lacks.push(format!("no {what} of presence were judged"));
             } else if presence.changes < CHANGES {
@@ -174,7 +174,7 @@ impl Report {
             "commit": self.commit,
             "seconds": self.length.as_secs(),
             "faults": tries.collect::<serde_json::Map<_, _>>(),
-            "checker": self.judged,
+            "checker": self.checked,
             "figures": self.figures.json(),
             "write_pauses": Table::new(&self.pauses).json(),
             "recovery_ms": ms,
@@ -215,12 +215,12 @@ impl fmt::Display for Report {
         writeln!(
             f,
             "{} sendings: {} acked durable, {} ephemeral, {} none; {} refused, {} unknown",
-            self.judged.sendings,
+            self.checked.sendings,
             self.reached(Reached::Durable),
             self.reached(Reached::Ephemeral),
             self.reached(Reached::None),
-            self.judged.refused,
-            self.judged.unknown,
+            self.checked.refused,
+            self.checked.unknown,
         )?;
         writeln!(
             f,
@@ -230,7 +230,7 @@ impl fmt::Display for Report {
         self.verdicts(f)?;
         self.resumes(f)?;
         for (when, h) in [
-            ("calm", &self.figures.calm),
+            ("calm", &self.figures.baseline),
             ("under a fault", &self.figures.faulty),
         ] {
             let ms = |share| h.value_at_quantile(share) as f64 / 1_000.0;
@@ -276,21 +276,21 @@ const PAUSE: &str = "longest time without an ack of a shard that the fault's vic
 
 impl Report {
     fn verdicts(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let judged = &self.judged;
+        let checked = &self.checked;
         writeln!(
             f,
             "{} sessions got {} messages and {} gaps; {} final dumps; {} declared losses",
-            judged.sessions, judged.messages, judged.gaps, judged.finals, judged.declared_loss
+            checked.sessions, checked.messages, checked.gaps, checked.finals, checked.declared_loss
         )?;
-        writeln!(f, "{}\n", judged.presence)?;
+        writeln!(f, "{}\n", checked.presence)?;
         for pair in Verdict::ALL.chunks(3) {
             let cells = pair.iter().map(|verdict| {
-                let count = judged.count(*verdict);
+                let count = checked.count(*verdict);
                 format!("{verdict:<17}{count:<8}")
             });
             writeln!(f, "{}", cells.collect::<String>().trim_end())?;
         }
-        for (verdict, witness) in &judged.first {
+        for (verdict, witness) in &checked.first {
             writeln!(f, "{verdict}: topic {}: {}", witness.topic, witness.proof)?;
         }
         Ok(())
@@ -338,7 +338,7 @@ mod tests {
             recovered: 9,
             gaps: 0,
             under_fault: 2,
-            took: figures.calm.clone(),
+            took: figures.baseline.clone(),
         };
         figures.resumes.insert("ws".to_owned(), resumes);
         let tries = Tries {
@@ -353,8 +353,8 @@ mod tests {
             length: Duration::from_secs(200),
             planned: [Fault::KillLeader].into(),
             tries: [(Fault::KillLeader, tries)].into(),
-            judges_presence: true,
-            judged: Judged {
+            verifies_presence: true,
+            checked: CheckerReport {
                 presence: PresenceCounts {
                     visits: 500,
                     lists: 20,
@@ -364,7 +364,7 @@ mod tests {
                     returns: 80,
                     ..PresenceCounts::default()
                 },
-                ..Judged::default()
+                ..CheckerReport::default()
             },
             figures,
             pauses: Vec::new(),
@@ -385,7 +385,7 @@ mod tests {
     #[test]
     fn a_broken_promise_is_red_whatever_else_is_lacking() {
         let mut report = good();
-        report.judged.verdicts.insert(Verdict::Lost, 1);
+        report.checked.verdicts.insert(Verdict::Lost, 1);
         report.planned.insert(Fault::Pause);
         assert_eq!(report.colour(), Colour::Red);
         let mut report = good();
@@ -420,17 +420,17 @@ mod tests {
         assert_eq!(idle, "no resume over ws under a fault");
         let few = lacks(|report| report.figures.fates = Fates::default());
         assert_eq!(few, "0 acks, fewer than 5000");
-        let stayed = lacks(|report| report.judged.presence.departures = 0);
+        let stayed = lacks(|report| report.checked.presence.departures = 0);
         assert_eq!(stayed, "no departures of presence were judged");
-        let quiet = lacks(|report| report.judged.presence.changes = 7);
+        let quiet = lacks(|report| report.checked.presence.changes = 7);
         assert_eq!(quiet, "7 changes of members, fewer than 100");
     }
 
     #[test]
     fn a_run_without_people_lacks_nothing_of_presence() {
         let mut report = good();
-        report.judges_presence = false;
-        report.judged.presence = PresenceCounts::default();
+        report.verifies_presence = false;
+        report.checked.presence = PresenceCounts::default();
         assert_eq!(report.colour(), Colour::Green, "{:?}", report.lacks());
     }
 }

@@ -83,8 +83,8 @@ fn mixed(mix: Mix, length: Duration, rng: &mut StdRng) -> Vec<Step> {
     let mut sum = Duration::ZERO;
     while sum < length {
         let rest = seconds(10..=20, rng);
-        let calm = mix.faults().is_empty() || (!steps.is_empty() && rng.random_bool(0.25));
-        let count = if calm {
+        let fault_free = mix.faults().is_empty() || (!steps.is_empty() && rng.random_bool(0.25));
+        let count = if fault_free {
             0
         } else {
             *[1, 1, 2, 2, 3].choose(rng).unwrap_or(&1)
@@ -150,11 +150,11 @@ mod tests {
     }
 
     #[test]
-    fn any_faults_can_be_asked_for() {
+    fn any_faults_can_be_requested() {
         let names: Vec<&str> = Fault::ALL.iter().map(|fault| fault.as_str()).collect();
         let steps = steps(&["smoke", "1", "--faults", &names.join(",")]);
-        let asked: Vec<Fault> = steps.iter().flat_map(|s| s.faults.clone()).collect();
-        assert_eq!(asked, Fault::ALL);
+        let requested: Vec<Fault> = steps.iter().flat_map(|s| s.faults.clone()).collect();
+        assert_eq!(requested, Fault::ALL);
     }
 
     #[test]

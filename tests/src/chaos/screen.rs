@@ -51,14 +51,14 @@ impl Screen {
 
     /// Checks observations as they are recorded and prints progress, forever.
     pub(super) async fn watch(self, events: Arc<EventLog>, run: Run) {
-        let mut judge = ContractChecker::of(run);
+        let mut checker = ContractChecker::of(run);
         let mut tick = tokio::time::interval(Duration::from_secs(1));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut read = 0;
         for second in 0_u64.. {
             tick.tick().await;
             for line in events.since(read) {
-                judge.see(&line);
+                checker.see(&line);
                 read += 1;
             }
             if !self.terminal && second % SELDOM != 0 {
@@ -69,7 +69,7 @@ impl Screen {
             let text = format!(
                 "{} {now:<28} {acks} acks  {messages} messages  {}",
                 self.time(),
-                verdicts(judge.so_far())
+                verdicts(checker.so_far())
             );
             drop(now);
             if self.terminal {

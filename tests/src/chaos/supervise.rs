@@ -95,7 +95,7 @@ impl Stop {
         Ok(Self { signals })
     }
 
-    async fn asked(&mut self) {
+    async fn requested(&mut self) {
         let [a, b, c] = &mut self.signals;
         tokio::select! {
             _ = a.recv() => {}
@@ -121,7 +121,7 @@ impl Stop {
         let day = Duration::from_secs(86_400);
         let code = tokio::select! {
             code = ended(&mut child, day) => code?,
-            () = self.asked() => {
+            () = self.requested() => {
                 stopped = true;
                 drop(input);
                 match ended(&mut child, GRACE).await {

@@ -11,7 +11,7 @@ pub(super) struct Batch {
     visit: Option<MockRequest>,
     /// The number of the first draft.
     first: u64,
-    answers: Vec<Option<Value>>,
+    responses: Vec<Option<Value>>,
     /// Whether this is a single message, with its fields in the URL and headers.
     single: bool,
 }
@@ -43,7 +43,7 @@ impl Batch {
         let batch = Self {
             visit: Some(visit),
             first,
-            answers: vec![None; drafts.len()],
+            responses: vec![None; drafts.len()],
             single,
         };
         Ok((batch, drafts))
@@ -51,7 +51,7 @@ impl Batch {
 
     /// The number after its last draft.
     pub(super) fn end(&self) -> u64 {
-        self.first + self.answers.len() as u64
+        self.first + self.responses.len() as u64
     }
 
     /// Returns whether the request contains this draft.
@@ -67,30 +67,30 @@ impl Batch {
     }
 
     /// Sets a draft's result, an `ack` or an `error`. The last result triggers the response.
-    pub(super) fn answer(&mut self, id: u64, frame: &Value) {
+    pub(super) fn respond(&mut self, id: u64, frame: &Value) {
         let index = id - self.first;
         let members = without(frame, &["type", "id"]);
         if let Ok(at) = usize::try_from(index)
-            && let Some(answer) = self.answers.get_mut(at)
+            && let Some(response) = self.responses.get_mut(at)
         {
-            *answer = Some(match frame["type"] == "ack" {
+            *response = Some(match frame["type"] == "ack" {
                 true => json!({"index": index, "ack": members}),
                 false => json!({"index": index, "error": members}),
             });
         }
-        let Some(answers) = self.answers.iter().cloned().collect::<Option<Vec<_>>>() else {
+        let Some(responses) = self.responses.iter().cloned().collect::<Option<Vec<_>>>() else {
             return;
         };
         let Some(visit) = self.visit.take() else {
             return;
         };
-        match (self.single, &answers[0]) {
+        match (self.single, &responses[0]) {
             (true, one) if one["ack"].is_object() => {
                 visit.respond_with(200, "application/json", one["ack"].to_string());
             }
             (true, one) => visit.refuse(&one["error"]),
             (false, _) => {
-                let lines = answers.iter().map(|line| format!("{line}\n"));
+                let lines = responses.iter().map(|line| format!("{line}\n"));
                 visit.respond_with(200, "application/x-ndjson", lines.collect::<String>());
             }
         }

@@ -80,7 +80,7 @@ pub(super) struct MockRequest {
     /// Present for a WebSocket request.
     pub(super) upgrade: Option<OnUpgrade>,
     pub(super) close_handle: Arc<CloseHandle>,
-    answer: oneshot::Sender<Response<Body>>,
+    reply: oneshot::Sender<Response<Body>>,
 }
 
 impl MockRequest {
@@ -101,9 +101,9 @@ impl MockRequest {
     }
 
     /// Sends the response.
-    pub(super) fn answer(self, response: Response<Body>) {
+    pub(super) fn respond(self, response: Response<Body>) {
         // The client may have disconnected.
-        drop(self.answer.send(response));
+        drop(self.reply.send(response));
     }
 
     /// Responds with a complete body.
@@ -112,7 +112,7 @@ impl MockRequest {
             .status(status)
             .header("content-type", content_type)
             .body(Full::new(body.into()).boxed());
-        self.answer(response.expect("a plain answer"));
+        self.respond(response.expect("a plain answer"));
     }
 
     /// Responds with a streaming body, which ends when the sender is dropped.
@@ -132,7 +132,7 @@ impl MockRequest {
             .header("content-type", content_type)
             .header("cache-control", "no-store, no-transform")
             .body(http_body_util::BodyExt::boxed(StreamBody::new(body)));
-        self.answer(response.expect("a plain answer"));
+        self.respond(response.expect("a plain answer"));
         parts
     }
 
@@ -150,7 +150,7 @@ impl MockRequest {
     }
 
     /// Accepts the WebSocket upgrade.
-    pub(super) fn answer_upgrade(self) {
+    pub(super) fn accept_upgrade(self) {
         let key = self.header("sec-websocket-key").to_owned();
         let mut response = Response::builder()
             .status(101)
@@ -160,7 +160,7 @@ impl MockRequest {
         if self.header("sec-websocket-protocol").contains("fanfare.v1") {
             response = response.header("sec-websocket-protocol", "fanfare.v1");
         }
-        self.answer(response.body(Empty::new().boxed()).expect("a plain answer"));
+        self.respond(response.body(Empty::new().boxed()).expect("a plain answer"));
     }
 }
 
@@ -260,8 +260,8 @@ async fn serve(
             if request.method() == Method::OPTIONS {
                 return Ok(preflight_response());
             }
-            let (answer, response_rx) = oneshot::channel();
-            let visit = visit(request, at, close_handle, answer).await?;
+            let (reply, response_rx) = oneshot::channel();
+            let visit = visit(request, at, close_handle, reply).await?;
             drop(visits.send(visit));
             // Without a response the connection closes, as if the server had exited.
             response_rx.await.map_err(anyhow::Error::from)
@@ -279,7 +279,7 @@ async fn visit(
     mut request: Request<Incoming>,
     at: usize,
     close_handle: Arc<CloseHandle>,
-    answer: oneshot::Sender<Response<Body>>,
+    reply: oneshot::Sender<Response<Body>>,
 ) -> Result<MockRequest> {
     let kind = Kind::of(request.uri());
     let upgrade = (kind == Kind::Ws).then(|| hyper::upgrade::on(&mut request));
@@ -292,7 +292,7 @@ async fn visit(
         body: body.collect().await?.to_bytes(),
         upgrade,
         close_handle,
-        answer,
+        reply,
     })
 }
 

@@ -99,7 +99,7 @@ impl Link {
             Kind::Ws => {
                 let (commands, command_rx) = mpsc::unbounded_channel();
                 let upgrade = visit.upgrade.take().expect("a WebSocket upgrades");
-                visit.answer_upgrade();
+                visit.accept_upgrade();
                 let frame_tx = frame_tx.clone();
                 tokio::spawn(run_websocket(
                     upgrade,
@@ -416,9 +416,9 @@ impl Link {
             visit.close_handle.reset_after(bytes);
         }
         let items = std::mem::take(&mut polls.items);
-        let answer =
+        let response =
             json!({"topics": polls.topics, "items": items, "more": false, "cursor": cursor});
-        visit.respond_with(200, "application/json", answer.to_string());
+        visit.respond_with(200, "application/json", response.to_string());
         polls.client_positions.clone_from(&self.positions);
         // The next poll continues from here.
         for (topic, status) in &mut polls.topics {

@@ -412,15 +412,16 @@ impl<'a> Player<'a> {
     }
 
     /// Responds to a page request.
-    pub(super) fn respond_with_page(&mut self, name: &str, answer: &Value) -> Result<()> {
+    pub(super) fn respond_with_page(&mut self, name: &str, response: &Value) -> Result<()> {
         let received = self.frame_named(name)?;
         let id = received.frame["id"].as_u64().unwrap_or_default();
         let topic = text(&received.frame, "topic").to_owned();
         let visit = self.pages.remove(&id).context("it was answered before")?;
-        let items = script::items(&answer["items"])?;
-        let mut about = json!({"class": "durable", "answer": "recovered", "head": answer["head"]});
-        about["from"] = answer["from"].clone();
-        let more = answer["more"].as_bool().unwrap_or(false);
+        let items = script::items(&response["items"])?;
+        let mut about =
+            json!({"class": "durable", "answer": "recovered", "head": response["head"]});
+        about["from"] = response["from"].clone();
+        let more = response["more"].as_bool().unwrap_or(false);
         let body = json!({"topics": {topic: about}, "items": items, "more": more, "cursor": ""});
         visit.respond_with(200, "application/json", body.to_string());
         Ok(())

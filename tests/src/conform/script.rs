@@ -205,9 +205,9 @@ fn whole(item: &Value) -> Value {
 }
 
 /// Describes the members of `found` that differ from `wanted`. `null` requires absence.
-pub(super) fn difference(wanted: &Value, found: &Value, besides: &[&str]) -> Option<String> {
+pub(super) fn difference(wanted: &Value, found: &Value, ignored: &[&str]) -> Option<String> {
     let members = wanted.as_object()?.iter();
-    let mut members = members.filter(|(name, _)| !besides.contains(&name.as_str()));
+    let mut members = members.filter(|(name, _)| !ignored.contains(&name.as_str()));
     members.find_map(|(name, value)| {
         let there = found.get(name).unwrap_or(&Value::Null);
         // `*` matches any value that is present.

@@ -35,9 +35,9 @@ impl Player<'_> {
             "error" => {
                 let mut frame = without(step, &["error"]);
                 frame["type"] = json!("error");
-                self.answer(text(step, "error"), frame)?;
+                self.respond(text(step, "error"), frame)?;
             }
-            "reply" => self.answer(text(step, "reply"), without(step, &["reply"]))?,
+            "reply" => self.respond(text(step, "reply"), without(step, &["reply"]))?,
             "page" => self.respond_with_page(step["page"].as_str().unwrap_or_default(), step)?,
             "saw" => {
                 let count = step["count"].as_u64().unwrap_or(1);
@@ -109,27 +109,27 @@ impl Player<'_> {
 
     /// `serve`: expects a `subscribe` and responds to it.
     async fn serve(&mut self, step: &Value) -> Result<()> {
-        let mut asked = step.clone();
-        asked["expect"] = json!({"type": "subscribe", "topic": step["serve"]});
+        let mut request = step.clone();
+        request["expect"] = json!({"type": "subscribe", "topic": step["serve"]});
         if step["from"].is_string() {
-            asked["expect"]["from"] = step["from"].clone();
+            request["expect"]["from"] = step["from"].clone();
         }
-        let received = self.expect(&asked).await?;
+        let received = self.expect(&request).await?;
         let from = &received.frame["from"];
         let is_position = |text: &str| text.parse::<fanfare_client::Position>().is_ok();
         let start = match from.as_str().is_some_and(is_position) {
             true => from,
             false => &step["start"],
         };
-        let mut answer = subscribed(&step["serve"], &step["head"], start);
+        let mut response = subscribed(&step["serve"], &step["head"], start);
         if let Some(id) = received.frame.get("id") {
-            answer["id"] = id.clone();
+            response["id"] = id.clone();
         }
         let link = self
             .links
             .get_mut(received.link)
             .context("no connection is open")?;
-        link.send(&answer)
+        link.send(&response)
     }
 
     /// `send`: a frame, or several at once.
@@ -151,8 +151,8 @@ impl Player<'_> {
                 if frame.get("class").is_none() {
                     frame["class"] = json!("durable");
                 }
-                let asked = topic.as_ref().and_then(|topic| self.subscribes.get(topic));
-                if let Some(id) = asked.and_then(|received| received.frame.get("id")) {
+                let request = topic.as_ref().and_then(|topic| self.subscribes.get(topic));
+                if let Some(id) = request.and_then(|received| received.frame.get("id")) {
                     frame["id"] = id.clone();
                 }
             }
@@ -169,21 +169,24 @@ impl Player<'_> {
     fn ack(&mut self, step: &Value) -> Result<()> {
         let name = text(step, "ack");
         let Some(count) = step["count"].as_u64() else {
-            return self.answer(name, ack(step, text(step, "position")));
+            return self.respond(name, ack(step, text(step, "position")));
         };
         let (epoch, offsets) = positions(text(step, "position"))?;
         for number in 0..count {
             let position = format!("{epoch}-{}", offsets.start() + number);
-            self.answer(&format!("{name}{}", number + 1), ack(step, &position))?;
+            self.respond(&format!("{name}{}", number + 1), ack(step, &position))?;
         }
         Ok(())
     }
 
-    fn answer(&mut self, name: &str, mut frame: Value) -> Result<()> {
-        let asked = self.frame_named(name)?;
-        frame["topic"] = asked.frame["topic"].clone();
-        frame["id"] = asked.frame["id"].clone();
-        let (link, id) = (asked.link, asked.frame["id"].as_u64().unwrap_or_default());
+    fn respond(&mut self, name: &str, mut frame: Value) -> Result<()> {
+        let request = self.frame_named(name)?;
+        frame["topic"] = request.frame["topic"].clone();
+        frame["id"] = request.frame["id"].clone();
+        let (link, id) = (
+            request.link,
+            request.frame["id"].as_u64().unwrap_or_default(),
+        );
         let mut batches = self.batches.iter_mut();
         if let Some(open) = self.links.get_mut(link) {
             if open.kind != Kind::Ws {
@@ -195,7 +198,7 @@ impl Player<'_> {
         let batch = batches.find(|batch| batch.holds(id));
         batch
             .context("no request holds this draft")?
-            .answer(id, &frame);
+            .respond(id, &frame);
         Ok(())
     }
 
@@ -222,14 +225,14 @@ impl Player<'_> {
     async fn saw_one(&mut self, step: &Value) -> Result<()> {
         let limit = timeout_of(step);
         let is_status = step["saw"] == "status";
-        let besides = ["within_ms", "after_ms", "count"];
+        let ignored = ["within_ms", "after_ms", "count"];
         let found = self.until(limit, |player| {
             let wanted = |line: &Value| {
                 let same = |name: &str| step.get(name).is_none_or(|value| line[name] == *value);
                 // Intermediate statuses are ignored.
                 same("saw")
                     && same("as")
-                    && (!is_status || script::difference(step, line, &besides).is_none())
+                    && (!is_status || script::difference(step, line, &ignored).is_none())
             };
             let at = player.lines.iter().position(wanted);
             let found = at.map(|at| player.lines.remove(at));
@@ -245,7 +248,7 @@ impl Player<'_> {
         });
         let line = found.await?;
         let line = line.with_context(|| format!("the driver did not say it within {limit:?}"))?;
-        if let Some(why) = script::difference(step, &line, &besides) {
+        if let Some(why) = script::difference(step, &line, &ignored) {
             bail!("{why}\n  came: {line}");
         }
         self.check_not_early(step)

@@ -159,9 +159,9 @@ impl Witness {
     pub(super) async fn finish(&mut self, limit: Duration) -> Result<()> {
         self.observed.over.store(true, Ordering::Relaxed);
         // A draft whose outcome is unknown is tried for a minute.
-        let answered = |witness: &Self| witness.observed.waiting.lock().is_empty();
-        let all_answered = self.until(Duration::from_secs(90), answered).await;
-        all_answered.context("drafts have no outcome")?;
+        let is_settled = |witness: &Self| witness.observed.waiting.lock().is_empty();
+        let all_settled = self.until(Duration::from_secs(90), is_settled).await;
+        all_settled.context("drafts have no outcome")?;
         let all = |witness: &Self| {
             let reached = witness.observed.reached.lock();
             TOPICS.iter().all(|topic| {

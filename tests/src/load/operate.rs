@@ -48,7 +48,7 @@ impl<'a> Operator<'a> {
         let before = self.traffic.events().now();
         self.traffic.acks(self.plan.rate * 5, self.limit()).await?;
         self.windows.push(Window {
-            name: Window::CALM,
+            name: Window::BASELINE,
             subject: String::new(),
             from: before,
             to: self.traffic.events().now(),

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 /// The interval of an operation, from its command until the cluster was stable again.
 #[derive(Clone, Debug)]
 pub struct Window {
-    /// The operation or fault, or [`Window::CALM`] for a baseline without one.
+    /// The operation or fault, or [`Window::BASELINE`] for a baseline without one.
     pub name: &'static str,
     /// The affected node or shard.
     pub subject: String,
@@ -24,7 +24,7 @@ pub struct Window {
 
 impl Window {
     /// The name of a baseline interval without an operation.
-    pub const CALM: &'static str = "(none)";
+    pub const BASELINE: &'static str = "(none)";
 }
 
 /// The waits for acks in one topic or shard.

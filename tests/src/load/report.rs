@@ -29,7 +29,7 @@ pub struct Outcome {
     /// Disk and memory usage, if they were sampled.
     pub data: Option<DataReport>,
     /// The part of presence that was never checked, although users were simulated.
-    pub unjudged: Option<&'static str>,
+    pub unverified: Option<&'static str>,
     /// Gaps in the topics of the load. Those of `$members.T` come with every new leader.
     gaps: u64,
 }
@@ -69,7 +69,7 @@ impl Outcome {
             behind,
             pauses: Vec::new(),
             data: None,
-            unjudged: None,
+            unverified: None,
             gaps,
         }
     }
@@ -92,7 +92,7 @@ impl Outcome {
         let latency = |l: &Latency| json!({"p50_us": l.p50, "p99_us": l.p99, "max_us": l.max, "count": l.count});
         json!({
             "clean": self.is_clean(),
-            "unjudged": self.unjudged,
+            "unjudged": self.unverified,
             "checker": self.report,
             "outage_ms": {"p50": self.outage(0.5).as_millis(), "p99": self.outage(0.99).as_millis(), "max": self.outage(1.0).as_millis()},
             "ack": latency(&self.ack),
@@ -135,10 +135,10 @@ impl fmt::Display for Outcome {
         if let Some(data) = &self.data {
             write!(f, "{data}")?;
         }
-        if let Some(what) = self.unjudged {
+        if let Some(what) = self.unverified {
             writeln!(f, "lacking: no {what} of presence were judged")?;
         }
-        let word = match (self.is_clean(), self.unjudged) {
+        let word = match (self.is_clean(), self.unverified) {
             (false, _) => "NOT CLEAN",
             (true, Some(_)) => "INCONCLUSIVE",
             (true, None) => "CLEAN",

@@ -242,8 +242,8 @@ mod tests {
         assert_eq!(why(view(None, 4, [None; 3])), "shard 0 has no leader");
         let view_behind = view(Some(1), 4, [Some(0), Some(9_000), Some(0)]);
         assert_eq!(why(view_behind), "shard 0 on n2 is 9000 behind");
-        let unheard = view(Some(1), 4, [Some(0), None, Some(0)]);
-        assert_eq!(why(unheard), "shard 0 has not begun on n2");
+        let silent = view(Some(1), 4, [Some(0), None, Some(0)]);
+        assert_eq!(why(silent), "shard 0 has not begun on n2");
         let mut leaving = view(Some(1), 4, [Some(0); 3]);
         leaving.nodes[0].state = pb::NodeState::Draining.into();
         assert_eq!(why(leaving), "shard 0 is still led by n1");

@@ -102,7 +102,7 @@ impl Traffic {
         let lines = self.events().take();
         let mut outcome = Outcome::new(&lines, verify(&lines, setup(replicas)), behind);
         if self.plan.people > 0 {
-            outcome.unjudged = outcome.report.presence.lacks();
+            outcome.unverified = outcome.report.presence.lacks();
         }
         Ok((outcome, lines))
     }

@@ -85,8 +85,8 @@ async fn join(edge: &str, first: usize, members: usize) -> Result<()> {
     for n in (first..members).step_by(2 * CONNECTIONS) {
         let data = http::encode(&format!("{{\"name\":\"Person {n}\"}}"));
         let request = format!("GET /v1/poll?join={TOPIC}&member=user-{n}&data={data}&stay=300");
-        let answer = polls.request(&request, "", b"").await?;
-        ensure!(answer.status == 200, "{}", answer.body);
+        let response = polls.request(&request, "", b"").await?;
+        ensure!(response.status == 200, "{}", response.body);
     }
     Ok(())
 }

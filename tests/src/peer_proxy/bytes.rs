@@ -86,16 +86,16 @@ pub(super) async fn half_closed(
         ended?;
         return Ok(());
     }
-    let (mut told, mut other) = match swap {
+    let (mut watched, mut other) = match swap {
         true => (caller, callee),
         false => (callee, caller),
     };
-    told.shutdown().await?;
+    watched.shutdown().await?;
     met.fetch_add(1, Ordering::Relaxed);
-    let (mut from_told, _closed) = told.split();
+    let (mut from_watched, _closed) = watched.split();
     let (mut from_other, mut to_other) = other.split();
-    let heard = async {
-        tokio::io::copy(&mut from_told, &mut to_other).await?;
+    let received = async {
+        tokio::io::copy(&mut from_watched, &mut to_other).await?;
         // The end of the stream is not forwarded either.
         std::future::pending::<io::Result<()>>().await
     };
@@ -104,7 +104,7 @@ pub(super) async fn half_closed(
         Ok(())
     };
     tokio::select! {
-        ended = heard => ended,
+        ended = received => ended,
         ended = lost => ended,
     }
 }

@@ -44,9 +44,9 @@ async fn delayed_data_arrives_intact_and_in_order() -> Result<()> {
         stream.write_all(piece.as_bytes()).await?;
     }
     stream.shutdown().await?;
-    let mut heard = String::new();
-    stream.read_to_string(&mut heard).await?;
-    assert_eq!(heard, "what is late");
+    let mut received = String::new();
+    stream.read_to_string(&mut received).await?;
+    assert_eq!(received, "what is late");
     assert!(
         began.elapsed() >= least * 2,
         "there and back, {:?}",
@@ -69,18 +69,18 @@ async fn only_one_end_of_a_half_closed_connection_is_notified() -> Result<()> {
         Ok(())
     })
     .await?;
-    let mut told = 0;
+    let mut reported = 0;
     for stream in &streams {
         let mut byte = [0];
-        told += usize::from(matches!(stream.try_read(&mut byte), Ok(0)));
+        reported += usize::from(matches!(stream.try_read(&mut byte), Ok(0)));
     }
-    assert!((1..16).contains(&told), "{told} of 16");
+    assert!((1..16).contains(&reported), "{reported} of 16");
     Ok(())
 }
 
 /// Starts a server that responds to each call with its request body.
 async fn callee() -> Result<SocketAddr> {
-    let answer = |request: Request<Incoming>| async move {
+    let response = |request: Request<Incoming>| async move {
         let body = request.into_body().collect().await;
         let body = body.map(|whole| whole.to_bytes()).unwrap_or_default();
         Ok::<_, Infallible>(Response::new(Full::new(body)))
@@ -90,7 +90,7 @@ async fn callee() -> Result<SocketAddr> {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let served = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
-                .serve_connection(TokioIo::new(stream), service_fn(answer));
+                .serve_connection(TokioIo::new(stream), service_fn(response));
             tokio::spawn(served);
         }
     });
@@ -105,8 +105,8 @@ async fn call(at: SocketAddr, name: &str, message: &impl Message) -> Result<Byte
     tokio::spawn(connection);
     let uri = format!("http://node/fanfare.peer.v1.Raft/{name}");
     let body = Full::new(framed(message));
-    let answer = to.send_request(Request::post(uri).body(body)?).await?;
-    Ok(answer.into_body().collect().await?.to_bytes())
+    let response = to.send_request(Request::post(uri).body(body)?).await?;
+    Ok(response.into_body().collect().await?.to_bytes())
 }
 
 fn framed(message: &impl Message) -> Bytes {
@@ -150,8 +150,8 @@ async fn only_calls_of_the_metadata_group_are_lost() -> Result<()> {
             })
             .collect(),
     };
-    let answer = call(at, "Heartbeats", &beats(&[Some(0), None, Some(1)])).await?;
-    let left = pb::RaftCalls::decode(answer.slice(5..))?;
+    let response = call(at, "Heartbeats", &beats(&[Some(0), None, Some(1)])).await?;
+    let left = pb::RaftCalls::decode(response.slice(5..))?;
     let shards = left.calls.iter().map(|beat| {
         let call = beat.call.as_ref().context("no call")?;
         Ok(call.route.context("no route")?.shard)
@@ -168,16 +168,16 @@ async fn a_call_without_a_response_stays_open() -> Result<()> {
     let proxy = Proxy::open(HERE, callee().await?, manner).await?;
     let at = proxy.address();
     let message = of(Some(3));
-    let mut asked = std::pin::pin!(call(at, "Call", &message));
+    let mut request = std::pin::pin!(call(at, "Call", &message));
     let carried_out = crate::wait::until("the response to be lost", TIMEOUT, || async {
         ensure!(proxy.met() == 1, "{}", proxy.met());
         Ok(())
     });
     tokio::select! {
-        answer = &mut asked => anyhow::bail!("{answer:?}"),
+        response = &mut request => anyhow::bail!("{response:?}"),
         done = carried_out => done?,
     }
     drop(proxy);
-    assert!(asked.await.is_err(), "the connection ends with its proxy");
+    assert!(request.await.is_err(), "the connection ends with its proxy");
     Ok(())
 }

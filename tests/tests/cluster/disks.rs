@@ -82,9 +82,9 @@ pub async fn wait_for_full_nodes(cluster: &Cluster, count: usize) -> Result<()> 
 
 async fn wait_for_definite_refusal(cluster: &Cluster, at: usize) -> Result<()> {
     until("a definite refusal", TIMEOUT, || async {
-        let answer = publish_keyed(&cluster.node(at).edge, "news", "more", "more").await?;
-        expect_status(&answer, 507)?;
-        contains(&answer.text(), &["storage_full", "not_placed"])
+        let response = publish_keyed(&cluster.node(at).edge, "news", "more", "more").await?;
+        expect_status(&response, 507)?;
+        contains(&response.text(), &["storage_full", "not_placed"])
     })
     .await
 }
@@ -112,8 +112,8 @@ fn with_three_full_disks_every_publish_fails_definitely_until_space_is_freed() -
             disk.set_space(None);
         }
         until("publishing to recover", TIMEOUT, || async {
-            let answer = publish_keyed(&cluster.node(2).edge, "news", "more", "more").await?;
-            expect_status(&answer, 200)
+            let response = publish_keyed(&cluster.node(2).edge, "news", "more", "more").await?;
+            expect_status(&response, 200)
         })
         .await?;
         cluster.head(0, "news", 6).await
@@ -174,8 +174,8 @@ fn corruption_loses_one_replica_which_is_rebuilt_under_a_new_id() -> Result<()> 
     Cluster::run(3, async |cluster| {
         let body = "a rather long message that rots on one of three disks";
         for _ in 0..3 {
-            let answer = post_text(&cluster.node(0).edge, "topic=rot", body).await?;
-            expect_status(&answer, 200)?;
+            let response = post_text(&cluster.node(0).edge, "topic=rot", body).await?;
+            expect_status(&response, 200)?;
         }
         cluster.publish(0, "other", 1..=20).await?;
         let shard = cluster.shard_of("rot").await?;
@@ -226,8 +226,8 @@ fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
         cluster.kill(2).await?;
         for _ in 0..3 {
             until("a majority of two", TIMEOUT, || async {
-                let answer = post_text(&cluster.node(0).edge, "topic=rot", body).await?;
-                expect_status(&answer, 200)
+                let response = post_text(&cluster.node(0).edge, "topic=rot", body).await?;
+                expect_status(&response, 200)
             })
             .await?;
         }

@@ -36,12 +36,12 @@ async fn fill(cluster: &Cluster, disks: &[&Faults], full: bool, count: usize) ->
     wait_for_full_nodes(cluster, count).await
 }
 
-async fn publish(cluster: &Cluster, at: usize, body: &str) -> Result<http::Answer> {
+async fn publish(cluster: &Cluster, at: usize, body: &str) -> Result<http::HttpResponse> {
     post_text(&cluster.node(at).edge, &format!("topic={TOPIC}"), body).await
 }
 
 /// Publishes with the body as the key.
-async fn keyed(cluster: &Cluster, at: usize, body: &str) -> Result<http::Answer> {
+async fn keyed(cluster: &Cluster, at: usize, body: &str) -> Result<http::HttpResponse> {
     publish_keyed(&cluster.node(at).edge, TOPIC, body, body).await
 }
 
@@ -53,8 +53,8 @@ fn has(data: &Path, text: &str) -> Result<bool> {
 /// Publishes through a node; what is acked is on two disks by then.
 async fn acked(cluster: &Cluster, at: usize, body: &str) -> Result<()> {
     until("an ack", TIMEOUT, || async {
-        let answer = publish(cluster, at, body).await?;
-        ensure!(answer.status.is_success(), "{body}: {}", answer.text());
+        let response = publish(cluster, at, body).await?;
+        ensure!(response.status.is_success(), "{body}: {}", response.text());
         Ok(())
     })
     .await?;
@@ -142,9 +142,9 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> R
             for at in 0..3 {
                 let plain = publish(cluster, at, "unsure").await?;
                 let keyed = keyed(cluster, at, "unsure-keyed").await?;
-                for answer in [plain, keyed] {
-                    let text = answer.text();
-                    ensure!(!answer.status.is_success(), "acked by one disk: {text}");
+                for response in [plain, keyed] {
+                    let text = response.text();
+                    ensure!(!response.status.is_success(), "acked by one disk: {text}");
                     contains(&text, &["storage_full", "not_placed"])?;
                 }
             }
@@ -153,20 +153,20 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> R
         .await?;
         for n in 0..24 {
             // Also try keyed publishes, with a repeated key and with a new one.
-            let answer = match n / 3 % 4 {
+            let response = match n / 3 % 4 {
                 0 => keyed(cluster, n % 3, "unsure-keyed").await?,
                 1 => keyed(cluster, n % 3, &format!("keyed-{n}")).await?,
                 _ => publish(cluster, n % 3, "refused").await?,
             };
-            expect_status(&answer, 507)?;
-            contains(&answer.text(), &["not_placed"])?;
+            expect_status(&response, 507)?;
+            contains(&response.text(), &["not_placed"])?;
         }
         // Existing messages are still readable.
         reads(cluster, 0, &all).await?;
         fill(cluster, &followers, false, 0).await?;
         until("publishing to heal", TIMEOUT, || async {
-            let answer = publish(cluster, 1, "healed").await?;
-            expect_status(&answer, 200)
+            let response = publish(cluster, 1, "healed").await?;
+            expect_status(&response, 200)
         })
         .await?;
         let all = [&all[..], &["healed".to_owned()]].concat();

@@ -172,8 +172,8 @@ fn a_dead_node_is_removed_and_its_replicas_are_rebuilt() -> Result<()> {
 fn unsafe_changes_are_refused_with_a_reason() -> Result<()> {
     Cluster::run(3, async |cluster| {
         let refused = async |change: pb::RemoveNodeRequest| -> Result<String> {
-            let answer = cluster.admin(0).await?.remove_node(change).await;
-            let status = answer.err().context("the change was accepted")?;
+            let response = cluster.admin(0).await?.remove_node(change).await;
+            let status = response.err().context("the change was accepted")?;
             Ok(status.message().to_owned())
         };
         let unknown = refused(removal("n9")).await?;

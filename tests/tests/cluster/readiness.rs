@@ -18,15 +18,18 @@ use crate::support::{
 async fn not_ready(node: &Process, why: &str) -> Result<()> {
     let reason = format!("not ready: {why}");
     wait::until(why, TIMEOUT, || async {
-        let answer = http::get(&node.ops, "/readyz").await?;
-        let text = answer.text();
-        ensure!(answer.status == 503 && text.starts_with(&reason), "{text}");
-        // Check what load balancers, alerts and the cluster status see.
-        let answer = http::get(&node.node.edge, "/v1/ready").await?;
-        // The names of unreachable peers are shown only to operators.
-        let public = answer.text();
+        let response = http::get(&node.ops, "/readyz").await?;
+        let text = response.text();
         ensure!(
-            answer.status == 503
+            response.status == 503 && text.starts_with(&reason),
+            "{text}"
+        );
+        // Check what load balancers, alerts and the cluster status see.
+        let response = http::get(&node.node.edge, "/v1/ready").await?;
+        // The names of unreachable peers are shown only to operators.
+        let public = response.text();
+        ensure!(
+            response.status == 503
                 && public.starts_with(&reason)
                 && text.starts_with(public.trim_end()),
             "{public}, to operators {text}"
@@ -51,8 +54,8 @@ async fn not_ready(node: &Process, why: &str) -> Result<()> {
 async fn stay_ready(edges: &[String]) -> Result<()> {
     loop {
         for edge in edges {
-            let answer = http::get(edge, "/v1/ready").await?;
-            ensure!(answer.status == 200, "{edge}: {}", answer.text());
+            let response = http::get(edge, "/v1/ready").await?;
+            ensure!(response.status == 200, "{edge}: {}", response.text());
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

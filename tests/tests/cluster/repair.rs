@@ -20,11 +20,11 @@ const PROBE: &str = "probe";
 const EPHEMERAL: &str = "cursors.a";
 
 async fn repair_dry_run(cluster: &Cluster, shard: u32) -> Result<pb::RepairResponse> {
-    let asked = pb::RepairShardRequest {
+    let request = pb::RepairShardRequest {
         shard,
         ..Default::default()
     };
-    let response = cluster.admin(0).await?.repair_shard(asked).await?;
+    let response = cluster.admin(0).await?.repair_shard(request).await?;
     Ok(response.into_inner())
 }
 
@@ -34,21 +34,21 @@ fn lost() -> Vec<String> {
 
 /// Accepts the loss of n2 and n3 for the metadata, then for every shard.
 async fn repair_all(cluster: &Cluster) -> Result<()> {
-    let asked = pb::RepairMetadataRequest {
+    let request = pb::RepairMetadataRequest {
         accept_data_loss: true,
         lost: lost(),
     };
-    let response = cluster.admin(0).await?.repair_metadata(asked).await?;
+    let response = cluster.admin(0).await?.repair_metadata(request).await?;
     let response = response.into_inner();
     ensure!(response.done, "{response:?}");
     for shard in 0..SHARDS {
         until("a repair to be accepted", TIMEOUT, || async {
-            let asked = pb::RepairShardRequest {
+            let request = pb::RepairShardRequest {
                 shard,
                 accept_data_loss: true,
                 lost: Vec::new(),
             };
-            let response = cluster.admin(0).await?.repair_shard(asked).await?;
+            let response = cluster.admin(0).await?.repair_shard(request).await?;
             let response = response.into_inner();
             ensure!(response.done, "{response:?}");
             Ok(())
@@ -67,8 +67,8 @@ async fn read(cluster: &Cluster, topic: &str, count: u64) -> Result<String> {
 async fn published(cluster: &Cluster, topic: &str, text: &str) -> Result<()> {
     let edge = &cluster.node(0).edge;
     until("an ack", TIMEOUT, || async {
-        let answer = publish_keyed(edge, topic, text, text).await?;
-        expect_status(&answer, 200)
+        let response = publish_keyed(edge, topic, text, text).await?;
+        expect_status(&response, 200)
     })
     .await
 }

@@ -29,8 +29,8 @@ fn small_history() -> Setup {
 async fn dump(cluster: &Cluster, at: usize, topic: &str) -> Result<pb::TopicDump> {
     let shard = cluster.shard_of(topic).await?;
     let mut admin = cluster.admin(at).await?;
-    let asked = admin.dump_shard(pb::DumpShardRequest { shard }).await?;
-    let mut stream = asked.into_inner();
+    let result = admin.dump_shard(pb::DumpShardRequest { shard }).await?;
+    let mut stream = result.into_inner();
     while let Some(part) = stream.message().await? {
         if part.topic == topic {
             return Ok(part);

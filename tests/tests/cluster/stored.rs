@@ -16,10 +16,10 @@ const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/stored"
 async fn data_stored_by_earlier_releases_is_readable() -> Result<()> {
     let mut releases = 0;
     for entry in fs::read_dir(STORED)? {
-        let told = entry?.path();
-        if told.extension().is_some_and(|ending| ending == "json") {
-            let packed = told.with_extension("tar.gz");
-            let opened = opens(&packed, &fs::read(&told)?).await;
+        let expected = entry?.path();
+        if expected.extension().is_some_and(|ending| ending == "json") {
+            let packed = expected.with_extension("tar.gz");
+            let opened = opens(&packed, &fs::read(&expected)?).await;
             opened.with_context(|| packed.display().to_string())?;
             releases += 1;
         }
@@ -28,18 +28,18 @@ async fn data_stored_by_earlier_releases_is_readable() -> Result<()> {
     Ok(())
 }
 
-async fn opens(packed: &Path, told: &[u8]) -> Result<()> {
+async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(packed).arg("-C").arg(dir.path());
     ensure!(tar.status().context("running tar")?.success(), "tar failed");
     let node = Processes::single(dir.path()).await?;
     let edge = &node.nodes[0].node.edge;
-    let told: Value = serde_json::from_slice(told)?;
-    for (topic, told) in told.as_object().context("topics by name")? {
+    let expected: Value = serde_json::from_slice(expected)?;
+    for (topic, expected) in expected.as_object().context("topics by name")? {
         let path = format!("/v1/poll?topic={topic}&from=earliest");
         let now = http::get(edge, &path).await?.json()?;
-        let (now, then) = (items(&now)?, items(told)?);
+        let (now, then) = (items(&now)?, items(expected)?);
         ensure!(now.len() == then.len(), "{topic} has {now:?}, not {then:?}");
         for (now, then) in now.iter().zip(then) {
             let then = then.as_object().context("a message")?;
@@ -48,7 +48,7 @@ async fn opens(packed: &Path, told: &[u8]) -> Result<()> {
             ensure!(same, "{topic} has {now}, not {then:?}");
         }
         http::publish(edge, topic, "now").await?;
-        let next = told["next"].as_str().context("a cursor")?;
+        let next = expected["next"].as_str().context("a cursor")?;
         let news = http::get(edge, next).await?.json()?;
         let news: Vec<&Value> = items(&news)?.iter().map(|item| &item["data"]).collect();
         ensure!(news == ["now"], "{topic} from its cursor: {news:?}");
@@ -56,6 +56,6 @@ async fn opens(packed: &Path, told: &[u8]) -> Result<()> {
     Ok(())
 }
 
-fn items(answer: &Value) -> Result<&Vec<Value>> {
-    answer["items"].as_array().context("items")
+fn items(response: &Value) -> Result<&Vec<Value>> {
+    response["items"].as_array().context("items")
 }

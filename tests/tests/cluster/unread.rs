@@ -18,8 +18,8 @@ async fn verify_still_serves(mut node: Process) -> Result<()> {
     node.start()?;
     node.ready().await?;
     for i in 0..40 {
-        let answer = post_text(&node.node.edge, &format!("topic=t{i}"), "hello").await?;
-        expect_status(&answer, 200)?;
+        let response = post_text(&node.node.edge, &format!("topic=t{i}"), "hello").await?;
+        expect_status(&response, 200)?;
     }
     ensure!(node.metric("fanfare_logs_lost_total").await? > 0.0);
     node.stop(TIMEOUT).await
@@ -74,8 +74,8 @@ async fn a_json_log_contains_only_json() -> Result<()> {
     node.stop(TIMEOUT).await?;
     let log_text = read.join().expect("the reader ends")?;
     let first: Value = serde_json::from_str(log_text.lines().next().context("nothing")?)?;
-    let told = first["message"].as_str().context("no message")?;
-    ensure!(told.starts_with("listening: edge http://"), "{log_text}");
+    let message = first["message"].as_str().context("no message")?;
+    ensure!(message.starts_with("listening: edge http://"), "{log_text}");
 
     // Also check a start that fails, on its configuration or later.
     let data = format!("--data={}", dir.path().join("other").display());

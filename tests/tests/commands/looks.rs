@@ -120,10 +120,10 @@ fn a_watched_cluster_is_printed_again_when_it_changes() -> Result<()> {
         // A new node also reports other changes, such as becoming ready.
         for looks in 2.. {
             terminal.wait_for("\n", looks).await?;
-            let told: Vec<&str> = terminal.so_far().lines().take(looks).collect();
-            let told = lines(&told.join("\n"))?;
+            let output: Vec<&str> = terminal.so_far().lines().take(looks).collect();
+            let output = lines(&output.join("\n"))?;
             let version = |look: &Value| look["version"].as_u64();
-            if version(&told[looks - 1]) > version(&told[0]) {
+            if version(&output[looks - 1]) > version(&output[0]) {
                 break;
             }
         }
@@ -159,9 +159,9 @@ fn exit_codes_distinguish_the_causes_of_failure() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let nowhere = nowhere()?;
-        let nobody = nowhere.edge.clone();
-        let url = format!("http://{nobody}");
-        for (asked, args, code, said) in [
+        let unreachable = nowhere.edge.clone();
+        let url = format!("http://{unreachable}");
+        for (request, args, code, expected) in [
             (node, &["disconnect", "s-9-9"][..], 1, "no such session"),
             (node, &["sessions", "--topic=a b"], 2, "--topic"),
             (node, &["sub", "a b"], 2, "TOPIC"),
@@ -171,11 +171,11 @@ fn exit_codes_distinguish_the_causes_of_failure() -> Result<()> {
                 4,
                 "topic_not_found",
             ),
-            (&nowhere, &["top"], 3, &nobody),
-            (&nowhere, &["sessions"], 3, &nobody),
-            (&nowhere, &["cluster", "status"], 3, &nobody),
-            (&nowhere, &["doctor", &url], 3, &nobody),
-            (&nowhere, &["sub", "news"], 3, &nobody),
+            (&nowhere, &["top"], 3, &unreachable),
+            (&nowhere, &["sessions"], 3, &unreachable),
+            (&nowhere, &["cluster", "status"], 3, &unreachable),
+            (&nowhere, &["doctor", &url], 3, &unreachable),
+            (&nowhere, &["sub", "news"], 3, &unreachable),
             (
                 &nowhere,
                 &["pub", "news", "hello"],
@@ -183,9 +183,9 @@ fn exit_codes_distinguish_the_causes_of_failure() -> Result<()> {
                 "cannot reach a node",
             ),
         ] {
-            let why = piped(asked, args).await?.exits(code)?.text();
+            let why = piped(request, args).await?.exits(code)?.text();
             ensure!(
-                why.contains(said) && !why.contains(ESCAPE),
+                why.contains(expected) && !why.contains(ESCAPE),
                 "{args:?}: {why}"
             );
         }

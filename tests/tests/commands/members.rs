@@ -37,7 +37,7 @@ fn members_are_shown_as_text_and_json_with_control_characters_escaped() -> Resul
             join(&["--member=ben\u{202e}", "--transport=grpc"])?,
             join(&["--transport=sse"])?,
         ];
-        let answer = counted(node, 3).await?;
+        let response = counted(node, 3).await?;
 
         let table = succeeds(node, &["members", "chat"]).await?;
         let wanted = r#"MEMBER     DATA
@@ -49,7 +49,7 @@ ben\u202e  -
         ensure!(table == wanted, "{table}");
         let json = succeeds(node, &["members", "chat", "--json"]).await?;
         ensure!(
-            json.is_ascii() && json.parse::<Value>()? == answer,
+            json.is_ascii() && json.parse::<Value>()? == response,
             "{json}"
         );
         let mut over_http = fanfare(node, &["members", "chat", "--limit=0"])?;
@@ -109,8 +109,8 @@ fn a_large_topic_is_paged_through_and_its_list_arrives_over_every_transport() ->
         let come = async |ids: std::ops::Range<u64>, data: &str| {
             for id in ids {
                 let path = format!("/v1/poll?join=chat&member=m{id}&stay=300&data=%22{data}%22");
-                let answer = http::get(&node.edge, &path).await?;
-                expect_status(&answer, 200)?;
+                let response = http::get(&node.edge, &path).await?;
+                expect_status(&response, 200)?;
             }
             anyhow::Ok(())
         };

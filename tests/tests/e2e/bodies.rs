@@ -52,10 +52,14 @@ fn every_refusal_reaches_its_client_and_the_next_request_is_served() -> Result<(
         for (address, good, refused) in endpoints {
             let mut client = Plain::open(address).await?;
             for (what, headers, status) in refused {
-                let answer = client.request(what, headers, &photo).await;
-                let answer = answer.with_context(|| format!("{what} {headers}"))?;
-                assert_eq!(answer.status, *status, "{what} {headers}: {}", answer.body);
-                assert!(!answer.closes(), "{what} {headers}: {}", answer.head);
+                let response = client.request(what, headers, &photo).await;
+                let response = response.with_context(|| format!("{what} {headers}"))?;
+                assert_eq!(
+                    response.status, *status,
+                    "{what} {headers}: {}",
+                    response.body
+                );
+                assert!(!response.closes(), "{what} {headers}: {}", response.head);
                 let next = client.request(good, text, b"good").await;
                 let next = next.with_context(|| format!("after {what} {headers}"))?;
                 assert_eq!(next.status, 200, "after {what} {headers}: {}", next.body);

@@ -19,9 +19,9 @@ fn an_ephemeral_topic_acks_as_ephemeral_and_delivers() -> Result<()> {
             sessions.push(session);
         }
         for n in 1..=10 {
-            let answer =
+            let response =
                 post_text(&cluster.node(2).edge, "topic=live.score", &n.to_string()).await?;
-            let body = answer.json()?;
+            let body = response.json()?;
             assert_eq!(
                 (&body["class"], &body["reached"]),
                 (&"ephemeral".into(), &"ephemeral".into())

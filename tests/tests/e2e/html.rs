@@ -61,9 +61,9 @@ fn a_permanent_refusal_ends_polling() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let path = "/v1/poll?topic=news&format=html&follow=5&cursor=AQHOpqnA";
-        let answer = get(edge, path).await?;
-        assert_eq!(answer.status, 200, "htmx swaps only successful responses");
-        let text = answer.text();
+        let response = get(edge, path).await?;
+        assert_eq!(response.status, 200, "htmx swaps only successful responses");
+        let text = response.text();
         contains(
             &text,
             &["<aside class=\"fanfare-error\" data-code=\"bad_cursor\""],

@@ -60,9 +60,9 @@ async fn a_long_poll_receives(cluster: &Cluster, topic: &str, next: u64) -> Resu
         cluster.publish(2, topic, next..=next).await
     };
     let waiting = within("the poll", TIMEOUT, http::get(edge, &path));
-    let (answer, published) = tokio::join!(waiting, publishing);
+    let (response, published) = tokio::join!(waiting, publishing);
     published?;
-    let body = answer??.json()?;
+    let body = response??.json()?;
     assert_eq!(body["items"][0]["data"], next.to_string());
     assert_eq!(body["items"].as_array().map(Vec::len), Some(1));
     Ok(())

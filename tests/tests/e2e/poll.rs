@@ -20,11 +20,11 @@ fn a_poll_follows_its_next_link_to_the_end() -> Result<()> {
         let mut url = "/v1/poll?topic=news&from=earliest&limit=10".to_owned();
         let mut pages = Vec::new();
         loop {
-            let answer = get(edge, &url).await?;
-            let body = answer.json()?;
+            let response = get(edge, &url).await?;
+            let body = response.json()?;
             let items = body["items"].as_array().context("no items")?;
             pages.push(items.len());
-            url = answer.next().context("no next")?;
+            url = response.next().context("no next")?;
             assert!(url.contains("limit=10") && url.contains("cursor="), "{url}");
             if body["more"] == false {
                 break;
@@ -70,7 +70,7 @@ async fn poll(client: &mut Plain, url: &str, tag: Option<&str>) -> Result<Reply>
     // Browsers send no `Content-Length` with a GET, but `Plain::request` would.
     let request = format!("GET {url} HTTP/1.1\r\nHost: localhost\r\n{tag}\r\n");
     client.send(request.as_bytes()).await?;
-    client.answer().await
+    client.next_response().await
 }
 
 fn header(reply: &Reply, name: &str) -> Result<String> {
@@ -101,8 +101,8 @@ fn long_polls_reuse_their_connection_with_and_without_etags() -> Result<()> {
                         cluster.sessions(0, 1).await?;
                         cluster.publish(0, "news", offset..=offset).await
                     };
-                    let asked = poll(&mut client, &url, tag.as_deref());
-                    tokio::try_join!(asked, published)?.0
+                    let request = poll(&mut client, &url, tag.as_deref());
+                    tokio::try_join!(request, published)?.0
                 };
                 ensure!(reply.status == 200, "{}", reply.status);
                 let body: serde_json::Value = serde_json::from_str(&reply.body)?;
@@ -183,16 +183,16 @@ fn min_position_is_reached_or_reported_as_not_ready() -> Result<()> {
         let at = cluster.position("news", 3).await?;
         for node in 0..3 {
             let path = format!("/v1/poll?topic=news&min_position={at}");
-            let answer = get(&cluster.node(node).edge, &path).await?;
-            assert_eq!(answer.status, 200, "{}", answer.text());
-            assert_eq!(answer.json()?["topics"]["news"]["head"], at.as_str());
-            assert_eq!(answer.header("cache-control"), "no-store");
+            let response = get(&cluster.node(node).edge, &path).await?;
+            assert_eq!(response.status, 200, "{}", response.text());
+            assert_eq!(response.json()?["topics"]["news"]["head"], at.as_str());
+            assert_eq!(response.header("cache-control"), "no-store");
         }
         let beyond = cluster.position("news", 9).await?;
         let path = format!("/v1/poll?topic=news&min_position={beyond}");
-        let answer = get(&cluster.node(1).edge, &path).await?;
-        assert_eq!(answer.status, 503);
-        let body = answer.json()?;
+        let response = get(&cluster.node(1).edge, &path).await?;
+        assert_eq!(response.status, 503);
+        let body = response.json()?;
         assert_eq!(
             (&body["code"], &body["advice"]),
             (&"not_ready".into(), &"reroute".into())

@@ -15,10 +15,10 @@ fn any_node_takes_a_publish_and_gives_its_position() -> Result<()> {
     Cluster::run(3, async |cluster| {
         for n in 0..9_usize {
             let (edge, data) = (&cluster.node(n % 3).edge, format!("{{\"n\": {n}}}"));
-            let answer =
+            let response =
                 http::post(edge, "/v1/publish?topic=news", "application/json", data).await?;
-            assert_eq!(answer.status, 200, "{}", answer.text());
-            let body = answer.json()?;
+            assert_eq!(response.status, 200, "{}", response.text());
+            let body = response.json()?;
             let position = body["position"].as_str().context("no position")?;
             assert!(position.ends_with(&format!("-{}", n + 1)), "{position}");
             assert_eq!(
@@ -35,9 +35,9 @@ fn any_node_takes_a_publish_and_gives_its_position() -> Result<()> {
 #[test]
 fn ack_none_promises_nothing_and_still_arrives() -> Result<()> {
     Cluster::run(3, async |cluster| {
-        let answer = post_text(&cluster.node(1).edge, "topic=news&ack=none", "1").await?;
-        assert_eq!(answer.status, 202);
-        let body = answer.json()?;
+        let response = post_text(&cluster.node(1).edge, "topic=news&ack=none", "1").await?;
+        assert_eq!(response.status, 202);
+        let body = response.json()?;
         assert_eq!(body["reached"], "none");
         assert!(body.get("position").is_none());
         cluster.head(0, "news", 1).await
@@ -83,9 +83,9 @@ fn a_batch_gets_a_result_per_line_and_a_bad_line_fails_alone() -> Result<()> {
             r#"{"topic":"b","data_base64":"aGk="}"#,
             r#"{"topic":"a","data":"three"}"#,
         ];
-        let answer = post_batch(&cluster.node(2).edge, None, &lines.join("\n")).await?;
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        let rows: Vec<serde_json::Value> = answer
+        let response = post_batch(&cluster.node(2).edge, None, &lines.join("\n")).await?;
+        assert_eq!(response.status, 200, "{}", response.text());
+        let rows: Vec<serde_json::Value> = response
             .text()
             .lines()
             .map(serde_json::from_str)
@@ -165,15 +165,16 @@ fn a_grpc_stream_places_its_drafts_in_order_with_many_in_flight() -> Result<()> 
             in_order: false,
         };
         let drafts = tokio_stream::iter((1..=500).map(request).collect::<Vec<_>>());
-        let mut answers = client.publish_stream(drafts).await?.into_inner();
+        let mut responses = client.publish_stream(drafts).await?.into_inner();
         let mut offsets = std::collections::BTreeMap::new();
-        while let Some(answer) = answers.message().await? {
-            let Some(pb::publish_stream_response::Result::Receipt(receipt)) = answer.result else {
-                anyhow::bail!("{answer:?}");
+        while let Some(response) = responses.message().await? {
+            let Some(pb::publish_stream_response::Result::Receipt(receipt)) = response.result
+            else {
+                anyhow::bail!("{response:?}");
             };
             assert_eq!(receipt.reached(), pb::Reached::Durable);
             assert!(receipt.dedup.is_some_and(|d| d.remaining_ms > 100_000));
-            offsets.insert(answer.id, receipt.position.context("no position")?.offset);
+            offsets.insert(response.id, receipt.position.context("no position")?.offset);
         }
         assert_eq!(offsets.len(), 500);
         for (id, offset) in offsets {

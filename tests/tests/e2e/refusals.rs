@@ -29,17 +29,17 @@ fn every_reader_refuses_bad_queries_by_name() -> Result<()> {
         ];
         for route in ["poll", "sse", "tail"] {
             for (query, field, code) in cases {
-                let answer = http::get(edge, &format!("/v1/{route}?{query}")).await?;
-                assert_eq!(answer.status, 400, "{route}?{query}: {}", answer.text());
-                assert_eq!(answer.header("content-type"), "application/problem+json");
-                let body = answer.json()?;
+                let response = http::get(edge, &format!("/v1/{route}?{query}")).await?;
+                assert_eq!(response.status, 400, "{route}?{query}: {}", response.text());
+                assert_eq!(response.header("content-type"), "application/problem+json");
+                let body = response.json()?;
                 assert_eq!(
                     (&body["code"], &body["field"]),
                     (&code.into(), &field.into()),
                     "{body}"
                 );
                 assert_eq!(body["advice"], "give_up");
-                assert!(!answer.header("fanfare-request-id").is_empty());
+                assert!(!response.header("fanfare-request-id").is_empty());
             }
         }
         let own = [
@@ -48,9 +48,9 @@ fn every_reader_refuses_bad_queries_by_name() -> Result<()> {
             ("sse", "heartbeat=4", "heartbeat"),
         ];
         for (route, query, field) in own {
-            let answer = http::get(edge, &format!("/v1/{route}?topic=a&{query}")).await?;
+            let response = http::get(edge, &format!("/v1/{route}?topic=a&{query}")).await?;
             assert_eq!(
-                (answer.status.as_u16(), &answer.json()?["field"]),
+                (response.status.as_u16(), &response.json()?["field"]),
                 (400, &field.into())
             );
         }
@@ -73,9 +73,9 @@ fn publishing_refuses_what_it_cannot_place() -> Result<()> {
         ];
         for (query, kind, body, status, code) in cases {
             let path = format!("/v1/publish?{query}");
-            let answer = http::post(edge, &path, kind, body.to_owned()).await?;
-            expect_status(&answer, status).context(query)?;
-            let body = answer.json()?;
+            let response = http::post(edge, &path, kind, body.to_owned()).await?;
+            expect_status(&response, status).context(query)?;
+            let body = response.json()?;
             assert_eq!(
                 (&body["code"], &body["outcome"]),
                 (&code.into(), &"not_placed".into())

@@ -26,9 +26,9 @@ fn a_cursor_from_any_transport_resumes_on_any_other_at_another_node() -> Result<
                 let begin = Begin::Cursor(cursor.clone());
                 let mut session =
                     Session::open(second, cluster.node(at % 3), &[topic.as_str()], &begin).await?;
-                let answer = next_attached(&mut session).await?;
-                assert_eq!(answer.answer, "recovered", "{first} to {second}");
-                assert_eq!(answer.from.map(|p| p.offset.0), Some(5));
+                let attached = next_attached(&mut session).await?;
+                assert_eq!(attached.answer, "recovered", "{first} to {second}");
+                assert_eq!(attached.from.map(|p| p.offset.0), Some(5));
                 read_numbers(&mut session, 6..=9)
                     .await
                     .with_context(|| format!("{first} to {second}"))?;
@@ -82,7 +82,7 @@ fn a_position_ahead_of_the_head_is_reported_and_reset() -> Result<()> {
 }
 
 #[test]
-fn a_topic_created_again_is_a_new_epoch_and_its_readers_are_told() -> Result<()> {
+fn a_topic_created_again_is_a_new_epoch_and_its_readers_are_notified() -> Result<()> {
     Cluster::run(3, async |cluster| {
         cluster.publish(0, "news", 1..=3).await?;
         let old = cluster.position("news", 3).await?;
@@ -111,9 +111,9 @@ fn a_reader_of_an_absent_topic_gets_its_first_message_and_writes_nothing() -> Re
         for (transport, from) in transports.zip(begins) {
             let topic = format!("absent.{transport}");
             let mut session = subscribe(transport, cluster.node(2), &topic, from).await?;
-            let answer = next_attached(&mut session).await.context(transport)?;
+            let attached = next_attached(&mut session).await.context(transport)?;
             assert_eq!(
-                (answer.answer.as_str(), answer.head.offset.0),
+                (attached.answer.as_str(), attached.head.offset.0),
                 ("latest", 0)
             );
             assert!(

@@ -80,8 +80,8 @@ fn a_slow_reader_of_a_conflating_topic_gets_the_newest() -> Result<()> {
         let mut oldest = 0;
         // Publish far more than the kernel would buffer.
         for _ in 0..250 {
-            let answer = post_batch(edge, None, &batch).await?;
-            expect_status(&answer, 200)?;
+            let response = post_batch(edge, None, &batch).await?;
+            expect_status(&response, 200)?;
             head += BATCH;
             reader.take(line.len() as u64 * BATCH / PART).await?;
             if let Some(at) = reader.last() {

@@ -19,10 +19,10 @@ impl Source {
     async fn open(edge: &str, query: &str, last: Option<&str>) -> Result<Self> {
         let path = format!("/v1/sse?{query}");
         let headers: Vec<_> = last.map(|id| ("last-event-id", id)).into_iter().collect();
-        let answer = open_stream(edge, &path, &headers).await?;
-        assert_eq!(answer.status(), 200);
+        let response = open_stream(edge, &path, &headers).await?;
+        assert_eq!(response.status(), 200);
         let header = |name: &str| {
-            answer
+            response
                 .headers()
                 .get(name)
                 .map_or("", |v| v.to_str().unwrap())
@@ -33,7 +33,7 @@ impl Source {
         // Some clients trust a content length, and others reject a response that has both headers.
         assert_eq!(header("content-length"), "");
         assert_eq!(header("transfer-encoding"), "chunked");
-        let body = answer.into_body();
+        let body = response.into_body();
         Ok(Self {
             body,
             parser: Parser::default(),
@@ -104,8 +104,8 @@ fn the_last_event_id_wins_over_the_url_the_page_was_opened_with() -> Result<()> 
         }
         drop(first);
         let mut second = Source::open(&cluster.node(2).edge, query, Some(&id)).await?;
-        let answer = second.event().await?;
-        assert!(answer.data.contains("\"recovered\""), "{}", answer.data);
+        let response = second.event().await?;
+        assert!(response.data.contains("\"recovered\""), "{}", response.data);
         let third: serde_json::Value = serde_json::from_str(&second.event().await?.data)?;
         assert_eq!(third["data"], "3");
         let mut third = Source::open(&cluster.node(1).edge, query, Some("")).await?;

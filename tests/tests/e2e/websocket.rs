@@ -137,14 +137,15 @@ fn a_burst_is_delivered_without_delay_live_and_after_a_pause() -> Result<()> {
         let node = &cluster.node(0).edge;
         for topic in ["news", "live.news"] {
             let mut ws = Ws::open(node, &format!("topic={topic}&heartbeat=55")).await?;
-            for answer in ["welcome", "subscribed"] {
-                assert_eq!(ws.frame().await?["type"], answer);
+            for response in ["welcome", "subscribed"] {
+                assert_eq!(ws.frame().await?["type"], response);
             }
             let line = json!({"topic": topic, "data": "x".repeat(500)}).to_string();
             let batch = format!("{line}\n").repeat(1_000);
-            let answer = post_batch(node, None, &batch);
-            let (answer, received) = tokio::join!(answer, receive_without_stall(&mut ws, 1, 1_000));
-            assert_eq!(answer?.status, 200);
+            let response = post_batch(node, None, &batch);
+            let (response, received) =
+                tokio::join!(response, receive_without_stall(&mut ws, 1, 1_000));
+            assert_eq!(response?.status, 200);
             received?;
             ws.close().await?;
 

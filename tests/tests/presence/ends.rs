@@ -54,7 +54,7 @@ fn closing_one_of_two_tabs_or_reloading_causes_no_event() -> Result<()> {
         drop(witness);
         let seen = follower.until_count(2).await?;
         ensure!(
-            seen.said == [json!({"count": 2, "guests": 0, "left": ["witness"]})],
+            seen.updates == [json!({"count": 2, "guests": 0, "left": ["witness"]})],
             "{seen:?}"
         );
         Ok(())

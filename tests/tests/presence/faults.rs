@@ -59,8 +59,8 @@ fn losing_the_leader_and_a_third_of_the_connections_removes_only_absent_members(
             seen.gone() == away && seen.came.is_empty() && seen.announced() == 0,
             "{seen:?}"
         );
-        let answer = settled(&cluster.nodes[(leader + 1) % 3].node.edge, "&limit=1000").await?;
-        let members = answer["members"].as_array().context("no members")?;
+        let response = settled(&cluster.nodes[(leader + 1) % 3].node.edge, "&limit=1000").await?;
+        let members = response["members"].as_array().context("no members")?;
         ensure!(
             members.len() == 290
                 && members
@@ -99,8 +99,8 @@ fn five_thousand_members_make_at_most_one_message_a_second() -> Result<()> {
         let mut polls = Plain::open(edge).await?;
         let mut come = async |n: u64| {
             let poll = format!("GET /v1/poll?join={TOPIC}&member=p{n}&stay=300");
-            let answer = polls.request(&poll, "", b"").await?;
-            ensure!(answer.status == 200, "{}", answer.body);
+            let response = polls.request(&poll, "", b"").await?;
+            ensure!(response.status == 200, "{}", response.body);
             Ok(())
         };
         for n in 0..5_000 {
@@ -117,13 +117,17 @@ fn five_thousand_members_make_at_most_one_message_a_second() -> Result<()> {
             come(n).await?;
         }
         let seen = follower.until_count(5_500).await?;
-        let (messages, seconds) = (seen.said.len() as u64, begun.elapsed().as_secs());
+        let (messages, seconds) = (seen.updates.len() as u64, begun.elapsed().as_secs());
         ensure!(
             messages <= seconds + 1,
             "{messages} messages in {seconds} s"
         );
         ensure!(
-            seen.here.len() == 100 && seen.said.iter().all(|said| said["partial"] == true),
+            seen.here.len() == 100
+                && seen
+                    .updates
+                    .iter()
+                    .all(|updates| updates["partial"] == true),
             "{seen:?}"
         );
         let page = settled(edge, "&limit=1000").await?;

@@ -47,9 +47,9 @@ pub(super) async fn join(edge: &str, name: &str) -> Result<Ws> {
 pub(super) async fn settled(edge: &str, query: &str) -> Result<Value> {
     let path = format!("/v1/members?topic={TOPIC}{query}");
     until("a settled list", TIMEOUT, || async {
-        let answer = http::get(edge, &path).await?.json()?;
-        ensure!(answer["count"].is_u64(), "{answer}");
-        Ok(answer)
+        let response = http::get(edge, &path).await?.json()?;
+        ensure!(response["count"].is_u64(), "{response}");
+        Ok(response)
     })
     .await
 }
@@ -102,7 +102,7 @@ impl Person {
 pub(super) struct Seen {
     pub(super) here: BTreeMap<String, Value>,
     /// The payloads of all messages.
-    pub(super) said: Vec<Value>,
+    pub(super) updates: Vec<Value>,
     /// The members that were added to or removed from the list for any reason, and when.
     pub(super) came: Vec<String>,
     pub(super) went: Vec<(String, Instant)>,
@@ -116,11 +116,11 @@ impl Seen {
         if item["type"] == "gap" {
             return self.gaps += 1;
         }
-        let (said, before) = (&item["data"], self.here.clone());
-        if item["event"] == "$members" && said["settling"] != true {
+        let (updates, before) = (&item["data"], self.here.clone());
+        if item["event"] == "$members" && updates["settling"] != true {
             self.here.clear();
         }
-        let rows = |name: &str| said[name].as_array().cloned().unwrap_or_default();
+        let rows = |name: &str| updates[name].as_array().cloned().unwrap_or_default();
         for one in ["members", "joined", "updated"].into_iter().flat_map(rows) {
             self.here
                 .insert(one["id"].as_str().unwrap().to_owned(), one["data"].clone());
@@ -132,20 +132,20 @@ impl Seen {
         self.came.extend(came.cloned());
         let went = before.into_keys().filter(|id| !self.here.contains_key(id));
         self.went.extend(went.map(|id| (id, Instant::now())));
-        self.said.push(said.clone());
+        self.updates.push(updates.clone());
     }
 
     /// Returns the count in the last message, or `None` while the list is settling.
     pub(super) fn count(&self) -> Option<u64> {
-        self.said.last()?["count"].as_u64()
+        self.updates.last()?["count"].as_u64()
     }
 
     /// How many ids were announced as `joined` or `left`.
     pub(super) fn announced(&self) -> usize {
         let lists = self
-            .said
+            .updates
             .iter()
-            .flat_map(|said| [&said["joined"], &said["left"]]);
+            .flat_map(|updates| [&updates["joined"], &updates["left"]]);
         lists.filter_map(Value::as_array).map(Vec::len).sum()
     }
 
@@ -210,10 +210,10 @@ impl Follower {
                 "{} here, {:?} gone, last {:?}",
                 seen.here.len(),
                 seen.gone(),
-                seen.said.last()
+                seen.updates.last()
             );
             let all = seen.clone();
-            (seen.said, seen.came, seen.went, seen.gaps) = Default::default();
+            (seen.updates, seen.came, seen.went, seen.gaps) = Default::default();
             Ok(all)
         })
         .await

@@ -62,7 +62,7 @@ fn every_transport_joins_and_receives_the_same_list() -> Result<()> {
         );
         ensure!(seen.here["grpc"] == json!({"name": "G"}));
         drop(guest);
-        ensure!(follower.until_count(6).await?.said == [json!({"count": 6, "guests": 0})]);
+        ensure!(follower.until_count(6).await?.updates == [json!({"count": 6, "guests": 0})]);
 
         // Every subscription starts with the list, regardless of `from`.
         for path in [
@@ -115,12 +115,15 @@ fn every_transport_joins_and_receives_the_same_list() -> Result<()> {
                 && html.ends_with("<li data-member=\"grpc\">G</li></ul></div>\n"),
             "{html}"
         );
-        let asked = pb::ListMembersRequest {
+        let request = pb::ListMembersRequest {
             topic: TOPIC.to_owned(),
             limit: Some(4),
             ..pb::ListMembersRequest::default()
         };
-        let list = PresenceClient::new(channel).list(asked).await?.into_inner();
+        let list = PresenceClient::new(channel)
+            .list(request)
+            .await?
+            .into_inner();
         ensure!(
             (list.count, list.members.len(), list.more) == (Some(6), 4, true),
             "{list:?}"
@@ -141,7 +144,7 @@ fn a_websocket_changes_its_data_and_leaves_at_once() -> Result<()> {
         ensure!(round_trip(&mut anna, again("anna")).await?["type"] == "joined");
         let updated =
             json!({"count": 1, "guests": 0, "updated": [{"id": "anna", "data": {"away": true}}]});
-        ensure!(follower.until_count(1).await?.said == [updated]);
+        ensure!(follower.until_count(1).await?.updates == [updated]);
 
         let leave = json!({"type": "leave", "id": 3, "topic": TOPIC});
         ensure!(
@@ -196,17 +199,17 @@ fn each_limit_has_its_refusal() -> Result<()> {
             (format!("tail?topic=$members.{MEMBERS}"), "invalid_topic"),
             (format!("members?topic={MEMBERS}"), "invalid_topic"),
         ] {
-            let answer = http::get(&node.edge, &format!("/v1/{path}"))
+            let response = http::get(&node.edge, &format!("/v1/{path}"))
                 .await?
                 .json()?;
-            ensure!(answer["code"] == code, "{path}: {answer}");
+            ensure!(response["code"] == code, "{path}: {response}");
         }
         for query in [
             format!("topic={MEMBERS}"),
             format!("topic={TOPIC}&event=$change"),
         ] {
-            let answer = post_text(&node.edge, &query, "x").await?;
-            ensure!(answer.status == 400, "{query}");
+            let response = post_text(&node.edge, &query, "x").await?;
+            ensure!(response.status == 400, "{query}");
         }
         let refused = SubscriberClient::new(grpc::channel(&node.grpc).await?)
             .subscribe(grpc_join("Anna"))
@@ -217,8 +220,8 @@ fn each_limit_has_its_refusal() -> Result<()> {
         let mut codes = Vec::new();
         for n in 0..300 {
             let join = json!({"type": "join", "id": 1, "topic": format!("t{n}")});
-            let answer = round_trip(&mut ws, join).await?;
-            codes.push(answer["code"].as_str().unwrap_or_default().to_owned());
+            let response = round_trip(&mut ws, join).await?;
+            codes.push(response["code"].as_str().unwrap_or_default().to_owned());
         }
         ensure!(
             codes[..100].iter().all(String::is_empty) && codes.contains(&"rate_limited".to_owned()),
@@ -228,9 +231,9 @@ fn each_limit_has_its_refusal() -> Result<()> {
         loop {
             pace.tick().await;
             let join = json!({"type": "join", "id": 1, "topic": "one.more"});
-            let answer = round_trip(&mut ws, join).await?;
-            if answer["code"] != "rate_limited" {
-                ensure!(answer["code"] == "limit_exceeded", "{answer}");
+            let response = round_trip(&mut ws, join).await?;
+            if response["code"] != "rate_limited" {
+                ensure!(response["code"] == "limit_exceeded", "{response}");
                 return Ok(());
             }
         }

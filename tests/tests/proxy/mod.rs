@@ -182,9 +182,14 @@ fn a_graceful_stop_behind_the_proxy_fails_no_poll() -> Result<()> {
         let mut polls = 0;
         let polled = async {
             loop {
-                let answer =
+                let response =
                     http::get(&nginx.endpoint.edge, "/v1/poll?topic=news&from=earliest").await?;
-                ensure!(answer.status == 200, "{}: {}", answer.status, answer.text());
+                ensure!(
+                    response.status == 200,
+                    "{}: {}",
+                    response.status,
+                    response.text()
+                );
                 polls += 1;
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }

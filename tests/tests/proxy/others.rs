@@ -89,13 +89,13 @@ impl Proxy {
             dir,
             _child: KillOnDrop(child),
         };
-        let answers = wait::until("the proxy to respond", TIMEOUT, || async {
-            let answer = http::get(&running.endpoint.edge, "/v1/poll?topic=proxy.ready").await?;
-            ensure!(answer.status.is_success(), "{}", answer.status);
+        let responds = wait::until("the proxy to respond", TIMEOUT, || async {
+            let response = http::get(&running.endpoint.edge, "/v1/poll?topic=proxy.ready").await?;
+            ensure!(response.status.is_success(), "{}", response.status);
             Ok(())
         });
-        let answered = answers.await;
-        answered.with_context(|| running.log())?;
+        let result = responds.await;
+        result.with_context(|| running.log())?;
         Ok(running)
     }
 

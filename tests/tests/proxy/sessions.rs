@@ -14,7 +14,7 @@ const SHIPPED: &str = include_str!("../../../deploy/nginx/sessions.conf");
 
 /// The application. It identifies users by a cookie, lets guests read `proxy.ready`, and rejects
 /// the rest.
-async fn answer(mut request: TcpStream) -> Result<()> {
+async fn respond(mut request: TcpStream) -> Result<()> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(request.read_u8().await?);
@@ -33,8 +33,8 @@ async fn answer(mut request: TcpStream) -> Result<()> {
         None if head.contains("topic=proxy.ready") => "204 No Content".to_owned(),
         None => "401 Unauthorized\r\nContent-Length: 0".to_owned(),
     };
-    let answer = format!("HTTP/1.1 {status}\r\nConnection: close\r\n\r\n");
-    Ok(request.write_all(answer.as_bytes()).await?)
+    let response = format!("HTTP/1.1 {status}\r\nConnection: close\r\n\r\n");
+    Ok(request.write_all(response.as_bytes()).await?)
 }
 
 #[test]
@@ -45,9 +45,9 @@ fn a_page_without_a_token_is_known_by_its_session() -> Result<()> {
     with_node(&[("FANFARE_AUTH__SECRET", SECRET)], async |node| {
         let application = TcpListener::bind("127.0.0.1:0").await?;
         let address = application.local_addr()?.to_string();
-        let asked = tokio::spawn(async move {
+        let call = tokio::spawn(async move {
             while let Ok((request, _)) = application.accept().await {
-                tokio::spawn(answer(request));
+                tokio::spawn(respond(request));
             }
         });
         let include = SHIPPED.replace("127.0.0.1:3000", &address);
@@ -61,8 +61,8 @@ fn a_page_without_a_token_is_known_by_its_session() -> Result<()> {
             let path = format!("/v1/{route}?topic={topic}");
             // An `Authorization` header from the page itself is ignored.
             let headers = [("cookie", cookie), ("authorization", "Bearer forged")];
-            let answer = http::send(&nginx.endpoint.edge, method, &path, &headers, "hello");
-            Ok::<_, anyhow::Error>(answer.await?.status.as_u16())
+            let response = http::send(&nginx.endpoint.edge, method, &path, &headers, "hello");
+            Ok::<_, anyhow::Error>(response.await?.status.as_u16())
         };
         let (get, post) = (::http::Method::GET, ::http::Method::POST);
         let anna = "session=of-anna; theme=dark";
@@ -74,7 +74,7 @@ fn a_page_without_a_token_is_known_by_its_session() -> Result<()> {
         // Browsers send the preflight request without a cookie.
         let options = ::http::Method::OPTIONS;
         ensure!(ask(options, "publish", "user.anna.inbox", "").await? == 204);
-        asked.abort();
+        call.abort();
         Ok(())
     })
 }

@@ -42,8 +42,8 @@ async fn story(cluster: &mut Processes) -> Result<()> {
 
     let mut placed = 0;
     for n in 0..TRIES {
-        let answer = post_text(&nginx.endpoint.edge, "topic=news", &n.to_string()).await?;
-        placed += usize::from(answer.status == 200);
+        let response = post_text(&nginx.endpoint.edge, "topic=news", &n.to_string()).await?;
+        placed += usize::from(response.status == 200);
     }
     // An election may fail a few publishes.
     ensure!(placed > TRIES * 9 / 10, "{placed} of {TRIES} were placed");

@@ -5,7 +5,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_tests::process::Processes;
 use fanfare_tests::wait;
-use fanfare_tests::wire::http::{self, Answer};
+use fanfare_tests::wire::http::{self, HttpResponse};
 use fanfare_tests::wire::plain::Plain;
 use fanfare_tests::wire::session::Node;
 
@@ -78,10 +78,15 @@ async fn send_rejected_uploads(edge: &str, all_live: bool) -> Result<()> {
 /// Polls for a position that is far away.
 async fn waits(edge: &str, never: &str, all_live: bool) -> Result<()> {
     loop {
-        let answer = http::get(edge, never).await;
+        let response = http::get(edge, never).await;
         if all_live {
-            let answer = answer?;
-            ensure!(answer.status == 503, "{}: {}", answer.status, answer.text());
+            let response = response?;
+            ensure!(
+                response.status == 503,
+                "{}: {}",
+                response.status,
+                response.text()
+            );
         }
     }
 }
@@ -105,8 +110,8 @@ async fn abort_uploads(edge: &str) -> Result<()> {
 async fn others(edge: &str, rounds: usize) -> Result<()> {
     for round in 0..rounds {
         let key = format!("{round}");
-        let answer = publish_keyed(edge, "others", &key, &key).await?;
-        verify_from_node(&answer)?;
+        let response = publish_keyed(edge, "others", &key, &key).await?;
+        verify_from_node(&response)?;
         let path = "/v1/sse?topic=others&from=earliest";
         let stream = open_stream(edge, path, &[]).await?;
         ensure!(stream.status() == 200, "a stream: {}", stream.status());
@@ -116,9 +121,13 @@ async fn others(edge: &str, rounds: usize) -> Result<()> {
 
 /// Verifies that a response is from a node, which may report a missing leader, and not from the
 /// proxy.
-fn verify_from_node(answer: &Answer) -> Result<()> {
-    if answer.header("fanfare-request-id").is_empty() {
-        bail!("the proxy returned {}: {}", answer.status, answer.text());
+fn verify_from_node(response: &HttpResponse) -> Result<()> {
+    if response.header("fanfare-request-id").is_empty() {
+        bail!(
+            "the proxy returned {}: {}",
+            response.status,
+            response.text()
+        );
     }
     Ok(())
 }

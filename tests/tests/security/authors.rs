@@ -6,7 +6,7 @@ use fanfare_tests::wait::within;
 use fanfare_tests::wire::grpc::pb::history_client::HistoryClient;
 use fanfare_tests::wire::grpc::pb::item::Item;
 use fanfare_tests::wire::grpc::{self, pb};
-use fanfare_tests::wire::http::Answer;
+use fanfare_tests::wire::http::HttpResponse;
 use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 
@@ -25,7 +25,7 @@ fn half_open() -> Setup {
 }
 
 /// Publishes with an idempotency key.
-async fn keyed(cluster: &Cluster, who: Option<&str>, key: &str) -> Result<Answer> {
+async fn keyed(cluster: &Cluster, who: Option<&str>, key: &str) -> Result<HttpResponse> {
     let headers = [("content-type", "text/plain"), ("idempotency-key", key)];
     let path = "/v1/publish?topic=open.keyed&timeout=30";
     let edge = &cluster.node(0).edge;
@@ -67,8 +67,8 @@ fn s83_a_message_names_its_author_on_every_transport() -> Result<()> {
         for route in ["sse", "tail"] {
             let path = format!("/v1/{route}?{query}");
             let edge = &cluster.node(0).edge;
-            let answer = open_stream(edge, &path, &[]);
-            let text = within(route, TIMEOUT, three(answer.await?.into_body())).await??;
+            let response = open_stream(edge, &path, &[]);
+            let text = within(route, TIMEOUT, three(response.await?.into_body())).await??;
             ensure!(text.matches("\"by\":").count() == 1, "{route}: {text}");
             ensure!(text.contains("\"by\":\"anna\""), "{route}: {text}");
         }
@@ -109,8 +109,8 @@ fn s83_the_author_cannot_be_forged() -> Result<()> {
         let anna = token("anna", Value::Null);
         let ben = token("ben", Value::Null);
         let edge = &cluster.node(0).edge;
-        let answer = post_text(edge, "topic=open.a&by=ben", "x").await?;
-        expect_status(&answer, 400)?;
+        let response = post_text(edge, "topic=open.a&by=ben", "x").await?;
+        expect_status(&response, 400)?;
         // An exported message can be published again unchanged, by any caller.
         let lines = [
             json!({ "topic": "open.a", "data": "x", "by": "ben" }),
@@ -120,11 +120,11 @@ fn s83_the_author_cannot_be_forged() -> Result<()> {
             }),
         ];
         let lines = lines.map(|line| format!("{line}\n")).concat();
-        let answers = post_batch(edge, Some(&anna), &lines).await?.text();
-        let answers: Vec<&str> = answers.lines().collect();
+        let responses = post_batch(edge, Some(&anna), &lines).await?.text();
+        let responses: Vec<&str> = responses.lines().collect();
         ensure!(
-            answers[0].contains("invalid_argument") && answers[1].contains("position"),
-            "{answers:?}"
+            responses[0].contains("invalid_argument") && responses[1].contains("position"),
+            "{responses:?}"
         );
         let read = get(cluster, "/v1/poll?topic=open.a&from=earliest", None)
             .await?
@@ -140,10 +140,10 @@ fn s83_the_author_cannot_be_forged() -> Result<()> {
             (None, "k2", 200),
             (Some(ben.as_str()), "k2", 200),
         ] {
-            let answer = keyed(cluster, who, key).await?;
-            expect_status(&answer, wanted).context(key)?;
+            let response = keyed(cluster, who, key).await?;
+            expect_status(&response, wanted).context(key)?;
             if wanted != 200 {
-                ensure!(code(&answer)? == "idempotency_mismatch");
+                ensure!(code(&response)? == "idempotency_mismatch");
             }
         }
         Ok(())

@@ -11,7 +11,7 @@ use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::process::Process;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
-use fanfare_tests::wire::http::{self, Answer};
+use fanfare_tests::wire::http::{self, HttpResponse};
 use fanfare_tests::wire::plain::Plain;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ use crate::support::{TIMEOUT, expect_status, in_temp_dir, metric, post_batch, po
 use ::http::Method;
 
 /// Publishes once, without retrying.
-async fn publish(edge: &str, topic: &str, payload: &str) -> Result<Answer> {
+async fn publish(edge: &str, topic: &str, payload: &str) -> Result<HttpResponse> {
     post_text(edge, &format!("topic={topic}&timeout=30"), payload).await
 }
 
@@ -46,9 +46,9 @@ fn s48_a_node_survives_descriptor_exhaustion() -> Result<()> {
         let mut publisher = Plain::open(&node.node.edge).await?;
         let payload = "x".repeat(60 << 10);
         let mut publish = async || {
-            let answer = publisher.request("POST /v1/publish?topic=news", "", payload.as_bytes());
-            let answer = answer.await?;
-            ensure!(answer.status == 200, "{}", answer.body);
+            let response = publisher.request("POST /v1/publish?topic=news", "", payload.as_bytes());
+            let response = response.await?;
+            ensure!(response.status == 200, "{}", response.body);
             Ok(())
         };
         publish().await?;
@@ -117,27 +117,27 @@ fn s50_drafts_for_a_shard_without_a_majority_leave_capacity_for_others() -> Resu
         http::publish(edge, &well, "it has a leader").await?;
 
         let payload = "x".repeat(16 << 10);
-        let answers = Mutex::new(Vec::new());
+        let responses = Mutex::new(Vec::new());
         let flood = join_all((0..DRAFTS).map(async |_| {
-            let answer = publish(edge, &stuck, &payload).await;
-            answers.lock().push(answer);
+            let response = publish(edge, &stuck, &payload).await;
+            responses.lock().push(response);
         }));
         let others = async {
             // Wait until every draft of the flood has a response or is queued.
             until("the flood", TIMEOUT, || async {
                 let waits = metric(cluster.ops(0), "fanfare_edge_drafts").await? as usize;
-                let answered = answers.lock().len();
+                let completed = responses.lock().len();
                 ensure!(
-                    waits + answered == DRAFTS,
-                    "{waits} are pending, {answered} are not"
+                    waits + completed == DRAFTS,
+                    "{waits} are pending, {completed} are not"
                 );
                 ensure!(waits > 0, "no draft is pending");
                 Ok(())
             })
             .await?;
             for n in 0..50 {
-                let answer = publish(edge, &well, &payload).await?;
-                ensure!(answer.status == 200, "{n}: {}", answer.text());
+                let response = publish(edge, &well, &payload).await?;
+                ensure!(response.status == 200, "{n}: {}", response.text());
             }
             // They can start one at a time, because the first does not need the second for a
             // majority.
@@ -148,13 +148,13 @@ fn s50_drafts_for_a_shard_without_a_majority_leave_capacity_for_others() -> Resu
         served?;
 
         let (mut acked, mut unknown, mut overloaded) = (0, 0, 0);
-        for answer in answers.into_inner() {
-            let answer = answer?;
-            if answer.status == 200 {
+        for response in responses.into_inner() {
+            let response = response?;
+            if response.status == 200 {
                 acked += 1;
                 continue;
             }
-            match &*code(&answer)? {
+            match &*code(&response)? {
                 "overloaded" => overloaded += 1,
                 "no_quorum" => {}
                 // The draft reached a leader that had not yet noticed its lost quorum.
@@ -191,10 +191,10 @@ fn s51_topic_creation_is_limited_and_reading_creates_none() -> Result<()> {
         let mut made = Vec::new();
         let refused = loop {
             let name = format!("new.{}", made.len());
-            let answer = publish(edge, &name, "x").await?;
-            if answer.status != 200 {
-                ensure!(code(&answer)? == "limit_exceeded", "{}", answer.text());
-                ensure!(answer.json()?["outcome"] == "not_placed");
+            let response = publish(edge, &name, "x").await?;
+            if response.status != 200 {
+                ensure!(code(&response)? == "limit_exceeded", "{}", response.text());
+                ensure!(response.json()?["outcome"] == "not_placed");
                 break name;
             }
             made.push(name);
@@ -204,8 +204,8 @@ fn s51_topic_creation_is_limited_and_reading_creates_none() -> Result<()> {
         http::publish(edge, "known", "2").await?;
         for n in 0..200 {
             let path = format!("/v1/poll?topic=read.{n}");
-            let answer = http::get(edge, &path).await?;
-            expect_status(&answer, 200)?;
+            let response = http::get(edge, &path).await?;
+            expect_status(&response, 200)?;
         }
         ensure!(!cluster.topic_exists("read.0").await?);
         for name in made {

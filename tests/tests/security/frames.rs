@@ -238,8 +238,8 @@ fn s40_malicious_json_is_refused_with_its_cause() -> Result<()> {
         ensure!(ws.frame().await?["code"] == "protocol_error");
 
         let batch = format!(r#"{{"topic":"news","data":{deep}}}"#);
-        let answer = post_batch(edge, None, &batch).await?;
-        contains(&answer.text(), &["invalid_payload"])?;
+        let response = post_batch(edge, None, &batch).await?;
+        contains(&response.text(), &["invalid_payload"])?;
         ensure!(!cluster.topic_exists("news").await?);
         Ok(())
     })

@@ -195,10 +195,10 @@ fn s34_endless_headers_are_rejected() -> Result<()> {
                 ensure!(received.of(HEADERS).count() == 0, "there is no request yet");
             }
             let received = exchange(edge, once(&bomb), is_response).await?;
-            let answers = received.of(HEADERS).map(|frame| frame.2.first().copied());
+            let responses = received.of(HEADERS).map(|frame| frame.2.first().copied());
             // Its first field is the status; 0x88 is 200.
             ensure!(
-                !answers.into_iter().any(|first| first == Some(0x88)),
+                !responses.into_iter().any(|first| first == Some(0x88)),
                 "it was accepted"
             );
             Ok(())
@@ -285,12 +285,12 @@ fn s36_no_request_becomes_a_tunnel() -> Result<()> {
         let mut client = Plain::open(edge).await?;
         let upgrade = "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n\
                        HTTP2-Settings: AAMAAABkAARAAAAAAAIAAAAA\r\n";
-        let answer = client
+        let response = client
             .request("GET /v1/poll?topic=news", upgrade, b"")
             .await?;
-        ensure!(answer.status == 200, "{}", answer.head);
-        let answer = client.request("CONNECT localhost:80", "", b"").await?;
-        ensure!((400..500).contains(&answer.status), "{}", answer.head);
+        ensure!(response.status == 200, "{}", response.head);
+        let response = client.request("CONNECT localhost:80", "", b"").await?;
+        ensure!((400..500).contains(&response.status), "{}", response.head);
         Ok(())
     })
 }

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_host::{Certificate, Listener as _, Stream, TcpListener, TlsAcceptor};
 use fanfare_tests::process::Processes;
 use fanfare_tests::wait::until;
-use fanfare_tests::wire::http::Answer;
+use fanfare_tests::wire::http::HttpResponse;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -26,7 +26,7 @@ const ISSUER: &str = "https://login.example/realms/shop";
 #[derive(Default)]
 struct Issuer {
     published: AtomicBool,
-    asked: AtomicU64,
+    requests: AtomicU64,
 }
 
 impl Issuer {
@@ -38,15 +38,15 @@ impl Issuer {
         loop {
             let (stream, from) = endpoint.accept().await?;
             // A node that times out disconnects and retries, so errors are ignored.
-            self.answer(secured.over(&stream, from)).await.ok();
+            self.respond(secured.over(&stream, from)).await.ok();
         }
     }
 
-    async fn answer(&self, mut stream: Stream) -> Result<()> {
+    async fn respond(&self, mut stream: Stream) -> Result<()> {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") && stream.read_buf(&mut head).await? > 0 {}
         ensure!(head.starts_with(b"GET /realms/shop/certs HTTP/1.1\r\n"));
-        self.asked.fetch_add(1, Ordering::Relaxed);
+        self.requests.fetch_add(1, Ordering::Relaxed);
         let (status, body) = match self.published.load(Ordering::Relaxed) {
             true => (
                 "200 OK",
@@ -55,8 +55,8 @@ impl Issuer {
             false => ("503 Service Unavailable", ""),
         };
         let length = body.len();
-        let answer = format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n{body}");
-        Ok(stream.write_all(answer.as_bytes()).await?)
+        let response = format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n{body}");
+        Ok(stream.write_all(response.as_bytes()).await?)
     }
 }
 
@@ -105,7 +105,7 @@ async fn story(dir: &Path, issuer: &Issuer, url: &str) -> Result<()> {
         "iss": ISSUER, "aud": ["push", "account"], "sub": "7f3a", "exp": now() + 300,
         "iat": now(), "typ": "Bearer", "scope": "openid email", "realm_access": { "roles": ["user"] },
     });
-    let read = async |topic: &str, token: &str| -> Result<Answer> {
+    let read = async |topic: &str, token: &str| -> Result<HttpResponse> {
         let path = format!("/v1/poll?topic={topic}");
         send_as(&node.node.edge, Method::GET, &path, Some(token), &[], "").await
     };
@@ -119,20 +119,24 @@ async fn story(dir: &Path, issuer: &Issuer, url: &str) -> Result<()> {
     );
     issuer.published.store(true, Ordering::Relaxed);
     until("the issuer's keys", TIMEOUT, || async {
-        let answer = read("user.7f3a.inbox", &good).await?;
-        expect_status(&answer, 200)
+        let response = read("user.7f3a.inbox", &good).await?;
+        expect_status(&response, 200)
     })
     .await?;
     for topic in ["user.other.inbox", "news"] {
-        let answer = read(topic, &good).await?;
-        ensure!(code(&answer)? == "forbidden", "{topic}: {}", answer.text());
+        let response = read(topic, &good).await?;
+        ensure!(
+            code(&response)? == "forbidden",
+            "{topic}: {}",
+            response.text()
+        );
     }
     // `token inspect` uses the same keys.
     let inspected = run_to_end(command(&["token", "inspect", &good])?.envs(env)).await?;
     contains(&inspected.done()?.stdout, &["user.7f3a.>"])?;
     // An unknown key is rejected after a fetch, and key ids are never used as paths or URLs.
     let made_up = ["unknown", "../../dev/null", "https://127.0.0.1:1/"];
-    let asked = issuer.asked.load(Ordering::Relaxed);
+    let requests = issuer.requests.load(Ordering::Relaxed);
     until("rejections", TIMEOUT, || async {
         let mut codes = Vec::new();
         for id in made_up {
@@ -142,10 +146,10 @@ async fn story(dir: &Path, issuer: &Issuer, url: &str) -> Result<()> {
         Ok(())
     })
     .await?;
-    ensure!(issuer.asked.load(Ordering::Relaxed) > asked);
+    ensure!(issuer.requests.load(Ordering::Relaxed) > requests);
     let mut strange = claims.clone();
     strange["aud"] = json!("shop");
-    let answer = read("user.7f3a.inbox", &token("rsa", &strange)?).await?;
-    ensure!(code(&answer)? == "unauthenticated", "{}", answer.text());
+    let response = read("user.7f3a.inbox", &token("rsa", &strange)?).await?;
+    ensure!(code(&response)? == "unauthenticated", "{}", response.text());
     Ok(())
 }

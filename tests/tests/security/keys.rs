@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::{Cluster, Setup, authorized};
 use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb;
-use fanfare_tests::wire::http::{self, Answer};
+use fanfare_tests::wire::http::{self, HttpResponse};
 use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -18,7 +18,7 @@ use crate::support::{
 use ::http::Method;
 
 /// Publishes through a node.
-async fn publish(cluster: &Cluster, at: usize, topic: &str, key: &str) -> Result<Answer> {
+async fn publish(cluster: &Cluster, at: usize, topic: &str, key: &str) -> Result<HttpResponse> {
     let path = format!("/v1/publish?topic={topic}&timeout=30");
     ask(cluster.node(at), Method::POST, &path, Some(key), "hello").await
 }
@@ -31,8 +31,8 @@ async fn wait_until_key_accepted(
     wanted: bool,
 ) -> Result<()> {
     until("the key on every node", TIMEOUT, || async {
-        let answer = publish(cluster, at, "orders.new", key).await?;
-        ensure!((answer.status == 200) == wanted, "{}", answer.text());
+        let response = publish(cluster, at, "orders.new", key).await?;
+        ensure!((response.status == 200) == wanted, "{}", response.text());
         Ok(())
     })
     .await
@@ -69,16 +69,19 @@ fn s05_s06_an_api_key_is_valid_at_every_node_until_it_is_revoked() -> Result<()>
             wait_until_key_accepted(cluster, at, second, true).await?;
         }
         // The errors reveal nothing to a caller that guesses keys.
-        let mut said = Vec::new();
+        let mut received = Vec::new();
         let wrong = format!("{}A", &first[..46]);
         for key in [&wrong, &first, &short] {
-            let answer = publish(cluster, 0, "orders.new", key).await?;
-            ensure!(answer.status == 401 && code(&answer)? == "unauthenticated");
-            let mut body = answer.json()?;
+            let response = publish(cluster, 0, "orders.new", key).await?;
+            ensure!(response.status == 401 && code(&response)? == "unauthenticated");
+            let mut body = response.json()?;
             body["request_id"] = json!(null);
-            said.push(body);
+            received.push(body);
         }
-        ensure!(said[0] == said[1] && said[1] == said[2], "{said:#?}");
+        ensure!(
+            received[0] == received[1] && received[1] == received[2],
+            "{received:#?}"
+        );
         Ok(())
     })
 }
@@ -93,11 +96,11 @@ fn s03_an_api_key_is_accepted_only_in_the_header() -> Result<()> {
         let cookie = format!("fanfare_token={key}");
         let cookie = [("cookie", cookie.as_str())];
         let by_cookie = get_with(edge, "/v1/poll?topic=orders.new", &cookie);
-        for (field, answer) in [
+        for (field, response) in [
             ("token", get(cluster, &by_url, None).await?),
             ("Cookie", by_cookie.await?),
         ] {
-            invalid_field(&answer, field)?;
+            invalid_field(&response, field)?;
         }
         let mut ws = Ws::open(edge, "").await?;
         ws.send(&json!({ "type": "hello", "token": key })).await?;
@@ -165,8 +168,8 @@ async fn waits(cluster: &Cluster, at: usize, path: &str, credential: &str) -> Re
     let edge = &cluster.node(at).edge;
     // A busy machine may have no leader for a moment.
     until(path, TIMEOUT, || async {
-        let answer = send_as(edge, Method::GET, path, Some(credential), &[], "").await?;
-        let text = answer.text();
+        let response = send_as(edge, Method::GET, path, Some(credential), &[], "").await?;
+        let text = response.text();
         ensure!(!text.contains("not_ready"), "{text}");
         Ok(text)
     })
@@ -191,8 +194,8 @@ async fn all_end(
         let poll = "/v1/poll?topic=orders.quiet&from=latest&wait=50";
         let poll = waits(cluster, at, poll, credential);
         let (sse, tail, poll) = tokio::try_join!(sse, tail, poll)?;
-        for said in [&sse, &tail, &poll] {
-            ensure!(said.contains("revoked"), "n{}: {said}", at + 1);
+        for received in [&sse, &tail, &poll] {
+            ensure!(received.contains("revoked"), "n{}: {received}", at + 1);
         }
         Ok(())
     };
@@ -205,7 +208,7 @@ async fn all_end(
     };
     tokio::try_join!(hold(0), hold(1), hold(2), held)?;
     for mut views in watched {
-        let told = async {
+        let reported = async {
             loop {
                 match views.message().await {
                     Ok(Some(_)) => {}
@@ -214,7 +217,7 @@ async fn all_end(
                 }
             }
         };
-        let status = within("the end of a view", TIMEOUT, told).await?;
+        let status = within("the end of a view", TIMEOUT, reported).await?;
         ensure!(status.message().contains("revoked"), "{status}");
     }
     Ok(())
@@ -233,22 +236,22 @@ fn s19_a_revocation_ends_only_the_revoked_among_shared_polls() -> Result<()> {
             cluster.sessions(0, others).await?;
             waits(cluster, 0, &path, token).await
         };
-        let (told, hears) = tokio::sync::oneshot::channel();
+        let (reported, notification) = tokio::sync::oneshot::channel();
         let ben = async {
-            let said = behind(1, &ben).await?;
-            ensure!(said.contains("revoked"), "{said}");
-            told.send(()).ok();
+            let received = behind(1, &ben).await?;
+            ensure!(received.contains("revoked"), "{received}");
+            reported.send(()).ok();
             Ok(())
         };
         let operator = async {
             cluster.sessions(0, 4).await?;
             revoke(cluster, 0, "ben").await?;
-            hears.await?;
+            notification.await?;
             // The message arrives before the poll rechecks its token.
             revoke(cluster, 0, "dora").await?;
             until("the revocation", TIMEOUT, || async {
-                let asked = get(cluster, "/v1/poll?topic=orders.new", Some(&dora)).await?;
-                ensure!(asked.status == 401);
+                let request = get(cluster, "/v1/poll?topic=orders.new", Some(&dora)).await?;
+                ensure!(request.status == 401);
                 Ok(())
             })
             .await?;
@@ -281,8 +284,8 @@ fn s19_sessions_of_a_revoked_credential_end_on_all_nodes() -> Result<()> {
         let key = operate(cluster, 0, create).await?;
         for at in 0..3 {
             until("the key on every node", TIMEOUT, || async {
-                let asked = authorized(pb::ListKeysRequest {}, Some(&key))?;
-                cluster.admin(at).await?.list_keys(asked).await?;
+                let request = authorized(pb::ListKeysRequest {}, Some(&key))?;
+                cluster.admin(at).await?.list_keys(request).await?;
                 Ok::<_, anyhow::Error>(())
             })
             .await?;
@@ -319,7 +322,7 @@ fn s19_sessions_of_a_revoked_credential_end_on_all_nodes() -> Result<()> {
 
 /// A WebSocket reports the reason both in a frame and in its close code.
 #[test]
-fn s19_a_socket_is_told_why_it_ends() -> Result<()> {
+fn s19_a_socket_receives_the_reason_why_it_ends() -> Result<()> {
     closed(1, async |cluster| {
         let anna = token("anna", json!({ "subscribe": ["orders.>"] }));
         let mut ws = hello(&cluster.node(0).edge, Some(&anna)).await?;

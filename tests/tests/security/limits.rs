@@ -6,7 +6,7 @@ use fanfare_server::config::{Edge, PerIp, PerSubject};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb;
-use fanfare_tests::wire::http::{self, Answer};
+use fanfare_tests::wire::http::{self, HttpResponse};
 use fanfare_tests::wire::ws::{self, Ws, WsEvent};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -45,13 +45,13 @@ async fn stream(
     let mut headers = vec![("x-forwarded-for", address)];
     headers.extend(bearer.as_deref().map(|bearer| ("authorization", bearer)));
     let (edge, path) = (&cluster.node(0).edge, "/v1/tail?topic=public.news");
-    let answer = open_stream(edge, path, &headers).await?;
-    if answer.status().is_success() {
-        return Ok(Ok(answer));
+    let response = open_stream(edge, path, &headers).await?;
+    if response.status().is_success() {
+        return Ok(Ok(response));
     }
-    let (head, body) = answer.into_parts();
+    let (head, body) = response.into_parts();
     let body = body.collect().await?.to_bytes();
-    let refusal = Answer {
+    let refusal = HttpResponse {
         status: head.status,
         headers: head.headers,
         body,
@@ -162,17 +162,17 @@ fn s46_the_subject_limit_applies_to_hello_and_refresh() -> Result<()> {
 
 /// Sends requests from these addresses until one gets `rate_limited`. Returns how many were served.
 async fn until_refused(cluster: &Cluster, address: impl Fn(u64) -> String) -> Result<u64> {
-    for asked in 0..MANY {
-        let address = address(asked);
+    for attempt in 0..MANY {
+        let address = address(attempt);
         let headers = [("x-forwarded-for", &*address)];
         let edge = &cluster.node(0).edge;
         let path = "/v1/errors/internal";
-        let answer = get_with(edge, path, &headers).await?;
-        if answer.status == 429 {
-            ensure!(code(&answer)? == "rate_limited");
-            return Ok(asked);
+        let response = get_with(edge, path, &headers).await?;
+        if response.status == 429 {
+            ensure!(code(&response)? == "rate_limited");
+            return Ok(attempt);
         }
-        expect_status(&answer, 200)?;
+        expect_status(&response, 200)?;
     }
     anyhow::bail!("none of {MANY} requests was rate limited")
 }
@@ -186,8 +186,8 @@ fn s47_an_address_is_the_one_that_a_trusted_proxy_has_seen() -> Result<()> {
         until_refused(cluster, |n| format!("2001:db8::{:x}", n + 1)).await?;
         let other = [("x-forwarded-for", "192.0.2.2")];
         let edge = &cluster.node(0).edge;
-        let answer = get_with(edge, "/v1/errors/internal", &other).await?;
-        ensure!(answer.status == 200, "others are served");
+        let response = get_with(edge, "/v1/errors/internal", &other).await?;
+        ensure!(response.status == 200, "others are served");
         Ok(())
     })?;
     let mut stranger = setup(1);
@@ -232,10 +232,10 @@ fn s49_what_a_subject_publishes_too_fast_is_refused_and_never_delivered() -> Res
         let (anna, bert) = (token("anna", Value::Null), token("bert", Value::Null));
         let mut acked = 0;
         let refused = loop {
-            let answer = publish(cluster, "user.anna.out", Some(&anna)).await?;
-            match answer.status.as_u16() {
+            let response = publish(cluster, "user.anna.out", Some(&anna)).await?;
+            match response.status.as_u16() {
                 200 => acked += 1,
-                _ => break answer,
+                _ => break response,
             }
             ensure!(acked < MANY, "none was rate limited");
         };
@@ -359,10 +359,10 @@ fn publishes_after_a_login_count_towards_the_subject() -> Result<()> {
             ensure!(ws.frame().await?["type"] == "ack");
         }
         let mut admin = cluster.admin(0).await?;
-        let asked = admin
+        let attempt = admin
             .list_clients(pb::ListClientsRequest::default())
             .await?;
-        let clients = asked.into_inner().clients;
+        let clients = attempt.into_inner().clients;
         let published = |subject: &str| {
             let rows = clients.iter().filter(|row| row.subject == subject);
             let paces = rows.filter_map(|row| row.published.as_ref());
@@ -385,14 +385,14 @@ fn s07_token_guessing_is_rate_limited_and_others_are_served() -> Result<()> {
             send_as(edge, Method::GET, path, Some(shown), &headers, "").await
         };
         for tried in 0..MANY {
-            let answer = ask("192.0.2.1", &format!("a.b.{tried}")).await?;
-            if answer.status == 429 {
+            let response = ask("192.0.2.1", &format!("a.b.{tried}")).await?;
+            if response.status == 429 {
                 let good = token("anna", Value::Null);
-                let answer = ask("192.0.2.2", &good).await?;
-                expect_status(&answer, 200)?;
+                let response = ask("192.0.2.2", &good).await?;
+                expect_status(&response, 200)?;
                 return Ok(());
             }
-            expect_status(&answer, 401)?;
+            expect_status(&response, 401)?;
         }
         anyhow::bail!("none of {MANY} tokens was rate limited")
     })

@@ -1,9 +1,9 @@
 //! Security tests. The `sNN_` prefix of a name groups the tests of one threat, for use as a filter.
 
 mod alone;
-mod asked;
 mod authors;
 mod closing;
+mod credentials;
 mod environment;
 mod exhaustion;
 mod frames;
@@ -33,7 +33,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_server::config::{Allowed, Auth, Hidden};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
-use fanfare_tests::wire::http::Answer;
+use fanfare_tests::wire::http::HttpResponse;
 use fanfare_tests::wire::session::Node;
 
 use crate::support::{SECRET, TIMEOUT, expect_status, piped_with, send_as};
@@ -72,36 +72,36 @@ async fn ask(
     path: &str,
     token: Option<&str>,
     body: &str,
-) -> Result<Answer> {
+) -> Result<HttpResponse> {
     let headers = [("content-type", "text/plain")];
     until("a response", TIMEOUT, || async {
-        let answer = send_as(&node.edge, method.clone(), path, token, &headers, body).await?;
-        ensure!(answer.status != 503, "{}", answer.text());
-        Ok(answer)
+        let response = send_as(&node.edge, method.clone(), path, token, &headers, body).await?;
+        ensure!(response.status != 503, "{}", response.text());
+        Ok(response)
     })
     .await
 }
 
-async fn get(cluster: &Cluster, path: &str, token: Option<&str>) -> Result<Answer> {
+async fn get(cluster: &Cluster, path: &str, token: Option<&str>) -> Result<HttpResponse> {
     ask(cluster.node(0), Method::GET, path, token, "").await
 }
 
-async fn publish(cluster: &Cluster, topic: &str, token: Option<&str>) -> Result<Answer> {
+async fn publish(cluster: &Cluster, topic: &str, token: Option<&str>) -> Result<HttpResponse> {
     let path = format!("/v1/publish?topic={topic}&timeout=30");
     ask(cluster.node(0), Method::POST, &path, token, "hello").await
 }
 
 /// Sends a GET request that must succeed, and returns the response.
-async fn allowed(cluster: &Cluster, path: &str, token: Option<&str>) -> Result<Answer> {
-    let answer = get(cluster, path, token).await?;
-    expect_status(&answer, 200).with_context(|| path.to_owned())?;
-    Ok(answer)
+async fn allowed(cluster: &Cluster, path: &str, token: Option<&str>) -> Result<HttpResponse> {
+    let response = get(cluster, path, token).await?;
+    expect_status(&response, 200).with_context(|| path.to_owned())?;
+    Ok(response)
 }
 
 /// Sends a GET request that must fail with this error code.
 async fn denied(cluster: &Cluster, path: &str, token: Option<&str>, expected: &str) -> Result<()> {
-    let answer = get(cluster, path, token).await?;
-    ensure!(code(&answer)? == expected, "{path}: {}", answer.text());
+    let response = get(cluster, path, token).await?;
+    ensure!(code(&response)? == expected, "{path}: {}", response.text());
     Ok(())
 }
 
@@ -119,8 +119,8 @@ async fn operate(cluster: &Cluster, at: usize, line: &str) -> Result<String> {
 }
 
 /// Returns the code of an error response.
-fn code(answer: &Answer) -> Result<String> {
-    let body = answer.json()?;
+fn code(response: &HttpResponse) -> Result<String> {
+    let body = response.json()?;
     let code = body["code"].as_str();
     Ok(code
         .with_context(|| format!("no refusal: {body}"))?
@@ -128,9 +128,9 @@ fn code(answer: &Answer) -> Result<String> {
 }
 
 /// Verifies that a response rejects this field as an invalid argument.
-fn invalid_field(answer: &Answer, field: &str) -> Result<()> {
-    expect_status(answer, 400)?;
-    let body = answer.json()?;
+fn invalid_field(response: &HttpResponse, field: &str) -> Result<()> {
+    expect_status(response, 400)?;
+    let body = response.json()?;
     ensure!(body["code"] == "invalid_argument", "{body}");
     ensure!(body["field"] == field, "{body}");
     Ok(())

@@ -74,13 +74,13 @@ fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> R
 /// Waits until a node reports that it finds no cluster, and returns its log.
 async fn alone(node: &Process) -> Result<String> {
     until("a log line about it", TIMEOUT, || async {
-        let answer = http::get(&node.ops, "/readyz").await?;
-        expect_status(&answer, 503)?;
+        let response = http::get(&node.ops, "/readyz").await?;
+        expect_status(&response, 503)?;
         let log = std::fs::read_to_string(node.log())?;
         ensure!(
             log.contains("does not belong to a cluster yet"),
             "{}: {log}",
-            answer.text()
+            response.text()
         );
         Ok(log)
     })

@@ -13,13 +13,14 @@ const TOKEN: &str = "a-token-of-the-operator";
 fn s67_the_operators_listener_may_ask_for_a_token() -> Result<()> {
     with_node(&[("FANFARE_OPS__TOKEN", TOKEN)], async |node| {
         let bearer = format!("Bearer {TOKEN}");
-        let asked = async |method: Method, path: &str, headers: &[(&str, &str)]| -> Result<u16> {
-            let answer = http::send(&node.ops, method, path, headers, "").await?;
-            Ok(answer.status.as_u16())
-        };
+        let status_of =
+            async |method: Method, path: &str, headers: &[(&str, &str)]| -> Result<u16> {
+                let response = http::send(&node.ops, method, path, headers, "").await?;
+                Ok(response.status.as_u16())
+            };
         let with = ("authorization", &*bearer);
         for path in ["/healthz", "/readyz"] {
-            ensure!(asked(Method::GET, path, &[]).await? == 200, "{path}");
+            ensure!(status_of(Method::GET, path, &[]).await? == 200, "{path}");
         }
         for (path, method) in [
             ("/metrics", Method::GET),
@@ -27,14 +28,14 @@ fn s67_the_operators_listener_may_ask_for_a_token() -> Result<()> {
             ("/nowhere", Method::GET),
         ] {
             let wrong = [("authorization", "Bearer a-token-of-somebody-else")];
-            ensure!(asked(method.clone(), path, &[]).await? == 401, "{path}");
-            ensure!(asked(method, path, &wrong).await? == 401, "{path}");
+            ensure!(status_of(method.clone(), path, &[]).await? == 401, "{path}");
+            ensure!(status_of(method, path, &wrong).await? == 401, "{path}");
         }
-        ensure!(asked(Method::GET, "/metrics", &[with]).await? == 200);
+        ensure!(status_of(Method::GET, "/metrics", &[with]).await? == 200);
         // GET never changes state, and requests from browser pages are rejected.
-        ensure!(asked(Method::GET, "/cluster/init?shards=4", &[with]).await? == 405);
+        ensure!(status_of(Method::GET, "/cluster/init?shards=4", &[with]).await? == 405);
         let page = ("origin", "http://localhost");
-        ensure!(asked(Method::GET, "/metrics", &[with, page]).await? == 403);
+        ensure!(status_of(Method::GET, "/metrics", &[with, page]).await? == 403);
 
         // The commands send the token. Only an authorized caller learns that the cluster exists.
         let ops = format!("http://{}", node.ops);

@@ -50,20 +50,20 @@ fn s70_a_foreign_origin_cannot_open_a_session() -> Result<()> {
                 headers.extend(UPGRADE.iter().filter(|_| route.starts_with("/v1/ws")));
                 for more in [None, Some(("cookie", "fanfare_token=x"))] {
                     headers.extend(more);
-                    let answer = get_with(edge, route, &headers).await?;
+                    let response = get_with(edge, route, &headers).await?;
                     ensure!(
-                        answer.status == 403 && code(&answer)? == "origin_not_allowed",
+                        response.status == 403 && code(&response)? == "origin_not_allowed",
                         "{route} {origin}: {} {}",
-                        answer.status,
-                        answer.text()
+                        response.status,
+                        response.text()
                     );
                 }
             }
         }
         let mut headers = vec![("origin", own.as_str())];
         headers.extend(UPGRADE);
-        let answer = open_stream(edge, "/v1/ws?topic=news", &headers).await?;
-        ensure!(answer.status() == 101, "{}", answer.status());
+        let response = open_stream(edge, "/v1/ws?topic=news", &headers).await?;
+        ensure!(response.status() == 101, "{}", response.status());
         Ok(())
     })
 }
@@ -73,8 +73,8 @@ fn s75_dns_rebinding_is_refused() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let ask = async |host: &str, path: &str| {
-            let answer = Plain::open(edge).await?.request(path, host, b"").await?;
-            Ok::<_, anyhow::Error>((answer.status, answer.body))
+            let response = Plain::open(edge).await?.request(path, host, b"").await?;
+            Ok::<_, anyhow::Error>((response.status, response.body))
         };
         let poll = "GET /v1/poll?topic=news";
         for host in [
@@ -132,11 +132,11 @@ fn s71_a_cookie_publishes_nothing_and_reads_for_no_other_site() -> Result<()> {
             ];
             for (headers, status) in posts {
                 for path in ["/v1/publish?topic=news", "/v1/publish/batch"] {
-                    let answer = http::send(edge, Method::POST, path, &headers, "data=x").await?;
+                    let response = http::send(edge, Method::POST, path, &headers, "data=x").await?;
                     ensure!(
-                        answer.status == status,
+                        response.status == status,
                         "{path} {headers:?}: {}",
-                        answer.text()
+                        response.text()
                     );
                 }
             }
@@ -150,14 +150,22 @@ fn s71_a_cookie_publishes_nothing_and_reads_for_no_other_site() -> Result<()> {
             ];
             for (headers, status) in gets {
                 let path = "/v1/poll?topic=news";
-                let answer = get_with(edge, path, &headers).await?;
-                ensure!(answer.status == status, "{headers:?}: {}", answer.text());
+                let response = get_with(edge, path, &headers).await?;
+                ensure!(
+                    response.status == status,
+                    "{headers:?}: {}",
+                    response.text()
+                );
             }
         }
         let reader = token("anna", rights);
         let path = "/v1/poll?topic=news&from=earliest";
-        let answer = get(cluster, path, Some(&reader)).await?;
-        ensure!(answer.json()?["items"] == json!([]), "{}", answer.text());
+        let response = get(cluster, path, Some(&reader)).await?;
+        ensure!(
+            response.json()?["items"] == json!([]),
+            "{}",
+            response.text()
+        );
         Ok(())
     })
 }
@@ -179,23 +187,23 @@ fn s72_a_preflight_admits_only_allowed_origins() -> Result<()> {
                     ("access-control-request-headers", "traceparent, x-app"),
                 ];
                 let path = format!("/v1/{route}");
-                let answer = http::send(edge, Method::OPTIONS, &path, &asks, "").await?;
-                let found = answer.header("access-control-allow-origin");
+                let response = http::send(edge, Method::OPTIONS, &path, &asks, "").await?;
+                let found = response.header("access-control-allow-origin");
                 ensure!(
                     found == if allowed { origin } else { "" },
                     "{route} {origin}: {found}"
                 );
-                let headers = answer.header("access-control-allow-headers");
+                let headers = response.header("access-control-allow-headers");
                 ensure!(
                     headers.contains("x-app") == allowed
                         && headers.contains("traceparent") == allowed
                 );
-                let vary = answer
+                let vary = response
                     .headers
                     .get_all("vary")
                     .iter()
                     .any(|vary| vary == "Origin");
-                ensure!(vary, "{route} {origin}: {:?}", answer.headers);
+                ensure!(vary, "{route} {origin}: {:?}", response.headers);
             }
         }
         Ok(())
@@ -220,8 +228,12 @@ fn s73_user_content_cannot_inject_an_element() -> Result<()> {
         };
         let write = async |topic: &str, kind: &str, text: &str, more: &str| {
             let path = format!("/v1/publish?topic={}{more}&timeout=30", encode(topic));
-            let answer = http::post(edge, &path, kind, text.to_owned()).await?;
-            ensure!(answer.status == 200, "{topic} {more}: {}", answer.text());
+            let response = http::post(edge, &path, kind, text.to_owned()).await?;
+            ensure!(
+                response.status == 200,
+                "{topic} {more}: {}",
+                response.text()
+            );
             Ok(())
         };
         let evil = [
@@ -316,8 +328,8 @@ fn s74_every_response_has_the_security_headers() -> Result<()> {
             ("POST /v1/publish/batch", ""),
             ("POST /dev/nodes/9/kill", evil),
         ] {
-            let answer = client.request(what, headers, b"").await?;
-            let head = answer.head.to_lowercase();
+            let response = client.request(what, headers, b"").await?;
+            let head = response.head.to_lowercase();
             for wanted in [
                 "x-content-type-options: nosniff",
                 "referrer-policy: no-referrer",

@@ -45,8 +45,8 @@ fn s41_a_payload_is_one_event_with_the_same_bytes() -> Result<()> {
         ] {
             for payload in TRICKY {
                 let path = format!("/v1/publish?topic={topic}&timeout=30");
-                let answer = http::post(&node.edge, &path, kind, payload).await?;
-                expect_status(&answer, 200)?;
+                let response = http::post(&node.edge, &path, kind, payload).await?;
+                expect_status(&response, 200)?;
             }
             for transport in TRANSPORTS {
                 let mut session = subscribe(transport, node, topic, "earliest").await?;
@@ -100,8 +100,8 @@ fn s42_message_metadata_cannot_inject_a_line() -> Result<()> {
         for text in evil {
             for (name, value) in [("event", text.to_owned()), ("tag", format!("{text}:b"))] {
                 let path = format!("/v1/publish?topic=news&{name}={}", encode(&value));
-                let answer = http::post(edge, &path, "text/plain", "x").await?;
-                invalid_field(&answer, name).with_context(|| format!("{value:?}"))?;
+                let response = http::post(edge, &path, "text/plain", "x").await?;
+                invalid_field(&response, name).with_context(|| format!("{value:?}"))?;
             }
             let tags = json!({ text: "a" });
             for (member, value) in [
@@ -111,11 +111,11 @@ fn s42_message_metadata_cannot_inject_a_line() -> Result<()> {
             ] {
                 let mut draft = json!({ "topic": "news", "data": "x" });
                 draft[member] = value;
-                let answer = post_batch(edge, None, &draft.to_string()).await?;
+                let response = post_batch(edge, None, &draft.to_string()).await?;
                 ensure!(
-                    answer.text().contains("invalid_argument"),
+                    response.text().contains("invalid_argument"),
                     "{draft}: {}",
-                    answer.text()
+                    response.text()
                 );
                 draft["type"] = json!("publish");
                 draft["id"] = json!(7);
@@ -128,8 +128,8 @@ fn s42_message_metadata_cannot_inject_a_line() -> Result<()> {
         // A tag value can be any text, and is delivered unchanged.
         for text in evil {
             let path = format!("/v1/publish?topic=tagged&timeout=30&tag=a:{}", encode(text));
-            let answer = http::post(edge, &path, "text/plain", "x").await?;
-            ensure!(answer.status == 200, "{text:?}: {}", answer.text());
+            let response = http::post(edge, &path, "text/plain", "x").await?;
+            ensure!(response.status == 200, "{text:?}: {}", response.text());
         }
         let mut events = subscribe(Transport::Sse, cluster.node(0), "tagged", "earliest").await?;
         let page = http::get(edge, "/v1/poll?topic=tagged&from=earliest").await?;
@@ -179,11 +179,11 @@ fn s43_a_forged_cursor_is_refused_or_gets_a_correct_response() -> Result<()> {
         wrong.push(whole.repeat(2));
         wrong.push("A".repeat(20_000));
         for cursor in wrong {
-            let answer = poll(&cursor).await?;
-            let body = answer.json()?;
+            let reply = poll(&cursor).await?;
+            let body = reply.json()?;
             // The cursor's last character has unused bits.
-            let same = answer.status == 200 && body["items"].as_array().map(Vec::len) == Some(2);
-            let refused = answer.status == 400 && body["code"] == "bad_cursor";
+            let same = reply.status == 200 && body["items"].as_array().map(Vec::len) == Some(2);
+            let refused = reply.status == 400 && body["code"] == "bad_cursor";
             ensure!(
                 refused || same && cursor.len() == whole.len(),
                 "{cursor}: {body}"
@@ -195,9 +195,9 @@ fn s43_a_forged_cursor_is_refused_or_gets_a_correct_response() -> Result<()> {
             format!("{}-1", u64::MAX),
             "99-3".to_owned(),
         ] {
-            let answer = http::get(edge, &format!("/v1/poll?topic=news&from={from}")).await?;
-            let body = answer.json()?;
-            let honest = answer.status == 400 || body["items"][0]["type"] == "gap";
+            let reply = http::get(edge, &format!("/v1/poll?topic=news&from={from}")).await?;
+            let body = reply.json()?;
+            let honest = reply.status == 400 || body["items"][0]["type"] == "gap";
             ensure!(honest, "{from}: {body}");
         }
         let mut ws = hello(edge, None).await?;
@@ -232,8 +232,8 @@ fn s44_a_number_is_in_its_range_or_refused() -> Result<()> {
                 "18446744073709551617",
             ] {
                 let path = format!("/v1/poll?topic=news&{name}={value}");
-                let answer = http::get(edge, &path).await?;
-                invalid_field(&answer, name).context(path)?;
+                let response = http::get(edge, &path).await?;
+                invalid_field(&response, name).context(path)?;
             }
             let twice = http::get(edge, &format!("/v1/poll?topic=news&{name}=1&{name}=1")).await?;
             ensure!(twice.json()?["field"] == name, "{}", twice.text());

@@ -52,25 +52,26 @@ fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
         for (path, kind, body) in posts {
             for token in [&good, &bad] {
                 let headers = [("content-type", kind), ("idempotency-key", key)];
-                let answer = send_as(edge, Method::POST, path, Some(token), &headers, body).await?;
-                if answer.status != 200 || kind == "application/x-ndjson" {
-                    refusals.push_str(&answer.text());
+                let response =
+                    send_as(edge, Method::POST, path, Some(token), &headers, body).await?;
+                if response.status != 200 || kind == "application/x-ndjson" {
+                    refusals.push_str(&response.text());
                 }
             }
         }
         for token in [&good, &bad] {
             let path = format!("/v1/sse?topic={topic}&from=earliest&token={token}");
-            let answer = open_stream(edge, &path, &[]).await?;
-            let opened = answer.status() == 200;
-            ensure!(opened == (token == &good), "{}", answer.status());
+            let response = open_stream(edge, &path, &[]).await?;
+            let opened = response.status() == 200;
+            ensure!(opened == (token == &good), "{}", response.status());
             let cookie = format!("fanfare_token={token}");
             let path = format!("/v1/poll?topic={topic}");
             let headers = [("cookie", &*cookie)];
-            let answer = get_with(edge, &path, &headers).await?;
+            let response = get_with(edge, &path, &headers).await?;
             ensure!(
-                (answer.status == 200) == (token == &good),
+                (response.status == 200) == (token == &good),
                 "{}",
-                answer.text()
+                response.text()
             );
         }
         let mut ws = hello(edge, Some(&good)).await?;
@@ -90,8 +91,8 @@ fn s68_payloads_are_visible_only_to_readers() -> Result<()> {
                 ..pb::Draft::default()
             };
             let request = authorized(pb::PublishRequest { draft: Some(draft) }, Some(token))?;
-            let answer = PublisherClient::new(channel.clone()).publish(request).await;
-            refusals.extend(answer.err().map(|status| status.to_string()));
+            let response = PublisherClient::new(channel.clone()).publish(request).await;
+            refusals.extend(response.err().map(|status| status.to_string()));
         }
         let numbers = http::get(&node.ops, "/metrics").await?.text();
         let mut print = command(&["config", "print"])?;
@@ -148,15 +149,15 @@ fn s69_clients_cannot_inject_log_lines() -> Result<()> {
         for token in [&subject, &unknown] {
             let bearer = format!("Bearer {token}");
             let headers = [("authorization", &*bearer), ("user-agent", "a\tb")];
-            let answer = http::send(edge, Method::POST, &path, &headers, "x").await?;
-            expect_status(&answer, 401)?;
+            let response = http::send(edge, Method::POST, &path, &headers, "x").await?;
+            expect_status(&response, 401)?;
             let mut ws = Ws::open(edge, "").await?;
             let hello = json!({ "type": "hello", "id": 1, "client": evil, "token": token });
             ws.send(&hello).await?;
             ws.frame().await?;
         }
-        let answer = http::post(edge, &path, "text/plain", "x").await?;
-        expect_status(&answer, 400)?;
+        let response = http::post(edge, &path, "text/plain", "x").await?;
+        expect_status(&response, 400)?;
         let mut ws = Ws::open(edge, "").await?;
         ws.send(&json!({ "type": "hello", "client": evil })).await?;
         ws.send(&json!({ "type": "subscribe", "id": 1, "topic": evil }))

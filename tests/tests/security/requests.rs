@@ -19,10 +19,10 @@ const SMUGGLED: &str =
 async fn exchange_raw(address: &str, bytes: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(bytes.as_bytes()).await?;
-    let mut answer = Vec::new();
-    let read = within("the end", TIMEOUT, stream.read_to_end(&mut answer)).await;
+    let mut response = Vec::new();
+    let read = within("the end", TIMEOUT, stream.read_to_end(&mut response)).await;
     read.with_context(|| bytes.to_owned())??;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 #[test]
@@ -53,9 +53,9 @@ fn s30_request_smuggling_is_refused() -> Result<()> {
             closing.replacen("POST /v1/publish", "GET /v1/poll", 1),
         ];
         for request in two_ends {
-            let answer = exchange_raw(edge, &request).await?;
-            let answers = answer.matches("HTTP/1.1 ").count();
-            ensure!(answers == 1, "{request}\n\n{answer}");
+            let response = exchange_raw(edge, &request).await?;
+            let response_count = response.matches("HTTP/1.1 ").count();
+            ensure!(response_count == 1, "{request}\n\n{response}");
         }
         let senseless = [
             post("Content-Length: 5\r\nContent-Length: 6\r\n", SMUGGLED),
@@ -76,14 +76,14 @@ fn s30_request_smuggling_is_refused() -> Result<()> {
             post("Transfer-Encoding: chunked\r\n", "1\r\nxy\r\n0\r\n\r\n"),
         ];
         for request in senseless {
-            let answer = exchange_raw(edge, &request).await?;
+            let response = exchange_raw(edge, &request).await?;
             ensure!(
-                answer.starts_with("HTTP/1.1 400 ") || answer.starts_with("HTTP/1.0 400 "),
-                "{request}\n\n{answer}"
+                response.starts_with("HTTP/1.1 400 ") || response.starts_with("HTTP/1.0 400 "),
+                "{request}\n\n{response}"
             );
             ensure!(
-                answer.matches("HTTP/1.").count() == 1,
-                "{request}\n\n{answer}"
+                response.matches("HTTP/1.").count() == 1,
+                "{request}\n\n{response}"
             );
         }
         ensure!(!cluster.topic_exists("hidden").await?);
@@ -108,15 +108,15 @@ fn s31_a_head_is_limited_in_size_and_has_one_host() -> Result<()> {
         ] {
             let request =
                 format!("GET /v1/poll?topic=news HTTP/1.1\r\nConnection: close\r\n{headers}\r\n");
-            let answer = exchange_raw(edge, &request).await?;
+            let response = exchange_raw(edge, &request).await?;
             ensure!(
-                answer.starts_with(&format!("HTTP/1.1 {status} ")),
-                "{status}: {answer}"
+                response.starts_with(&format!("HTTP/1.1 {status} ")),
+                "{status}: {response}"
             );
         }
         // Old monitoring tools send such requests; browsers do not.
-        let answer = exchange_raw(edge, "GET /v1/poll?topic=news HTTP/1.0\r\n\r\n").await?;
-        ensure!(answer.starts_with("HTTP/1.0 200 "), "{answer}");
+        let response = exchange_raw(edge, "GET /v1/poll?topic=news HTTP/1.0\r\n\r\n").await?;
+        ensure!(response.starts_with("HTTP/1.0 200 "), "{response}");
         Ok(())
     })
 }
@@ -132,19 +132,19 @@ fn s32_a_body_is_limited_in_size() -> Result<()> {
             let bomb = vec![0; 1 << 20];
             let packed = format!("{text}Content-Encoding: gzip\r\n");
             let mut client = Plain::open(edge).await?;
-            let answer = client.request(publish, &packed, &bomb).await?;
-            ensure!(answer.status == 415, "{}", answer.body);
-            let answer = client
+            let response = client.request(publish, &packed, &bomb).await?;
+            ensure!(response.status == 415, "{}", response.body);
+            let response = client
                 .request(publish, text, &[b'x'; (64 << 10) + 1])
                 .await?;
-            ensure!(answer.status == 413, "{}", answer.body);
-            let answer = client.request(publish, text, &[b'x'; 64 << 10]).await?;
-            ensure!(answer.status == 200, "{}", answer.body);
+            ensure!(response.status == 413, "{}", response.body);
+            let response = client.request(publish, text, &[b'x'; 64 << 10]).await?;
+            ensure!(response.status == 200, "{}", response.body);
 
             let mut client = Plain::open(edge).await?;
             client.begin(publish, text, 10 << 30).await?;
-            let answer = within("an answer", TIMEOUT, client.answer()).await??;
-            ensure!(answer.status == 413, "{}", answer.body);
+            let response = within("an answer", TIMEOUT, client.next_response()).await??;
+            ensure!(response.status == 413, "{}", response.body);
             Box::pin(endless(edge)).await
         });
         Box::pin(bodies).await?;
@@ -167,19 +167,19 @@ async fn endless(edge: &str) -> Result<()> {
         }
         sent
     };
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     let reading = async {
         let mut buffer = [0; 4_096];
         while let Ok(count @ 1..) = reads.read(&mut buffer).await {
-            answer.extend_from_slice(&buffer[..count]);
+            response.extend_from_slice(&buffer[..count]);
         }
     };
     let both = Box::pin(async { tokio::join!(sends, reading) });
     let (sent, ()) = within("the end of an endless body", TIMEOUT, both).await?;
-    let answer = String::from_utf8_lossy(&answer);
+    let response = String::from_utf8_lossy(&response);
     ensure!(
-        answer.starts_with("HTTP/1.1 413 "),
-        "after {sent}: {answer}"
+        response.starts_with("HTTP/1.1 413 "),
+        "after {sent}: {response}"
     );
     Ok(())
 }

@@ -23,8 +23,8 @@ fn issued_now() -> String {
 
 async fn ends_unauthenticated(mut ws: Ws, why: &str) -> Result<()> {
     let last: Value = within("the end of the session", TIMEOUT, ws.frame()).await??;
-    let is_told = last["code"] == "unauthenticated" && last.to_string().contains(why);
-    ensure!(last["type"] == "disconnect" && is_told, "{last}");
+    let is_reported = last["code"] == "unauthenticated" && last.to_string().contains(why);
+    ensure!(last["type"] == "disconnect" && is_reported, "{last}");
     Ok(())
 }
 

@@ -29,25 +29,26 @@ fn s22_a_topic_without_a_grant_looks_the_same_whether_it_exists_or_not() -> Resu
             (Method::GET, "tail"),
             (Method::POST, "publish"),
         ] {
-            let mut said = Vec::new();
+            let mut received = Vec::new();
             for topic in ["orders.old", "orders.new"] {
                 let path = format!("/v1/{route}?topic={topic}");
-                let answer = ask(cluster.node(0), method.clone(), &path, Some(&anna), "x").await?;
+                let response =
+                    ask(cluster.node(0), method.clone(), &path, Some(&anna), "x").await?;
                 ensure!(
-                    answer.status == 403 && code(&answer)? == "forbidden",
+                    response.status == 403 && code(&response)? == "forbidden",
                     "{route}"
                 );
-                let mut body = answer.json()?;
+                let mut body = response.json()?;
                 body["request_id"] = json!(null);
-                said.push(body.to_string().replace(topic, "TOPIC"));
+                received.push(body.to_string().replace(topic, "TOPIC"));
             }
-            ensure!(said[0] == said[1], "{said:?}");
+            ensure!(received[0] == received[1], "{received:?}");
         }
         // Permissions are checked before the payload size.
         let large = "x".repeat(100 << 10);
         let path = "/v1/publish?topic=orders.new";
-        let answer = ask(cluster.node(0), Method::POST, path, Some(&anna), &large).await?;
-        ensure!(code(&answer)? == "forbidden");
+        let response = ask(cluster.node(0), Method::POST, path, Some(&anna), &large).await?;
+        ensure!(code(&response)? == "forbidden");
         Ok(())
     })
 }
@@ -97,8 +98,8 @@ fn s24_a_name_has_one_spelling() -> Result<()> {
             "user.anna.%20",
             &long,
         ] {
-            let answer = get(cluster, &format!("/v1/poll?topic={name}"), Some(&token)).await?;
-            ensure!(answer.status == 400, "{name}: {}", answer.text());
+            let response = get(cluster, &format!("/v1/poll?topic={name}"), Some(&token)).await?;
+            ensure!(response.status == 400, "{name}: {}", response.text());
         }
         // The topic is percent-decoded exactly once.
         let twice = "/v1/poll?topic=user%252Eanna%252Einbox";
@@ -124,8 +125,8 @@ fn s25_one_forbidden_topic_refuses_a_request_and_one_subscription() -> Result<()
         ] {
             ws.send(&json!({ "type": "subscribe", "id": 1, "topic": topic }))
                 .await?;
-            let answer = ws.frame().await?;
-            ensure!(answer["type"] == kind, "{answer}");
+            let response = ws.frame().await?;
+            ensure!(response["type"] == kind, "{response}");
         }
         Ok(())
     })
@@ -152,10 +153,14 @@ fn s26_a_resume_is_authorized_again() -> Result<()> {
                 let headers = [("authorization", bearer.as_str())];
                 // A stream that is wrongly accepted might never end.
                 let what = format!("{route} of n{}", at + 1);
-                let answer = get_with(edge, &path, &headers);
-                let answer = within(&what, REJECTION_TIMEOUT, answer).await??;
-                ensure!(answer.status == 403, "{what} is open: {}", answer.text());
-                ensure!(code(&answer)? == "forbidden", "{what}");
+                let response = get_with(edge, &path, &headers);
+                let response = within(&what, REJECTION_TIMEOUT, response).await??;
+                ensure!(
+                    response.status == 403,
+                    "{what} is open: {}",
+                    response.text()
+                );
+                ensure!(code(&response)? == "forbidden", "{what}");
             }
             let mut ws = Ws::open(edge, "").await?;
             ws.send(&json!({ "type": "hello", "token": narrow, "cursor": cursor }))

@@ -88,17 +88,17 @@ fn s54_a_silent_connection_is_closed_unless_it_is_http2() -> Result<()> {
             let silent = says.map(async |(secured, sent)| {
                 let mut stream = open(secured).await?;
                 stream.write_all(sent.as_bytes()).await?;
-                let answer = rest(&mut stream).await?;
-                ensure!(!answer.contains("HTTP/1.1 200"), "{sent:?}: {answer}");
+                let response = rest(&mut stream).await?;
+                ensure!(!response.contains("HTTP/1.1 200"), "{sent:?}: {response}");
                 Ok(())
             });
             try_join_all(silent).await?;
         }
-        let asked = *b"is there";
-        patient.write_all(&frame(PING, 0, 0, &asked)).await?;
+        let ping = *b"is there";
+        patient.write_all(&frame(PING, 0, 0, &ping)).await?;
         let acknowledged = async {
             let mut all = Vec::new();
-            while !all.ends_with(&asked) {
+            while !all.ends_with(&ping) {
                 let read = patient.read_buf(&mut all).await?;
                 ensure!(read > 0, "closed after {all:?}");
             }
@@ -125,7 +125,7 @@ async fn send_slowly(edge: &str, head: &str, body: &str) -> Result<String> {
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        answer = rest(&mut reads) => answer,
+        response = rest(&mut reads) => response,
         () = says => bail!("it never ends"),
     }
 }
@@ -140,8 +140,8 @@ fn s56_a_stalled_body_times_out() -> Result<()> {
         let edge = &cluster.node(0).edge;
         let slow = (0..20).map(|n| async move {
             let head = format!("/v1/publish?topic=slow.{n}");
-            let answer = send_slowly(edge, &head, "").await?;
-            ensure!(answer.starts_with("HTTP/1.1 408 "), "{answer}");
+            let response = send_slowly(edge, &head, "").await?;
+            ensure!(response.starts_with("HTTP/1.1 408 "), "{response}");
             Ok(())
         });
         let others = async {

@@ -96,10 +96,10 @@ fn every_command_speaks_tls_and_the_doctor_finds_nothing_wrong() -> Result<()> {
 #[test]
 fn a_client_without_tls_or_with_the_wrong_ca_gets_advice() -> Result<()> {
     with_tls(&[], async |node, certificates| {
-        let answer = http::get(&node.node.edge, "/v1/poll?topic=news").await?;
+        let response = http::get(&node.node.edge, "/v1/poll?topic=news").await?;
         ensure!(
-            answer.status == 400 && answer.text().contains("write https://"),
-            "{answer:?}"
+            response.status == 400 && response.text().contains("write https://"),
+            "{response:?}"
         );
         let why = async |args: &[&str]| {
             let output = fanfare(node, certificates, args).await?;

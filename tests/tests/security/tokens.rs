@@ -40,9 +40,9 @@ async fn all_invalid(
     tokens: impl IntoIterator<Item = (impl Display, String)>,
 ) -> Result<()> {
     for (what, token) in tokens {
-        let answer = get(cluster, READ, Some(&token)).await?;
-        expect_status(&answer, 401).with_context(|| what.to_string())?;
-        ensure!(code(&answer)? == "unauthenticated", "{what}");
+        let response = get(cluster, READ, Some(&token)).await?;
+        expect_status(&response, 401).with_context(|| what.to_string())?;
+        ensure!(code(&response)? == "unauthenticated", "{what}");
     }
     Ok(())
 }
@@ -53,14 +53,14 @@ fn s03_only_one_credential_is_accepted_per_request() -> Result<()> {
         let token = token("anna", Value::Null);
         for route in ["poll", "tail"] {
             let path = format!("/v1/{route}?topic=user.anna.inbox&token={token}");
-            let answer = get(cluster, &path, None).await?;
-            ensure!(answer.status == 400 && answer.json()?["field"] == "token");
+            let response = get(cluster, &path, None).await?;
+            ensure!(response.status == 400 && response.json()?["field"] == "token");
         }
         let path = format!("/v1/sse?topic=user.anna.inbox&token={token}");
         denied(cluster, &path, Some(&token), "invalid_argument").await?;
         let path = format!("/v1/publish?topic=user.anna.inbox&token={token}");
-        let answer = http::post(&cluster.node(0).edge, &path, "text/plain", "x").await?;
-        ensure!(answer.status == 400);
+        let response = http::post(&cluster.node(0).edge, &path, "text/plain", "x").await?;
+        ensure!(response.status == 400);
         Ok(())
     })
 }
@@ -74,8 +74,8 @@ fn s04_a_bad_token_is_refused_where_none_is_needed() -> Result<()> {
         // Basic credentials are meant for a proxy that requires a password.
         let basic = [("authorization", "Basic YW5uYTpzZWNyZXQ=")];
         let edge = &cluster.node(0).edge;
-        let answer = get_with(edge, path, &basic).await?;
-        ensure!(answer.status == 200);
+        let response = get_with(edge, path, &basic).await?;
+        ensure!(response.status == 200);
         Ok(())
     })
 }

@@ -7,7 +7,7 @@ use fanfare_host::Stream;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
-use fanfare_tests::wire::http::{self, Answer};
+use fanfare_tests::wire::http::{self, HttpResponse};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -18,7 +18,7 @@ use super::TIMEOUT;
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
 /// Fails with the body of a response that has another status.
-pub fn expect_status(response: &Answer, expected: u16) -> Result<()> {
+pub fn expect_status(response: &HttpResponse, expected: u16) -> Result<()> {
     let (status, body) = (response.status, response.text());
     ensure!(status == expected, "{status} instead of {expected}: {body}");
     Ok(())
@@ -32,7 +32,7 @@ pub async fn send_as(
     token: Option<&str>,
     headers: Headers<'_>,
     body: &str,
-) -> Result<Answer> {
+) -> Result<HttpResponse> {
     let bearer = token.map(|token| format!("Bearer {token}"));
     let mut headers = headers.to_vec();
     headers.extend(bearer.as_deref().map(|bearer| ("authorization", bearer)));
@@ -40,7 +40,7 @@ pub async fn send_as(
 }
 
 /// Sends a GET request with these headers.
-pub async fn get_with(edge: &str, path: &str, headers: Headers<'_>) -> Result<Answer> {
+pub async fn get_with(edge: &str, path: &str, headers: Headers<'_>) -> Result<HttpResponse> {
     http::send(edge, Method::GET, path, headers, "").await
 }
 
@@ -54,27 +54,27 @@ pub async fn open_stream(
 }
 
 /// Publishes text once, without a key. `query` holds the topic and any other parameters.
-pub async fn post_text(edge: &str, query: &str, text: &str) -> Result<Answer> {
+pub async fn post_text(edge: &str, query: &str, text: &str) -> Result<HttpResponse> {
     let path = format!("/v1/publish?{query}");
     http::post(edge, &path, "text/plain", text.to_owned()).await
 }
 
 /// Publishes text once with a key, which makes a retry safe.
-pub async fn publish_keyed(edge: &str, topic: &str, key: &str, text: &str) -> Result<Answer> {
+pub async fn publish_keyed(edge: &str, topic: &str, key: &str, text: &str) -> Result<HttpResponse> {
     let path = format!("/v1/publish?topic={topic}");
     let headers = [("content-type", "text/plain"), ("idempotency-key", key)];
     send_as(edge, Method::POST, &path, None, &headers, text).await
 }
 
 /// Publishes a batch of JSON lines.
-pub async fn post_batch(edge: &str, token: Option<&str>, lines: &str) -> Result<Answer> {
+pub async fn post_batch(edge: &str, token: Option<&str>, lines: &str) -> Result<HttpResponse> {
     let path = "/v1/publish/batch?timeout=30";
     let headers = [("content-type", "application/x-ndjson")];
     send_as(edge, Method::POST, path, token, &headers, lines).await
 }
 
 /// Returns the cursor in the response to a poll.
-pub fn cursor_of(response: &Answer) -> Result<String> {
+pub fn cursor_of(response: &HttpResponse) -> Result<String> {
     let body = response.json()?;
     Ok(body["cursor"].as_str().context("no cursor")?.to_owned())
 }

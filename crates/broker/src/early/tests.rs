@@ -23,13 +23,13 @@ fn work(link: &Arc<PublishLink>, seq: u64, bytes: usize) -> Work {
 
 /// Returns the sequence numbers of the drafts that were rerouted to `redirect`.
 async fn sent_back(link: Arc<PublishLink>, redirect: Redirect) -> Vec<u64> {
-    let (verdicts, mut answers) = mpsc::channel(16);
+    let (verdicts, mut responses) = mpsc::channel(16);
     link.close();
     link.write(verdicts).await;
     let mut seqs = Vec::new();
-    while let Some(answer) = answers.recv().await {
-        assert_eq!(answer.verdict, Verdict::Reroute(redirect));
-        seqs.push(answer.seq);
+    while let Some(response) = responses.recv().await {
+        assert_eq!(response.verdict, Verdict::Reroute(redirect));
+        seqs.push(response.seq);
     }
     seqs
 }

@@ -62,7 +62,7 @@ impl State {
         let now = self.lead.clock.now();
         match done {
             Ok(()) => {
-                if let Some((successor, settled)) = self.handover.on_successor_asked(now) {
+                if let Some((successor, settled)) = self.handover.on_transfer_requested(now) {
                     tracing::debug!(shard = %self.lead.shard, %successor, ?settled, "asking another replica \
                                                                                      to lead");
                 }

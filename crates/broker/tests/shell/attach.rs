@@ -49,13 +49,13 @@ async fn a_waiting_edge_gets_the_first_messages_when_retain_count_is_1() {
         let (_, payloads) = edge.payloads(attached.head, 12).await;
         assert_eq!(payloads.len(), 12, "of {topic}");
         for _ in 0..12 {
-            alice.answer().await;
+            alice.next_response().await;
         }
     }
 }
 
 #[tokio::test]
-async fn a_lagging_attachment_is_caught_up_or_told_to_read_pages() {
+async fn a_lagging_attachment_is_caught_up_or_redirected_to_pages() {
     let (world, mut alice) = World::single().await;
     let first = alice.commit("news", "0").await;
     alice.commit_numbers("news", 10).await;

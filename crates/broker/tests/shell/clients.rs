@@ -6,7 +6,7 @@ use fanfare_core::code::{Code, Outcome};
 use fanfare_core::gap::{Page, Resumed, Since};
 use fanfare_core::id::NodeId;
 use fanfare_core::link::{
-    Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, PageRequest, PublishAnswer,
+    Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, PageRequest, PublishReply,
     PublishRequest, ReadError, ResumeRequest, Run, Verdict,
 };
 use fanfare_core::message::Draft;
@@ -23,7 +23,7 @@ use crate::world::{SHARD, with_timeout};
 /// A publish link with one stream.
 pub(crate) struct Publisher {
     drafts: mpsc::Sender<PublishRequest>,
-    answers: mpsc::Receiver<PublishAnswer>,
+    responses: mpsc::Receiver<PublishReply>,
     pub(crate) run: u32,
     pub(crate) timeout_ms: u32,
     seq: u64,
@@ -32,10 +32,10 @@ pub(crate) struct Publisher {
 impl Publisher {
     pub(crate) fn of(peer: &Arc<dyn Peer>) -> Self {
         let (drafts, received) = mpsc::channel(16);
-        let answers = peer.publish(received);
+        let responses = peer.publish(received);
         Self {
             drafts,
-            answers,
+            responses,
             run: 1,
             timeout_ms: 20_000,
             seq: 0,
@@ -55,15 +55,15 @@ impl Publisher {
         self.seq
     }
 
-    pub(crate) async fn answer(&mut self) -> Option<PublishAnswer> {
-        with_timeout("a verdict", self.answers.recv()).await
+    pub(crate) async fn next_response(&mut self) -> Option<PublishReply> {
+        with_timeout("a verdict", self.responses.recv()).await
     }
 
     pub(crate) async fn publish(&mut self, draft: Draft) -> Verdict {
         let seq = self.send(draft).await;
-        let answer = self.answer().await.expect("the link is open");
-        assert_eq!(answer.seq, seq);
-        answer.verdict
+        let response = self.next_response().await.expect("the link is open");
+        assert_eq!(response.seq, seq);
+        response.verdict
     }
 
     pub(crate) async fn publish_committed(&mut self, draft: Draft) -> Receipt {
@@ -93,8 +93,8 @@ impl Publisher {
     }
 
     /// Stops sending. The drafts that were already sent are still answered.
-    pub(crate) fn half_close(self) -> mpsc::Receiver<PublishAnswer> {
-        self.answers
+    pub(crate) fn half_close(self) -> mpsc::Receiver<PublishReply> {
+        self.responses
     }
 }
 

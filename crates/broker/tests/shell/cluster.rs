@@ -123,10 +123,10 @@ async fn a_leader_that_shuts_down_reports_pending_drafts_as_unknown() {
     let metrics = world.metrics(leader);
     eventually("it is proposed", || metrics.batched_drafts.get() == 2).await;
     world.stop(leader).await;
-    let answer = alice.answer().await.unwrap();
-    assert_eq!(answer.seq, seq);
-    assert_eq!(refused(answer.verdict).outcome, Outcome::Unknown);
-    assert_eq!(alice.answer().await, None, "the link ends");
+    let response = alice.next_response().await.unwrap();
+    assert_eq!(response.seq, seq);
+    assert_eq!(refused(response.verdict).outcome, Outcome::Unknown);
+    assert_eq!(alice.next_response().await, None, "the link ends");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -164,7 +164,7 @@ async fn streams_continue_after_a_shard_moves_to_another_node() {
 struct Stream<'a> {
     world: &'a World,
     publisher: Publisher,
-    unanswered: VecDeque<(u64, u64)>,
+    pending: VecDeque<(u64, u64)>,
     name: u64,
 }
 
@@ -174,7 +174,7 @@ impl<'a> Stream<'a> {
         Self {
             world,
             publisher,
-            unanswered: VecDeque::new(),
+            pending: VecDeque::new(),
             name,
         }
     }
@@ -182,22 +182,22 @@ impl<'a> Stream<'a> {
     async fn send(&mut self, n: u64) {
         let draft = draft("news", format!("{}:{n}", self.name));
         let seq = self.publisher.send(draft).await;
-        self.unanswered.push_back((seq, n));
+        self.pending.push_back((seq, n));
     }
 
     /// Processes one response.
     async fn settle(&mut self, placed: &mut Vec<(u64, Position)>) {
-        let answer = self.publisher.answer().await.unwrap();
+        let response = self.publisher.next_response().await.unwrap();
         let Some(at) = self
-            .unanswered
+            .pending
             .iter()
-            .position(|(seq, _)| *seq == answer.seq)
+            .position(|(seq, _)| *seq == response.seq)
         else {
             return;
         };
-        match answer.verdict {
+        match response.verdict {
             Verdict::Placed(receipt) => {
-                let (_, n) = self.unanswered.remove(at).unwrap();
+                let (_, n) = self.pending.remove(at).unwrap();
                 placed.push((n, receipt.position.unwrap()));
             }
             Verdict::Reroute(to) => {
@@ -205,7 +205,7 @@ impl<'a> Stream<'a> {
                 let mut next = Publisher::of(&self.world.nodes[&leader].peer);
                 next.run = self.publisher.run + 1;
                 self.publisher = next;
-                for (_, n) in std::mem::take(&mut self.unanswered) {
+                for (_, n) in std::mem::take(&mut self.pending) {
                     self.send(n).await;
                 }
                 tokio::task::yield_now().await;
@@ -225,11 +225,11 @@ async fn a_stream_keeps_its_order_over_handovers() {
         while sent < 200 || !moved.load(Ordering::Relaxed) {
             stream.send(sent).await;
             sent += 1;
-            while stream.unanswered.len() >= 8 {
+            while stream.pending.len() >= 8 {
                 stream.settle(&mut placed).await;
             }
         }
-        while !stream.unanswered.is_empty() {
+        while !stream.pending.is_empty() {
             stream.settle(&mut placed).await;
         }
         assert_eq!(placed.len() as u64, sent);

@@ -136,8 +136,8 @@ async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
         }
         let mut places = BTreeMap::new();
         for _ in &sent {
-            let answer = alice.answer().await.expect("the link is open");
-            places.insert(answer.seq, placed(answer.verdict).position);
+            let response = alice.next_response().await.expect("the link is open");
+            places.insert(response.seq, placed(response.verdict).position);
         }
         assert!(places.keys().eq(&sent) && places.values().is_sorted());
         delete(world.peer(N1), "live.a").await;

@@ -25,7 +25,7 @@ fn add_nodes_to_view(world: &World, leaving: &[NodeId]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn publishers_and_edges_of_the_old_leader_are_told_the_new_one_and_its_term() {
+async fn publishers_and_edges_of_the_old_leader_learn_the_new_one_and_its_term() {
     let world = World::new(3).await;
     let (old, mut alice) = world.first_message().await;
     let (new, replica) = next_node(old);

@@ -15,9 +15,9 @@ async fn receipts_come_in_the_order_of_the_drafts() {
     alice.send_numbers("news", 500).await;
     let mut last: Option<Position> = None;
     for seq in 1..=500 {
-        let answer = alice.answer().await.unwrap();
-        assert_eq!(answer.seq, seq);
-        let receipt = placed(answer.verdict);
+        let response = alice.next_response().await.unwrap();
+        assert_eq!(response.seq, seq);
+        let receipt = placed(response.verdict);
         assert_eq!(receipt.reached, Reached::Durable);
         let position = receipt.position.unwrap();
         let expected = last.map_or(position, Position::next);
@@ -95,10 +95,10 @@ async fn a_draft_without_room_for_its_bytes_is_refused_and_not_placed() {
 async fn a_half_closed_link_responds_to_what_was_sent_and_ends() {
     let (_world, mut alice) = World::single().await;
     alice.send_numbers("news", 10).await;
-    let mut answers = alice.half_close();
+    let mut responses = alice.half_close();
     let mut count = 0;
-    while let Some(answer) = answers.recv().await {
-        placed(answer.verdict);
+    while let Some(response) = responses.recv().await {
+        placed(response.verdict);
         count += 1;
     }
     assert_eq!(count, 10);

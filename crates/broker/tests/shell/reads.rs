@@ -181,7 +181,7 @@ async fn new_rules_of_the_view_reach_the_shard() {
 }
 
 #[tokio::test]
-async fn a_poll_reaches_the_head_that_a_session_was_told_for_a_missing_topic() {
+async fn a_poll_reaches_the_head_that_a_session_received_for_a_missing_topic() {
     let world = World::new(1).await;
     let peer = world.peer(N1);
     // Each new topic raises the epoch that the next one would get.

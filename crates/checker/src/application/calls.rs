@@ -47,7 +47,7 @@ impl Record {
     }
 
     fn timeout(&self, timeouts: Timeouts, access: &Access) -> Duration {
-        let plain = timeouts.patience + timeouts.slack;
+        let plain = timeouts.call_timeout + timeouts.slack;
         // Without any token nothing was sent, so no outcome is unknown.
         let unsent = access.first_token.is_none_or(|at| at > self.began + plain);
         // The timeout of a message that waits for buffer space starts when it gets the space.
@@ -162,7 +162,7 @@ impl Calls {
     pub(super) fn justify(
         &mut self,
         index: usize,
-        patience: Duration,
+        call_timeout: Duration,
         access: &Access,
         now: Duration,
         report: &mut Report,
@@ -177,7 +177,7 @@ impl Calls {
             let denied = access.denied_since(&topic.name, began);
             let logged_out = access.logged_out_since(began);
             let timed_out =
-                elapsed + TIMER_SLACK >= patience && !INVALID_REQUEST_CODES.contains(&code);
+                elapsed + TIMER_SLACK >= call_timeout && !INVALID_REQUEST_CODES.contains(&code);
             access.end.is_some()
                 || timed_out
                 || match code {

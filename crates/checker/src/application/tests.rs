@@ -51,7 +51,7 @@ fn failed(code: &str) -> Outcome {
 impl Run {
     fn new() -> Self {
         let timeouts = Timeouts {
-            patience: Duration::from_secs(TIMEOUT),
+            call_timeout: Duration::from_secs(TIMEOUT),
             slack: Duration::from_secs(2),
         };
         let mut run = Self {
@@ -107,13 +107,14 @@ impl Run {
 
     fn subscribe(&mut self, name: &str, to: &str, from: Start) -> &mut Self {
         let name = name.to_owned();
-        let asked = Subscribe {
+        let request = Subscribe {
             name: name.clone(),
             topic: topic(to),
             from,
             hangs: false,
         };
-        self.see(Event::Subscribe(asked)).see(Event::Ready { name })
+        self.see(Event::Subscribe(request))
+            .see(Event::Ready { name })
     }
 
     fn receive(&mut self, name: &str, topic: &str, offsets: &[u64]) -> &mut Self {

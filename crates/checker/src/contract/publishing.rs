@@ -65,7 +65,7 @@ impl ContractChecker {
         };
         let at = Position::new(*epoch, *offset);
         let durable = class.eq_ignore_ascii_case("durable");
-        let asked = match (attempt.ack, durable) {
+        let requested = match (attempt.ack, durable) {
             (AckLevel::None, _) => Reached::None,
             (AckLevel::Committed, true) => Reached::Durable,
             (AckLevel::Committed, false) => Reached::Ephemeral,
@@ -76,7 +76,7 @@ impl ContractChecker {
         let (topic, report) = self.split(id);
         topic.durable.get_or_insert(durable);
         topic.served = topic.served.max(Some(attempt.t));
-        if *reached < asked {
+        if *reached < requested {
             report.record_violation(Verdict::Downgraded, name, || {
                 format!("draft {draft}, of a {class} topic, is acked at {at} as {reached:?}")
             });

@@ -37,11 +37,11 @@ const ANOMALIES: &[Anomaly] = &[
         h.after(&message("a2", 9), message("a2", 9));
     }),
     ("a resume begins too late", Verdict::GapUnsignalled, |h| {
-        answer(h, "a2", at(6));
+        respond(h, "a2", at(6));
         h.remove(&message("a2", 6));
     }),
     ("a resume gives what the cursor had", Verdict::Stale, |h| {
-        answer(h, "a2", at(4));
+        respond(h, "a2", at(4));
         h.add_ms(5_950, message("a2", 5));
     }),
     ("a payload is another", Verdict::Diverged, |h| {
@@ -238,7 +238,7 @@ fn resume_ahead_of_head(h: &mut History) {
     h.add_ms(17_003, closed("h1"));
 }
 
-fn answer(history: &mut History, wanted: &str, after: Position) {
+fn respond(history: &mut History, wanted: &str, after: Position) {
     history.edit(|event| {
         if let Event::Attached { session, from, .. } = event
             && session == wanted
@@ -316,7 +316,7 @@ fn explained_anomalies_have_no_verdict() {
         ("a repeat after the presented cursor", |h| {
             h.remove(&subscribe("alice", "a2", "news", "7-5"));
             h.add_ms(5_800, subscribe("alice", "a2", "news", "7-4"));
-            answer(h, "a2", at(4));
+            respond(h, "a2", at(4));
             h.add_ms(5_950, message("a2", 5));
         }),
         ("a slot that a majority has", |h| {

@@ -7,7 +7,7 @@ use std::fmt;
 
 use super::fold::Fold;
 use super::spans::{MS, SECOND, Span};
-use super::statement::{Answer, Message, Name, Names, Statement};
+use super::statement::{Message, Name, Names, QueryResponse, Statement};
 use super::troubles::Times;
 use super::visits::{GRACE, Obligations, Visit};
 use crate::observation::Position;
@@ -29,7 +29,7 @@ pub(super) struct Room {
     /// When each member first set each value of its data.
     pub(super) data_set_at: BTreeMap<(Name, Name), u64>,
     pub(super) messages: BTreeMap<Position, Message>,
-    pub(super) answers: Vec<Answer>,
+    pub(super) responses: Vec<QueryResponse>,
     /// The positions at which gaps end.
     pub(super) gaps: BTreeSet<Position>,
     /// The intervals in which followers were attached.
@@ -65,7 +65,7 @@ impl Claim {
 enum ClaimKind {
     List(Position),
     Change(Position),
-    Answer,
+    QueryResponse,
     /// The state that followers have after the last message.
     Last(Position),
 }
@@ -75,7 +75,7 @@ impl fmt::Display for Claim {
         match self.what {
             ClaimKind::List(at) => write!(f, "list {at}"),
             ClaimKind::Change(at) => write!(f, "change {at}"),
-            ClaimKind::Answer => write!(f, "an answer"),
+            ClaimKind::QueryResponse => write!(f, "an answer"),
             ClaimKind::Last(at) => write!(f, "what followers know after {at}, the last message,"),
         }?;
         write!(f, " of {} to {}", self.during.from, self.during.to)
@@ -111,7 +111,9 @@ impl Room {
             report,
         };
         checker.messages();
-        self.answers.iter().for_each(|it| checker.answer(it));
+        self.responses
+            .iter()
+            .for_each(|it| checker.check_response(it));
     }
 }
 
@@ -376,17 +378,17 @@ impl RoomChecker<'_> {
         }
     }
 
-    fn answer(&mut self, answer: &Answer) {
-        let Answer {
+    fn check_response(&mut self, response: &QueryResponse) {
+        let QueryResponse {
             during, statement, ..
-        } = answer;
-        let claim = Claim::new(ClaimKind::Answer, *during);
+        } = response;
+        let claim = Claim::new(ClaimKind::QueryResponse, *during);
         self.report.presence.answers += 1;
         self.named(statement, claim);
         let Some(count) = statement.count else {
             return;
         };
-        let whole = answer.whole && !statement.partial;
+        let whole = response.whole && !statement.partial;
         let named = whole.then_some(statement.members.len());
         self.counts((count, statement.guests), named, statement.partial, claim);
         if whole {

@@ -94,7 +94,7 @@ pub(super) struct Message {
 
 /// The response to a member query.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct QueryResponse {
     pub(super) during: Span,
     pub(super) whole: bool,
     pub(super) statement: Statement,

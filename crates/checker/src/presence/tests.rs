@@ -23,7 +23,7 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
     }),
     ("an answer has who left 2 s ago", Verdict::Ghost, |a| {
         a.leave(10, "ben");
-        a.answer(12, list(&["anna", "ben"]));
+        a.respond(12, list(&["anna", "ben"]));
     }),
     ("`left` comes late", Verdict::Ghost, |a| {
         a.part(10, "ben", Parting::Closed);
@@ -35,16 +35,16 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
     }),
     ("a poller stays beyond its `stay`", Verdict::Ghost, |a| {
         a.part(10, "ben", Parting::Polled { stay_ms: 30_000 });
-        a.answer(42, list(&["anna", "ben"]));
+        a.respond(42, list(&["anna", "ben"]));
     }),
     ("who fell silent stays too long", Verdict::Ghost, |a| {
         a.part(10, "ben", Parting::Silent { within_ms: 60_000 });
-        a.answer(72, list(&["anna", "ben"]));
+        a.respond(72, list(&["anna", "ben"]));
     }),
     ("a dead node's member stays 37 s", Verdict::Ghost, |a| {
         a.trouble(10..100, "n2", Trouble::Down);
         a.part(10, "ben", Parting::Closed);
-        a.answer(47, list(&["anna", "ben"]));
+        a.respond(47, list(&["anna", "ben"]));
     }),
     ("a new leader repeats a ghost", Verdict::Ghost, |a| {
         a.leave(10, "ben");
@@ -58,16 +58,16 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
         a.list(32, list(&["anna", "ben"]));
     }),
     ("an answer lacks who is here", Verdict::Absent, |a| {
-        a.answer(12, list(&["anna"]));
+        a.respond(12, list(&["anna"]));
     }),
     ("a join is not there after 3 s", Verdict::Absent, |a| {
         a.join(10, "cem", "n1");
-        a.answer(13, list(&["anna", "ben"]));
+        a.respond(13, list(&["anna", "ben"]));
     }),
     ("a poll without `stay` is not there", Verdict::Absent, |a| {
         a.join(10, "cem", "n1");
         a.part(10, "cem", Parting::Polled { stay_ms: 0 });
-        a.answer(15, list(&["anna", "ben"]));
+        a.respond(15, list(&["anna", "ben"]));
     }),
     ("a new leader ends a grace", Verdict::Absent, |a| {
         a.part(10, "ben", Parting::Closed);
@@ -75,12 +75,12 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
     }),
     ("a poller goes before its `stay`", Verdict::Absent, |a| {
         a.part(10, "ben", Parting::Polled { stay_ms: 75_000 });
-        a.answer(80, list(&["anna"]));
+        a.respond(80, list(&["anna"]));
     }),
     ("another node's death drops one", Verdict::Absent, |a| {
         a.trouble(10..100, "n2", Trouble::Down);
         a.part(10, "ben", Parting::Closed);
-        a.answer(50, list(&[]));
+        a.respond(50, list(&[]));
     }),
     ("a reload is reported", Verdict::Flapped, |a| {
         a.part(10, "ben", Parting::Closed);
@@ -137,14 +137,14 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
         a.change(11, left(2, "ben"));
     }),
     ("an id that nobody has", Verdict::UnknownMember, |a| {
-        a.answer(12, list(&["anna", "ben", "eve"]));
+        a.respond(12, list(&["anna", "ben", "eve"]));
     }),
     (
         "data that another member set",
         Verdict::UnknownMember,
         |a| {
             a.say(10, "ben", "busy");
-            a.answer(12, list(&["anna=busy", "ben"]));
+            a.respond(12, list(&["anna=busy", "ben"]));
         },
     ),
     ("a count that is not the list's", Verdict::Miscounted, |a| {
@@ -152,12 +152,12 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
     }),
     ("a guest has a grace", Verdict::Miscounted, |a| {
         a.part(10, "guest", Parting::Closed);
-        a.answer(12, list(&["anna", "ben"]));
+        a.respond(12, list(&["anna", "ben"]));
     }),
     ("a guest is not counted", Verdict::Miscounted, |a| {
         let mut roll = list(&["anna", "ben"]);
         (roll.count, roll.guests) = (Some(2), 0);
-        a.answer(12, roll);
+        a.respond(12, roll);
     }),
     ("a small list is partial", Verdict::Miscounted, |a| {
         let mut roll = list(&["anna"]);
@@ -223,7 +223,7 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
 const EXPLAINED: &[(&str, Mutation)] = &[
     ("a grace of 15 s", |a| {
         a.part(10, "ben", Parting::Closed);
-        a.answer(24, list(&["anna", "ben"]));
+        a.respond(24, list(&["anna", "ben"]));
         a.change(25, left(2, "ben"));
         a.unfollow(60);
     }),
@@ -253,17 +253,17 @@ const EXPLAINED: &[(&str, Mutation)] = &[
         a.trouble(10..40, "n2", Trouble::Cut);
         a.change(30, left(2, "ben"));
         a.part(39, "ben", Parting::Closed);
-        a.answer(50, list(&["anna"]));
+        a.respond(50, list(&["anna"]));
     }),
     ("a visit of a moment is not reported", |a| {
         a.join(10, "cem", "n1");
         a.part(10, "cem", Parting::Closed);
-        a.answer(15, list(&["anna", "ben"]));
+        a.respond(15, list(&["anna", "ben"]));
     }),
     ("a paused node sees an end late", |a| {
         a.trouble(10..100, "n2", Trouble::Stalled);
         a.part(11, "ben", Parting::Closed);
-        a.answer(112, list(&["anna", "ben"]));
+        a.respond(112, list(&["anna", "ben"]));
     }),
     ("a long cut is reported", |a| {
         a.trouble(10..40, "n2", Trouble::Cut);
@@ -292,7 +292,7 @@ const EXPLAINED: &[(&str, Mutation)] = &[
             },
         );
         a.list(12, settling(&[]));
-        a.answer(13, settling(&[]));
+        a.respond(13, settling(&[]));
         a.list(25, list(&["anna", "ben"]));
     }),
     ("a page lacks people", |a| {
@@ -373,7 +373,7 @@ fn the_report_counts_what_was_checked() {
         a.join(20, "ben", "n1");
         a.leave(30, "ben");
         a.change(30, left(2, "ben"));
-        a.answer(50, list(&["anna"]));
+        a.respond(50, list(&["anna"]));
     });
     assert!(report.is_clean(), "{report}");
     let counts = PresenceCounts {

@@ -98,10 +98,10 @@ fn publish(at: &Addresses) -> bool {
     let request = "POST /v1/publish?topic=a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\
                    Connection: close\r\n\r\nhi";
     edge.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
+    let mut response = String::new();
     // A node that exits resets the connection.
-    edge.read_to_string(&mut answer).ok();
-    answer.starts_with("HTTP/1.1 200")
+    edge.read_to_string(&mut response).ok();
+    response.starts_with("HTTP/1.1 200")
 }
 
 fn wait(until: impl Fn() -> bool) {

@@ -13,8 +13,8 @@ use super::publish::MAX_PENDING;
 use super::*;
 use crate::item::Item;
 use crate::testing::{
-    Answer, FakeEdge, Renewing, ack_json, answer, cut_after, machine, message_json, nowhere,
-    offline, poll, problem, silent_after,
+    FakeEdge, FakeResponse, Renewing, ack_json, cut_after, machine, message_json, nowhere, offline,
+    poll, problem, respond, silent_after,
 };
 use crate::{Outcome, Pending, Position};
 
@@ -36,8 +36,8 @@ fn event(offset: u64) -> String {
     format!("data: {}\n\n", message(offset))
 }
 
-fn refusal(code: &str, advice: &str) -> Answer {
-    answer(403, &problem(code, advice))
+fn refusal(code: &str, advice: &str) -> FakeResponse {
+    respond(403, &problem(code, advice))
 }
 
 /// Returns the errors of a publish, a subscription and a page, all of which must fail.
@@ -58,7 +58,7 @@ fn assert_error(error: &Error, code: &str, outcome: Outcome) {
 #[tokio::test]
 async fn where_no_web_socket_gets_through_messages_go_over_http() {
     let edge = FakeEdge::requests(|_, request| match request.uri.starts_with("/v1/ws") {
-        true => answer(404, "<h1>Not found</h1>"),
+        true => respond(404, "<h1>Not found</h1>"),
         false => request.ack_all(),
     })
     .await;
@@ -80,7 +80,7 @@ async fn where_no_web_socket_gets_through_messages_go_over_http() {
 #[tokio::test]
 async fn a_subscription_begins_when_confirmed_and_resumes_after_a_cut() {
     let edge = FakeEdge::routes(|number, uri| match number {
-        _ if uri.starts_with("/v1/ws") => answer(404, "<h1>Not found</h1>"),
+        _ if uri.starts_with("/v1/ws") => respond(404, "<h1>Not found</h1>"),
         1 => cut_after(&[SUBSCRIBED, &event(41), &event(42)]),
         _ => silent_after(&[SUBSCRIBED, &event(42), &event(43)]),
     })
@@ -127,10 +127,10 @@ async fn a_refused_subscription_fails_at_once_and_permanently() {
 }
 
 #[tokio::test]
-async fn a_message_waits_for_the_subscription_asked_for_before_it_but_not_for_ever() {
+async fn a_message_waits_for_an_earlier_subscription_but_not_forever() {
     let edge = FakeEdge::routes(|_, uri| match uri.starts_with("/v1/sse") {
         true => silent_after(&[": hb\n\n"]),
-        false => answer(200, &ack_json("news", 45)),
+        false => respond(200, &ack_json("news", 45)),
     })
     .await;
     let client = client(&[&edge]).transports([Transport::Sse]);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::visitor::ending::capped_delay;
 use crate::testing::{
-    FakeEdge, FakeSocket, answer, cut_after, machine, real_time, replies, silent_after,
+    FakeEdge, FakeSocket, cut_after, machine, real_time, replies, respond, silent_after,
     welcome_json,
 };
 use crate::{Client, Endpoints, Member, Transport, back_off};
@@ -102,7 +102,7 @@ async fn a_visit_joins_again_at_another_node_with_its_newest_data() {
 async fn a_visit_leaves_a_node_that_hangs() {
     let hanging = FakeEdge::start(|_| silent_after(&[ALIVE])).await;
     let refusal = r#"{"code":"forbidden","advice":"give_up"}"#;
-    let other = FakeEdge::start(|_| answer(403, refusal)).await;
+    let other = FakeEdge::start(|_| respond(403, refusal)).await;
     let client = Client::with(machine(), FakeEdge::endpoints(&[&hanging, &other]));
     let why = match client.transports([Transport::Sse]).join("chat").await {
         Ok(visit) => visit.ended().await,
@@ -119,7 +119,7 @@ async fn a_stream_that_only_asks_for_a_retry_has_not_joined() {
     let edge = FakeEdge::start(move |number| match number {
         0 => silent_after(&[&format!("retry: 800\n{not_ready}")]),
         1 => silent_after(&["retry: 800\n", &not_ready]),
-        _ => answer(403, r#"{"code":"forbidden","advice":"give_up"}"#),
+        _ => respond(403, r#"{"code":"forbidden","advice":"give_up"}"#),
     })
     .await;
     let refused = over_sse(&[&edge]).join("chat").await.err();
@@ -129,7 +129,7 @@ async fn a_stream_that_only_asks_for_a_retry_has_not_joined() {
 #[tokio::test]
 async fn a_visit_outlives_data_that_is_refused() {
     let edge = FakeEdge::routes(|_, uri| match uri.contains("data=2") {
-        true => answer(400, &invalid("data")),
+        true => respond(400, &invalid("data")),
         false => silent_after(&[ALIVE]),
     })
     .await;
@@ -153,16 +153,16 @@ fn the_rejoin_delay_is_random_and_at_most_four_seconds() {
 
 #[tokio::test]
 async fn invalid_presence_arguments_are_not_sent() {
-    let edge = FakeEdge::start(|_| answer(500, "")).await;
+    let edge = FakeEdge::start(|_| respond(500, "")).await;
     let client = over_sse(&[&edge]);
-    let (large, nobody) = ("x".repeat(1_024), [""; 0]);
+    let (large, no_members) = ("x".repeat(1_024), [""; 0]);
     let errors = [
         client.join("$members.chat").await.err(),
         client.members("x".repeat(247)).await.err(),
         client.join("chat").member("a\nb").await.err(),
         client.join("chat").data(&large).await.err(),
         client.who("chat").limit(1_001).await.err(),
-        client.who("chat").among(nobody).await.err(),
+        client.who("chat").among(no_members).await.err(),
         client.who("chat").among(["anna"]).after("ben").await.err(),
     ];
     let fields = errors.map(|error| match error {
@@ -177,8 +177,8 @@ async fn invalid_presence_arguments_are_not_sent() {
 #[tokio::test]
 async fn an_older_node_is_named_as_such_over_http() {
     let edge = FakeEdge::routes(|_, uri| match uri.starts_with("/v1/members") {
-        true => answer(404, r#"{"code":"no_route","advice":"give_up"}"#),
-        false => answer(400, &invalid("join")),
+        true => respond(404, r#"{"code":"no_route","advice":"give_up"}"#),
+        false => respond(400, &invalid("join")),
     })
     .await;
     let client = over_sse(&[&edge]);
@@ -225,13 +225,13 @@ async fn an_older_node_is_known_by_its_welcome() {
 async fn a_long_list_of_ids_is_split_until_a_proxy_accepts_it() {
     let edge = FakeEdge::routes(|_, uri| {
         if uri.len() > 4_000 {
-            return answer(414, "<h1>Too long</h1>");
+            return respond(414, "<h1>Too long</h1>");
         }
         let ids = uri.split("&member=").skip(1);
         let members: Vec<_> = ids.map(|id| json!({ "id": id })).collect();
         let list =
             json!({"topic": "chat", "count": 250, "guests": 0, "members": members, "more": false});
-        answer(200, &list.to_string())
+        respond(200, &list.to_string())
     })
     .await;
     let client = over_sse(&[&edge]);

@@ -107,7 +107,7 @@ impl Join {
         let tasks = self.requester.machine.tasks.clone();
         let visitor = PresenceTask::new(self.requester, self.transports, join, updates, report);
         tasks.spawn(visitor.run(self.signals, visit.leaving.clone()));
-        visit.answer(1).await?;
+        visit.until_confirmed(1).await?;
         Ok(visit)
     }
 }
@@ -151,7 +151,7 @@ impl Visit {
         let number = self.update.borrow().number + 1;
         let set = Stamp::read(&**self.clock);
         self.update.send_replace(DataUpdate { number, data, set });
-        self.answer(number).await
+        self.until_confirmed(number).await
     }
 
     /// Removes the member at once, unless it has other connections. This needs a WebSocket: over
@@ -168,10 +168,10 @@ impl Visit {
         over.ended.unwrap_or_else(runtime_gone)
     }
 
-    async fn answer(&self, number: u64) -> Result<(), Error> {
-        let is_over = |state: &VisitState| state.answered >= number || state.ended.is_some();
+    async fn until_confirmed(&self, number: u64) -> Result<(), Error> {
+        let is_over = |state: &VisitState| state.confirmed >= number || state.ended.is_some();
         let state = self.until(is_over).await;
-        match state.answered >= number {
+        match state.confirmed >= number {
             true => state.refused.map_or(Ok(()), Err),
             false => Err(state.ended.unwrap_or_else(runtime_gone)),
         }

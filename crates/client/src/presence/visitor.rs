@@ -54,7 +54,7 @@ pub(super) struct DataUpdate {
 #[derive(Clone, Default)]
 pub(super) struct VisitState {
     /// The number of the last update that a node has responded to, and the error if it was refused.
-    pub(super) answered: u64,
+    pub(super) confirmed: u64,
     pub(super) refused: Option<Error>,
     pub(super) ended: Option<Error>,
 }
@@ -242,9 +242,9 @@ impl PresenceTask {
             {
                 return Err(SessionEnd::Replaced);
             }
-            let (paced, answered) = (
+            let (paced, confirmed) = (
                 self.sent_at.saturating_add(UPDATE_INTERVAL),
-                self.state.borrow().answered,
+                self.state.borrow().confirmed,
             );
             tokio::select! { biased;
                 event = session.next() => {
@@ -253,7 +253,7 @@ impl PresenceTask {
                         silent_at = clock.now().saturating_add(HEARTBEAT + SHORT_TIMEOUT);
                     }
                 }
-                true = next_update(&mut self.updates, answered, clock.sleep_until(paced)), if self.healthy && self.sent.is_none() => self.update().await?,
+                true = next_update(&mut self.updates, confirmed, clock.sleep_until(paced)), if self.healthy && self.sent.is_none() => self.update().await?,
                 Ok(()) = retry_now.changed() => {
                     session.ping();
                     silent_at = silent_at.min(clock.now().saturating_add(SHORT_TIMEOUT));
@@ -339,7 +339,7 @@ impl PresenceTask {
     fn next_join(&mut self) -> Join {
         let update = self.updates.borrow().clone();
         let mut join = self.join.clone();
-        if update.number > self.state.borrow().answered {
+        if update.number > self.state.borrow().confirmed {
             join.data = update.data.clone();
             self.sent = Some(update);
             self.sent_at = self.requester.machine.clock.now();
@@ -366,7 +366,7 @@ impl PresenceTask {
                 self.fallback.on_good(now);
                 if let Some(update) = self.sent.take() {
                     (self.join.data, self.data_set) = (update.data, update.set);
-                    self.answer(update.number, None);
+                    self.confirm(update.number, None);
                 }
             }
             SessionEvent::Left(end)
@@ -391,22 +391,22 @@ impl PresenceTask {
         Ok(())
     }
 
-    fn answer(&self, number: u64, refused: Option<Error>) {
+    fn confirm(&self, number: u64, refused: Option<Error>) {
         self.state.send_modify(|state| {
-            (state.answered, state.refused) = (number, refused);
+            (state.confirmed, state.refused) = (number, refused);
         });
     }
 }
 
-/// Waits for the pause, and for an update after `answered`. Returns false if the visit was dropped.
+/// Waits for the pause and an update after `confirmed`. Returns false if the visit was dropped.
 async fn next_update(
     updates: &mut watch::Receiver<DataUpdate>,
-    answered: u64,
+    confirmed: u64,
     pause: impl Future<Output = ()>,
 ) -> bool {
     pause.await;
     updates
-        .wait_for(|update| update.number > answered)
+        .wait_for(|update| update.number > confirmed)
         .await
         .is_ok()
 }

@@ -120,8 +120,8 @@ async fn body(probe: Probe, path: String) -> Result<Opened, Shut> {
         let proxy = proxy(response.headers());
         return Ok((Source::Body(response.into_body()), proxy));
     }
-    let answered = probe.whole(response, began).await;
-    Err(answered.map_or_else(Shut::Silence, |a| Shut::Answered(Box::new(a))))
+    let result = probe.whole(response, began).await;
+    Err(result.map_or_else(Shut::Silence, |a| Shut::Answered(Box::new(a))))
 }
 
 async fn upgrade(probe: Probe, path: String) -> Result<Opened, Shut> {
@@ -207,11 +207,11 @@ impl Live {
                 return Waited::Shut(shut.clone());
             }
             let late = clock.sleep_until(deadline);
-            let heard = tokio::select! { biased;
-                heard = self.step() => heard,
+            let received = tokio::select! { biased;
+                received = self.step() => received,
                 () = late => return Waited::Late,
             };
-            if let Err(shut) = heard {
+            if let Err(shut) = received {
                 self.state = State::Shut(shut);
             }
         }

@@ -6,7 +6,7 @@ use fanfare_core::code::Code;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::testing::receipt;
-use fanfare_rpc::public::{self, Caller, StreamAnswer, StreamAnswers, StreamDraft};
+use fanfare_rpc::public::{self, Caller, StreamDraft, StreamReplies, StreamReply};
 use fanfare_rpc::server::publisher_routes;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -16,8 +16,8 @@ use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::testing::{
-    FakeEdge, Renewing, Server, ack_json, answer, cut_after, draft, failure, machine, nowhere,
-    options_via, problem, real_time,
+    FakeEdge, Renewing, Server, ack_json, cut_after, draft, failure, machine, nowhere, options_via,
+    problem, real_time, respond,
 };
 
 /// What a fake node does with the n-th draft it gets.
@@ -40,14 +40,14 @@ struct Node {
     shown: Arc<Mutex<Vec<String>>>,
 }
 
-type Answer<T> = BoxFuture<'static, Result<T, Refusal>>;
+type Reply<T> = BoxFuture<'static, Result<T, Refusal>>;
 
 impl public::Publisher for Node {
     fn payload_limit(&self) -> u64 {
         1 << 16
     }
 
-    fn publish(&self, _: Caller, _: Draft, _: Duration) -> Answer<Receipt> {
+    fn publish(&self, _: Caller, _: Draft, _: Duration) -> Reply<Receipt> {
         unreachable!("a publisher uses only streams")
     }
 
@@ -55,8 +55,8 @@ impl public::Publisher for Node {
         &self,
         caller: Caller,
         mut drafts: mpsc::Receiver<StreamDraft>,
-    ) -> Answer<StreamAnswers> {
-        let (answers, rx) = mpsc::channel(64);
+    ) -> Reply<StreamReplies> {
+        let (responses, rx) = mpsc::channel(64);
         let node = self.clone();
         node.shown.lock().extend(caller.authorization);
         TaskTracker::new().spawn(async move {
@@ -76,8 +76,8 @@ impl public::Publisher for Node {
                     Act::Refuse(code) => Err(Refusal::for_publish(code, "as scripted")),
                     Act::Break => return,
                 };
-                answers
-                    .send(Ok(StreamAnswer { seq, result }))
+                responses
+                    .send(Ok(StreamReply { seq, result }))
                     .await
                     .unwrap();
             }
@@ -245,14 +245,14 @@ async fn dropping_the_publisher_lets_its_drafts_end_and_then_its_task() {
 #[tokio::test]
 async fn over_http_an_unknown_draft_is_repeated_with_the_age_of_its_key() {
     let edge = FakeEdge::start(|number| match number {
-        0 => answer(
+        0 => respond(
             504,
             r#"{"code":"outcome_unknown","outcome":"unknown","advice":"retry_same_key"}"#,
         ),
         1 => cut_after(&[r#"{"topic":"#]),
-        2 => answer(503, &problem("no_quorum", "retry_later")),
-        3 => answer(200, &ack_json("news", 45)),
-        _ => answer(413, &problem("payload_too_large", "give_up")),
+        2 => respond(503, &problem("no_quorum", "retry_later")),
+        3 => respond(200, &ack_json("news", 45)),
+        _ => respond(413, &problem("payload_too_large", "give_up")),
     })
     .await;
     let publisher = Publisher::start(machine(), edge.server.endpoints(), options_via(Via::Http));

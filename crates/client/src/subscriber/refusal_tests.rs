@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::testing::{Answer, FakeEdge, answer, cut_after, real_time, silent_after};
+use crate::testing::{FakeEdge, FakeResponse, cut_after, real_time, respond, silent_after};
 
 fn topics_of(uri: &str) -> Vec<&str> {
     let pairs = uri.split(['?', '&']);
@@ -13,7 +13,7 @@ fn topics_of(uri: &str) -> Vec<&str> {
 }
 
 /// An event stream that confirms each topic of the request.
-fn subscribed(uri: &str) -> Answer {
+fn subscribed(uri: &str) -> FakeResponse {
     let event = |topic| {
         let data = json!({"type": "subscribed", "topic": topic, "answer": "latest", "head": "7-0"});
         format!("event: $subscribed\ndata: {data}\n\n")
@@ -46,7 +46,7 @@ async fn outcome(
 #[tokio::test]
 async fn topics_are_spread_over_more_requests_until_a_proxy_takes_their_urls() {
     let edge = FakeEdge::routes(|_, uri| match uri.len() > 4_000 {
-        true => answer(414, "<h1>URI too long</h1>"),
+        true => respond(414, "<h1>URI too long</h1>"),
         false => subscribed(uri),
     })
     .await;
@@ -60,7 +60,7 @@ async fn topics_are_spread_over_more_requests_until_a_proxy_takes_their_urls() {
 #[tokio::test]
 async fn only_the_topics_beyond_the_limit_fail_even_if_the_node_names_none() {
     let edge = FakeEdge::routes(|_, uri| match topics_of(uri).len() > 2 {
-        true => answer(400, r#"{"code":"limit_exceeded","advice":"give_up"}"#),
+        true => respond(400, r#"{"code":"limit_exceeded","advice":"give_up"}"#),
         false => subscribed(uri),
     })
     .await;
@@ -73,7 +73,7 @@ async fn only_the_topics_beyond_the_limit_fail_even_if_the_node_names_none() {
 async fn the_403_of_a_proxy_is_not_final_before_every_transport_was_tried() {
     let edge = FakeEdge::routes(|_, uri| match uri.starts_with("/v1/sse") {
         true => subscribed(uri),
-        false => answer(403, "<h1>Forbidden</h1>"),
+        false => respond(403, "<h1>Forbidden</h1>"),
     })
     .await;
     let transports = [Transport::Ws, Transport::Tail, Transport::Sse];

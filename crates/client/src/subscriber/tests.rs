@@ -9,8 +9,8 @@ use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 
 use super::*;
 use crate::testing::{
-    FakeEdge, FakeSocket, Server, answer, cut_after, items_json, machine, message_json, offline,
-    poll, problem, real_time, replies, silent_after, subscribed_json, text, welcome_json,
+    FakeEdge, FakeSocket, Server, cut_after, items_json, machine, message_json, offline, poll,
+    problem, real_time, replies, respond, silent_after, subscribed_json, text, welcome_json,
 };
 
 fn news() -> TopicName {
@@ -116,7 +116,7 @@ async fn each_poll_continues_from_the_last_and_gaps_are_delivered() {
     let gap = json!({"type": "gap", "topic": "news", "reason": "eclipse", "from": "7-41", "to": "7-90", "missed": 49});
     let edge = FakeEdge::start(move |number| match number {
         0 => poll(&[message_json("news", 41)], true, "C41"),
-        1 => answer(503, r#"{"code":"not_ready","advice":"reroute"}"#),
+        1 => respond(503, r#"{"code":"not_ready","advice":"reroute"}"#),
         2 => poll(std::slice::from_ref(&gap), false, "C90"),
         _ => poll(&[message_json("news", 91)], false, "C91"),
     })
@@ -191,7 +191,7 @@ async fn a_silent_session_is_given_up_after_two_heartbeats_and_five_seconds() {
 
 #[tokio::test]
 async fn a_permanent_refusal_stops_the_subscriber() {
-    let edge = FakeEdge::start(|_| answer(403, &problem("forbidden", "give_up"))).await;
+    let edge = FakeEdge::start(|_| respond(403, &problem("forbidden", "give_up"))).await;
     let mut subscriber = subscriber(machine(), &edge.server, Transport::Tail);
     let Err(Stopped::Told(server_error)) = subscriber.next().await else {
         panic!("another event")
@@ -252,7 +252,7 @@ async fn a_socket_sends_hello_subscribes_and_resumes_from_its_cursor() {
 }
 
 #[tokio::test]
-async fn a_cut_while_topics_are_asked_for_again_forgets_none_of_them() {
+async fn a_disconnect_while_resubscribing_forgets_no_topic() {
     let subscribed = |topic, cursor| text(&subscribed_json(topic, cursor));
     let close = || WsMessage::Close(None);
     let both = vec![subscribed("news", "C1"), subscribed("chat", "C2"), close()];
@@ -304,7 +304,7 @@ async fn each_topic_has_its_own_start_in_a_url_unless_the_node_is_too_old_for_th
     let old =
         r#"{"code":"invalid_argument","advice":"give_up","field":"from","detail":"given twice"}"#;
     let edge = FakeEdge::start(move |number| match number {
-        0 => answer(400, old),
+        0 => respond(400, old),
         _ => silent_after(&[&sse("C42", 42)]),
     })
     .await;

@@ -375,7 +375,7 @@ impl State {
     }
 
     /// Records that this token did not reach a node, so it may expire while the client is offline.
-    pub(super) fn on_unanswered(&mut self, token: &Token) {
+    pub(super) fn on_no_response(&mut self, token: &Token) {
         if let Some(current) = self.with_serial(token) {
             current.excused = true;
         }

@@ -243,8 +243,8 @@ impl Store {
         }
     }
 
-    pub(crate) fn on_unanswered(&self, token: &Token) {
-        self.state.lock().on_unanswered(token);
+    pub(crate) fn on_no_response(&self, token: &Token) {
+        self.state.lock().on_no_response(token);
     }
 
     /// Records a refusal. `counts` is false if the connection continues with an older token.

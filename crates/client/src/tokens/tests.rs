@@ -103,7 +103,7 @@ fn tokens_that_expire_while_the_client_is_offline_are_no_strikes() {
     let mut story = Story::new();
     for round in 0..10 {
         story.fetch(&format!("t{round}"));
-        story.state.on_unanswered(&story.token());
+        story.state.on_no_response(&story.token());
         story.refuse("token_expired");
     }
     assert_eq!(story.ended(), None);
@@ -136,7 +136,7 @@ fn a_refused_token_that_may_become_valid_is_tried_again_and_is_no_strike() {
 }
 
 #[test]
-fn a_source_with_a_limit_is_asked_that_long_and_only_if_it_had_a_good_token() {
+fn a_source_with_a_limit_is_retried_that_long_and_only_if_it_had_a_good_token() {
     let only = jwt(&json!({"iat": 900, "exp": 990}));
     for (was_good, least) in [(false, Duration::ZERO), (true, 30 * S)] {
         let mut story = Story::of(State::new(false, Some(30 * S)));

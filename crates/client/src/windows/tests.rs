@@ -50,7 +50,7 @@ impl Node {
         let turn = Turn {
             number: self.received,
             in_order: self.orders && due.in_order,
-            answered: true,
+            expects_response: true,
         };
         let admitted = self.holds.admit(topic, turn);
         let codes = [

@@ -76,7 +76,7 @@ impl Scenario {
     /// Runs one round a second and performs each requested transfer. Returns the time and shard of
     /// each.
     fn rounds(&mut self, from: u64, to: u64) -> Vec<(u64, u32)> {
-        let mut asked = Vec::new();
+        let mut requested = Vec::new();
         for now in from..to {
             if let Some(HandOver {
                 shard,
@@ -86,10 +86,10 @@ impl Scenario {
             {
                 assert_eq!(self.led[&shard].1, term);
                 self.led.insert(shard, (successor, Term(term.0 + 1)));
-                asked.push((now, shard.0));
+                requested.push((now, shard.0));
             }
         }
-        asked
+        requested
     }
 }
 
@@ -109,7 +109,7 @@ fn a_stable_cluster_moves_back_one_leadership_per_second_until_balanced() {
 fn high_latency_between_nodes_does_not_count_as_instability() {
     let mut story = Scenario::of(3);
     (0..3).for_each(|shard| story.elect_other(shard));
-    let (mut asked, mut done) = (Vec::new(), BTreeMap::new());
+    let (mut requested, mut done) = (Vec::new(), BTreeMap::new());
     for now in 0..100 {
         if let Some((shard, successor, term)) = done.remove(&now) {
             story.between.remove(&shard);
@@ -121,12 +121,12 @@ fn high_latency_between_nodes_does_not_count_as_instability() {
             successor,
         }) = story.round(secs(now))
         {
-            asked.push((now, shard.0));
+            requested.push((now, shard.0));
             story.between.insert(shard);
             done.insert(now + 3, (shard, successor, Term(term.0 + 1)));
         }
     }
-    assert_eq!(asked, [(30, 0), (31, 1), (32, 2)]);
+    assert_eq!(requested, [(30, 0), (31, 1), (32, 2)]);
 }
 
 #[test]
@@ -164,8 +164,8 @@ fn a_leadership_that_does_not_stick_is_not_moved_repeatedly() {
     // A leader that ignores the request is asked again after the cooldown.
     let mut story = Scenario::of(1);
     story.elect_other(0);
-    let asked = (0..100).filter(|now| story.round(secs(*now)).is_some());
-    assert_eq!(asked.collect::<Vec<_>>(), [30, 60, 90]);
+    let requested = (0..100).filter(|now| story.round(secs(*now)).is_some());
+    assert_eq!(requested.collect::<Vec<_>>(), [30, 60, 90]);
 }
 
 #[test]

@@ -28,7 +28,7 @@ async fn a_node_whose_seeds_point_to_another_cluster_does_not_join_it() {
 }
 
 #[tokio::test]
-async fn other_members_are_asked_for_the_cluster_name_if_the_seed_has_none() {
+async fn the_cluster_name_comes_from_other_members_if_the_seed_has_none() {
     let mut world = World::of(&THREE, 81).admitting(Admission::Open);
     world.cluster = "prod";
     let mut nodes = world.bootstrap_cluster(1).await;

@@ -72,7 +72,7 @@ impl<M: StateMachine> Group<M> {
     /// Returns true if the leader of the previous term asked this replica to take over, so `term`
     /// began with a transfer and not with a leader failure.
     #[must_use]
-    pub fn was_asked_to_lead(&self, term: Term) -> bool {
+    pub fn was_chosen_to_lead(&self, term: Term) -> bool {
         let previous = self.0.handler.handed_over_in.load(Ordering::Relaxed);
         previous > 0 && previous + 1 == term.0
     }
@@ -144,8 +144,8 @@ mod tests {
         leader.group.hand_over(successor, WAIT).await.unwrap();
         let role = cluster[successor].until(|role| role.serves).await;
         assert!(role.term > term);
-        assert!(!leader.group.was_asked_to_lead(term), "it was elected");
-        assert!(cluster[successor].group.was_asked_to_lead(role.term));
+        assert!(!leader.group.was_chosen_to_lead(term), "it was elected");
+        assert!(cluster[successor].group.was_chosen_to_lead(role.term));
         assert_eq!(cluster[successor].propose(51).await, 51);
         let all: Vec<u64> = (1..=51).collect();
         leader.holds(&all).await;
@@ -160,8 +160,8 @@ mod tests {
         leader.propose(1).await;
         let is_unfit = || !leader.group.could_take_over(silent, u64::MAX);
         soon("the loss of contact", is_unfit).await;
-        for nobody in [silent, id, ReplicaId(9)] {
-            let refused = leader.group.hand_over(nobody, WAIT).await;
+        for ineligible in [silent, id, ReplicaId(9)] {
+            let refused = leader.group.hand_over(ineligible, WAIT).await;
             assert_eq!(refused, Err(HandOverError::NotReady));
         }
         assert_eq!(leader.propose(2).await, 2, "it leads on");

@@ -164,7 +164,7 @@ async fn an_isolated_leader_reports_unknown_outcomes_and_then_refuses() {
 }
 
 #[tokio::test]
-async fn a_leader_that_nobody_hears_detects_it_regardless_of_its_wall_clock() {
+async fn a_leader_that_is_isolated_detects_it_regardless_of_its_wall_clock() {
     let (cluster, id, _) = Cluster::of(3).await;
     let leader = &cluster[id];
     leader.propose(1).await;

@@ -16,7 +16,7 @@ use crate::position::Position;
 /// them behind data that it has no room for.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    answers: VecDeque<LeaderMessage>,
+    responses: VecDeque<LeaderMessage>,
     runs: VecDeque<(AttachId, Run, Duration)>,
     /// Total bytes in `runs`.
     waiting: u64,
@@ -74,7 +74,7 @@ impl Outbox {
         } else {
             self.ended.push(attached.id);
         }
-        self.answers.push_back(LeaderMessage::Attached(attached));
+        self.responses.push_back(LeaderMessage::Attached(attached));
     }
 
     /// Queues a run for a live attachment. `since` is the time at which the run became available.
@@ -96,7 +96,7 @@ impl Outbox {
     pub fn end(&mut self, id: AttachId, why: Ended) {
         self.forget(id);
         self.ended.push(id);
-        self.answers.push_back(LeaderMessage::Ended(id, why));
+        self.responses.push_back(LeaderMessage::Ended(id, why));
     }
 
     /// Removes an attachment at the edge's request.
@@ -111,7 +111,7 @@ impl Outbox {
 
     /// Returns the next message to send, or `None` if the queue is empty or the credit is used up.
     pub fn next_message(&mut self) -> Option<LeaderMessage> {
-        if let Some(message) = self.answers.pop_front() {
+        if let Some(message) = self.responses.pop_front() {
             if let LeaderMessage::Attached(attached) = &message {
                 self.mark_announced(attached.id);
             }
@@ -147,8 +147,8 @@ impl Outbox {
 
     /// Returns the number of queued responses and end notices. The caller stops reading requests
     /// from the edge while it is high.
-    pub fn answers_waiting(&self) -> usize {
-        self.answers.len()
+    pub fn responses_waiting(&self) -> usize {
+        self.responses.len()
     }
 
     /// Returns the number of live attachments.

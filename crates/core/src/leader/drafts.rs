@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::refusals;
 use super::waiting::Counts;
-use super::work::{Answer, Decision, Standing, Ticket, Work, refuse, verdict};
+use super::work::{Decision, Response, Standing, Ticket, Work, refuse, verdict};
 use crate::id::Term;
 use crate::injected::bug;
 use crate::link::{Redirect, Verdict};
@@ -162,7 +162,7 @@ impl<T: Ticket> Drafts<T> {
         &mut self,
         now: Duration,
         wall_ms: u64,
-        refused: &mut Vec<Answer<T>>,
+        refused: &mut Vec<Response<T>>,
     ) -> Option<NextBatch> {
         if !self.may_propose() {
             return None;
@@ -211,7 +211,7 @@ impl<T: Ticket> Drafts<T> {
         })
     }
 
-    /// Records the result of a batch. [`Self::next_answers`] returns the responses in batch order.
+    /// Records the result of a batch. [`Self::next_responses`] returns responses in batch order.
     pub fn record_end(&mut self, id: BatchId, end: BatchEnd) {
         if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.id == id) {
             batch.end = Some(end);
@@ -223,7 +223,7 @@ impl<T: Ticket> Drafts<T> {
     /// They are in proposal order, except that drafts of ephemeral topics come last. If one of
     /// those is rerouted, its publisher assumes that all its later drafts were not stored and
     /// resends them, so the stored ones must have been acknowledged by then.
-    pub fn next_answers(&mut self, standing: &Standing) -> Option<Vec<Decision<T>>> {
+    pub fn next_responses(&mut self, standing: &Standing) -> Option<Vec<Decision<T>>> {
         let end = self.in_flight.front_mut()?.end.take()?;
         let works = self.in_flight.pop_front()?.works;
         for work in works.iter().flatten() {
@@ -261,7 +261,7 @@ impl<T: Ticket> Drafts<T> {
     }
 
     /// Returns the responses for drafts that have timed out.
-    pub fn expire(&mut self, now: Duration) -> Vec<Answer<T>> {
+    pub fn expire(&mut self, now: Duration) -> Vec<Response<T>> {
         let late = |work: &mut Work<T>| work.deadline <= now;
         let mut expired = Vec::new();
         if self.queue.iter().any(|work| work.deadline <= now) {
@@ -277,8 +277,8 @@ impl<T: Ticket> Drafts<T> {
             .filter_map(|work| work.take_if(late).map(Some))
             .collect();
         expired.extend(unknown(over, "sent to the replicas, but no result in time"));
-        for answer in &expired {
-            self.pending.remove(&answer.work.draft.topic);
+        for response in &expired {
+            self.pending.remove(&response.work.draft.topic);
         }
         expired
     }
@@ -289,14 +289,14 @@ impl<T: Ticket> Drafts<T> {
     /// Drafts that were not proposed are redirected to the new leader. Proposed drafts are
     /// `unknown` even if their batch is known to have failed, because an earlier batch may still be
     /// committed and must not be overtaken.
-    pub fn abandon(&mut self, returned: Vec<Work<T>>, redirect: Redirect) -> Vec<Answer<T>> {
+    pub fn abandon(&mut self, returned: Vec<Work<T>>, redirect: Redirect) -> Vec<Response<T>> {
         let proposed = self.in_flight.drain(..).flat_map(|batch| batch.works);
         let proposed = proposed.collect();
         self.pending.clear();
         let mut all = unknown(proposed, "this node stopped leading the shard");
         let others = returned.into_iter().chain(self.queue.drain(..));
         let verdict = Verdict::Reroute(redirect);
-        all.extend(others.map(|work| Answer {
+        all.extend(others.map(|work| Response {
             work,
             verdict: verdict.clone(),
         }));
@@ -332,7 +332,7 @@ impl<T: Ticket> Drafts<T> {
 
 fn applied<T: Ticket>(mut work: Work<T>, outcome: &DraftOutcome) -> Decision<T> {
     match verdict(&work.draft.topic, outcome, Class::Durable) {
-        Some(verdict) => Answer { work, verdict }.into(),
+        Some(verdict) => Response { work, verdict }.into(),
         None => {
             work.ticket.not_placed();
             Decision::Ephemeral(work)
@@ -340,12 +340,12 @@ fn applied<T: Ticket>(mut work: Work<T>, outcome: &DraftOutcome) -> Decision<T> 
     }
 }
 
-fn decided<T>(answers: Vec<Answer<T>>) -> Vec<Decision<T>> {
-    answers.into_iter().map(Decision::Answer).collect()
+fn decided<T>(responses: Vec<Response<T>>) -> Vec<Decision<T>> {
+    responses.into_iter().map(Decision::Response).collect()
 }
 
-fn unknown<T>(works: Vec<Option<Work<T>>>, why: &str) -> Vec<Answer<T>> {
-    let to_answer = |work| {
+fn unknown<T>(works: Vec<Option<Work<T>>>, why: &str) -> Vec<Response<T>> {
+    let to_response = |work| {
         // Injected bug: a proposed draft without a result is reported as definitely not stored.
         let refusal = match bug("B12") {
             true => refusals::deadline_passed(),
@@ -353,7 +353,7 @@ fn unknown<T>(works: Vec<Option<Work<T>>>, why: &str) -> Vec<Answer<T>> {
         };
         refuse(work, refusal)
     };
-    works.into_iter().flatten().map(to_answer).collect()
+    works.into_iter().flatten().map(to_response).collect()
 }
 
 #[cfg(test)]

@@ -49,7 +49,7 @@ enum Step {
     /// Sending the last entries to the successor, and then asking it to stand for election.
     Asking,
     /// Waiting for the successor to be elected.
-    Asked,
+    Requested,
 }
 
 /// A handover that has succeeded or failed.
@@ -146,9 +146,9 @@ impl<R: Request> Handover<R> {
     }
 
     /// Records that the successor was asked. Returns it and the time since the handover began.
-    pub fn on_successor_asked(&mut self, now: Duration) -> Option<(ReplicaId, Duration)> {
+    pub fn on_transfer_requested(&mut self, now: Duration) -> Option<(ReplicaId, Duration)> {
         let transfer = self.transfer.as_mut()?;
-        transfer.step = Step::Asked;
+        transfer.step = Step::Requested;
         transfer.until = now + ELECTION_TIMEOUT;
         let took = now.saturating_sub(transfer.began);
         Some((transfer.successor, took))
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_is_asked_once_after_draining_and_gets_the_held_requests() {
+    fn a_transfer_is_requested_once_after_draining_and_passes_on_held_requests() {
         let mut handover = in_progress();
         assert_eq!(handover.hold(until("a", 900 * MS)), Ok(()));
         assert_eq!(handover.take_successor_to_ask(2 * MS, false), None);
@@ -215,7 +215,7 @@ mod tests {
         assert_eq!(handover.take_successor_to_ask(12 * MS, true), None);
         assert!(!handover.is_late(900 * MS), "the group says so");
         assert_eq!(
-            handover.on_successor_asked(20 * MS),
+            handover.on_transfer_requested(20 * MS),
             Some((SUCCESSOR, 19 * MS))
         );
         assert_eq!(handover.expire(60 * MS), [until("a", 50 * MS)]);
@@ -243,7 +243,7 @@ mod tests {
     fn a_successor_that_never_takes_over_leaves_the_leadership_where_it_was() {
         let mut handover = in_progress();
         handover.take_successor_to_ask(2 * MS, true).unwrap();
-        handover.on_successor_asked(3 * MS).unwrap();
+        handover.on_transfer_requested(3 * MS).unwrap();
         assert!(!handover.is_late(ELECTION_TIMEOUT));
         assert!(handover.is_late(ELECTION_TIMEOUT + 3 * MS));
     }

@@ -75,7 +75,7 @@ pub struct Standing {
 
 /// The response to a publisher.
 #[derive(Clone, Debug)]
-pub struct Answer<T> {
+pub struct Response<T> {
     pub work: Work<T>,
     pub verdict: Verdict,
 }
@@ -83,16 +83,16 @@ pub struct Answer<T> {
 /// What to do with a draft.
 #[derive(Clone, Debug)]
 pub enum Decision<T> {
-    Answer(Answer<T>),
+    Response(Response<T>),
     /// Redirect it to the current leader.
     Reroute(Work<T>),
     /// Pass it to the [`Feed`](super::Feed) of its topic, which is ephemeral.
     Ephemeral(Work<T>),
 }
 
-impl<T> From<Answer<T>> for Decision<T> {
-    fn from(answer: Answer<T>) -> Self {
-        Self::Answer(answer)
+impl<T> From<Response<T>> for Decision<T> {
+    fn from(response: Response<T>) -> Self {
+        Self::Response(response)
     }
 }
 
@@ -132,7 +132,7 @@ pub fn verdict(topic: &TopicName, outcome: &DraftOutcome, class: Class) -> Optio
     }))
 }
 
-pub(super) fn refuse<T>(work: Work<T>, refusal: Refusal) -> Answer<T> {
+pub(super) fn refuse<T>(work: Work<T>, refusal: Refusal) -> Response<T> {
     let verdict = Verdict::Refused(refusal);
-    Answer { work, verdict }
+    Response { work, verdict }
 }

@@ -173,7 +173,7 @@ impl Local {
     }
 
     /// Handles a leader's request for all claims in a shard.
-    pub fn asked(&mut self, by: NodeId, shard: ShardId, claimant: Claimant) {
+    pub fn on_request(&mut self, by: NodeId, shard: ShardId, claimant: Claimant) {
         let first = Visit {
             shard,
             topic: TopicName::least(),

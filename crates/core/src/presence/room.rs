@@ -271,8 +271,8 @@ impl Room {
             let rest = self.members.range((from, Bound::Unbounded));
             rest.take(limit.saturating_add(1)).map(member).collect()
         } else {
-            let asked: BTreeSet<Key> = query.members.iter().cloned().map(Key::from).collect();
-            let here = asked
+            let requested: BTreeSet<Key> = query.members.iter().cloned().map(Key::from).collect();
+            let here = requested
                 .iter()
                 .filter_map(|key| self.members.get_key_value(key));
             here.map(member).collect()

@@ -50,7 +50,7 @@ enum Shortage {
     LeftOut(u64),
     /// Memory was freed, and the nodes were asked again. If no claim is omitted until this time,
     /// the rooms are complete.
-    AskedAgain(u64),
+    RequestedAgain(u64),
 }
 
 /// The presence state of one shard at its leader.
@@ -227,7 +227,7 @@ impl Rooms {
     pub fn due_ms(&self) -> Option<u64> {
         let shortage = match self.shortage {
             Shortage::None => None,
-            Shortage::LeftOut(at) | Shortage::AskedAgain(at) => Some(at),
+            Shortage::LeftOut(at) | Shortage::RequestedAgain(at) => Some(at),
         };
         let room = self.due.first().map(|(at, _)| *at);
         let shrink = (self.shrinkable > 0).then_some(self.shrink_ms);
@@ -296,16 +296,16 @@ impl Rooms {
                         >= (self.left_out * MAX_CLAIM_BYTES).min(self.allowed.members / 4) =>
             {
                 (self.round, self.left_out) = (self.round + 1, 0);
-                self.shortage = Shortage::AskedAgain(now + RECLAIM_TIMEOUT_MS);
+                self.shortage = Shortage::RequestedAgain(now + RECLAIM_TIMEOUT_MS);
             }
             Shortage::LeftOut(at) if at <= now => {
                 self.shortage = Shortage::LeftOut(now + CHECK_INTERVAL_MS)
             }
-            Shortage::AskedAgain(at) if at <= now => {
+            Shortage::RequestedAgain(at) if at <= now => {
                 self.shortage = Shortage::None;
                 self.change_all(|row| row.room.set_partial(false));
             }
-            Shortage::None | Shortage::LeftOut(_) | Shortage::AskedAgain(_) => {}
+            Shortage::None | Shortage::LeftOut(_) | Shortage::RequestedAgain(_) => {}
         }
     }
 

@@ -66,7 +66,7 @@ pub(super) struct Outstanding {
 }
 
 impl Outstanding {
-    pub(super) fn answered(&mut self) {
+    pub(super) fn settle_one(&mut self) {
         self.sent -= 1;
         if self.sent == 0 {
             self.quiet = None;

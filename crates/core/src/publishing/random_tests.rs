@@ -65,7 +65,7 @@ fn step() -> impl Strategy<Value = Step> {
 #[derive(Default)]
 struct Node {
     inbox: VecDeque<PublishRequest>,
-    outbox: VecDeque<PublishAnswer>,
+    outbox: VecDeque<PublishReply>,
     /// The current run of each stream on this link, and whether it is closed.
     runs: BTreeMap<u64, (u32, bool)>,
     holds: Holds<(u64, TopicName)>,
@@ -109,7 +109,7 @@ impl World {
             let turn = Turn {
                 number: request.seq,
                 in_order: request.in_order,
-                answered: true,
+                expects_response: true,
             };
             let verdict = if run.1 {
                 Verdict::Reroute(redirect)
@@ -133,7 +133,7 @@ impl World {
                 Verdict::Placed(receipt(&request.draft.topic, at as u64))
             };
             if responds {
-                node.outbox.push_back(PublishAnswer {
+                node.outbox.push_back(PublishReply {
                     seq: request.seq,
                     verdict,
                 });
@@ -170,8 +170,8 @@ impl World {
             Step::Respond { node, count } => {
                 for _ in 0..count {
                     let next = self.nodes.entry(node).or_default().outbox.pop_front();
-                    let Some(answer) = next else { break };
-                    self.publishing.on_response(self.now, answer);
+                    let Some(response) = next else { break };
+                    self.publishing.on_response(self.now, response);
                 }
             }
             Step::Break { node, read } => {
@@ -211,7 +211,7 @@ impl World {
         for effect in self.publishing.effects().collect::<Vec<_>>() {
             match effect {
                 Effect::FindLeader { .. } => self.seeks += 1,
-                Effect::Answer(ticket, result) => {
+                Effect::Respond(ticket, result) => {
                     let end = result
                         .map(|receipt| receipt.position.unwrap().offset.0)
                         .map_err(|refusal| refusal.outcome);

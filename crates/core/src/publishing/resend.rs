@@ -67,7 +67,7 @@ impl Publishing {
                 self.sent.remove(&seq);
                 pending.maybe_stored |= maybe_stored;
                 lane.sent -= 1;
-                outstanding.answered();
+                outstanding.settle_one();
             }
         }
         lane.cursor = lane.cursor.min(from);

@@ -44,15 +44,15 @@ pub(super) fn receipt(topic: &TopicName, offset: u64) -> Receipt {
     testing::receipt(topic, Position::new(1, offset))
 }
 
-fn placed(request: &PublishRequest, offset: u64) -> PublishAnswer {
-    PublishAnswer {
+fn placed(request: &PublishRequest, offset: u64) -> PublishReply {
+    PublishReply {
         seq: request.seq,
         verdict: Verdict::Placed(receipt(&request.draft.topic, offset)),
     }
 }
 
-fn rerouted(request: &PublishRequest, to: Option<NodeId>, term: u64) -> PublishAnswer {
-    PublishAnswer {
+fn rerouted(request: &PublishRequest, to: Option<NodeId>, term: u64) -> PublishReply {
+    PublishReply {
         seq: request.seq,
         verdict: Verdict::Reroute(redirect(to, term)),
     }
@@ -78,14 +78,14 @@ fn ids(requests: &[PublishRequest]) -> Vec<u64> {
 }
 
 /// Returns the ticket and the error code (or "ok") of all results so far.
-fn answers(publishing: &mut Publishing) -> Vec<(u64, &'static str)> {
-    let answers = publishing.effects().filter_map(|effect| match effect {
-        Effect::Answer(ticket, result) => {
+fn outcomes(publishing: &mut Publishing) -> Vec<(u64, &'static str)> {
+    let responses = publishing.effects().filter_map(|effect| match effect {
+        Effect::Respond(ticket, result) => {
             Some((ticket.0, result.map_or_else(|r| r.code.as_str(), |_| "ok")))
         }
         Effect::FindLeader { .. } => None,
     });
-    answers.collect()
+    responses.collect()
 }
 
 /// Takes the effects so far, and checks that they are one leader lookup.
@@ -134,7 +134,7 @@ fn a_redirect_sends_the_rest_of_the_run_again_in_order() {
     );
     publishing.on_response(ms(3), placed(&again[0], 2));
     publishing.on_response(ms(3), placed(&again[1], 3));
-    assert_eq!(answers(&mut publishing), [(1, "ok"), (2, "ok"), (3, "ok")]);
+    assert_eq!(outcomes(&mut publishing), [(1, "ok"), (2, "ok"), (3, "ok")]);
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn a_broken_link_sends_only_keyed_drafts_again() {
     let (mut publishing, _) = sent_to_a(&[true, false, true]);
     let fresh = publishing.submit_unordered(ms(1), 7, SHARD, draft(4, "news", false), ms(5_000));
     publishing.link_lost(ms(1), A);
-    assert_eq!(answers(&mut publishing), [(2, "outcome_unknown")]);
+    assert_eq!(outcomes(&mut publishing), [(2, "outcome_unknown")]);
     publishing.leader(ms(900), SHARD, Some(redirect(Some(B), 2)));
     let again = take_all(&mut publishing, ms(900), B);
     assert_eq!(ids(&again), [1, 3, fresh.0]);
@@ -172,12 +172,12 @@ fn a_draft_that_may_have_been_proposed_never_fails_definitely() {
     let verdict = Verdict::Refused(refusal);
     publishing.on_response(
         ms(2),
-        PublishAnswer {
+        PublishReply {
             seq: again[0].seq,
             verdict,
         },
     );
-    assert_eq!(answers(&mut publishing), [(1, "outcome_unknown")]);
+    assert_eq!(outcomes(&mut publishing), [(1, "outcome_unknown")]);
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn a_draft_that_overtook_an_earlier_one_on_a_lost_link_is_not_acked() {
     for (request, offset) in again.iter().zip([3, 1, 4]) {
         publishing.on_response(ms(2), placed(request, offset));
     }
-    let ends = answers(&mut publishing);
+    let ends = outcomes(&mut publishing);
     assert_eq!(ends, [(1, "ok"), (2, "outcome_unknown"), (3, "ok")]);
 }
 
@@ -204,7 +204,7 @@ fn the_outcome_at_the_deadline_depends_on_whether_the_draft_was_sent() {
         Some(Publishing::LEADER_SILENCE_TIMEOUT)
     );
     publishing.tick(ms(5_000));
-    let mut ends = answers(&mut publishing);
+    let mut ends = outcomes(&mut publishing);
     ends.sort_unstable();
     assert_eq!(
         ends,
@@ -244,7 +244,7 @@ fn a_silent_leader_is_left_for_one_of_a_newer_term() {
     publishing.tick(ms(2_000));
     assert_eq!(publishing.effects().count(), 1);
     publishing.leader(ms(2_001), SHARD, Some(redirect(Some(B), 2)));
-    assert_eq!(answers(&mut publishing), [(2, "outcome_unknown")]);
+    assert_eq!(outcomes(&mut publishing), [(2, "outcome_unknown")]);
     assert_eq!(ids(&take_all(&mut publishing, ms(2_001), B)), [1]);
 }
 
@@ -253,7 +253,7 @@ fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
     let (mut publishing, sent) = sent_to_a(&[true]);
     publishing.on_response(ms(0), placed(&sent[0], 1));
     let mut now = ms(0);
-    let asked = loop {
+    let requested = loop {
         publishing.submit_unordered(now, 7, SHARD, draft(1, "news", true), now + ms(300));
         assert_eq!(take_all(&mut publishing, now, A).len(), 1);
         now += ms(300);
@@ -263,7 +263,10 @@ fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
         }
         assert!(now < ms(3_000), "no lookup is needed");
     };
-    assert!(asked >= Publishing::LEADER_SILENCE_TIMEOUT, "{asked:?}");
+    assert!(
+        requested >= Publishing::LEADER_SILENCE_TIMEOUT,
+        "{requested:?}"
+    );
     // Once the leader responds again, there is no lookup for the next second.
     publishing.submit_unordered(now, 7, SHARD, draft(2, "news", true), now + ms(300));
     let sent = take_all(&mut publishing, now, A);
@@ -324,7 +327,7 @@ fn shutdown_distinguishes_sent_from_unsent_drafts() {
     publishing.submit_unordered(ms(0), 7, SHARD, draft(2, "news", false), ms(5_000));
     publishing.end();
     assert_eq!(
-        answers(&mut publishing),
+        outcomes(&mut publishing),
         [(1, "outcome_unknown"), (2, "draining")]
     );
 }

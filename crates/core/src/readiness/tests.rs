@@ -178,12 +178,12 @@ fn a_node_without_a_metadata_leader_is_unready_only_if_others_can_replace_it() {
         led,
         informed: false,
     };
-    let nobody_knows = ReadinessInput {
+    let unknown_to_all = ReadinessInput {
         others: vec![other(uninformed(16)); 2],
         ..facts(uninformed(16))
     };
     let mut node = Node::ready();
-    assert_eq!(node.run_for(3_600, &nobody_knows), (None, None));
+    assert_eq!(node.run_for(3_600, &unknown_to_all), (None, None));
     // The node that reaches the metadata leader reaches fewer shards, so this one is better.
     let better = ReadinessInput {
         others: vec![other(reach(14))],

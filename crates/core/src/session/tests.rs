@@ -62,7 +62,7 @@ fn a_request_id_is_free_again_after_its_response() {
     }
     session.on_request(Some(2)).unwrap();
     assert!(session.is_full());
-    session.on_answered(Some(1));
+    session.on_responded(Some(1));
     assert!(!session.is_full());
     session.on_request(Some(1)).unwrap();
 }
@@ -124,7 +124,7 @@ fn a_session_that_sends_or_reads_nothing_times_out() {
 
     let mut open = session(true);
     let at = |sent, stuck| IoTimes {
-        heard: None,
+        last_received: None,
         sent,
         stuck,
     };
@@ -139,9 +139,9 @@ fn a_session_that_sends_or_reads_nothing_times_out() {
 }
 
 /// Returns the I/O times of a client that receives messages continuously.
-fn busy(heard: Duration, now: Duration, stuck: Option<Duration>) -> IoTimes {
+fn busy(last_received: Duration, now: Duration, stuck: Option<Duration>) -> IoTimes {
     IoTimes {
-        heard: Some(heard),
+        last_received: Some(last_received),
         sent: now,
         stuck,
     }
@@ -150,20 +150,20 @@ fn busy(heard: Duration, now: Duration, stuck: Option<Duration>) -> IoTimes {
 #[test]
 fn a_read_only_client_of_a_busy_topic_is_pinged_and_kept_if_it_responds() {
     let mut open = session(true);
-    let mut heard = Duration::ZERO;
-    let mut asked = 0;
+    let mut last_received = Duration::ZERO;
+    let mut pings = 0;
     for second in 1..=300 {
         let now = second * S;
-        match open.on_tick(now, busy(heard, now, None)) {
+        match open.on_tick(now, busy(last_received, now, None)) {
             Due::Heartbeat => {
-                heard = now + S / 2;
-                asked += 1;
+                last_received = now + S / 2;
+                pings += 1;
             }
             Due::Nothing => {}
             Due::Close(code) => panic!("{code:?} at {now:?}"),
         }
     }
-    assert_eq!(asked, 300 / 16);
+    assert_eq!(pings, 300 / 16);
 }
 
 #[test]
@@ -207,6 +207,6 @@ fn the_idle_timeout_pauses_while_output_is_blocked() {
     full.on_request(Some(1)).unwrap();
     full.on_request(Some(2)).unwrap();
     assert_eq!(full.on_tick(40 * S, pulse(40 * S)), Due::Nothing);
-    full.on_answered(Some(1));
+    full.on_responded(Some(1));
     assert_eq!(full.on_tick(41 * S, pulse(41 * S)), Due::Heartbeat);
 }

@@ -123,7 +123,7 @@ impl World {
         };
         session.news = true;
         match event {
-            SessionEvent::Answer(resumed, at) => self.on_answer(number, open, &resumed, at),
+            SessionEvent::Response(resumed, at) => self.on_response(number, open, &resumed, at),
             SessionEvent::Message(message) => self.on_message(number, open, &message),
             SessionEvent::Gap(gap) => self.on_gap(number, open, &gap),
             SessionEvent::End(code) => self.on_end(number, open, code),
@@ -141,7 +141,7 @@ impl World {
     }
 
     /// Checks a resume response (C13, C16, C17, C22).
-    fn on_answer(&mut self, number: usize, open: Open, resumed: &Resumed, at: Position) {
+    fn on_response(&mut self, number: usize, open: Open, resumed: &Resumed, at: Position) {
         let Subscriber { name, topic, .. } = self.subscribers[number].clone();
         self.trace(|| format!("{name} is answered {:?}, cursor {at}", resumed.answer));
         let id = open.id;
@@ -149,7 +149,7 @@ impl World {
             self.oracle
                 .fail("TWO_ANSWERS", format!("session {id} is answered twice"));
         }
-        let (answer, from) = match resumed.answer {
+        let (response, from) = match resumed.answer {
             Answer::Recovered(from) => ("recovered", Some(from)),
             Answer::Gap(gap) => ("gap", Some(gap.from)),
             Answer::Latest => ("latest", None),
@@ -157,7 +157,7 @@ impl World {
         let event = Event::Attached {
             session: id.to_string(),
             topic: topic.to_string(),
-            answer: answer.to_owned(),
+            answer: response.to_owned(),
             from: from.map(seen_at),
             head: Some(seen_at(resumed.head)),
         };

@@ -36,13 +36,13 @@ impl World {
 
     /// Asks the successor once nothing is pending. It takes over at once, unless it has died.
     pub(crate) fn hand_over(&mut self, shard: ShardId, node: NodeId) {
-        let asked = self.with_leadership(shard, node, |world, lead| {
+        let requested = self.with_leadership(shard, node, |world, lead| {
             lead.handover
                 .take_successor_to_ask(world.now, lead.drafts.none_in_flight())?;
-            lead.handover.on_successor_asked(world.now)
+            lead.handover.on_transfer_requested(world.now)
         });
         let lives = !self.rng.one_in(4) && self.truly_leads(shard, node);
-        if let Some((successor, _)) = asked.flatten().filter(|_| lives) {
+        if let Some((successor, _)) = requested.flatten().filter(|_| lives) {
             let successor = NodeId(successor.0);
             self.elect(shard, successor, usize::MAX, true);
             if self.groups[&shard].leader == Some(successor) {

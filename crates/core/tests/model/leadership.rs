@@ -7,8 +7,8 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ShardId, Term};
 use fanfare_core::leader::{
-    self, ActiveTopics, Answer, BatchEnd, BatchId, Decision, Drafts, Handover, Maintenance,
-    NextBatch, Standing, refusals,
+    self, ActiveTopics, BatchEnd, BatchId, Decision, Drafts, Handover, Maintenance, NextBatch,
+    Response, Standing, refusals,
 };
 use fanfare_core::link::{Ended, Redirect, Verdict};
 use fanfare_core::name::TopicName;
@@ -198,17 +198,17 @@ impl World {
         let passes = self.sabotage == Some(Sabotage::PassLog);
         let waits = Verdict::Refused(refusals::class_changing());
         match decision {
-            Decision::Answer(Answer { work, verdict }) if passes && verdict == waits => {
+            Decision::Response(Response { work, verdict }) if passes && verdict == waits => {
                 self.publish_ephemeral(shard, node, lead, work);
             }
-            Decision::Answer(answer) => self.answer(shard, node, answer),
+            Decision::Response(response) => self.respond(shard, node, response),
             Decision::Reroute(work) => self.reroute(shard, node, &work),
             Decision::Ephemeral(work) => self.publish_ephemeral(shard, node, lead, work),
         }
     }
 
-    pub(crate) fn answer(&mut self, shard: ShardId, node: NodeId, answer: Answer<Origin>) {
-        self.send_verdict(shard, node, &answer.work, answer.verdict);
+    pub(crate) fn respond(&mut self, shard: ShardId, node: NodeId, response: Response<Origin>) {
+        self.send_verdict(shard, node, &response.work, response.verdict);
     }
 
     /// Closes the open batch and proposes it.
@@ -217,8 +217,8 @@ impl World {
         self.with_leadership(shard, node, |world, lead| {
             let mut refused = Vec::new();
             let closed = lead.drafts.next_batch(world.now, 0, &mut refused);
-            for answer in refused {
-                world.answer(shard, node, answer);
+            for response in refused {
+                world.respond(shard, node, response);
             }
             let Some(NextBatch { id, batch, .. }) = closed else {
                 return;
@@ -227,7 +227,7 @@ impl World {
                 let guess = world.guess(shard, node, &batch);
                 let end = BatchEnd::Applied(lead.term, Outcome::Placed(guess));
                 lead.drafts.record_end(id, end);
-                world.answer_settled(shard, node, lead);
+                world.respond_to_settled(shard, node, lead);
             }
             let running_ms = world.running_ms(lead, shard, node);
             if let Some(place) = world.propose(shard, node, running_ms, Command::Place(batch)) {
@@ -253,9 +253,9 @@ impl World {
         outcomes
     }
 
-    fn answer_settled(&mut self, shard: ShardId, node: NodeId, lead: &mut Leadership) {
-        while let Some(answers) = lead.drafts.next_answers(&self.standing(shard, node)) {
-            for decision in answers {
+    fn respond_to_settled(&mut self, shard: ShardId, node: NodeId, lead: &mut Leadership) {
+        while let Some(responses) = lead.drafts.next_responses(&self.standing(shard, node)) {
+            for decision in responses {
                 self.carry_out(shard, node, lead, decision);
             }
         }
@@ -334,7 +334,7 @@ impl World {
             }
             if let Some(id) = lead.places.remove(&place) {
                 lead.drafts.record_end(id, BatchEnd::Applied(term, outcome));
-                world.answer_settled(shard, node, lead);
+                world.respond_to_settled(shard, node, lead);
             }
         });
         self.readmit(shard, node);
@@ -357,8 +357,8 @@ impl World {
     /// Ends a leadership. Proposed drafts get an unknown outcome, and the rest are rerouted.
     pub(crate) fn step_down(&mut self, shard: ShardId, node: NodeId, mut lead: Leadership) {
         let redirect = self.redirect(shard, node);
-        for answer in lead.drafts.abandon(Vec::new(), redirect) {
-            self.answer(shard, node, answer);
+        for response in lead.drafts.abandon(Vec::new(), redirect) {
+            self.respond(shard, node, response);
         }
         let (topics, waiting) = lead.topics.close();
         for active in topics {

@@ -199,7 +199,7 @@ impl World {
             return;
         };
         if now.saturating_sub(link.digest_at) >= Duration::from_secs(1)
-            && link.outbox.answers_waiting() == 0
+            && link.outbox.responses_waiting() == 0
             && !held
         {
             link.digest_at = now;

@@ -169,7 +169,7 @@ fn an_ack_before_the_commit_is_found() {
 
 #[test]
 fn a_head_without_a_majority_is_found() {
-    finds(Sabotage::AnswerUnconfirmed, &["STALE_HEAD", "AHEAD"]);
+    finds(Sabotage::RespondUnconfirmed, &["STALE_HEAD", "AHEAD"]);
 }
 
 #[test]

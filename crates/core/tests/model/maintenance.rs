@@ -87,8 +87,8 @@ impl World {
             world.running_ms(lead, shard, node);
             lead.retry = true;
             lead.maintenance.on_tick();
-            for answer in lead.drafts.expire(world.now) {
-                world.answer(shard, node, answer);
+            for response in lead.drafts.expire(world.now) {
+                world.respond(shard, node, response);
             }
         });
         self.tick_handover(shard, node);

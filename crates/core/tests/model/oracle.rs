@@ -120,7 +120,7 @@ impl Oracle {
     }
 
     /// Records a request to delete a topic, after which another stream may begin.
-    pub(crate) fn delete_asked(&mut self, topic: &TopicName) {
+    pub(crate) fn delete_requested(&mut self, topic: &TopicName) {
         let event = Event::Fault {
             fault: "delete_topic".to_owned(),
             target: topic.to_string(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::link::{PublishAnswer, PublishRequest, Redirect, Verdict};
+use fanfare_core::link::{PublishReply, PublishRequest, Redirect, Verdict};
 use fanfare_core::message::{ContentType, Draft, Key};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
@@ -34,7 +34,7 @@ pub(crate) struct Publisher {
 pub(crate) struct PublishLink {
     pub(crate) id: u64,
     pub(crate) up: VecDeque<PublishRequest>,
-    pub(crate) down: VecDeque<PublishAnswer>,
+    pub(crate) down: VecDeque<PublishReply>,
     /// The highest closed run of each stream.
     pub(crate) closed: BTreeMap<(ShardId, u64), u32>,
     /// When the link last delivered something or was empty.
@@ -199,7 +199,7 @@ impl World {
                     } => {
                         self.edge(node).seeks.insert(shard, bypass_cache);
                     }
-                    Effect::Answer(ticket, result) => {
+                    Effect::Respond(ticket, result) => {
                         if let Some((publisher, _, op)) = self.edge(node).tickets.remove(&ticket) {
                             let result = result.map_err(|refusal| match definite {
                                 true => Refusal::for_publish(Code::DeadlineExceeded, "too late"),
@@ -306,7 +306,7 @@ impl World {
             *closed = from.run.max(*closed);
         }
         let seq = from.seq;
-        link.down.push_back(PublishAnswer { seq, verdict });
+        link.down.push_back(PublishReply { seq, verdict });
     }
 
     /// Delivers the next verdict of a link to the edge.
@@ -315,16 +315,16 @@ impl World {
         let Some(link) = self.publish_links.get_mut(&(edge, node)) else {
             return;
         };
-        let Some(answer) = link.down.pop_front() else {
+        let Some(response) = link.down.pop_front() else {
             return;
         };
         link.moved = now;
-        if let Verdict::Reroute(redirect) = answer.verdict
-            && let Some(shard) = self.edge(edge).publishing.shard_of(answer.seq)
+        if let Verdict::Reroute(redirect) = response.verdict
+            && let Some(shard) = self.edge(edge).publishing.shard_of(response.seq)
         {
             self.learn(edge, shard, redirect);
         }
-        self.edge(edge).publishing.on_response(now, answer);
+        self.edge(edge).publishing.on_response(now, response);
         self.publishing_effects(edge);
     }
 

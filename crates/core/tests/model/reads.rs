@@ -167,7 +167,7 @@ impl World {
     /// is applied. Returns `None` while waiting, and `Some(false)` if the leadership is not
     /// confirmed.
     fn confirm(&mut self, id: u64, call: &Call, node: NodeId) -> Option<bool> {
-        if self.sabotage == Some(Sabotage::AnswerUnconfirmed) {
+        if self.sabotage == Some(Sabotage::RespondUnconfirmed) {
             return Some(true);
         }
         let group = &self.groups[&call.shard];

@@ -300,10 +300,10 @@ impl World {
             if late || !self.is_up(node) || self.is_held(edge, node) {
                 continue;
             }
-            let answer = self.redirect(shard, node);
-            let better = best.is_none_or(|best| answer.term > best.term);
-            if answer.leader.is_some() && better {
-                best = Some(answer);
+            let response = self.redirect(shard, node);
+            let better = best.is_none_or(|best| response.term > best.term);
+            if response.leader.is_some() && better {
+                best = Some(response);
             }
         }
         if let Some(best) = best {

@@ -78,7 +78,7 @@ impl World {
             let has_row = rows.any(|rows| rows.get(topic).is_some());
             if (from, to) == (Class::Ephemeral, Class::Durable) && !has_row {
                 // Its stream ends, as if the topic were deleted.
-                self.oracle.delete_asked(topic);
+                self.oracle.delete_requested(topic);
             }
         }
         if self.rng.one_in(8) {

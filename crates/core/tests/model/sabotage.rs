@@ -7,7 +7,7 @@ pub(crate) enum Sabotage {
     /// B2: a publish is acknowledged when it is proposed.
     AckAtPropose,
     /// B3: a replica serves reads without confirming with a majority.
-    AnswerUnconfirmed,
+    RespondUnconfirmed,
     /// B5: the rows of the dedup table are left out of snapshots.
     SnapshotWithoutKeys,
     /// B6: a resume below the start gets *recovered*.

@@ -49,7 +49,7 @@ pub(crate) struct Wire {
 
 #[derive(Debug)]
 pub(crate) enum SessionEvent {
-    Answer(Resumed, Position),
+    Response(Resumed, Position),
     Message(Arc<Message>),
     Gap(Gap),
     End(Code),
@@ -148,7 +148,7 @@ impl World {
                 session
                     .wire
                     .queue
-                    .push_back(SessionEvent::Answer(resumed, at));
+                    .push_back(SessionEvent::Response(resumed, at));
                 session.news = true;
                 let topic = session.topic.clone();
                 self.lease(edge, &topic);

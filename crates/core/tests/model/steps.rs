@@ -73,7 +73,9 @@ impl World {
             if !link.up.is_empty() {
                 due.push(Act::DeliverToLeader(*edge, *node));
             }
-            if !link.down.is_empty() || link.outbox.answers_waiting() > 0 || link.outbox.live() > 0
+            if !link.down.is_empty()
+                || link.outbox.responses_waiting() > 0
+                || link.outbox.live() > 0
             {
                 due.push(Act::DeliverToEdge(*edge, *node));
             }
@@ -318,7 +320,7 @@ impl World {
         let topic = topic.clone();
         let command = match (kind, info) {
             (Kind::Delete, _) => {
-                self.oracle.delete_asked(&topic);
+                self.oracle.delete_requested(&topic);
                 Command::Delete { topic, epoch: None }
             }
             (Kind::Trim, Some(info)) => Command::Trim {
@@ -335,7 +337,7 @@ impl World {
                 };
                 if is_forgotten && class == Class::Ephemeral {
                     // Its previous stream ends, as if the topic were deleted.
-                    self.oracle.delete_asked(&topic);
+                    self.oracle.delete_requested(&topic);
                 }
                 let own = crate::rules::layer(&mut self.rng, class);
                 self.oracle.truth(&topic).conflated = true;

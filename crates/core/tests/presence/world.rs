@@ -118,7 +118,7 @@ impl World {
         self.numbers += 1;
         let (node, claimant) = (&mut self.nodes[node], Claimant(self.numbers));
         node.claimant = Some(claimant);
-        node.local.asked(id(0), SHARD, claimant);
+        node.local.on_request(id(0), SHARD, claimant);
     }
 
     /// Breaks the node's link, losing the claims in flight.
@@ -196,7 +196,7 @@ impl World {
         if std::mem::replace(&mut self.round, self.rooms.round()) != self.round {
             for node in &mut self.nodes {
                 if let Some(claimant) = node.claimant {
-                    node.local.asked(id(0), SHARD, claimant);
+                    node.local.on_request(id(0), SHARD, claimant);
                 }
             }
         }

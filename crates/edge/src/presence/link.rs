@@ -49,10 +49,10 @@ impl Presence {
                 let mut link = Link {
                     presence: &self,
                     node,
-                    answered: false,
+                    has_responded: false,
                 };
                 link.serve(&*peer).await;
-                if link.answered {
+                if link.has_responded {
                     backoff = MIN_BACKOFF;
                 }
             }
@@ -66,7 +66,7 @@ impl Presence {
 struct Link<'a> {
     presence: &'a Presence,
     node: NodeId,
-    answered: bool,
+    has_responded: bool,
 }
 
 impl Drop for Link<'_> {
@@ -92,9 +92,9 @@ impl Link<'_> {
             tokio::select! { biased;
                 question = questions.recv() => {
                     let Some(question) = question else { return };
-                    (received, self.answered) = (clock.now(), true);
+                    (received, self.has_responded) = (clock.now(), true);
                     presence.with(|local, _| match question {
-                        ClaimRequest::Ask(shard, claimant) => local.asked(node, shard, claimant),
+                        ClaimRequest::Ask(shard, claimant) => local.on_request(node, shard, claimant),
                         ClaimRequest::Stop(shard) => local.stopped(node, shard),
                         ClaimRequest::Heartbeat => {}
                     });

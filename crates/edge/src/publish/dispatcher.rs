@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Outcome;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::link::{PublishAnswer, PublishRequest, Redirect, Verdict};
+use fanfare_core::link::{PublishReply, PublishRequest, Redirect, Verdict};
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::publishing::{Effect, Publishing, StreamId, Ticket};
@@ -59,7 +59,7 @@ pub(super) enum Input {
     Verdicts {
         node: NodeId,
         link: u64,
-        answers: Vec<PublishAnswer>,
+        responses: Vec<PublishReply>,
     },
     LinkLost {
         node: NodeId,
@@ -178,7 +178,7 @@ struct Link {
     drafts: mpsc::Sender<PublishRequest>,
     full: bool,
     /// When the first message was sent after the link's last response.
-    unanswered_since: Option<Duration>,
+    pending_since: Option<Duration>,
     given_up: CancellationToken,
 }
 
@@ -212,18 +212,18 @@ impl Dispatcher {
             Input::Verdicts {
                 node,
                 link,
-                answers,
+                responses,
             } => {
                 if let Some(open) = self.links.get_mut(&node).filter(|open| open.id == link) {
-                    open.unanswered_since = None;
+                    open.pending_since = None;
                 }
-                for answer in answers {
-                    if let Verdict::Reroute(redirect) = &answer.verdict
-                        && let Some(shard) = self.publishing.shard_of(answer.seq)
+                for response in responses {
+                    if let Verdict::Reroute(redirect) = &response.verdict
+                        && let Some(shard) = self.publishing.shard_of(response.seq)
                     {
                         self.directory.learn(shard, *redirect);
                     }
-                    self.publishing.on_response(now, answer);
+                    self.publishing.on_response(now, response);
                 }
             }
             Input::LinkLost { node, link } => {
@@ -248,7 +248,7 @@ impl Dispatcher {
             let mut moved = !effects.is_empty();
             for effect in effects {
                 match effect {
-                    Effect::Answer(ticket, result) => self.answer(ticket, result),
+                    Effect::Respond(ticket, result) => self.respond(ticket, result),
                     Effect::FindLeader {
                         shard,
                         bypass_cache,
@@ -264,7 +264,7 @@ impl Dispatcher {
         }
     }
 
-    fn answer(&mut self, ticket: Ticket, result: Result<Receipt, Refusal>) {
+    fn respond(&mut self, ticket: Ticket, result: Result<Receipt, Refusal>) {
         let metrics = &self.deps.metrics;
         metrics.drafts.dec();
         match result.as_ref().map_err(|refusal| refusal.outcome) {
@@ -277,7 +277,7 @@ impl Dispatcher {
             // This is recorded before the reply, because the publisher may then send its next
             // message.
             let Sending { of, topic, number } = &waiter.sending;
-            of.answered(topic, *number, result.is_ok(), waiter.reply.is_some());
+            of.on_response(topic, *number, result.is_ok(), waiter.reply.is_some());
             if result.is_ok() {
                 let took = self.deps.clock.now().saturating_sub(waiter.since);
                 metrics.acks.add(took);
@@ -321,13 +321,13 @@ impl Dispatcher {
             return false;
         };
         let mut moved = false;
-        let unanswered = self.publishing.len();
+        let pending = self.publishing.len();
         let lost = loop {
             match link.drafts.try_reserve() {
                 Ok(room) => match self.publishing.take(now, node) {
                     Some(request) => {
                         room.send(request);
-                        link.unanswered_since.get_or_insert(now);
+                        link.pending_since.get_or_insert(now);
                         moved = true;
                     }
                     None => break false,
@@ -349,7 +349,7 @@ impl Dispatcher {
             self.lose(node);
         }
         // `take` may also have refused messages, whose results are now pending.
-        moved || lost || self.publishing.len() < unanswered
+        moved || lost || self.publishing.len() < pending
     }
 
     fn relieve(&mut self, node: NodeId) {
@@ -372,11 +372,11 @@ impl Dispatcher {
         let reading = async move {
             let mut batch = Vec::new();
             while verdicts.recv_many(&mut batch, LINK_DEPTH).await > 0 {
-                let answers = std::mem::take(&mut batch);
+                let responses = std::mem::take(&mut batch);
                 inbox.put(Input::Verdicts {
                     node,
                     link,
-                    answers,
+                    responses,
                 });
             }
         };
@@ -389,7 +389,7 @@ impl Dispatcher {
                 id: link,
                 drafts,
                 full: false,
-                unanswered_since: None,
+                pending_since: None,
                 given_up,
             },
         );
@@ -399,7 +399,7 @@ impl Dispatcher {
     /// Replaces the link to a reported leader if it is silent for all shards. A new link may work.
     fn give_up_silent(&mut self, now: Duration, node: NodeId) {
         let silent = |link: &&Link| {
-            link.unanswered_since
+            link.pending_since
                 .is_some_and(|since| now >= since + SILENCE_TIMEOUT)
         };
         if let Some(link) = self.links.get(&node).filter(silent) {
@@ -429,8 +429,8 @@ impl Dispatcher {
         self.publishing.end();
         let effects: Vec<Effect> = self.publishing.effects().collect();
         for effect in effects {
-            if let Effect::Answer(ticket, result) = effect {
-                self.answer(ticket, result);
+            if let Effect::Respond(ticket, result) = effect {
+                self.respond(ticket, result);
             }
         }
     }

@@ -18,7 +18,7 @@ const MAX_REFUSED: usize = 16_384;
 pub(super) struct InFlight {
     next: AtomicU64,
     /// The number of messages without a result, by the hash of their topic.
-    unanswered: [AtomicU32; SLOTS],
+    pending: [AtomicU32; SLOTS],
     /// False if `refused` is empty, which avoids its lock.
     any_refused: AtomicBool,
     refused: Mutex<Refused>,
@@ -42,7 +42,7 @@ fn slot(topic: &TopicName) -> usize {
 impl InFlight {
     /// Returns true if a message of the topic can be placed now without overtaking another.
     pub(super) fn is_clear(&self, topic: &TopicName) -> bool {
-        self.unanswered[slot(topic)].load(Ordering::Acquire) == 0
+        self.pending[slot(topic)].load(Ordering::Acquire) == 0
             && (!self.any_refused.load(Ordering::Acquire) || {
                 let refused = self.refused.lock();
                 !refused.all && !refused.topics.contains_key(topic)
@@ -51,12 +51,12 @@ impl InFlight {
 
     /// Records that a message is being sent to its leader, and returns its number.
     pub(super) fn sent(&self, topic: &TopicName) -> u64 {
-        self.unanswered[slot(topic)].fetch_add(1, Ordering::AcqRel);
+        self.pending[slot(topic)].fetch_add(1, Ordering::AcqRel);
         self.next.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Records a message's result. `acked` is true if its publisher receives that result.
-    pub(super) fn answered(&self, topic: &TopicName, number: u64, placed: bool, acked: bool) {
+    pub(super) fn on_response(&self, topic: &TopicName, number: u64, placed: bool, acked: bool) {
         // A message without an ack neither blocks later ones nor is blocked (see `Holds`).
         if acked && (!placed || self.any_refused.load(Ordering::Acquire)) {
             let mut refused = self.refused.lock();
@@ -65,7 +65,7 @@ impl InFlight {
             self.any_refused.store(any, Ordering::Release);
         }
         // This comes last, so that a thread that sees the count drop also sees the refusal.
-        self.unanswered[slot(topic)].fetch_sub(1, Ordering::AcqRel);
+        self.pending[slot(topic)].fetch_sub(1, Ordering::AcqRel);
     }
 }
 
@@ -102,9 +102,9 @@ mod tests {
         let (stream, news) = (InFlight::default(), topic("news"));
         assert!(stream.is_clear(&news));
         let (first, second) = (stream.sent(&news), stream.sent(&news));
-        stream.answered(&news, second, true, true);
+        stream.on_response(&news, second, true, true);
         assert!(!stream.is_clear(&news));
-        stream.answered(&news, first, true, true);
+        stream.on_response(&news, first, true, true);
         assert!(stream.is_clear(&news));
     }
 
@@ -112,15 +112,15 @@ mod tests {
     fn after_a_refusal_drafts_go_through_the_leader_until_a_later_one_is_placed() {
         let (stream, news) = (InFlight::default(), topic("news"));
         let (first, second) = (stream.sent(&news), stream.sent(&news));
-        stream.answered(&news, second, false, true);
-        stream.answered(&news, first, true, true);
+        stream.on_response(&news, second, false, true);
+        stream.on_response(&news, first, true, true);
         assert!(!stream.is_clear(&news), "the second may hold others");
         assert!(stream.is_clear(&topic("chat")));
         let unacked = stream.sent(&news);
-        stream.answered(&news, unacked, true, false);
+        stream.on_response(&news, unacked, true, false);
         assert!(!stream.is_clear(&news), "it was not held itself");
         let next = stream.sent(&news);
-        stream.answered(&news, next, true, true);
+        stream.on_response(&news, next, true, true);
         assert!(stream.is_clear(&news));
     }
 
@@ -130,7 +130,7 @@ mod tests {
         for n in 0..=MAX_REFUSED + 5 {
             let topic = topic(&format!("t{n}"));
             let number = stream.sent(&topic);
-            stream.answered(&topic, number, false, true);
+            stream.on_response(&topic, number, false, true);
         }
         assert!(stream.refused.lock().topics.is_empty());
         assert!(!stream.is_clear(&topic("t0")));

@@ -224,7 +224,7 @@ async fn a_leader_elected_in_time_serves_the_waiting_drafts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unanswered_draft_is_unknown_at_its_deadline() {
+async fn a_draft_without_a_response_is_unknown_at_its_deadline() {
     let (_fixture, cluster, stream) = start().await;
     cluster.set_behavior(LeaderBehavior::Ignore);
     let lost = submit(&stream, keyed("news", "lost", "k"));
@@ -258,11 +258,11 @@ async fn a_locally_refused_draft_never_reaches_a_leader() {
     };
     let ends = submit_as(&open(), draft("$sys.a", "x")).await;
     assert_eq!(code(ends), (Code::InvalidTopic, Outcome::NotPlaced));
-    let nobody = Rights {
+    let no_rights = Rights {
         subject: Some(Arc::from("nobody")),
         ..Rights::default()
     };
-    let ends = submit_as(&nobody, news("x")).await;
+    let ends = submit_as(&no_rights, news("x")).await;
     assert_eq!(code(ends), (Code::Forbidden, Outcome::NotPlaced));
     let large = news(&"x".repeat((64 << 10) + 1));
     assert_eq!(refusal(&stream, large).await, Code::PayloadTooLarge);

@@ -72,13 +72,13 @@ impl Reading {
             async move { reading.resume_alone(&request, Duration::ZERO).await }
         };
         let tasks = self.state.deps.tracker.without_panic_handler();
-        let Some(answer) = self.rounds.join(key, &tasks, ask) else {
+        let Some(response) = self.rounds.join(key, &tasks, ask) else {
             return Err(not_ready(&topic));
         };
         tokio::select! {
             biased;
             // The channel closes without a response if the shared request has panicked.
-            answer = answer => answer.unwrap_or_else(|_| Err(not_ready(&topic))),
+            response = response => response.unwrap_or_else(|_| Err(not_ready(&topic))),
             // A late caller waits for the current request and the next, so it needs its own
             // timeout.
             () = self.state.deps.clock.sleep(READY_TIMEOUT) => Err(not_ready(&topic)),
@@ -108,8 +108,8 @@ impl Reading {
         };
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let call = |shard: ShardId, peer: Arc<dyn Peer>| {
-            let answers = peer.resume_from(shard, vec![request.clone()], wait_ms);
-            async move { answers.await.pop() }
+            let responses = peer.resume_from(shard, vec![request.clone()], wait_ms);
+            async move { responses.await.pop() }
         };
         let within = READY_TIMEOUT.max(wait);
         let resumed = self
@@ -129,7 +129,7 @@ impl Reading {
     ) -> Read<Page> {
         self.state.deps.metrics.pages.inc();
         let call = |shard: ShardId, peer: Arc<dyn Peer>| {
-            let answer = peer.page(PageRequest {
+            let response = peer.page(PageRequest {
                 shard,
                 topic: topic.clone(),
                 after,
@@ -137,10 +137,10 @@ impl Reading {
                 bytes: Run::MAX_BYTES,
                 leader,
             });
-            async move { Some(answer.await) }
+            async move { Some(response.await) }
         };
-        let asked = self.call_with_retries(topic, leader, READY_TIMEOUT, Duration::ZERO, call);
-        let mut page = asked.await?;
+        let pending = self.call_with_retries(topic, leader, READY_TIMEOUT, Duration::ZERO, call);
+        let mut page = pending.await?;
         if leader && page.gap.is_none() && page.messages.is_empty() && page.head < after {
             let since = Since::After(after);
             let resume = ResumeRequest {
@@ -163,11 +163,11 @@ impl Reading {
         query: MemberQuery,
     ) -> Read<MemberList> {
         let call = |shard: ShardId, peer: Arc<dyn Peer>| {
-            let answer = peer.members(shard, query.clone());
-            async move { Some(answer.await) }
+            let response = peer.members(shard, query.clone());
+            async move { Some(response.await) }
         };
-        let asked = self.call_with_retries(members, true, READY_TIMEOUT, Duration::ZERO, call);
-        asked.await.map_err(|why| why.topic(query.topic.clone()))
+        let pending = self.call_with_retries(members, true, READY_TIMEOUT, Duration::ZERO, call);
+        pending.await.map_err(|why| why.topic(query.topic.clone()))
     }
 
     /// Retries `call` until a node responds or `within` has passed. `call` returns `None` if it did
@@ -191,13 +191,13 @@ impl Reading {
                 && let Some(node) = self.target(shard, leader, attempt).await
                 && let Some(peer) = self.state.directory.peer(node)
             {
-                let answer_within = clock.now() + RESPONSE_TIMEOUT + extra_wait;
-                let answer = tokio::select! {
+                let respond_by = clock.now() + RESPONSE_TIMEOUT + extra_wait;
+                let response = tokio::select! {
                     biased;
-                    answer = call(shard, peer) => answer,
-                    () = clock.sleep_until(answer_within.min(deadline)) => None,
+                    response = call(shard, peer) => response,
+                    () = clock.sleep_until(respond_by.min(deadline)) => None,
                 };
-                match answer {
+                match response {
                     Some(Ok(read)) => return Ok(read),
                     Some(Err(ReadError::Refused(refusal))) => return Err(refusal),
                     Some(Err(ReadError::Reroute(redirect))) => {

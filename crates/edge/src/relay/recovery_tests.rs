@@ -46,7 +46,7 @@ async fn a_subscriber_of_a_missing_topic_follows_the_counter_across_leaders() {
         .await;
     fixture.cluster.elect(Some(NODES[2]));
     fixture.until_attach_requests(3).await;
-    let (_, _, after) = fixture.cluster.asked().pop().unwrap();
+    let (_, _, after) = fixture.cluster.attach_requests().pop().unwrap();
     assert!(after > Some(first), "{after:?}, first {first}");
     drop(relay);
     receives(&fixture, &mut subscriber, "born").await;

@@ -197,7 +197,7 @@ async fn a_silent_leader_of_an_older_term_is_abandoned() {
     let shard = directory.shard_of(relay.topic()).unwrap();
     assert!(directory.learn(shard, newer));
     fixture.until_attach_requests(2).await;
-    assert_eq!(fixture.cluster.asked()[1].0, NODES[1]);
+    assert_eq!(fixture.cluster.attach_requests()[1].0, NODES[1]);
     drop(relay);
     fixture.close().await;
 }

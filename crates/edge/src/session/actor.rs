@@ -321,11 +321,11 @@ impl State {
 
     fn respond(&mut self, id: Option<u64>, event: Event) {
         self.output.send(event);
-        self.answered(id);
+        self.mark_responded(id);
     }
 
-    fn answered(&mut self, id: Option<u64>) {
-        self.control.on_answered(id);
+    fn mark_responded(&mut self, id: Option<u64>) {
+        self.control.on_responded(id);
         if let Some(id) = id {
             self.permits.remove(&id);
         }
@@ -340,7 +340,7 @@ impl State {
 
     fn refuse(&mut self, id: Option<u64>, refusal: Refusal) {
         self.send_error(id, refusal);
-        self.answered(id);
+        self.mark_responded(id);
     }
 
     /// Sends the final event, and notifies the transport.

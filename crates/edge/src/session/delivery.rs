@@ -438,7 +438,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
             None
         };
         let pulse = IoTimes {
-            heard: None,
+            last_received: None,
             sent: state.sent,
             stuck: state.stuck,
         };

@@ -158,15 +158,15 @@ impl SessionStats {
 
     /// Returns how long the client has been silent, or `None` if its transport is one-way.
     pub(super) fn quiet(&self, now: Duration) -> Option<Duration> {
-        let heard = Duration::from_millis(self.last_activity_ms.load(Ordering::Relaxed));
-        self.interactive.then(|| now.saturating_sub(heard))
+        let last_activity = Duration::from_millis(self.last_activity_ms.load(Ordering::Relaxed));
+        self.interactive.then(|| now.saturating_sub(last_activity))
     }
 
     /// Returns when the session last received and sent something.
     pub(crate) fn pulse(&self, output: &dyn SessionOutput) -> IoTimes {
-        let heard = Duration::from_millis(self.last_activity_ms.load(Ordering::Relaxed));
+        let last_activity = Duration::from_millis(self.last_activity_ms.load(Ordering::Relaxed));
         IoTimes {
-            heard: self.interactive.then_some(heard),
+            last_received: self.interactive.then_some(last_activity),
             ..output.pulse()
         }
     }
@@ -188,7 +188,7 @@ impl SessionStats {
         let due = match pulse.stuck {
             // Heartbeats are pointless for a stalled client, and there may be thousands of those.
             Some(then) => since(then) >= stall || since(looked) >= STALL_CHECK_INTERVAL,
-            None => late(pulse.sent) || pulse.heard.is_some_and(late),
+            None => late(pulse.sent) || pulse.last_received.is_some_and(late),
         };
         let due = due
             || !self.open.load(Ordering::Relaxed)

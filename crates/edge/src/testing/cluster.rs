@@ -18,7 +18,7 @@ use fanfare_core::gap::{Page, Resumed, Since};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::leader::verdict;
 use fanfare_core::link::{
-    Attach, EdgeMessage, Ended, LeaderMessage, PageRequest, PublishAnswer, PublishRequest,
+    Attach, EdgeMessage, Ended, LeaderMessage, PageRequest, PublishReply, PublishRequest,
     ReadError, Redirect, ResumeRequest, Verdict,
 };
 use fanfare_core::message::Draft;
@@ -78,7 +78,7 @@ struct Inner {
     lose: usize,
     lost: usize,
     /// The requested attachments, with their nodes and positions.
-    asked: Vec<(NodeId, TopicName, Option<Position>)>,
+    attach_requests: Vec<(NodeId, TopicName, Option<Position>)>,
     resumes: usize,
     pages: usize,
     /// The number of messages that have arrived over publish links.
@@ -256,8 +256,8 @@ impl FakeCluster {
     }
 
     /// Returns the requested attachments, with their nodes and positions.
-    pub fn asked(&self) -> Vec<(NodeId, TopicName, Option<Position>)> {
-        self.with(|inner| inner.asked.clone())
+    pub fn attach_requests(&self) -> Vec<(NodeId, TopicName, Option<Position>)> {
+        self.with(|inner| inner.attach_requests.clone())
     }
 
     /// Returns the number of resume requests and of page requests.

@@ -106,7 +106,7 @@ impl Fixture {
 
     /// Waits until the leaders have received this many requests to attach.
     pub async fn until_attach_requests(&self, count: usize) {
-        let arrived = || self.cluster.asked().len() == count;
+        let arrived = || self.cluster.attach_requests().len() == count;
         self.until("requests to attach", arrived).await;
     }
 

@@ -11,7 +11,7 @@ use fanfare_edge::auth::Principal;
 use fanfare_edge::publish::{PublishStream, Published};
 use fanfare_protocol::json::draft;
 use fanfare_rpc::public::{
-    Caller, MAX_STREAM_DRAFTS, Publisher, Reply, StreamAnswer, StreamAnswers, StreamDraft,
+    Caller, MAX_STREAM_DRAFTS, Publisher, Reply, StreamDraft, StreamReplies, StreamReply,
 };
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -42,19 +42,19 @@ impl Publisher for GrpcApi {
         &self,
         caller: Caller,
         drafts: mpsc::Receiver<StreamDraft>,
-    ) -> Reply<StreamAnswers> {
+    ) -> Reply<StreamReplies> {
         self.reply(|api| async move {
             let principal = api.authenticate(&caller).await;
             let principal = principal.map_err(Refusal::as_publish)?;
             let allowed = principal.rights.check_publisher();
             allowed.map_err(Refusal::as_publish)?;
-            let (answers, receiver) = mpsc::channel(MAX_STREAM_DRAFTS);
+            let (responses, receiver) = mpsc::channel(MAX_STREAM_DRAFTS);
             let tasks = api.edge.deps().tracker.without_panic_handler();
             let work = Streaming {
                 stream: api.edge.publish_stream(&principal),
                 edge: api.edge,
                 principal,
-                answers,
+                responses,
                 heads: FuturesUnordered::new(),
                 waiting: BTreeMap::new(),
             };
@@ -76,9 +76,9 @@ struct Streaming {
     edge: Edge,
     stream: PublishStream,
     principal: Principal,
-    answers: mpsc::Sender<Result<StreamAnswer, Refusal>>,
+    responses: mpsc::Sender<Result<StreamReply, Refusal>>,
     /// The oldest pending message of each topic.
-    heads: FuturesUnordered<BoxFuture<'static, (TopicName, StreamAnswer)>>,
+    heads: FuturesUnordered<BoxFuture<'static, (TopicName, StreamReply)>>,
     /// The later messages of those topics.
     waiting: BTreeMap<TopicName, VecDeque<(u64, Published)>>,
 }
@@ -92,14 +92,14 @@ impl Streaming {
         while open || !self.heads.is_empty() {
             tokio::select! {
                 biased;
-                Some((topic, answer)) = self.heads.next() => {
-                    self.send(answer).await;
+                Some((topic, response)) = self.heads.next() => {
+                    self.send(response).await;
                     self.next_of(topic);
                 }
-                () = self.answers.closed() => return,
+                () = self.responses.closed() => return,
                 // Pending results are sent before the stream ends.
                 refusal = &mut over, if self.heads.is_empty() => {
-                    self.answers.send(Err(refusal)).await.ok();
+                    self.responses.send(Err(refusal)).await.ok();
                     return;
                 }
                 draft = drafts.recv(), if open => match draft {
@@ -111,11 +111,11 @@ impl Streaming {
     }
 
     /// Sends a result. [`run`](Self::run) detects a client that is gone.
-    async fn send(&mut self, answer: StreamAnswer) {
-        if let Err(why) = &answer.result {
+    async fn send(&mut self, response: StreamReply) {
+        if let Err(why) = &response.result {
             self.edge.deps().metrics.refusals.note(why.code);
         }
-        self.answers.send(Ok(answer)).await.ok();
+        self.responses.send(Ok(response)).await.ok();
     }
 
     /// Submits a message, and then those that are already queued for as long as each has an
@@ -158,7 +158,7 @@ impl Streaming {
             return false;
         }
         if let Some(result) = published.known() {
-            self.send(StreamAnswer { seq, result }).await;
+            self.send(StreamReply { seq, result }).await;
             return true;
         }
         self.waiting.insert(topic.clone(), VecDeque::new());
@@ -174,11 +174,11 @@ impl Streaming {
     }
 
     fn head(&self, topic: TopicName, seq: u64, published: Published) {
-        let answer = async move {
+        let response = async move {
             let result = published.await;
-            (topic, StreamAnswer { seq, result })
+            (topic, StreamReply { seq, result })
         };
-        self.heads.push(answer.boxed());
+        self.heads.push(response.boxed());
     }
 }
 

@@ -283,10 +283,10 @@ mod tests {
 
     #[test]
     fn a_wildcard_origin_allows_no_credentials() {
-        let mut answer = Response::default();
-        answer.extensions_mut().insert(Public);
-        Origin::Absent.add_cors_headers(&mut answer, &Origins::SameHost);
-        let headers = answer.headers();
+        let mut response = Response::default();
+        response.extensions_mut().insert(Public);
+        Origin::Absent.add_cors_headers(&mut response, &Origins::SameHost);
+        let headers = response.headers();
         assert_eq!(headers[header::ACCESS_CONTROL_ALLOW_ORIGIN], "*");
         assert!(!headers.contains_key(header::ACCESS_CONTROL_ALLOW_CREDENTIALS));
     }
@@ -304,8 +304,8 @@ mod tests {
                 let value = HeaderValue::from_static(value);
                 headers.append(header::ACCESS_CONTROL_REQUEST_HEADERS, value);
             }
-            let answer = Origin::of(&request, &listed).preflight("GET", request.headers());
-            let allowed = answer.headers().get(header::ACCESS_CONTROL_ALLOW_HEADERS);
+            let response = Origin::of(&request, &listed).preflight("GET", request.headers());
+            let allowed = response.headers().get(header::ACCESS_CONTROL_ALLOW_HEADERS);
             allowed.map(|value| value.to_str().unwrap().to_owned())
         };
         assert_eq!(

@@ -40,13 +40,13 @@ mod tests {
 
     use super::*;
     use crate::config::GatewayConfig;
-    use crate::testing::{Answer, NEWS, assert_contains, call, gateway, post};
+    use crate::testing::{HttpResponse, NEWS, assert_contains, call, gateway, post};
 
     #[tokio::test]
     async fn each_route_asks_for_a_retry_in_its_own_format() {
         let (config, edge_config) = (GatewayConfig::default(), EdgeConfig::default());
         let router = gateway(config, &edge_config, || Err(Reason::Recovering)).router();
-        let send = async |request| Answer::read(call(&router, request, "").await).await;
+        let send = async |request| HttpResponse::read(call(&router, request, "").await).await;
         for (request, outcome) in [
             (post(NEWS), "not_placed"),
             (post("/v1/publish/batch"), "not_placed"),
@@ -56,13 +56,16 @@ mod tests {
             // Load balancers probe either this path or `/v1/ready`.
             (Request::get("/"), "none"),
         ] {
-            let answer = send(request).await;
-            assert_eq!(answer.problem(), format!("503 not_ready {outcome} reroute"));
-            assert_eq!(answer.header("retry-after"), "1");
+            let response = send(request).await;
+            assert_eq!(
+                response.problem(),
+                format!("503 not_ready {outcome} reroute")
+            );
+            assert_eq!(response.header("retry-after"), "1");
         }
-        let answer = send(Request::get("/v1/ready")).await;
+        let response = send(Request::get("/v1/ready")).await;
         let body = format!("not ready: {}\n", Reason::Recovering);
-        assert_eq!((answer.status, answer.body), (503, body));
+        assert_eq!((response.status, response.body), (503, body));
         for (uri, part) in [
             // A browser's EventSource tries again only after a stream.
             ("/v1/sse?topic=news", "not_ready"),
@@ -71,9 +74,9 @@ mod tests {
             ("/v1/errors/not_ready", "not_ready"),
             ("/v1/client/index.js", "export"),
         ] {
-            let answer = send(Request::get(uri)).await;
-            assert_eq!(answer.status, 200, "{uri}");
-            assert_contains(&answer.body, part);
+            let response = send(Request::get(uri)).await;
+            assert_eq!(response.status, 200, "{uri}");
+            assert_contains(&response.body, part);
         }
     }
 }

@@ -26,7 +26,7 @@ pub(crate) fn batch() -> request::Builder {
     post("/v1/publish/batch").header("Content-Type", "application/x-ndjson")
 }
 
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) body: String,
@@ -42,7 +42,7 @@ pub(crate) async fn call(
     router.clone().oneshot(request.unwrap()).await.unwrap()
 }
 
-impl Answer {
+impl HttpResponse {
     /// Reads a response to its end.
     pub(crate) async fn read(response: Response<Body>) -> Self {
         let (parts, body) = response.into_parts();
@@ -98,10 +98,14 @@ impl Fixture {
         client
     }
 
-    pub(crate) async fn send(&self, request: request::Builder, body: impl Into<Body>) -> Answer {
-        let answer = Answer::read(call(&self.router, request, body).await).await;
-        assert_eq!(answer.header("fanfare-request-id").len(), 16);
-        assert_eq!(answer.header("x-content-type-options"), "nosniff");
-        answer
+    pub(crate) async fn send(
+        &self,
+        request: request::Builder,
+        body: impl Into<Body>,
+    ) -> HttpResponse {
+        let response = HttpResponse::read(call(&self.router, request, body).await).await;
+        assert_eq!(response.header("fanfare-request-id").len(), 16);
+        assert_eq!(response.header("x-content-type-options"), "nosniff");
+        response
     }
 }

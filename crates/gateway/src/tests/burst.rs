@@ -126,7 +126,7 @@ async fn a_client_resumes_mid_burst_after_its_last_frame() {
     let mut back = Socket::open(&fixture, &format!("{uri}&cursor={cursor}")).await;
     let mut missed = Vec::new();
     while had + missed.len() < 60 {
-        if let ServerFrame::Items { items, .. } = back.answer().await {
+        if let ServerFrame::Items { items, .. } = back.next_response().await {
             missed.extend(briefs(&items));
         }
     }

@@ -21,7 +21,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::testing::{Answer, Fixture, WaitBudget, call};
+use crate::testing::{Fixture, HttpResponse, WaitBudget, call};
 
 /// The number of consecutive heartbeats after which a wait fails. Heartbeats never stop by
 /// themselves.
@@ -30,12 +30,16 @@ const QUIET: usize = 10;
 pub(super) const HELLO: &str = r#"{"type":"hello"}"#;
 
 /// Sends a request without a body and reads the whole response.
-pub(super) async fn get(fixture: &Fixture, uri: &str) -> Answer {
+pub(super) async fn get(fixture: &Fixture, uri: &str) -> HttpResponse {
     get_with(fixture, uri, &[]).await
 }
 
-pub(super) async fn get_with(fixture: &Fixture, uri: &str, headers: &[(&str, &str)]) -> Answer {
-    let response = Answer::read(respond(fixture, request(uri, headers)).await);
+pub(super) async fn get_with(
+    fixture: &Fixture,
+    uri: &str,
+    headers: &[(&str, &str)],
+) -> HttpResponse {
+    let response = HttpResponse::read(respond(fixture, request(uri, headers)).await);
     fixture.wait_budget.soon("a whole body", response).await
 }
 
@@ -48,8 +52,8 @@ pub(super) fn request(uri: &str, headers: &[(&str, &str)]) -> Builder {
 }
 
 pub(super) async fn respond(fixture: &Fixture, request: Builder) -> Response<Body> {
-    let answer = call(&fixture.router, request, Body::empty());
-    fixture.wait_budget.soon("a response", answer).await
+    let response = call(&fixture.router, request, Body::empty());
+    fixture.wait_budget.soon("a response", response).await
 }
 
 /// An EventSource. It reads each line of an NDJSON stream as the data of an event.
@@ -270,7 +274,7 @@ impl Socket {
 
     /// Returns a summary of each item of the next frame, and its cursor.
     pub(super) async fn items(&mut self) -> (Vec<String>, Option<String>) {
-        match self.answer().await {
+        match self.next_response().await {
             ServerFrame::Items { items, cursor } => (briefs(&items), cursor),
             other => panic!("not items: {other:?}"),
         }
@@ -294,7 +298,7 @@ impl Socket {
     }
 
     /// Returns the next frame that is not a heartbeat.
-    pub(super) async fn answer(&mut self) -> ServerFrame {
+    pub(super) async fn next_response(&mut self) -> ServerFrame {
         for _ in 0..QUIET {
             match self.frame().await {
                 ServerFrame::Heartbeat => {}
@@ -345,7 +349,7 @@ pub(super) fn briefs(items: &[Received]) -> Vec<String> {
     items.iter().map(brief).collect()
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns a summary of each item of a successful poll.
     pub(super) fn items(&self) -> Vec<String> {
         briefs(&self.poll().items)

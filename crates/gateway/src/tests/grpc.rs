@@ -26,8 +26,12 @@ pub(super) async fn subscribe(fixture: &Fixture, topics: Vec<Start>) -> mpsc::Re
         ..SubscribeRequest::default()
     };
     let service = &fixture.grpc;
-    let answer = service.subscribe(Caller::default(), request);
-    fixture.wait_budget.soon("an answer", answer).await.unwrap()
+    let response = service.subscribe(Caller::default(), request);
+    fixture
+        .wait_budget
+        .soon("an answer", response)
+        .await
+        .unwrap()
 }
 
 pub(super) async fn page(fixture: &Fixture, request: HistoryRequest) -> HistoryPage {
@@ -54,10 +58,10 @@ async fn a_call_receives_responses_items_and_the_end() {
     let fixture = Fixture::start().await;
     let head = fixture.cluster.publish("news", "1");
     let mut events = subscribe(&fixture, vec![start("news", None)]).await;
-    let Some(Event::Subscribed(answer)) = next(&fixture, &mut events).await else {
+    let Some(Event::Subscribed(response)) = next(&fixture, &mut events).await else {
         panic!()
     };
-    assert_eq!((answer.answer, answer.head), (Answer::Latest, head));
+    assert_eq!((response.answer, response.head), (Answer::Latest, head));
     let at = fixture.cluster.publish("news", "2");
     let Some(Event::Items(items)) = next(&fixture, &mut events).await else {
         panic!()
@@ -109,15 +113,15 @@ async fn an_unread_call_loses_nothing_and_a_dropped_one_is_cleaned_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn history_comes_in_pages_and_waits_if_asked() {
+async fn history_comes_in_pages_and_waits_on_request() {
     let fixture = Fixture::start().await;
     let head = fixture.cluster.publish_numbers("news", 1..=25);
     let (mut after, mut sizes) = (None, Vec::new());
     loop {
-        let answer = page(&fixture, request("news", after)).await;
-        sizes.push(answer.page.messages.len());
-        after = Some(answer.next);
-        if !answer.more {
+        let response = page(&fixture, request("news", after)).await;
+        sizes.push(response.page.messages.len());
+        after = Some(response.next);
+        if !response.more {
             break;
         }
     }
@@ -132,8 +136,8 @@ async fn history_comes_in_pages_and_waits_if_asked() {
         fixture.sleep_secs(3).await;
         fixture.cluster.publish("news", "26")
     };
-    let (answer, at) = tokio::join!(waited, published);
-    assert_eq!(answer.next, at);
+    let (response, at) = tokio::join!(waited, published);
+    assert_eq!(response.next, at);
 
     fixture.cluster.delete("news");
     let gone = page(&fixture, request("news", Some(at))).await;
@@ -161,9 +165,9 @@ async fn a_waiting_page_reports_the_current_start_of_the_history() {
             wait,
             ..request("news", Some(seen))
         };
-        let answer = page(&fixture, request).await;
-        assert_eq!((answer.page.messages.len(), answer.next), (1, head));
-        assert_eq!(answer.page.start.offset.0, 7, "{wait:?}");
+        let response = page(&fixture, request).await;
+        assert_eq!((response.page.messages.len(), response.next), (1, head));
+        assert_eq!(response.page.start.offset.0, 7, "{wait:?}");
     }
     drop(events);
     fixture.close().await;
@@ -179,7 +183,7 @@ async fn a_forbidden_topic_is_refused_before_anything_is_attached() {
     };
     let refused = fixture.grpc.subscribe(Caller::default(), request).await;
     assert_eq!(refused.unwrap_err().code.as_str(), "invalid_topic");
-    assert_eq!(fixture.cluster.asked().len(), 0);
+    assert_eq!(fixture.cluster.attach_requests().len(), 0);
     fixture.close().await;
 }
 

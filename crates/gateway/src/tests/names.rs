@@ -29,12 +29,12 @@ async fn sessions_are_listed_with_their_names_and_joins() {
 
     let roster = fixture.edge.roster();
     let listed = |agent: Option<&str>| -> Vec<String> {
-        let mut asked = SessionsAsked {
+        let mut query = SessionsAsked {
             limit: 10,
             ..SessionsAsked::default()
         };
-        asked.whom.agent = agent.map(str::to_owned);
-        let sessions = roster.page(&asked).sessions.into_iter();
+        query.whom.agent = agent.map(str::to_owned);
+        let sessions = roster.page(&query).sessions.into_iter();
         sessions
             .map(|info| format!("{} {:?}", info.name.unwrap(), info.joins))
             .collect()
@@ -61,14 +61,14 @@ async fn sessions_with_many_long_joins_are_listed_in_shorter_pages() {
     }
 
     let roster = fixture.edge.roster();
-    let mut asked = SessionsAsked {
+    let mut query = SessionsAsked {
         limit: SESSIONS,
         ..SessionsAsked::default()
     };
-    let first = roster.page(&asked);
+    let first = roster.page(&query);
     assert!((1..SESSIONS).contains(&first.sessions.len()));
-    asked.after = first.next;
-    let rest = roster.page(&asked);
+    query.after = first.next;
+    let rest = roster.page(&query);
     assert_eq!(first.sessions.len() + rest.sessions.len(), SESSIONS);
     assert_eq!(rest.next, None);
 }

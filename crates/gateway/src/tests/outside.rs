@@ -8,12 +8,12 @@ use super::*;
 use crate::config::Origins;
 
 /// Returns everything that a cache would store of a response.
-fn kept(answer: &Answer) -> (BTreeMap<String, String>, &str) {
-    let headers = answer.headers.iter();
+fn kept(response: &HttpResponse) -> (BTreeMap<String, String>, &str) {
+    let headers = response.headers.iter();
     let headers = headers
         .filter(|(name, _)| *name != "fanfare-request-id")
         .map(|(name, value)| (name.to_string(), value.to_str().unwrap().to_owned()));
-    (headers.collect(), &answer.body)
+    (headers.collect(), &response.body)
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,9 +101,9 @@ async fn a_handshake_with_another_version_gets_the_supported_version() {
         ("sec-websocket-version", "8"),
         ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
     ];
-    let answer = get_with(&fixture, "/v1/ws", &old).await;
+    let response = get_with(&fixture, "/v1/ws", &old).await;
     assert_eq!(
-        (answer.status, answer.header("sec-websocket-version")),
+        (response.status, response.header("sec-websocket-version")),
         (400, "13")
     );
     fixture.close().await;
@@ -132,8 +132,8 @@ async fn an_oversized_frame_is_refused_and_the_session_continues() {
 #[tokio::test(start_paused = true)]
 async fn an_explanation_is_found_behind_a_base_path() {
     let fixture = Fixture::with(|config| config.http.base_path = "/push".to_owned()).await;
-    let answer = get(&fixture, "/v1/nothing").await;
+    let response = get(&fixture, "/v1/nothing").await;
     let begin = "{\"type\":\"/push/v1/errors/no_route\",";
-    assert!(answer.body.starts_with(begin), "{}", answer.body);
+    assert!(response.body.starts_with(begin), "{}", response.body);
     fixture.close().await;
 }

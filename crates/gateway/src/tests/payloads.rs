@@ -9,7 +9,7 @@ use fanfare_core::receipt::Refusal;
 
 use super::*;
 
-async fn json(fixture: &Fixture, body: impl Into<Body>) -> Answer {
+async fn json(fixture: &Fixture, body: impl Into<Body>) -> HttpResponse {
     let request = Request::post(NEWS).header("Content-Type", "application/json");
     fixture.send(request, body).await
 }
@@ -17,8 +17,8 @@ async fn json(fixture: &Fixture, body: impl Into<Body>) -> Answer {
 async fn grpc(fixture: &Fixture, content_type: &str, payload: &str) -> Result<(), Refusal> {
     let draft = draft("news", content_type, payload);
     let within = Duration::from_secs(5);
-    let answer = fixture.grpc.publish(Caller::default(), draft, within).await;
-    answer.map(drop)
+    let response = fixture.grpc.publish(Caller::default(), draft, within).await;
+    response.map(drop)
 }
 
 #[tokio::test(start_paused = true)]
@@ -41,12 +41,12 @@ async fn invalid_json_is_refused_on_every_transport() {
     let fixture = Fixture::start().await;
     let deep = format!("{}{}", "[".repeat(10_000), "]".repeat(10_000));
     let detail = "more than 100 levels of lists and objects, at column 101";
-    let answer = json(&fixture, deep.clone()).await;
-    assert_contains(&answer.problem(), " invalid_payload ");
-    assert_contains(&answer.body, detail);
+    let response = json(&fixture, deep.clone()).await;
+    assert_contains(&response.problem(), " invalid_payload ");
+    assert_contains(&response.body, detail);
     let line = format!("{{\"topic\":\"news\",\"data\":{deep}}}");
-    let answer = fixture.send(batch(), line).await;
-    assert_contains(&answer.body, detail);
+    let response = fixture.send(batch(), line).await;
+    assert_contains(&response.body, detail);
     let refusal = grpc(&fixture, "application/json", &deep).await.unwrap_err();
     assert_contains(&refusal.detail, detail);
     assert_eq!(fixture.cluster.received(), 0);
@@ -55,13 +55,18 @@ async fn invalid_json_is_refused_on_every_transport() {
 #[tokio::test(start_paused = true)]
 async fn a_refusal_of_json_says_what_is_wrong_and_where() {
     let fixture = Fixture::start().await;
-    let answer = json(&fixture, "{\n  \"temp\": NaN\n}").await;
+    let response = json(&fixture, "{\n  \"temp\": NaN\n}").await;
     let detail = "`NaN` is not valid JSON, at line 2, column 11";
-    assert!(answer.json()["detail"].as_str().unwrap().ends_with(detail));
+    assert!(
+        response.json()["detail"]
+            .as_str()
+            .unwrap()
+            .ends_with(detail)
+    );
     let lines = "{\"topic\":\"news\",\"data\":\"a\"}\n{\"topic\":\"news\",\"data\":\"b\",}";
-    let answer = fixture.send(batch(), lines).await;
+    let response = fixture.send(batch(), lines).await;
     let detail = "a comma with nothing after it, at column 28";
-    assert_contains(&answer.body, detail);
+    assert_contains(&response.body, detail);
     assert_eq!(fixture.cluster.placed("news"), ["a"]);
 }
 
@@ -91,9 +96,9 @@ async fn a_batch_that_is_not_ndjson_gets_one_error() {
         (wide(&format!("\u{feff}{object}\r\n{object}\r\n")), "UTF-16"),
         (wide(&format!("{object}\n{object}\n")), "UTF-16"),
     ] {
-        let answer = fixture.send(batch(), body).await;
-        assert_eq!(answer.body.lines().count(), 1, "{}", answer.body);
-        let problem = &answer.json()["error"];
+        let response = fixture.send(batch(), body).await;
+        assert_eq!(response.body.lines().count(), 1, "{}", response.body);
+        let problem = &response.json()["error"];
         assert!(
             problem["detail"].as_str().unwrap().contains(detail),
             "{problem}"

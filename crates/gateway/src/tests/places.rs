@@ -21,8 +21,8 @@ async fn the_first_of_several_responses_carries_the_positions_of_the_other_topic
     socket.request("subscribe", 3, "chat").await;
 
     // The socket could break here, so the cursor must cover both topics.
-    let answer = socket.subscribed().await;
-    let cursor: Cursor = answer.cursor.unwrap().parse().unwrap();
+    let response = socket.subscribed().await;
+    let cursor: Cursor = response.cursor.unwrap().parse().unwrap();
     assert_eq!(cursor, both);
     subscribed(socket.frame().await);
     socket.close().await;
@@ -40,9 +40,9 @@ async fn a_temporarily_refused_topic_keeps_its_position() {
     socket.error().await;
     fixture.cluster.elect(Some(NODES[0]));
     socket.request("subscribe", 3, "news").await;
-    let answer = socket.subscribed().await;
+    let response = socket.subscribed().await;
     // The socket could break before the client has subscribed to the other topic again.
-    let cursor: Cursor = answer.cursor.unwrap().parse().unwrap();
+    let cursor: Cursor = response.cursor.unwrap().parse().unwrap();
     assert_eq!(cursor, both);
     socket.close().await;
     fixture.close().await;

@@ -3,8 +3,8 @@
 use super::*;
 
 /// The URL of `rel="next"`.
-fn next(answer: &Answer) -> String {
-    let link = answer.header("link").strip_prefix('<').unwrap();
+fn next(response: &HttpResponse) -> String {
+    let link = response.header("link").strip_prefix('<').unwrap();
     link.strip_suffix(">; rel=\"next\"").unwrap().to_owned()
 }
 
@@ -67,14 +67,14 @@ async fn a_poll_stops_at_its_limit_and_continues_from_there() {
     let mut sizes = Vec::new();
     let mut seen = 0;
     loop {
-        let answer = get(&fixture, &url).await;
-        let read = answer.poll();
+        let response = get(&fixture, &url).await;
+        let read = response.poll();
         for item in briefs(&read.items) {
             seen += 1;
             assert!(item.ends_with(&format!(" {seen}")), "{item}");
         }
         sizes.push(read.items.len());
-        url = next(&answer);
+        url = next(&response);
         if !read.more {
             break;
         }
@@ -109,12 +109,12 @@ async fn a_long_poll_waits_for_the_first_item() {
         fixture.sleep_secs(7).await;
         fixture.cluster.publish("news", "2")
     };
-    let (answer, at) = tokio::join!(polled, published);
-    assert_eq!(answer.items(), [format!("{at} 2")]);
+    let (response, at) = tokio::join!(polled, published);
+    assert_eq!(response.items(), [format!("{at} 2")]);
     assert_eq!((fixture.now() - begin).as_secs(), 7);
 
     let missed = fixture.cluster.publish("news", "3");
-    let at_once = get(&fixture, &next(&answer)).await;
+    let at_once = get(&fixture, &next(&response)).await;
     assert_eq!(at_once.items(), [format!("{missed} 3")]);
     assert_eq!((fixture.now() - begin).as_secs(), 7);
 
@@ -134,10 +134,10 @@ async fn a_long_poll_waits_only_once() {
         fixture.sleep_secs(4).await;
         fixture.cluster.elect(Some(NODES[0]));
     };
-    let (answer, ()) = tokio::join!(polled, elected);
+    let (response, ()) = tokio::join!(polled, elected);
     let took = (fixture.now() - begin).as_millis();
     assert!((9_000..=10_100).contains(&took), "{took} ms");
-    assert!(answer.poll().items.is_empty());
+    assert!(response.poll().items.is_empty());
     fixture.close().await;
 }
 
@@ -151,8 +151,8 @@ async fn a_long_poll_bypasses_a_silent_leader() {
     fixture.cluster.elect(Some(NODES[1]));
     let begin = fixture.now();
     let url = format!("/v1/poll?topic=news&wait=20&from={seen}");
-    let answer = get(&fixture, &url).await;
-    assert_eq!(answer.items(), [format!("{at} 2")]);
+    let response = get(&fixture, &url).await;
+    assert_eq!(response.items(), [format!("{at} 2")]);
     let took = fixture.now() - begin;
     assert!(took < Duration::from_secs(5), "{took:?}");
     fixture.close().await;
@@ -216,11 +216,17 @@ async fn a_gap_alone_completes_a_poll() {
     let fixture = Fixture::start().await;
     let at = fixture.cluster.publish("news", "1");
     fixture.cluster.delete("news");
-    let answer = get(&fixture, &format!("/v1/poll?topic=news&from={at}")).await;
-    let read = answer.poll();
+    let response = get(&fixture, &format!("/v1/poll?topic=news&from={at}")).await;
+    let read = response.poll();
     let head = read.topics[0].head;
     assert_eq!(briefs(&read.items), [format!("epoch_changed {at}..{head}")]);
-    assert!(get(&fixture, &next(&answer)).await.poll().items.is_empty());
+    assert!(
+        get(&fixture, &next(&response))
+            .await
+            .poll()
+            .items
+            .is_empty()
+    );
     fixture.close().await;
 }
 
@@ -345,8 +351,8 @@ async fn a_page_opened_without_a_leader_keeps_its_start_position() {
 async fn one_refused_topic_refuses_the_whole_poll() {
     let fixture = Fixture::start().await;
     fixture.cluster.publish("news", "1");
-    let answer = get(&fixture, "/v1/poll?topic=news&topic=$vault").await;
-    assert_eq!(answer.problem(), "400 invalid_topic none give_up");
+    let response = get(&fixture, "/v1/poll?topic=news&topic=$vault").await;
+    assert_eq!(response.problem(), "400 invalid_topic none give_up");
     assert_eq!(fixture.cluster.reads(), (0, 0), "no request was sent");
     fixture.close().await;
 }

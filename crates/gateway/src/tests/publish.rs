@@ -13,10 +13,10 @@ use super::*;
 #[tokio::test(start_paused = true)]
 async fn a_publish_returns_its_position() {
     let fixture = Fixture::start().await;
-    let answer = fixture.send(post(NEWS), "hi").await;
-    assert_eq!(answer.status, 200);
+    let response = fixture.send(post(NEWS), "hi").await;
+    assert_eq!(response.status, 200);
     let ack = r#"{"topic":"news","position":"101-1","class":"durable","reached":"durable","duplicate":false}"#;
-    assert_eq!(answer.body, format!("{ack}\n"));
+    assert_eq!(response.body, format!("{ack}\n"));
     let keyed = post(NEWS).header("Idempotency-Key", "\"a1\"");
     let first = fixture.send(keyed, "two").await;
     assert_eq!(first.json()["dedup"]["remaining_ms"], 120_000);
@@ -31,12 +31,12 @@ async fn a_publish_returns_its_position() {
 #[tokio::test(start_paused = true)]
 async fn ack_none_is_202_and_placed_in_the_background() {
     let fixture = Fixture::start().await;
-    let answer = fixture
+    let response = fixture
         .send(post("/v1/publish?topic=news&ack=none"), "quiet")
         .await;
-    assert_eq!(answer.status, 202);
+    assert_eq!(response.status, 202);
     let ack = r#"{"topic":"news","class":"durable","reached":"none"}"#;
-    assert_eq!(answer.body, format!("{ack}\n"), "a line, for terminals");
+    assert_eq!(response.body, format!("{ack}\n"), "a line, for terminals");
     fixture.edge.publisher().idle().await;
     assert_eq!(fixture.cluster.placed("news"), ["quiet"]);
 }
@@ -45,10 +45,10 @@ async fn ack_none_is_202_and_placed_in_the_background() {
 async fn a_client_error_is_named_and_nothing_is_placed() {
     let fixture = Fixture::start().await;
     let refused = async |request, body: &'static str, status_and_code: &str, field: &str| {
-        let answer = fixture.send(request, body).await;
+        let response = fixture.send(request, body).await;
         let expected = format!("{status_and_code} not_placed give_up");
-        assert_eq!(answer.problem(), expected, "{field}");
-        assert_eq!(answer.json()["field"], field);
+        assert_eq!(response.problem(), expected, "{field}");
+        assert_eq!(response.json()["field"], field);
     };
     const INVALID: &str = "400 invalid_argument";
     for (query, problem, field) in [
@@ -85,11 +85,14 @@ async fn a_payload_above_the_limit_is_413_with_and_without_a_length() {
     let fixture = Fixture::start().await;
     let fits = "x".repeat(64 << 10);
     assert_eq!(fixture.send(post(NEWS), fits.clone()).await.status, 200);
-    let answer = fixture.send(post(NEWS), fits.clone() + "x").await;
-    assert_contains(&answer.problem(), "413 ");
+    let response = fixture.send(post(NEWS), fits.clone() + "x").await;
+    assert_contains(&response.problem(), "413 ");
     let parts = futures_util::stream::iter([fits, "x".to_owned()]).map(Ok::<_, std::io::Error>);
-    let answer = fixture.send(post(NEWS), Body::from_stream(parts)).await;
-    assert_eq!(answer.problem(), "413 payload_too_large not_placed give_up");
+    let response = fixture.send(post(NEWS), Body::from_stream(parts)).await;
+    assert_eq!(
+        response.problem(),
+        "413 payload_too_large not_placed give_up"
+    );
     let sized = post(NEWS).header("Content-Length", (64 << 10) + 1);
     // The declared length is refused before the body is read.
     assert_contains(&fixture.send(sized, Body::empty()).await.problem(), "413 ");
@@ -116,12 +119,12 @@ async fn refusals_of_the_leader_keep_code_status_outcome_and_advice() {
         fixture
             .cluster
             .set_behavior(LeaderBehavior::Refuse(refusal));
-        let answer = fixture.send(post(NEWS), "x").await;
+        let response = fixture.send(post(NEWS), "x").await;
         let outcome = code.publish_outcome();
         let expected = format!("{status} {code} {} {advice}", outcome.as_str());
-        assert_eq!(answer.problem(), expected);
-        assert_eq!(answer.header("retry-after"), "2", "seconds, rounded up");
-        assert_eq!(answer.header("cache-control"), "no-store");
+        assert_eq!(response.problem(), expected);
+        assert_eq!(response.header("retry-after"), "2", "seconds, rounded up");
+        assert_eq!(response.header("cache-control"), "no-store");
         assert_ne!(outcome, Outcome::None);
     }
 }
@@ -131,13 +134,13 @@ async fn expectations_and_keys_are_checked_by_the_leader() {
     let fixture = Fixture::start().await;
     let first = "/v1/publish?topic=news&expect=0-0";
     assert_eq!(fixture.send(post(first), "a").await.status, 200);
-    let answer = fixture.send(post(first), "b").await;
-    assert_contains(&answer.problem(), "412 ");
-    assert_eq!(answer.json()["head"], "101-1");
+    let response = fixture.send(post(first), "b").await;
+    assert_contains(&response.problem(), "412 ");
+    assert_eq!(response.json()["head"], "101-1");
     let keyed = || post(NEWS).header("Idempotency-Key", "k");
     fixture.send(keyed(), "c").await;
-    let answer = fixture.send(keyed(), "another body").await;
-    assert_contains(&answer.problem(), "422 idempotency_mismatch");
+    let response = fixture.send(keyed(), "another body").await;
+    assert_contains(&response.problem(), "422 idempotency_mismatch");
 }
 
 #[tokio::test(start_paused = true)]
@@ -145,30 +148,30 @@ async fn an_unknown_outcome_is_504_and_an_unsent_message_is_503() {
     let fixture = Fixture::start().await;
     let url = "/v1/publish?topic=news&timeout=2";
     fixture.cluster.set_behavior(LeaderBehavior::Ignore);
-    let answer = fixture.send(post(url), "x").await;
+    let response = fixture.send(post(url), "x").await;
     assert_eq!(
-        answer.problem(),
+        response.problem(),
         "504 outcome_unknown unknown retry_same_key"
     );
-    assert_eq!(answer.json()["topic"], "news");
+    assert_eq!(response.json()["topic"], "news");
     fixture.cluster.elect(None);
     fixture.cluster.set_behavior(LeaderBehavior::Serve);
-    let answer = fixture.send(post(url), "x").await;
-    assert_eq!(answer.problem(), "503 no_quorum not_placed retry_later");
+    let response = fixture.send(post(url), "x").await;
+    assert_eq!(response.problem(), "503 no_quorum not_placed retry_later");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_body_timeout_is_408_without_a_body() {
     let fixture = Fixture::start().await;
     let never = futures_util::stream::pending::<Result<Vec<u8>, std::io::Error>>();
-    let answer = fixture.send(post(NEWS), Body::from_stream(never)).await;
-    assert_eq!((answer.status, answer.body.as_str()), (408, ""));
+    let response = fixture.send(post(NEWS), Body::from_stream(never)).await;
+    assert_eq!((response.status, response.body.as_str()), (408, ""));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leaving_node_sends_publishers_elsewhere() {
     let fixture = Fixture::start().await;
     fixture.edge.drain(Duration::from_secs(1)).await;
-    let answer = fixture.send(post(NEWS), "x").await;
-    assert_eq!(answer.problem(), "503 draining not_placed reroute");
+    let response = fixture.send(post(NEWS), "x").await;
+    assert_eq!(response.problem(), "503 draining not_placed reroute");
 }

@@ -33,7 +33,7 @@ async fn a_vanished_client_is_detected() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_answers_pings_is_kept() {
+async fn a_client_that_responds_to_pings_is_kept() {
     let fixture = Fixture::start().await;
     fixture.allow_waiting(60);
     let mut socket = Socket::listen(&fixture, "/v1/ws?topic=news&heartbeat=5").await;

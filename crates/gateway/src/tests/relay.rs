@@ -22,7 +22,7 @@ async fn a_new_leader_is_followed_from_the_last_position() {
     events.assert_delivers(&fixture, "new leader").await;
     // Messages in flight were either delivered or dropped by the old leader. The relay asks the new
     // leader for the rest.
-    let (node, _, after) = fixture.cluster.asked().last().unwrap().clone();
+    let (node, _, after) = fixture.cluster.attach_requests().last().unwrap().clone();
     assert_eq!(node, NODES[1]);
     assert!(after >= Some(at.before()), "{after:?}");
     drop(events);
@@ -35,7 +35,7 @@ async fn a_leaderless_period_pauses_delivery_without_a_retry_storm() {
     let mut events = listening(&fixture).await;
     fixture.cluster.elect(None);
     fixture.sleep_secs(30).await;
-    let attempts = fixture.cluster.asked().len();
+    let attempts = fixture.cluster.attach_requests().len();
     assert!(attempts < 80, "{attempts} attempts");
     fixture.cluster.elect(Some(NODES[2]));
     events.assert_delivers(&fixture, "at last").await;
@@ -44,7 +44,7 @@ async fn a_leaderless_period_pauses_delivery_without_a_retry_storm() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unanswered_attachment_is_retried_without_affecting_others() {
+async fn an_attachment_without_a_response_is_retried_without_affecting_others() {
     let fixture = Fixture::start().await;
     let mut events = listening(&fixture).await;
     let other = &neighbour("news");
@@ -52,7 +52,7 @@ async fn an_unanswered_attachment_is_retried_without_affecting_others() {
     let uri = format!("/v1/sse?topic={other}");
     let waiting = Events::listen(&fixture, &uri).await;
     let attempts = |name: &str| {
-        let all = fixture.cluster.asked();
+        let all = fixture.cluster.attach_requests();
         all.iter().filter(|row| row.1.as_str() == name).count()
     };
     fixture.until("retries", || attempts(other) >= 3).await;
@@ -131,7 +131,7 @@ async fn digests_that_match_leave_everything_alone() {
         events.assert_delivers(&fixture, &n.to_string()).await;
         fixture.sleep_secs(1).await;
     }
-    assert_eq!(fixture.cluster.asked().len(), 1);
+    assert_eq!(fixture.cluster.attach_requests().len(), 1);
     drop(events);
     fixture.close().await;
 }
@@ -244,8 +244,8 @@ async fn concurrent_head_requests_are_coalesced() {
     let fixture = Fixture::start().await;
     fixture.cluster.publish("news", "1");
     let polls = (0..50).map(|_| get(&fixture, "/v1/poll?topic=news&from=latest"));
-    let answers = futures_util::future::join_all(polls).await;
-    assert!(answers.iter().all(|answer| answer.status == 200));
+    let responses = futures_util::future::join_all(polls).await;
+    assert!(responses.iter().all(|response| response.status == 200));
     assert!(
         fixture.cluster.reads().0 <= 3,
         "{:?}",
@@ -260,9 +260,9 @@ async fn a_request_to_a_silent_leader_times_out() {
     fixture.allow_waiting(5);
     fixture.cluster.mute(NODES[0]);
     let begin = fixture.now();
-    let answer = get(&fixture, "/v1/poll?topic=news").await;
-    assert_eq!(answer.status, 503);
-    assert_contains(&answer.body, "\"not_ready\"");
+    let response = get(&fixture, "/v1/poll?topic=news").await;
+    assert_eq!(response.status, 503);
+    assert_contains(&response.body, "\"not_ready\"");
     let took = (fixture.now() - begin).as_secs();
     assert!((5..7).contains(&took), "{took} s");
     fixture.close().await;

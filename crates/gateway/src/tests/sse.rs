@@ -88,8 +88,8 @@ async fn a_browser_that_comes_back_gets_what_it_missed() {
 async fn a_missing_topic_starts_with_its_first_message() {
     let fixture = Fixture::start().await;
     let mut events = Events::open(&fixture, "/v1/sse?topic=later", &[]).await;
-    let (answer, _, head) = events.subscribed().await;
-    assert_eq!((answer, head.offset.0), ("latest", 0));
+    let (response, _, head) = events.subscribed().await;
+    assert_eq!((response, head.offset.0), ("latest", 0));
     let at = fixture.cluster.publish("later", "first");
     assert!(at.epoch > head.epoch && at.offset.0 == 1);
     assert_eq!(events.one_item().await, format!("{at} first"));

@@ -17,8 +17,8 @@ async fn opened() -> (Fixture, Position) {
 async fn poll(fixture: &Fixture, begins: u64, query: String) -> (Vec<String>, u128) {
     fixture.sleep_secs(begins).await;
     let begin = fixture.now();
-    let answer = get(fixture, &format!("/v1/poll?topic=news&{query}")).await;
-    (answer.items(), (fixture.now() - begin).as_millis())
+    let response = get(fixture, &format!("/v1/poll?topic=news&{query}")).await;
+    (response.items(), (fixture.now() - begin).as_millis())
 }
 
 #[tokio::test(start_paused = true)]
@@ -31,8 +31,8 @@ async fn identical_polls_share_one_subscription_and_all_receive() {
         assert_eq!(fixture.deps.metrics.sessions.get(), 50);
         fixture.cluster.publish("news", "2")
     };
-    let (answers, at) = tokio::join!(join_all(polls), published);
-    for (items, _) in answers {
+    let (responses, at) = tokio::join!(join_all(polls), published);
+    for (items, _) in responses {
         assert_eq!(items, [format!("{at} 2")]);
     }
     let metrics = &fixture.deps.metrics;
@@ -92,11 +92,11 @@ async fn polls_with_another_limit_or_other_topics_wait_separately() {
     };
     // These two limits have the same slot.
     let polls = [wait(0, &both), wait(1, "&limit=65"), wait(2, "&limit=1")];
-    let (answers, ()) = tokio::join!(join_all(polls), published);
+    let (responses, ()) = tokio::join!(join_all(polls), published);
     let (a, two, three) = (chat.next(), head.next(), head.next().next());
-    assert_eq!(answers[0].0, [format!("{a} a")]);
-    assert_eq!(answers[1].0, [format!("{two} 2"), format!("{three} 3")]);
-    assert_eq!(answers[2].0, [format!("{two} 2")]);
+    assert_eq!(responses[0].0, [format!("{a} a")]);
+    assert_eq!(responses[1].0, [format!("{two} 2"), format!("{three} 3")]);
+    assert_eq!(responses[2].0, [format!("{two} 2")]);
     fixture.close().await;
 }
 

@@ -94,7 +94,7 @@ async fn the_initial_cursor_applies_only_to_the_first_subscription_of_a_topic() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn bad_frames_are_read_no_faster_than_they_are_answered() {
+async fn bad_frames_are_read_no_faster_than_their_errors_are_sent() {
     let fixture = Fixture::start().await;
     let mut socket = Socket::listen_with_room(&fixture, "/v1/ws?topic=news", 1_000).await;
     let mut sent = 0;
@@ -104,7 +104,10 @@ async fn bad_frames_are_read_no_faster_than_they_are_answered() {
         assert!(sent < 100_000, "bad frames pile up without bound");
     }
     for _ in 0..sent {
-        assert!(matches!(socket.answer().await, ServerFrame::Error { .. }));
+        assert!(matches!(
+            socket.next_response().await,
+            ServerFrame::Error { .. }
+        ));
     }
     socket.close().await;
     fixture.close().await;
@@ -245,12 +248,12 @@ async fn a_session_of_two_topics_has_cursors_if_it_asks() {
         Socket::open(&fixture, &format!("/v1/ws?topic=a&topic=b&cursor={cursor}")).await;
     again.frame().await;
     let mut items = Vec::new();
-    let mut answers = 0;
-    while answers < 2 || items.is_empty() {
+    let mut responses = 0;
+    while responses < 2 || items.is_empty() {
         match again.frame().await {
-            ServerFrame::Subscribed(answer) => {
-                assert_eq!(answer.answer.as_str(), "recovered");
-                answers += 1;
+            ServerFrame::Subscribed(response) => {
+                assert_eq!(response.answer.as_str(), "recovered");
+                responses += 1;
             }
             ServerFrame::Items {
                 items: some,

@@ -60,7 +60,7 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     let limits = call.gateway().limits();
     // The channel holds every result and a final error, because over HTTP/1.1 the response is not
     // read before the request is complete.
-    let (lines, answers) = mpsc::channel(limits.batch_lines.saturating_add(1));
+    let (lines, responses) = mpsc::channel(limits.batch_lines.saturating_add(1));
     let edge = call.edge();
     let reader = Reader {
         edge: edge.clone(),
@@ -80,7 +80,7 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         (header::CONTENT_TYPE, NDJSON),
         (header::CACHE_CONTROL, "no-store"),
     ];
-    let body = Body::from_stream(encode_results(answers, &call.context.id, metrics));
+    let body = Body::from_stream(encode_results(responses, &call.context.id, metrics));
     Ok((headers, body).into_response())
 }
 
@@ -199,19 +199,19 @@ impl Reader {
 
 /// Encodes the results in order, and combines those that are available into one write.
 fn encode_results(
-    answers: mpsc::Receiver<Line>,
+    responses: mpsc::Receiver<Line>,
     id: &RequestId,
     metrics: Arc<Metrics>,
 ) -> impl futures_util::Stream<Item = Result<Bytes, std::convert::Infallible>> + use<> {
-    let state = (answers, None::<Line>, 0_usize, (id.clone(), metrics));
+    let state = (responses, None::<Line>, 0_usize, (id.clone(), metrics));
     stream::unfold(
         state,
-        |(mut answers, held, mut index, context)| async move {
+        |(mut responses, held, mut index, context)| async move {
             let (id, metrics) = &context;
             let mut out = Vec::new();
             let mut line = match held {
                 Some(line) => line,
-                None => answers.recv().await?,
+                None => responses.recv().await?,
             };
             let held = loop {
                 let result = match line {
@@ -227,13 +227,13 @@ fn encode_results(
                 }
                 put_line(&mut out, index, result, id);
                 index += 1;
-                line = match answers.try_recv() {
+                line = match responses.try_recv() {
                     Ok(line) if out.len() < WRITE_BYTES => line,
                     Ok(line) => break Some(line),
                     Err(_) => break None,
                 };
             };
-            Some((Ok(Bytes::from(out)), (answers, held, index, context)))
+            Some((Ok(Bytes::from(out)), (responses, held, index, context)))
         },
     )
 }

@@ -62,14 +62,14 @@ mod tests {
         let from = ConnectInfo(std::net::SocketAddr::from(([192, 0, 2, 1], 1)));
         let ask = || fixture.send(Request::get("/v1/ready").extension(from), "");
         for _ in 0..5 {
-            let answer = ask().await;
-            assert_eq!((answer.status, answer.body.as_str()), (200, "ok\n"));
+            let response = ask().await;
+            assert_eq!((response.status, response.body.as_str()), (200, "ok\n"));
         }
         *fixture.readiness.lock() = Err(Reason::CutOff);
-        let answer = ask().await;
-        assert_eq!(answer.status, 503);
-        assert_eq!(answer.header("cache-control"), "no-store");
-        assert_eq!(answer.body, format!("not ready: {}\n", Reason::CutOff));
+        let response = ask().await;
+        assert_eq!(response.status, 503);
+        assert_eq!(response.header("cache-control"), "no-store");
+        assert_eq!(response.body, format!("not ready: {}\n", Reason::CutOff));
         // A client that connects anyway is still served where possible.
         assert_eq!(fixture.send(Request::get("/"), "").await.status, 200);
     }

@@ -116,8 +116,8 @@ async fn an_http2_connection_may_be_idle_and_ends_with_goaway() {
     next(&mut client, GOAWAY, 0).await;
     // A request may be in flight, so the final GOAWAY comes only after the client has acknowledged
     // a ping.
-    let asked = next(&mut client, PING, 0).await;
-    client.send(frame(PING, ACK, &asked)).await;
+    let ping = next(&mut client, PING, 0).await;
+    client.send(frame(PING, ACK, &ping)).await;
     next(&mut client, GOAWAY, 0).await;
     assert_eq!(client.end().await, "");
 }

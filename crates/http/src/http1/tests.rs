@@ -151,7 +151,7 @@ async fn a_pending_request_is_dropped_when_its_client_disconnects() {
 
 #[tokio::test]
 async fn a_pipelined_request_and_a_half_close_do_not_lose_the_response() {
-    let (gate, mut asked) = tokio::sync::mpsc::channel::<tokio::sync::oneshot::Sender<()>>(2);
+    let (gate, mut requested) = tokio::sync::mpsc::channel::<tokio::sync::oneshot::Sender<()>>(2);
     let service = tower::service_fn(move |_: Request<Body>| {
         let gate = gate.clone();
         async move {
@@ -165,7 +165,7 @@ async fn a_pipelined_request_and_a_half_close_do_not_lose_the_response() {
     let mut client = endpoint.connect().await;
     let post = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi";
     client.send(post).await;
-    let first = asked.recv().await.unwrap();
+    let first = requested.recv().await.unwrap();
     client.send(post).await;
     client.close_write().await;
     first.send(()).unwrap();

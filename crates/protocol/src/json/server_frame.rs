@@ -124,7 +124,7 @@ impl Subscribed {
     }
 
     /// Appends the members that describe where the subscription starts.
-    pub(crate) fn put_answer(&self, out: &mut Vec<u8>) {
+    pub(crate) fn put_response(&self, out: &mut Vec<u8>) {
         put_string_field(out, "class", self.class.as_str());
         put_string_field(out, "answer", self.answer.as_str());
         put_unescaped_field_if(out, "from", self.from);
@@ -243,7 +243,7 @@ impl ServerFrame {
             Self::Subscribed(subscribed) => {
                 put_begin(out, "subscribed", subscribed.id);
                 put_string_field(out, "topic", subscribed.topic.as_str());
-                subscribed.put_answer(out);
+                subscribed.put_response(out);
                 put_string_field_if(out, "cursor", subscribed.cursor.as_deref());
             }
             Self::Items { items, cursor } => {

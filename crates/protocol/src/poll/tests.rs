@@ -87,13 +87,13 @@ fn the_next_url_is_canonical() {
 proptest! {
     #[test]
     fn the_next_url_keeps_the_parameters(names in prop::collection::btree_set("[!-)+-=?-~]{1,8}", 1..5), limit in 1..=1_000_usize, wait in 0..=50_u64) {
-        let mut asked = query("topic=x");
-        asked.topics = names.iter().filter_map(|name| name.parse().ok()).collect();
-        prop_assume!(!asked.topics.is_empty());
-        asked.topics.sort();
-        (asked.limit, asked.wait) = (limit, std::time::Duration::from_secs(wait));
-        let url = next_url("", &asked, None);
-        prop_assert_eq!(query(url.strip_prefix("/v1/poll?").unwrap()), asked);
+        let mut request = query("topic=x");
+        request.topics = names.iter().filter_map(|name| name.parse().ok()).collect();
+        prop_assume!(!request.topics.is_empty());
+        request.topics.sort();
+        (request.limit, request.wait) = (limit, std::time::Duration::from_secs(wait));
+        let url = next_url("", &request, None);
+        prop_assert_eq!(query(url.strip_prefix("/v1/poll?").unwrap()), request);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::channel::MAX_MESSAGE;
-use super::public::{PublicClient, answer};
+use super::public::{PublicClient, await_response};
 use crate::convert::Malformed;
 use crate::convert::repair::repair;
 use crate::convert::roster::clients_request_to_pb;
@@ -69,7 +69,7 @@ impl PublicClient {
         &self,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, CallError> {
-        answer(self.settings.long_timeout, call).await
+        await_response(self.settings.long_timeout, call).await
     }
 
     /// Awaits the response and converts it to a core type.
@@ -256,7 +256,7 @@ impl PublicClient {
             lost,
         } = request;
         let mut client = self.cluster();
-        let answered = match shard {
+        let response = match shard {
             Some(ShardId(shard)) => {
                 let mut call = self.request(pb::RepairShardRequest {
                     shard,
@@ -264,7 +264,7 @@ impl PublicClient {
                     lost,
                 });
                 call.set_timeout(REPAIR_TIMEOUT);
-                answer(REPAIR_TIMEOUT, client.repair_shard(call)).await?
+                await_response(REPAIR_TIMEOUT, client.repair_shard(call)).await?
             }
             None => {
                 let mut call = self.request(pb::RepairMetadataRequest {
@@ -272,10 +272,10 @@ impl PublicClient {
                     lost,
                 });
                 call.set_timeout(REPAIR_TIMEOUT);
-                answer(REPAIR_TIMEOUT, client.repair_metadata(call)).await?
+                await_response(REPAIR_TIMEOUT, client.repair_metadata(call)).await?
             }
         };
-        Ok(repair(answered, shard)?)
+        Ok(repair(response, shard)?)
     }
 
     /// Returns the positions of the given topics. Topics that do not exist are omitted.
@@ -314,9 +314,9 @@ impl PublicClient {
     /// Returns a page of the node's sessions.
     pub async fn sessions(
         &self,
-        asked: SessionsAsked,
+        query: SessionsAsked,
     ) -> Result<SessionsPage<SessionInfo>, CallError> {
-        let call = self.admin_request(asked.into());
+        let call = self.admin_request(query.into());
         self.decoded(self.cluster().list_sessions(call)).await
     }
 

@@ -57,7 +57,7 @@ impl Failure {
 }
 
 /// Awaits the response to a unary call, for at most `within`.
-pub(crate) async fn answer<T>(
+pub(crate) async fn await_response<T>(
     within: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
 ) -> Result<T, Failure> {

@@ -11,12 +11,12 @@ use crate::pb::peer as pb;
 use crate::raft::RaftError;
 
 /// The response to a heartbeat. `None` means that the other node does not support the stream.
-pub(super) type Answer = Option<Result<Bytes, RaftError>>;
+pub(super) type HeartbeatResult = Option<Result<Bytes, RaftError>>;
 
 /// A pending heartbeat and its reply channel.
 pub(super) struct QueuedHeartbeat {
     pub(super) call: pb::RaftCall,
-    pub(super) answer: oneshot::Sender<Answer>,
+    pub(super) answer: oneshot::Sender<HeartbeatResult>,
 }
 
 /// The heartbeats to one generation of a node. Clones share the same queue.

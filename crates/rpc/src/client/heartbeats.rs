@@ -10,13 +10,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 
-use crate::convert::raft::answer_from_pb;
+use crate::convert::raft::response_from_pb;
 use crate::pb::peer as pb;
 use crate::pb::peer::raft_client::RaftClient;
 use crate::raft::RaftError;
 
 use super::failure::Failure;
-use super::heartbeat_queue::{Answer, Heartbeats, QueuedHeartbeat};
+use super::heartbeat_queue::{HeartbeatResult, Heartbeats, QueuedHeartbeat};
 use super::lane::Connection;
 use super::remote::Remote;
 
@@ -24,7 +24,7 @@ use super::remote::Remote;
 const MAX_QUEUED: usize = 2_048;
 /// The maximum number of unanswered heartbeats, including those that their callers have abandoned.
 /// Further ones fail.
-const MAX_UNANSWERED: usize = 4_096;
+const MAX_PENDING: usize = 4_096;
 /// The maximum number of heartbeats per message.
 const MAX_BATCH: usize = 512;
 /// The maximum number of messages buffered for the connection.
@@ -35,16 +35,16 @@ const MAX_YIELDS: usize = 4;
 impl Remote {
     /// Sends a heartbeat and waits for the response. Returns `None`, without sending it, if the
     /// other node does not support batched heartbeats.
-    pub(super) async fn heartbeat(&self, call: pb::RaftCall) -> Answer {
+    pub(super) async fn heartbeat(&self, call: pb::RaftCall) -> HeartbeatResult {
         let Heartbeats(inner) = &self.lanes.heartbeats;
         if inner.unsupported.load(Ordering::Acquire) {
             return None;
         }
-        let (answer, answered) = oneshot::channel();
+        let (answer, receiver) = oneshot::channel();
         if let Err(error) = self.enqueue(QueuedHeartbeat { call, answer }) {
             return Some(Err(error));
         }
-        answered.await.unwrap_or_else(|_| Some(Err(ended())))
+        receiver.await.unwrap_or_else(|_| Some(Err(ended())))
     }
 
     /// Queues a heartbeat for the task that owns the stream, and starts that task if necessary.
@@ -68,7 +68,7 @@ impl Remote {
         let task = Task {
             queue: receiver,
             frames,
-            unanswered: BTreeMap::new(),
+            pending: BTreeMap::new(),
             number: 0,
             timeout: self.dialer.settings.short_timeout,
         };
@@ -90,7 +90,7 @@ impl Remote {
 struct Task {
     queue: mpsc::Receiver<QueuedHeartbeat>,
     frames: mpsc::Sender<pb::RaftCalls>,
-    unanswered: BTreeMap<u64, oneshot::Sender<Answer>>,
+    pending: BTreeMap<u64, oneshot::Sender<HeartbeatResult>>,
     number: u64,
     /// How long the other node may stay silent while a response is outstanding.
     timeout: Duration,
@@ -105,7 +105,7 @@ impl Task {
         mark_unsupported: impl FnOnce(),
     ) {
         let opening = tokio::time::timeout(self.timeout, client.heartbeats(request));
-        let answer: Answer = match opening.await {
+        let response: HeartbeatResult = match opening.await {
             Ok(Ok(opened)) => Some(Err(self.exchange(opened.into_inner()).await)),
             Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
                 mark_unsupported();
@@ -116,28 +116,28 @@ impl Task {
         };
         self.queue.close();
         while let Some(waiting) = self.queue.recv().await {
-            respond(waiting.answer, answer.clone());
+            respond(waiting.answer, response.clone());
         }
-        for (_, waiting) in self.unanswered {
-            respond(waiting, answer.clone());
+        for (_, waiting) in self.pending {
+            respond(waiting, response.clone());
         }
     }
 
     /// Sends batches and delivers responses until the stream ends or all senders are gone. Returns
     /// the error for the remaining heartbeats.
-    async fn exchange(&mut self, mut answers: Streaming<pb::RaftAnswers>) -> RaftError {
+    async fn exchange(&mut self, mut responses: Streaming<pb::RaftAnswers>) -> RaftError {
         let frames = self.frames.clone();
         let mut next = Vec::with_capacity(MAX_BATCH);
         // A single timer checks for progress, and runs only while responses are outstanding.
         let mut timer = std::pin::pin!(tokio::time::sleep(self.timeout));
         let (mut timer_running, mut got_response) = (false, false);
         loop {
-            if !timer_running && !self.unanswered.is_empty() {
+            if !timer_running && !self.pending.is_empty() {
                 timer.set(tokio::time::sleep(self.timeout));
                 (timer_running, got_response) = (true, false);
             }
             tokio::select! { biased;
-                incoming = answers.message() => match incoming {
+                incoming = responses.message() => match incoming {
                     Ok(Some(message)) => {
                         got_response = true;
                         self.handle_responses(message);
@@ -146,7 +146,7 @@ impl Task {
                     Err(status) => return Failure::from(status).into(),
                 },
                 () = &mut timer, if timer_running => {
-                    if !got_response && !self.unanswered.is_empty() {
+                    if !got_response && !self.pending.is_empty() {
                         return RaftError::Timeout;
                     }
                     timer_running = false;
@@ -191,12 +191,12 @@ impl Task {
         if answer.is_closed() {
             return None;
         }
-        if self.unanswered.len() >= MAX_UNANSWERED {
+        if self.pending.len() >= MAX_PENDING {
             respond(answer, Some(Err(too_many())));
             return None;
         }
         self.number += 1;
-        self.unanswered.insert(self.number, answer);
+        self.pending.insert(self.number, answer);
         Some(pb::raft_calls::Numbered {
             number: self.number,
             call: Some(call),
@@ -206,17 +206,17 @@ impl Task {
     fn handle_responses(&mut self, pb::RaftAnswers { answers }: pb::RaftAnswers) {
         for pb::raft_answers::Numbered { number, answer } in answers {
             // Each number is answered once. Ignore unknown and repeated ones.
-            if let Some(waiting) = self.unanswered.remove(&number) {
+            if let Some(waiting) = self.pending.remove(&number) {
                 let answer = answer.unwrap_or(pb::RaftAnswer { result: None });
-                respond(waiting, Some(answer_from_pb(answer)));
+                respond(waiting, Some(response_from_pb(answer)));
             }
         }
     }
 }
 
 /// Delivers a response, unless the caller has gone.
-fn respond(waiting: oneshot::Sender<Answer>, answer: Answer) {
-    drop(waiting.send(answer));
+fn respond(waiting: oneshot::Sender<HeartbeatResult>, response: HeartbeatResult) {
+    drop(waiting.send(response));
 }
 
 fn ended() -> RaftError {

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use fanfare_core::link::{
-    EdgeMessage, LeaderMessage, PublishAnswer, PublishRequest, Redirect, Verdict,
+    EdgeMessage, LeaderMessage, PublishReply, PublishRequest, Redirect, Verdict,
 };
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use futures_util::{StreamExt as _, stream};
@@ -27,7 +27,7 @@ pub(crate) const LINK_QUEUE: usize = 256;
 pub(super) async fn publish(
     remote: Remote,
     mut drafts: mpsc::Receiver<PublishRequest>,
-    answers: mpsc::Sender<PublishAnswer>,
+    responses: mpsc::Sender<PublishReply>,
 ) {
     let (uplink, body) = mpsc::channel(1);
     // No draft is taken before the response headers arrive, so a call that fails has sent nothing.
@@ -40,7 +40,7 @@ pub(super) async fn publish(
         Err(failure) => tracing::debug!(node = %remote.node, %failure, "publish link refused"),
         Ok(verdicts) => {
             let sending = forward_drafts(&mut drafts, &mut taken, uplink);
-            let receiving = forward("publish", verdicts, |batch| batch.verdicts, &answers);
+            let receiving = forward("publish", verdicts, |batch| batch.verdicts, &responses);
             exchange(sending, receiving).await;
         }
     }
@@ -48,7 +48,7 @@ pub(super) async fn publish(
     let mut unsent = stream::iter(taken).chain(ReceiverStream::new(drafts));
     while let Some(PublishRequest { seq, .. }) = unsent.next().await {
         let verdict = Verdict::Reroute(Redirect::default());
-        if answers.send(PublishAnswer { seq, verdict }).await.is_err() {
+        if responses.send(PublishReply { seq, verdict }).await.is_err() {
             break;
         }
     }

@@ -18,7 +18,7 @@ use crate::pb::peer as pb;
 use crate::pb::peer::members_client::MembersClient;
 
 use super::channel::{ClientSettings, MAX_MESSAGE};
-use super::failure::{Failure, answer};
+use super::failure::{Failure, await_response};
 use super::lane::{Connection, Lane};
 use super::pool::PeerClients;
 
@@ -160,7 +160,9 @@ where
     Result<T, E>: TryFrom<Raw, Error = Malformed>,
     E: MemberError,
 {
-    let raw = answer(within, call).await.map_err(CallError::from)?;
+    let raw = await_response(within, call)
+        .await
+        .map_err(CallError::from)?;
     let result = <Result<T, E>>::try_from(raw).map_err(CallError::from)?;
     if result.as_ref().is_err_and(E::is_wrong_node) {
         connection.mark_wrong();

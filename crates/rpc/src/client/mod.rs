@@ -22,7 +22,7 @@ pub(crate) use channel::MAX_MESSAGE;
 pub(crate) use failure::not_connected;
 pub use generations::At;
 pub use pool::PeerClients;
-pub use public::{Answers, Events, PublicClient};
+pub use public::{Events, PublicClient, Responses};
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use fanfare_core::code::{Code, Outcome};
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{
-    EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest, ReadError, Redirect,
+    EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
 use fanfare_core::presence::link::{ClaimRequest, Report};
@@ -39,7 +39,8 @@ impl Remote {
         Sent: Future<Output = Result<Response<Raw>, Status>>,
     {
         let request = self.request_with_timeout(body, within)?;
-        self.answer(within, send(self.clone(), request)).await
+        self.await_response(within, send(self.clone(), request))
+            .await
     }
 
     /// Sends a read and decodes its response. A transport failure becomes a redirect, because
@@ -71,10 +72,10 @@ impl Remote {
 }
 
 impl Peer for Remote {
-    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
-        let (answers, rx) = mpsc::channel(LINK_QUEUE);
+    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
+        let (responses, rx) = mpsc::channel(LINK_QUEUE);
         let tasks = self.dialer.tasks.without_panic_handler();
-        tasks.spawn(link::publish(self.clone(), drafts, answers));
+        tasks.spawn(link::publish(self.clone(), drafts, responses));
         rx
     }
 
@@ -124,7 +125,9 @@ impl Peer for Remote {
                     wait_ms,
                 };
                 let call = remote.request_with_timeout(call, within)?;
-                let response = remote.answer(within, remote.links().stand(call)).await?;
+                let response = remote
+                    .await_response(within, remote.links().stand(call))
+                    .await?;
                 let results = response.results.into_iter().map(Result::try_from);
                 let results = results.collect::<Result<Vec<_>, Malformed>>()?;
                 match results.len() == count {

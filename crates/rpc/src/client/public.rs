@@ -88,7 +88,8 @@ impl PublicClient {
         let mut request = self.request(pb::PublishRequest { draft });
         request.set_timeout(within);
         let mut client = PublisherClient::new(self.channel.clone());
-        let pb::PublishResponse { receipt } = answer(within, client.publish(request)).await?;
+        let pb::PublishResponse { receipt } =
+            await_response(within, client.publish(request)).await?;
         Ok(required(receipt, "receipt")?.try_into()?)
     }
 
@@ -100,13 +101,13 @@ impl PublicClient {
     pub async fn publish_stream(
         &self,
         drafts: mpsc::Receiver<StreamDraft>,
-    ) -> Result<Answers, CallError> {
+    ) -> Result<Responses, CallError> {
         let drafts = ReceiverStream::new(drafts).map(stream_request);
         let mut client =
             PublisherClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
         let call = client.publish_stream(self.request(drafts));
-        let incoming = answer(self.settings.long_timeout, call).await?;
-        Ok(Answers { incoming })
+        let incoming = await_response(self.settings.long_timeout, call).await?;
+        Ok(Responses { incoming })
     }
 
     /// Opens a session. `cursor` is a cursor in text form as it was received, and overrides
@@ -123,7 +124,7 @@ impl PublicClient {
         let mut client =
             SubscriberClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
         let call = client.subscribe(self.request(call));
-        let incoming = answer(self.settings.long_timeout, call).await?;
+        let incoming = await_response(self.settings.long_timeout, call).await?;
         Ok(Events { incoming })
     }
 
@@ -134,7 +135,7 @@ impl PublicClient {
         call.set_timeout(within);
         let mut client =
             HistoryClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
-        let page = answer(within, client.page(call)).await?;
+        let page = await_response(within, client.page(call)).await?;
         Ok(page.try_into()?)
     }
 
@@ -144,7 +145,9 @@ impl PublicClient {
         let mut call = self.request(pb::ListMembersRequest::from(query));
         call.set_timeout(within);
         let mut client = PresenceClient::new(self.channel.clone());
-        Ok(answer(within, client.list(call)).await?.try_into()?)
+        Ok(await_response(within, client.list(call))
+            .await?
+            .try_into()?)
     }
 }
 
@@ -165,7 +168,7 @@ fn stream_request(sent: StreamDraft) -> pb::PublishStreamRequest {
 
 /// Awaits the response to a call, or the headers of a stream. It waits slightly longer than
 /// `within`, so that the server's deadline expires first.
-pub(super) async fn answer<T>(
+pub(super) async fn await_response<T>(
     within: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
 ) -> Result<T, CallError> {
@@ -178,11 +181,11 @@ pub(super) async fn answer<T>(
 
 /// The responses of a publish stream.
 #[derive(Debug)]
-pub struct Answers {
+pub struct Responses {
     incoming: tonic::Streaming<pb::PublishStreamResponse>,
 }
 
-impl Answers {
+impl Responses {
     /// Returns the next draft's sequence number and result.
     ///
     /// `None` is the normal end after a half-close, and an error is any other end. In both cases,

@@ -8,11 +8,11 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::convert::raft::answer_from_pb;
+use crate::convert::raft::response_from_pb;
 use crate::pb::peer as pb;
 use crate::raft::{RaftCall, RaftError, RaftRoute};
 
-use super::failure::{Failure, answer};
+use super::failure::{Failure, await_response};
 use super::generations::At;
 use super::pool::PeerClients;
 use super::remote::Remote;
@@ -45,7 +45,7 @@ impl PeerClients {
             let RaftCall { route, body, bulk } = call;
             let mut client = remote.raft(bulk);
             let call = remote.request_with_timeout((route, body).into(), within)?;
-            answer_from_pb(answer(within, client.call(call)).await?)
+            response_from_pb(await_response(within, client.call(call)).await?)
         }
         .boxed()
     }
@@ -65,7 +65,7 @@ impl PeerClients {
         async move {
             let remote = remote.ok_or(RaftError::UnknownNode)?;
             match remote.heartbeat((route, body.clone()).into()).await {
-                Some(answer) => answer,
+                Some(response) => response,
                 None => {
                     let bulk = false;
                     let call = RaftCall { route, body, bulk };
@@ -86,15 +86,15 @@ impl PeerClients {
         bulk: bool,
         bodies: mpsc::Receiver<Bytes>,
     ) -> mpsc::Receiver<Result<Bytes, RaftError>> {
-        let (answers, rx) = mpsc::channel(PIPELINE);
+        let (responses, rx) = mpsc::channel(PIPELINE);
         let remote = self.remote_at(at);
         self.calls().spawn(async move {
             let ended = match remote {
-                Some(remote) => pipeline(remote, route, bulk, bodies, &answers).await,
+                Some(remote) => pipeline(remote, route, bulk, bodies, &responses).await,
                 None => Err(RaftError::UnknownNode),
             };
             if let Err(error) = ended
-                && answers.send(Err(error)).await.is_err()
+                && responses.send(Err(error)).await.is_err()
             {
                 tracing::trace!("a pipeline was dropped before it ended");
             }
@@ -108,7 +108,7 @@ async fn pipeline(
     route: RaftRoute,
     bulk: bool,
     bodies: mpsc::Receiver<Bytes>,
-    answers: &mpsc::Sender<Result<Bytes, RaftError>>,
+    responses: &mpsc::Sender<Result<Bytes, RaftError>>,
 ) -> Result<(), RaftError> {
     let mut first = Some(pb::RaftRoute::from(route));
     let calls = ReceiverStream::new(bodies).map(move |body| pb::RaftCall {
@@ -118,18 +118,18 @@ async fn pipeline(
     let call = remote.request(calls)?;
     let mut client = remote.raft(bulk);
     let opened = tokio::select! { biased;
-        () = answers.closed() => return Ok(()),
+        () = responses.closed() => return Ok(()),
         opened = client.pipeline(call) => opened,
     };
     let mut incoming = opened.map_err(Failure::from)?.into_inner();
     loop {
         let next = tokio::select! { biased;
-            () = answers.closed() => return Ok(()),
+            () = responses.closed() => return Ok(()),
             next = incoming.message() => next.map_err(Failure::from)?,
         };
         let Some(raw) = next else { return Ok(()) };
-        let answer = answer_from_pb(raw)?;
-        if answers.send(Ok(answer)).await.is_err() {
+        let response = response_from_pb(raw)?;
+        if responses.send(Ok(response)).await.is_err() {
             return Ok(());
         }
     }

@@ -10,7 +10,7 @@ use crate::pb::peer::peer_client::PeerClient;
 use crate::pb::peer::raft_client::RaftClient;
 
 use super::channel::{Dialer, Lanes, MAX_MESSAGE};
-use super::failure::{Failure, answer};
+use super::failure::{Failure, await_response};
 use super::generations::Generations;
 use super::lane::Connection;
 
@@ -50,17 +50,17 @@ impl Remote {
 
     /// Awaits a response for at most `within`. If the node refuses the call because it has
     /// restarted, records its new generation.
-    pub(super) async fn answer<T>(
+    pub(super) async fn await_response<T>(
         &self,
         within: Duration,
         call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     ) -> Result<T, Failure> {
-        let answered = answer(within, call).await;
-        if let Err(Failure::Misdirected(refused)) = &answered {
+        let response = await_response(within, call).await;
+        if let Err(Failure::Misdirected(refused)) = &response {
             self.generations
                 .record_refusal(self.node, refused, &self.local);
         }
-        answered
+        response
     }
 
     /// Awaits the response headers of a link, which a serving node sends immediately.
@@ -68,7 +68,8 @@ impl Remote {
         &self,
         call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     ) -> Result<T, Failure> {
-        self.answer(self.dialer.settings.short_timeout, call).await
+        self.await_response(self.dialer.settings.short_timeout, call)
+            .await
     }
 
     pub(super) fn links(&self) -> PeerClient<Connection> {

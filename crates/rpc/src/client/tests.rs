@@ -9,7 +9,7 @@ use fanfare_core::code::Code;
 use fanfare_core::gap::{Page, Resumed, Since};
 use fanfare_core::id::{Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::link::{
-    Attach, AttachId, EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest,
+    Attach, AttachId, EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest,
     ReadError, Redirect, ResumeRequest, Run, Verdict,
 };
 use fanfare_core::message::{Draft, Message};
@@ -73,8 +73,8 @@ fn redirect(leader: u64) -> Redirect {
 }
 
 impl Peer for Script {
-    fn publish(&self, mut drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
-        let (answers, rx) = mpsc::channel(4);
+    fn publish(&self, mut drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
+        let (responses, rx) = mpsc::channel(4);
         self.tasks.spawn(async move {
             let mut offset = 0;
             while let Some(PublishRequest {
@@ -92,7 +92,7 @@ impl Peer for Script {
                     }
                     _ => Verdict::Placed(receipt(&draft, offset)),
                 };
-                if answers.send(PublishAnswer { seq, verdict }).await.is_err() {
+                if responses.send(PublishReply { seq, verdict }).await.is_err() {
                     return;
                 }
             }
@@ -109,8 +109,8 @@ impl Peer for Script {
         self.edges.lock().insert(edge);
         let (words, rx) = mpsc::channel(4);
         self.tasks.spawn(async move {
-            while let Some(said) = messages.recv().await {
-                let EdgeMessage::Attach(rows) = said else {
+            while let Some(sent) = messages.recv().await {
+                let EdgeMessage::Attach(rows) = sent else {
                     continue;
                 };
                 for row in rows {
@@ -118,8 +118,8 @@ impl Peer for Script {
                         after: row.after.unwrap_or(Position::new(7, 0)),
                         messages: (1..=3).map(message).collect(),
                     };
-                    let said = LeaderMessage::Run(row.id, run, Duration::from_micros(row.id.0));
-                    if words.send(said).await.is_err() {
+                    let sent = LeaderMessage::Run(row.id, run, Duration::from_micros(row.id.0));
+                    if words.send(sent).await.is_err() {
                         return;
                     }
                 }
@@ -202,14 +202,14 @@ impl RaftHandler for Script {
         sender: NodeId,
         route: RaftRoute,
         mut bodies: mpsc::Receiver<Bytes>,
-        answers: mpsc::Sender<Result<Bytes, RaftError>>,
+        responses: mpsc::Sender<Result<Bytes, RaftError>>,
     ) -> BoxFuture<'static, ()> {
         let script = Self::default();
         async move {
             while let Some(body) = bodies.recv().await {
-                let answer = script.serve(sender, route, body).await;
-                let failed = answer.is_err();
-                if answers.send(answer).await.is_err() || failed {
+                let response = script.serve(sender, route, body).await;
+                let failed = response.is_err();
+                if responses.send(response).await.is_err() || failed {
                     return;
                 }
             }
@@ -329,7 +329,7 @@ impl Pair {
     }
 
     /// Opens a publish link to node 2.
-    fn publish(&self) -> (mpsc::Sender<PublishRequest>, mpsc::Receiver<PublishAnswer>) {
+    fn publish(&self) -> (mpsc::Sender<PublishRequest>, mpsc::Receiver<PublishReply>) {
         let (drafts, rx) = mpsc::channel(16);
         (drafts, self.peer(2).publish(rx))
     }
@@ -413,10 +413,10 @@ async fn assert_drafts_are_rerouted(peer: &dyn Peer, count: u64) {
     for seq in 0..count {
         drafts.send(request(seq, 0)).await.unwrap();
     }
-    let mut answers = peer.publish(rx);
+    let mut responses = peer.publish(rx);
     for seq in 0..count {
         let verdict = Verdict::Reroute(Redirect::default());
-        assert_eq!(answers.recv().await, Some(PublishAnswer { seq, verdict }));
+        assert_eq!(responses.recv().await, Some(PublishReply { seq, verdict }));
     }
-    assert_eq!(answers.recv().await, None);
+    assert_eq!(responses.recv().await, None);
 }

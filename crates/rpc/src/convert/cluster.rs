@@ -30,7 +30,7 @@ impl From<ClusterStatus> for pb::ClusterView {
             alive,
             full,
             slow,
-            node: answers,
+            node: responses,
             not_ready,
             data_gone,
             mut versions,
@@ -66,7 +66,7 @@ impl From<ClusterStatus> for pb::ClusterView {
             nodes,
             shards: shards.map(|(row, now)| shard(row, now).into()).collect(),
             readiness: Some(pb::Readiness {
-                node: answers.0,
+                node: responses.0,
                 why_not: not_ready.map_or_else(String::new, |why| why.to_string()),
             }),
             metadata: Some(metadata.into()),

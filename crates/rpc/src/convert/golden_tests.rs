@@ -11,7 +11,7 @@ use fanfare_core::code::Code;
 use fanfare_core::gap::Policy;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::link::{
-    Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, Live, PublishAnswer,
+    Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, Live, PublishReply,
     PublishRequest, Redirect, Run, Verdict,
 };
 use fanfare_core::message::{Ack, Content, Draft, Key, Message, Meta};
@@ -98,7 +98,7 @@ fn membership_messages_keep_their_encoding() {
         leader: Some(NodeId(1)),
     });
     let joined = round_trip::<pb::JoinAnswer, Result<NodeId, JoinError>>;
-    let answer = round_trip::<pb::ProposeAnswer, Result<Outcome, ProposeError>>;
+    let response = round_trip::<pb::ProposeAnswer, Result<Outcome, ProposeError>>;
     let now = all(vec![
         ("adopt", round_trip::<pb::AdoptRequest, _>(adopt())),
         ("adopt_refused", round_trip::<pb::AdoptAnswer, _>(member)),
@@ -109,8 +109,8 @@ fn membership_messages_keep_their_encoding() {
         ("join_closed", joined(Err(JoinError::Closed))),
         ("join_taken", joined(Ok(NodeId(4)))),
         ("propose", call.encode_to_vec()),
-        ("propose_done", answer(done)),
-        ("propose_elsewhere", answer(elsewhere)),
+        ("propose_done", response(done)),
+        ("propose_elsewhere", response(elsewhere)),
     ]);
     let old = values("members.txt", &now);
     assert_eq!(old, now);
@@ -149,7 +149,7 @@ fn request() -> PublishRequest {
     }
 }
 
-fn verdicts() -> Vec<(&'static str, PublishAnswer)> {
+fn verdicts() -> Vec<(&'static str, PublishReply)> {
     let receipt = Receipt {
         topic: "news".parse().unwrap(),
         position: Some(Position::new(7, 42)),
@@ -168,8 +168,8 @@ fn verdicts() -> Vec<(&'static str, PublishAnswer)> {
         ("verdict_refused", Verdict::Refused(refusal)),
         ("verdict_reroute", Verdict::Reroute(redirect)),
     ];
-    let answer = |(name, verdict)| (name, PublishAnswer { seq: 5, verdict });
-    verdicts.into_iter().map(answer).collect()
+    let response = |(name, verdict)| (name, PublishReply { seq: 5, verdict });
+    verdicts.into_iter().map(response).collect()
 }
 
 fn edge_message() -> Vec<(&'static str, EdgeMessage)> {

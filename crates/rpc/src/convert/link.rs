@@ -6,7 +6,7 @@ use fanfare_core::code::{Advice, Code, Outcome};
 use fanfare_core::gap::Policy;
 use fanfare_core::id::ShardId;
 use fanfare_core::link::{
-    Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, Live, PublishAnswer,
+    Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, Live, PublishReply,
     PublishRequest, Redirect, Run, Verdict,
 };
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
@@ -52,7 +52,7 @@ pub(crate) fn request(raw: pb::Draft, metas: &mut MetaCache) -> Result<PublishRe
 }
 
 wire! {
-    PublishAnswer = pb::Verdict { seq, verdict in Required }
+    PublishReply = pb::Verdict { seq, verdict in Required }
     Receipt = pb::Receipt { topic, position, class, reached, duplicate, dedup_remaining_ms }
     Redirect = pb::Redirect { leader, term }
     Refusal = pb::Refusal { code, outcome, detail, field, topic, head, retry_after_ms }

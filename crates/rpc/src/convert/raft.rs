@@ -12,8 +12,8 @@ wire! {
     (RaftRoute, Bytes) as (route, body) = pb::RaftCall { route in Required, body }
 }
 
-pub(crate) fn answer_to_pb(answer: Result<Bytes, RaftError>) -> pb::RaftAnswer {
-    let result = match answer {
+pub(crate) fn response_to_pb(response: Result<Bytes, RaftError>) -> pb::RaftAnswer {
+    let result = match response {
         Ok(body) => pb::raft_answer::Result::Body(body),
         Err(RaftError::NotHere) => pb::raft_answer::Result::NotHere(true),
         Err(error) => pb::raft_answer::Result::Failed(error.to_string()),
@@ -23,7 +23,7 @@ pub(crate) fn answer_to_pb(answer: Result<Bytes, RaftError>) -> pb::RaftAnswer {
     }
 }
 
-pub(crate) fn answer_from_pb(
+pub(crate) fn response_from_pb(
     pb::RaftAnswer { result }: pb::RaftAnswer,
 ) -> Result<Bytes, RaftError> {
     match required(result, "result").map_err(|bad| RaftError::Failed(bad.to_string()))? {

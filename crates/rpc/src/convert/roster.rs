@@ -94,7 +94,7 @@ impl TryFrom<pb::DisconnectRequest> for Target {
 
     fn try_from(pb::DisconnectRequest { whom }: pb::DisconnectRequest) -> Result<Self, Malformed> {
         use pb::disconnect_request::Whom as Raw;
-        let nobody = || {
+        let no_target = || {
             Malformed::new(
                 "whom",
                 "needs a session, or a filter that selects the sessions to end",
@@ -104,7 +104,7 @@ impl TryFrom<pb::DisconnectRequest> for Target {
             Some(Raw::Session(session)) if !session.is_empty() => {
                 return Ok(Self::Session(session));
             }
-            Some(Raw::Session(_)) | None => return Err(nobody()),
+            Some(Raw::Session(_)) | None => return Err(no_target()),
             Some(Raw::Subject(subject)) => Whom {
                 subject: Wire::from_wire(subject)?,
                 ..Whom::default()
@@ -112,7 +112,7 @@ impl TryFrom<pb::DisconnectRequest> for Target {
             Some(Raw::All(filter)) => filter.try_into()?,
         };
         match all == Whom::default() {
-            true => Err(nobody()),
+            true => Err(no_target()),
             false => Ok(Self::All(all)),
         }
     }

@@ -53,8 +53,8 @@ fn a_call_for_another_node_cluster_or_start_is_refused() {
     assert_eq!(exact(call(identity(1, 3), 2, 2)), Reason::OtherGeneration);
     assert_eq!(exact(call(identity(1, 3), 2, 4)), Reason::OtherGeneration);
     assert_eq!(exact(MetadataMap::new()), Reason::BadHeader);
-    let nobody = verify_header(&call(identity(1, 3), 2, 3), None, &view(), Check::Raft);
-    assert_eq!(nobody, Err(Reason::NoIdentity));
+    let unknown = verify_header(&call(identity(1, 3), 2, 3), None, &view(), Check::Raft);
+    assert_eq!(unknown, Err(Reason::NoIdentity));
 }
 
 #[test]

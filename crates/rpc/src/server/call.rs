@@ -89,12 +89,12 @@ impl CallContext {
     }
 
     /// Like [`Self::decode_and_handle`], but also converts the result to a gRPC response.
-    pub(super) async fn answer<Raw, Decoded, Output, Handled, Answer: From<Output>>(
+    pub(super) async fn respond<Raw, Decoded, Output, Handled, Encoded: From<Output>>(
         &self,
         request: Request<Raw>,
         read: impl FnOnce(Raw) -> Result<Decoded, Malformed>,
         handler: impl FnOnce(Caller, Decoded) -> Handled,
-    ) -> Rpc<Answer>
+    ) -> Rpc<Encoded>
     where
         Handled: Future<Output = Result<Output, Refusal>>,
     {

@@ -30,7 +30,7 @@ impl Handler<dyn ClusterAdmin> {
     ) -> Rpc<pb::NodeChange> {
         let change = |caller, change| self.service.change(caller, change);
         self.calls
-            .answer(request, |raw| Ok(read(raw)), change)
+            .respond(request, |raw| Ok(read(raw)), change)
             .await
     }
 
@@ -40,7 +40,7 @@ impl Handler<dyn ClusterAdmin> {
         read: impl FnOnce(Raw) -> Result<RepairRequest, Malformed>,
     ) -> Rpc<pb::RepairResponse> {
         let repair = |caller, wanted| self.service.repair(caller, wanted);
-        self.calls.answer(request, read, repair).await
+        self.calls.respond(request, read, repair).await
     }
 }
 
@@ -71,7 +71,7 @@ fn sampled(pb::SampleRequest { topics }: pb::SampleRequest) -> Result<Vec<TopicN
 impl Service for Handler<dyn ClusterAdmin> {
     async fn get_view(&self, request: Request<pb::GetViewRequest>) -> Rpc<pb::ClusterView> {
         let view = |caller, pb::GetViewRequest {}| self.service.view(caller);
-        self.calls.answer(request, Ok, view).await
+        self.calls.respond(request, Ok, view).await
     }
 
     type WatchViewStream = BoxStream<'static, Result<pb::ClusterView, Status>>;
@@ -86,12 +86,12 @@ impl Service for Handler<dyn ClusterAdmin> {
             let views = statuses.map(move |status| status.map(Into::into).map_err(refused(&id)));
             Ok(views.boxed())
         };
-        self.calls.answer(request, Ok, watch).await
+        self.calls.respond(request, Ok, watch).await
     }
 
     async fn sample(&self, request: Request<pb::SampleRequest>) -> Rpc<pb::SampleResponse> {
         let sample = |caller, topics| self.service.sample(caller, topics);
-        self.calls.answer(request, sampled, sample).await
+        self.calls.respond(request, sampled, sample).await
     }
 
     async fn drain_node(&self, request: Request<pb::DrainNodeRequest>) -> Rpc<pb::NodeChange> {
@@ -156,7 +156,7 @@ impl Service for Handler<dyn ClusterAdmin> {
         request: Request<pb::UpgradeClusterRequest>,
     ) -> Rpc<pb::UpgradeClusterResponse> {
         let upgrade = |caller, pb::UpgradeClusterRequest {}| self.service.upgrade(caller);
-        self.calls.answer(request, Ok, upgrade).await
+        self.calls.respond(request, Ok, upgrade).await
     }
 
     async fn list_sessions(
@@ -165,7 +165,7 @@ impl Service for Handler<dyn ClusterAdmin> {
     ) -> Rpc<pb::ListSessionsResponse> {
         let sessions = |caller, wanted| self.service.sessions(caller, wanted);
         self.calls
-            .answer(request, SessionsAsked::try_from, sessions)
+            .respond(request, SessionsAsked::try_from, sessions)
             .await
     }
 
@@ -175,7 +175,7 @@ impl Service for Handler<dyn ClusterAdmin> {
     ) -> Rpc<pb::DisconnectResponse> {
         let disconnect = |caller, target| self.service.disconnect(caller, target);
         self.calls
-            .answer(request, Target::try_from, disconnect)
+            .respond(request, Target::try_from, disconnect)
             .await
     }
 
@@ -185,13 +185,13 @@ impl Service for Handler<dyn ClusterAdmin> {
     ) -> Rpc<pb::ListClientsResponse> {
         let clients = |caller, (order, limit)| self.service.clients(caller, order, limit);
         self.calls
-            .answer(request, clients_request_from_pb, clients)
+            .respond(request, clients_request_from_pb, clients)
             .await
     }
 
     async fn get_metrics(&self, request: Request<pb::GetMetricsRequest>) -> Rpc<pb::NodeMetrics> {
         let counts = |caller, pb::GetMetricsRequest {}| self.service.counts(caller);
-        self.calls.answer(request, Ok, counts).await
+        self.calls.respond(request, Ok, counts).await
     }
 
     async fn create_key(
@@ -199,12 +199,12 @@ impl Service for Handler<dyn ClusterAdmin> {
         request: Request<pb::CreateKeyRequest>,
     ) -> Rpc<pb::CreateKeyResponse> {
         let create = |caller, wanted| self.service.create_key(caller, wanted);
-        self.calls.answer(request, NewKey::try_from, create).await
+        self.calls.respond(request, NewKey::try_from, create).await
     }
 
     async fn list_keys(&self, request: Request<pb::ListKeysRequest>) -> Rpc<pb::ListKeysResponse> {
         let keys = |caller, pb::ListKeysRequest {}| self.service.keys(caller);
-        self.calls.answer(request, Ok, keys).await
+        self.calls.respond(request, Ok, keys).await
     }
 
     async fn revoke_key(
@@ -223,7 +223,7 @@ impl Service for Handler<dyn ClusterAdmin> {
         let revoke = |caller, pb::RevokeSubjectRequest { subject }| {
             self.service.revoke_subject(caller, subject)
         };
-        self.calls.answer(request, Ok, revoke).await
+        self.calls.respond(request, Ok, revoke).await
     }
 
     type DumpShardStream = BoxStream<'static, Result<pb::TopicDump, Status>>;

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tonic::metadata::MetadataMap;
 use tonic::{Status, Streaming};
 
-use crate::convert::raft::answer_to_pb;
+use crate::convert::raft::response_to_pb;
 use crate::convert::required;
 use crate::identity::{Check, Local};
 use crate::pb::peer as pb;
@@ -26,7 +26,7 @@ const MAX_IN_PROGRESS: usize = 4_096;
 /// The maximum number of yields to other tasks, so that their responses can join the batch.
 const MAX_YIELDS: usize = 4;
 
-type Answered = (u64, RaftRoute, Result<Bytes, RaftError>);
+type Completed = (u64, RaftRoute, Result<Bytes, RaftError>);
 
 /// The identity header of a stream. It is checked for every message, because the view may change
 /// while the stream is open.
@@ -45,7 +45,7 @@ impl Caller {
 pub(super) struct HeartbeatStream {
     service: Arc<dyn RaftHandler>,
     caller: Caller,
-    in_progress: FuturesUnordered<BoxFuture<'static, Answered>>,
+    in_progress: FuturesUnordered<BoxFuture<'static, Completed>>,
     /// The routes with a heartbeat in progress. A second one is refused, so each replica gets its
     /// heartbeats in order, and a stalled replica occupies only one slot.
     busy: BTreeSet<RaftRoute>,
@@ -79,8 +79,8 @@ impl HeartbeatStream {
                     let answers = std::mem::take(&mut self.ready);
                     permit.send(Ok(pb::RaftAnswers { answers }));
                 }
-                Some(answered) = self.in_progress.next() => {
-                    self.answered(answered);
+                Some(completed) = self.in_progress.next() => {
+                    self.on_completed(completed);
                     self.gather().await;
                 }
                 calls = incoming.message(), if self.in_progress.len() + self.ready.len() < MAX_IN_PROGRESS => {
@@ -113,42 +113,45 @@ impl HeartbeatStream {
                 continue;
             }
             let served = self.service.serve(sender, route, body);
-            self.in_progress
-                .push(served.map(move |answer| (number, route, answer)).boxed());
+            self.in_progress.push(
+                served
+                    .map(move |response| (number, route, response))
+                    .boxed(),
+            );
         }
     }
 
     /// Collects the finished responses, and yields to tasks that are about to finish.
     async fn gather(&mut self) {
-        self.take_answered();
+        self.take_completed();
         for _ in 0..MAX_YIELDS {
             if self.in_progress.is_empty() {
                 return;
             }
             let known = self.ready.len();
             tokio::task::yield_now().await;
-            self.take_answered();
+            self.take_completed();
             if self.ready.len() == known {
                 return;
             }
         }
     }
 
-    fn take_answered(&mut self) {
-        while let Some(Some(answered)) = self.in_progress.next().now_or_never() {
-            self.answered(answered);
+    fn take_completed(&mut self) {
+        while let Some(Some(completed)) = self.in_progress.next().now_or_never() {
+            self.on_completed(completed);
         }
     }
 
-    fn answered(&mut self, (number, route, answer): Answered) {
+    fn on_completed(&mut self, (number, route, response): Completed) {
         self.busy.remove(&route);
-        self.respond(number, answer);
+        self.respond(number, response);
     }
 
-    fn respond(&mut self, number: u64, answer: Result<Bytes, RaftError>) {
+    fn respond(&mut self, number: u64, response: Result<Bytes, RaftError>) {
         self.ready.push(pb::raft_answers::Numbered {
             number,
-            answer: Some(answer_to_pb(answer)),
+            answer: Some(response_to_pb(response)),
         });
     }
 }

@@ -93,8 +93,8 @@ impl Links for PeerService {
                 .map_err(Status::from)
         });
         let (drafts, rx) = mpsc::channel(LINK_QUEUE);
-        let answers = self.peer.publish(rx);
-        let out = batches(answers, |_| MESSAGE_OVERHEAD).map(|batch| pb::Verdicts {
+        let responses = self.peer.publish(rx);
+        let out = batches(responses, |_| MESSAGE_OVERHEAD).map(|batch| pb::Verdicts {
             verdicts: batch.into_iter().map(Into::into).collect(),
         });
         Ok(self.link(incoming, drafts, out))

@@ -17,10 +17,10 @@ use crate::convert::refusal::rpc_status;
 use crate::convert::{Malformed, required};
 use crate::pb::v1 as pb;
 use crate::pb::v1::publisher_server::Publisher as Service;
-use crate::public::{Publisher, StreamAnswer, StreamAnswers, StreamDraft};
+use crate::public::{Publisher, StreamDraft, StreamReplies, StreamReply};
 
 use super::call::{CallContext, Rpc, deadline, refused};
-use super::window::{Answer, Window};
+use super::window::{DraftResult, Window};
 
 /// The timeout for a streamed draft that does not specify one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,7 +56,7 @@ impl Service for PublisherService {
         let (caller, incoming) = self.calls.take(request);
         let id = caller.request_id.clone();
         let (drafts, rx) = mpsc::channel(QUEUE);
-        let answers = self
+        let responses = self
             .service
             .publish_stream(caller, rx)
             .await
@@ -70,7 +70,7 @@ impl Service for PublisherService {
             held: None,
             out,
         };
-        self.tasks.spawn(stream.run(incoming, answers));
+        self.tasks.spawn(stream.run(incoming, responses));
         Ok(Response::new(ReceiverStream::new(body).boxed()))
     }
 }
@@ -102,7 +102,7 @@ impl PublishStream {
     async fn run(
         mut self,
         mut incoming: Streaming<pb::PublishStreamRequest>,
-        mut answers: StreamAnswers,
+        mut responses: StreamReplies,
     ) {
         let mut open = true;
         loop {
@@ -118,10 +118,10 @@ impl PublishStream {
             let reads = open && self.held.is_none() && self.window.has_room();
             let done = tokio::select! { biased;
                 () = self.out.closed() => Err(ClientGone),
-                answer = answers.recv() => match answer {
-                    Some(Ok(StreamAnswer { seq, result })) => {
-                        let answers = self.window.answer(seq, result);
-                        self.send_results(answers).await
+                response = responses.recv() => match response {
+                    Some(Ok(StreamReply { seq, result })) => {
+                        let responses = self.window.respond(seq, result);
+                        self.send_results(responses).await
                     }
                     Some(Err(refusal)) => {
                         let status = refused(&self.id)(refusal);
@@ -185,17 +185,17 @@ impl PublishStream {
             }
             Err(bad) => {
                 let refusal = Refusal::from(bad).as_publish();
-                let answer = self.window.refuse(id, topic.as_ref(), refusal);
-                self.send_results(answer).await
+                let response = self.window.refuse(id, topic.as_ref(), refusal);
+                self.send_results(response).await
             }
         }
     }
 
     async fn send_results(
         &self,
-        answers: impl IntoIterator<Item = Answer>,
+        responses: impl IntoIterator<Item = DraftResult>,
     ) -> Result<(), ClientGone> {
-        for (id, result) in answers {
+        for (id, result) in responses {
             let result = match result {
                 Ok(receipt) => pb::publish_stream_response::Result::Receipt(receipt.into()),
                 Err(refusal) => {
@@ -203,25 +203,25 @@ impl PublishStream {
                     pb::publish_stream_response::Result::Error(status)
                 }
             };
-            let answer = pb::PublishStreamResponse {
+            let response = pb::PublishStreamResponse {
                 id,
                 result: Some(result),
             };
-            self.send(Ok(answer)).await?;
+            self.send(Ok(response)).await?;
         }
         Ok(())
     }
 
     async fn send(
         &self,
-        answer: Result<pb::PublishStreamResponse, Status>,
+        response: Result<pb::PublishStreamResponse, Status>,
     ) -> Result<(), ClientGone> {
-        let answer = match self.out.try_send(answer) {
-            Err(TrySendError::Full(answer)) => answer,
+        let response = match self.out.try_send(response) {
+            Err(TrySendError::Full(response)) => response,
             Ok(()) => return Ok(()),
             Err(TrySendError::Closed(_)) => return Err(ClientGone),
         };
-        match tokio::time::timeout(STALL_TIMEOUT, self.out.send(answer)).await {
+        match tokio::time::timeout(STALL_TIMEOUT, self.out.send(response)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(ClientGone),
         }

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::convert::raft::answer_to_pb;
+use crate::convert::raft::response_to_pb;
 use crate::identity::{Check, Local};
 use crate::pb::peer as pb;
 use crate::pb::peer::raft_server::Raft;
@@ -36,8 +36,8 @@ impl Raft for RaftService {
         let checked = self.local.check(call.metadata(), Check::Raft);
         let sender = checked.map_err(|refused| *refused)?;
         let (route, body) = call.into_inner().try_into()?;
-        let answer = self.service.serve(sender, route, body).await;
-        Ok(Response::new(answer_to_pb(answer)))
+        let response = self.service.serve(sender, route, body).await;
+        Ok(Response::new(response_to_pb(response)))
     }
 
     type PipelineStream = BoxStream<'static, Result<pb::RaftAnswer, Status>>;
@@ -45,7 +45,7 @@ impl Raft for RaftService {
     async fn pipeline(&self, call: Request<Streaming<pb::RaftCall>>) -> Rpc<Self::PipelineStream> {
         let checked = self.local.check(call.metadata(), Check::Raft);
         let sender = checked.map_err(|refused| *refused)?;
-        let (answers, out) = mpsc::channel(PIPELINE);
+        let (responses, out) = mpsc::channel(PIPELINE);
         let service = self.service.clone();
         let mut incoming = call.into_inner();
         self.tasks.spawn(async move {
@@ -58,7 +58,7 @@ impl Raft for RaftService {
                 return;
             };
             let (bodies, rx) = mpsc::channel(PIPELINE);
-            let mut served = service.serve_pipeline(sender, route, rx, answers);
+            let mut served = service.serve_pipeline(sender, route, rx, responses);
             let fed = std::pin::pin!(async move {
                 let mut next = Some(body);
                 while let Some(body) = next {
@@ -78,8 +78,8 @@ impl Raft for RaftService {
                 () = fed => served.await,
             }
         });
-        let answers = ReceiverStream::new(out).map(|answer| Ok(answer_to_pb(answer)));
-        Ok(Response::new(answers.boxed()))
+        let responses = ReceiverStream::new(out).map(|response| Ok(response_to_pb(response)));
+        Ok(Response::new(responses.boxed()))
     }
 
     type HeartbeatsStream = BoxStream<'static, Result<pb::RaftAnswers, Status>>;
@@ -93,13 +93,13 @@ impl Raft for RaftService {
             metadata: call.metadata().clone(),
         };
         caller.check().map_err(|refused| *refused)?;
-        let (answers, out) = mpsc::channel(MAX_BUFFERED_MESSAGES);
+        let (responses, out) = mpsc::channel(MAX_BUFFERED_MESSAGES);
         let (stream, incoming) = (
             HeartbeatStream::new(self.service.clone(), caller),
             call.into_inner(),
         );
         let closed = self.close.clone().cancelled_owned();
-        self.tasks.spawn(stream.serve(incoming, answers, closed));
+        self.tasks.spawn(stream.serve(incoming, responses, closed));
         Ok(Response::new(ReceiverStream::new(out).boxed()))
     }
 }

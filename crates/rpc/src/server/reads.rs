@@ -18,7 +18,7 @@ impl pb::history_server::History for Handler<dyn History> {
             let page = self.service.page(caller, request).await?;
             Ok(page_to_pb(&topic, &page))
         };
-        self.calls.answer(request, TryFrom::try_from, page).await
+        self.calls.respond(request, TryFrom::try_from, page).await
     }
 }
 
@@ -30,6 +30,6 @@ impl pb::presence_server::Presence for Handler<dyn Presence> {
             let list = self.service.list(caller, query).await?;
             Ok(list_to_pb(&topic, &list))
         };
-        self.calls.answer(request, TryFrom::try_from, list).await
+        self.calls.respond(request, TryFrom::try_from, list).await
     }
 }

@@ -28,7 +28,7 @@ impl Service for Handler<dyn Subscriber> {
             Ok(session(self.service.subscribe(caller, request).await?, id))
         };
         self.calls
-            .answer(request, TryFrom::try_from, subscribe)
+            .respond(request, TryFrom::try_from, subscribe)
             .await
     }
 }

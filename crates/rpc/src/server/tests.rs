@@ -36,7 +36,7 @@ use crate::public::Reply;
 use crate::public::{
     Caller, Changed, ClusterAdmin, ClusterChange, ClusterStatus, Disconnect, Event, History,
     HistoryPage, HistoryRequest, Items, ListTopics, MAX_STREAM_DRAFTS, Metadata, Publisher, Repair,
-    RepairRequest, Sample, ShardStatus, StreamAnswer, StreamAnswers, StreamDraft, SubscribeRequest,
+    RepairRequest, Sample, ShardStatus, StreamDraft, StreamReplies, StreamReply, SubscribeRequest,
     Subscribed, Subscriber, TopicAdmin, TopicDump, Upgraded,
 };
 use crate::testing::{Served, serve, view};
@@ -95,12 +95,12 @@ impl Publisher for Arc<Script> {
         &self,
         caller: Caller,
         mut drafts: mpsc::Receiver<StreamDraft>,
-    ) -> Reply<StreamAnswers> {
+    ) -> Reply<StreamReplies> {
         if caller.authorization.as_deref() == Some("Bearer bad") {
             let refusal = Refusal::for_publish(Code::Unauthenticated, "the token is not good");
             return std::future::ready(Err(refusal)).boxed();
         }
-        let (answers, rx) = mpsc::channel(4);
+        let (responses, rx) = mpsc::channel(4);
         let script = self.clone();
         self.tasks.spawn(async move {
             let mut hoard = Vec::new();
@@ -121,8 +121,8 @@ impl Publisher for Arc<Script> {
                     );
                     for seq in hoard.drain(..) {
                         let result = place(&draft);
-                        answers
-                            .send(Ok(StreamAnswer { seq, result }))
+                        responses
+                            .send(Ok(StreamReply { seq, result }))
                             .await
                             .unwrap();
                     }
@@ -136,14 +136,14 @@ impl Publisher for Arc<Script> {
                 }
                 if draft.topic.as_str() == "expired" {
                     let over = Refusal::for_publish(Code::TokenExpired, "the token has expired");
-                    answers.send(Err(over)).await.unwrap();
+                    responses.send(Err(over)).await.unwrap();
                     return;
                 }
-                let answer = Ok(StreamAnswer {
+                let response = Ok(StreamReply {
                     seq,
                     result: place(&draft),
                 });
-                if answers.send(answer).await.is_err() {
+                if responses.send(response).await.is_err() {
                     return;
                 }
             }

@@ -58,13 +58,13 @@ impl Service for Handler<dyn TopicAdmin> {
         let read =
             |pb::CreateTopicRequest { name, rules }| Ok((topic(&name, "name")?, layer(rules)?));
         let create = |caller, (name, rules)| self.service.create(caller, name, rules);
-        self.calls.answer(request, read, create).await
+        self.calls.respond(request, read, create).await
     }
 
     async fn get(&self, request: Request<pb::GetTopicRequest>) -> Rpc<pb::Topic> {
         let read = |pb::GetTopicRequest { name }| topic(&name, "name");
         self.calls
-            .answer(request, read, |caller, name| self.service.get(caller, name))
+            .respond(request, read, |caller, name| self.service.get(caller, name))
             .await
     }
 
@@ -73,7 +73,9 @@ impl Service for Handler<dyn TopicAdmin> {
             let limit = request.limit;
             Ok(list_to_pb(limit, self.service.list(caller, request).await?))
         };
-        self.calls.answer(request, ListTopics::try_from, list).await
+        self.calls
+            .respond(request, ListTopics::try_from, list)
+            .await
     }
 
     async fn delete(
@@ -112,7 +114,7 @@ impl Service for Handler<dyn TopicAdmin> {
 
     async fn set_rules(&self, request: Request<pb::SetRulesRequest>) -> Rpc<pb::Topic> {
         let set = |caller, (name, rules, whole)| self.service.set_rules(caller, name, rules, whole);
-        self.calls.answer(request, own, set).await
+        self.calls.respond(request, own, set).await
     }
 
     async fn weigh_rules(
@@ -120,7 +122,7 @@ impl Service for Handler<dyn TopicAdmin> {
         request: Request<pb::WeighRulesRequest>,
     ) -> Rpc<pb::WeighRulesResponse> {
         let weigh = |caller, change| self.service.weigh_rules(caller, change);
-        self.calls.answer(request, change, weigh).await
+        self.calls.respond(request, change, weigh).await
     }
 
     async fn list_rules(
@@ -128,6 +130,6 @@ impl Service for Handler<dyn TopicAdmin> {
         request: Request<pb::ListRulesRequest>,
     ) -> Rpc<pb::ListRulesResponse> {
         let list = |caller, pb::ListRulesRequest {}| self.service.list_rules(caller);
-        self.calls.answer(request, Ok, list).await
+        self.calls.respond(request, Ok, list).await
     }
 }

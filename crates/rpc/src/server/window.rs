@@ -9,7 +9,7 @@ use fanfare_core::receipt::{Receipt, Refusal};
 use crate::public::{MAX_STREAM_BYTES, MAX_STREAM_DRAFTS};
 
 /// A response, with the client's ID for the draft.
-pub(super) type Answer = (u64, Result<Receipt, Refusal>);
+pub(super) type DraftResult = (u64, Result<Receipt, Refusal>);
 
 /// The unanswered drafts of one stream.
 #[derive(Default)]
@@ -64,7 +64,7 @@ impl Window {
         id: u64,
         topic: Option<&TopicName>,
         refusal: Refusal,
-    ) -> Option<Answer> {
+    ) -> Option<DraftResult> {
         match topic.and_then(|topic| self.order.get_mut(topic)) {
             Some(before) => {
                 before.push_back(Slot::Refused(id, Box::new(refusal)));
@@ -77,7 +77,11 @@ impl Window {
 
     /// Records the result of draft `seq`, and returns the responses that can now be sent. Returns
     /// none if the draft was already answered.
-    pub(super) fn answer(&mut self, seq: u64, result: Result<Receipt, Refusal>) -> Vec<Answer> {
+    pub(super) fn respond(
+        &mut self,
+        seq: u64,
+        result: Result<Receipt, Refusal>,
+    ) -> Vec<DraftResult> {
         let Some(Pending { id, topic, cost }) = self.pending.remove(&seq) else {
             return Vec::new();
         };
@@ -116,12 +120,12 @@ mod tests {
         Refusal::for_publish(Code::InvalidArgument, detail)
     }
 
-    fn ids(answers: &[Answer]) -> Vec<u64> {
-        answers.iter().map(|answer| answer.0).collect()
+    fn ids(responses: &[DraftResult]) -> Vec<u64> {
+        responses.iter().map(|response| response.0).collect()
     }
 
     #[test]
-    fn a_draft_refused_on_arrival_is_answered_after_earlier_ones() {
+    fn a_draft_refused_on_arrival_gets_its_response_after_earlier_ones() {
         let (news, chat) = (topic("news"), topic("chat"));
         let mut window = Window::default();
         let first = window.admit(10, news.clone(), 1);
@@ -132,8 +136,8 @@ mod tests {
             13
         );
         assert_eq!(window.refuse(14, None, refusal("no topic")).unwrap().0, 14);
-        assert_eq!(ids(&window.answer(first, Err(refusal("")))), [10, 11]);
-        assert_eq!(ids(&window.answer(third, Err(refusal("")))), [12]);
+        assert_eq!(ids(&window.respond(first, Err(refusal("")))), [10, 11]);
+        assert_eq!(ids(&window.respond(third, Err(refusal("")))), [12]);
         assert!(window.is_empty());
     }
 
@@ -145,7 +149,7 @@ mod tests {
             window.admit(id, topic("news"), 1);
         }
         assert!(!window.has_room());
-        window.answer(0, Err(refusal("")));
+        window.respond(0, Err(refusal("")));
         assert!(window.has_room());
         window.admit(7, topic("chat"), MAX_STREAM_BYTES);
         assert!(!window.has_room());
@@ -156,8 +160,8 @@ mod tests {
         let mut window = Window::default();
         let first = window.admit(5, topic("a"), 1);
         let second = window.admit(5, topic("a"), 1);
-        assert_eq!(ids(&window.answer(first, Err(refusal("")))), [5]);
-        assert_eq!(ids(&window.answer(second, Err(refusal("")))), [5]);
-        assert!(window.answer(second, Err(refusal(""))).is_empty());
+        assert_eq!(ids(&window.respond(first, Err(refusal("")))), [5]);
+        assert_eq!(ids(&window.respond(second, Err(refusal("")))), [5]);
+        assert!(window.respond(second, Err(refusal(""))).is_empty());
     }
 }

@@ -40,14 +40,15 @@ impl Admin {
             let view = self.handle.view().borrow().clone();
             return self.transfer(&view, *shard, node);
         }
-        let asked = self.clock.now();
+        let requested_at = self.clock.now();
         let mut rechecks_left = match self.is_settled() {
             true => SETTLED_RECHECKS,
             false => MAX_RECHECKS,
         };
         loop {
             let view = self.handle.view().borrow().clone();
-            let alive = reachable_within(&self.handle, self.clock.now().saturating_sub(asked));
+            let alive =
+                reachable_within(&self.handle, self.clock.now().saturating_sub(requested_at));
             let state = ClusterState {
                 view: &view,
                 alive: &alive,

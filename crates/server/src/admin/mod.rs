@@ -377,8 +377,8 @@ impl ClusterAdmin for Admin {
         })
     }
 
-    fn sessions(&self, caller: Caller, asked: SessionsAsked) -> Reply<SessionsPage<SessionInfo>> {
-        let page = (self.gate)(&caller).map(|_| self.roster.page(&asked));
+    fn sessions(&self, caller: Caller, query: SessionsAsked) -> Reply<SessionsPage<SessionInfo>> {
+        let page = (self.gate)(&caller).map(|_| self.roster.page(&query));
         async move { page }.boxed()
     }
 

@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn a_partly_written_line_does_not_corrupt_the_next() {
         let full = WriteOutcome::Fails(io::ErrorKind::StorageFull);
-        let (lines, read, _told) = lines(vec![WriteOutcome::Accepts(2), full]);
+        let (lines, read, _reports) = lines(vec![WriteOutcome::Accepts(2), full]);
         lines.put(b"one\n");
         lines.flush(TEST_TIMEOUT);
         lines.put(b"two\n");

@@ -66,8 +66,8 @@ impl Session for Client {
             match parts[0] {
                 b"message" => sink.message(parts[2]),
                 b"subscribe" => sink.ready(),
-                answer if answer.starts_with(b":") => sink.ack(),
-                answer => sink.fail(answer),
+                response if response.starts_with(b":") => sink.ack(),
+                response => sink.fail(response),
             }
             used += len;
         }

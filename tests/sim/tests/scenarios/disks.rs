@@ -21,7 +21,7 @@ fn replicas(view: &pb::ClusterView) -> Vec<u64> {
 
 /// F12, F21: a message is on the disks of a majority when it is acknowledged.
 #[test]
-fn the_power_of_all_goes_again_and_again() {
+fn acknowledged_messages_survive_repeated_power_cuts() {
     story(three(6), |world| {
         for _ in 0..8 {
             (0..3).for_each(|at| world.kill(at));
@@ -38,7 +38,7 @@ fn the_power_of_all_goes_again_and_again() {
 fn a_wiped_node_refuses_to_run_and_is_replaced() {
     let plan = Plan {
         spare: 1,
-        ..Plan::calm(11, 4)
+        ..Plan::healthy(11, 4)
     };
     story(plan, |world| {
         world.kill(1);
@@ -82,7 +82,7 @@ fn a_node_without_its_log_does_not_vote() {
 
 /// Starting a node on an empty directory does not invalidate its real disk or its membership.
 #[test]
-fn an_empty_disk_that_comes_back_as_the_real_one_is_taken_back() {
+fn a_node_rejoins_with_its_real_disk_after_starting_on_an_empty_one() {
     story(three(18), |world| {
         let lost = pb::StoreState::DataLoss;
         let misses = |view: &pb::ClusterView| view.nodes.iter().any(|node| node.store() == lost);
@@ -101,7 +101,7 @@ fn an_empty_disk_that_comes_back_as_the_real_one_is_taken_back() {
 
 /// A message is corrupted on one disk after another, and each time that replica is rebuilt.
 #[test]
-fn replicas_of_one_shard_are_given_up_one_after_the_other() {
+fn corrupt_replicas_of_one_shard_are_rebuilt_in_turn() {
     story(three(19), |world| {
         let topic = world.plan.topic(3);
         // Wait until the log has recorded, after the spot to corrupt, which replicas wrote there.
@@ -121,7 +121,7 @@ fn replicas_of_one_shard_are_given_up_one_after_the_other() {
 /// A deposed leader's snapshot must wait until the log that it is based on is durable, because the
 /// power may fail at any moment in between.
 #[test]
-fn a_log_that_is_slower_than_all_else_costs_no_replica() {
+fn no_replica_is_lost_when_the_log_is_slower_than_snapshots() {
     let plan = Plan {
         payload: 1_000,
         snapshot_after: 16 << 10,
@@ -153,7 +153,7 @@ fn a_log_that_is_slower_than_all_else_costs_no_replica() {
 /// A follower that is far behind is served from disk. Slow reads must not delay heartbeats, votes
 /// or clients.
 #[test]
-fn a_disk_that_is_slow_to_read_costs_no_leadership() {
+fn slow_disk_reads_cause_no_election() {
     let plan = Plan {
         shards: 6,
         payload: 1_000,
@@ -208,7 +208,7 @@ fn led(world: &mut World) -> Result<[usize; 3]> {
 /// Every ack waits for the leader's disk, so a node whose disk is much slower than most leads no
 /// shard until it recovers.
 #[test]
-fn leaderships_leave_a_slow_disk_and_come_back_to_a_quick_one() {
+fn leaderships_leave_a_slow_disk_and_return_when_it_recovers() {
     let plan = Plan {
         shards: 3,
         subscribers: 3,
@@ -223,10 +223,17 @@ fn leaderships_leave_a_slow_disk_and_come_back_to_a_quick_one() {
         ensure!(now[slow] == 0, "it leads all the same: {now:?}");
         let mut others = (0..3).filter(|at| *at != slow).map(|at| now[at]);
         ensure!(others.all(|count| count > 0), "one leads all: {now:?}");
-        let told = world.view(0)?.nodes;
-        let named = |at: usize| told.iter().find(|node| node.name == world.places[at].name);
-        let told = [0, 1, 2].map(|at| named(at).is_some_and(|node| node.slow_disk));
-        ensure!((0..3).all(|at| told[at] == (at == slow)), "{told:?}");
+        let reported = world.view(0)?.nodes;
+        let named = |at: usize| {
+            reported
+                .iter()
+                .find(|node| node.name == world.places[at].name)
+        };
+        let reported = [0, 1, 2].map(|at| named(at).is_some_and(|node| node.slow_disk));
+        ensure!(
+            (0..3).all(|at| reported[at] == (at == slow)),
+            "{reported:?}"
+        );
 
         world.places[slow].disk.set_lag(world.plan.disk_lag);
         world.pass(secs(150))?;

@@ -35,13 +35,13 @@ fn isolate_leaders(world: &mut World, fault: fn(&mut World, usize, usize)) -> Re
 /// F1, F20: an isolated leader acknowledges nothing that the others lack, and delayed requests and
 /// responses from its term do no harm.
 #[test]
-fn a_leader_that_was_held_up_for_long_is_no_leader_any_more() {
+fn a_leader_whose_traffic_is_delayed_is_replaced() {
     story(three(1), |world| isolate_leaders(world, World::hold));
 }
 
 /// F1: the same, but the traffic is dropped instead of delayed.
 #[test]
-fn a_leader_that_was_cut_off_is_no_leader_any_more() {
+fn a_leader_whose_traffic_is_dropped_is_replaced() {
     story(three(2), |world| {
         let (old, others) = leader(world)?;
         others.iter().for_each(|at| world.cut(old, *at));
@@ -53,7 +53,7 @@ fn a_leader_that_was_cut_off_is_no_leader_any_more() {
 
 /// F2: two leaders die one after the other, each with entries that no other node has.
 #[test]
-fn entries_that_only_dead_leaders_had_are_gone_for_everybody() {
+fn entries_that_only_dead_leaders_had_are_discarded() {
     story(three(3), |world| {
         let (first, others) = leader(world)?;
         others.iter().for_each(|at| world.hold(first, *at));
@@ -78,7 +78,7 @@ fn entries_that_only_dead_leaders_had_are_gone_for_everybody() {
 /// F3: a lone node acknowledges nothing, and a node that has lost the end of its log causes no
 /// other to lose data.
 #[test]
-fn the_last_replica_standing_acks_nothing_alone() {
+fn a_lone_replica_acknowledges_nothing() {
     story(three(4), |world| {
         let (leader, others) = leader(world)?;
         world.cut(others[0], others[1]);
@@ -97,7 +97,7 @@ fn the_last_replica_standing_acks_nothing_alone() {
 
 /// F4: shards do not depend on the metadata group for normal operation.
 #[test]
-fn without_metadata_shards_go_on() {
+fn shards_work_without_the_metadata_group() {
     let plan = Plan {
         proxies: true,
         ..three(14)
@@ -108,10 +108,13 @@ fn without_metadata_shards_go_on() {
             world.pass(secs(seconds))?;
             Ok((world.events.acks() - before) / seconds)
         };
-        let (calm, before) = (acks(world, 10)?, world.view(0)?);
+        let (baseline, before) = (acks(world, 10)?, world.view(0)?);
         world.set_calls(None, Rule::WithoutMetadata);
         let cut = acks(world, 60)?;
-        ensure!(cut * 100 >= calm * 80, "{cut} acks a second, {calm} before");
+        ensure!(
+            cut * 100 >= baseline * 80,
+            "{cut} acks a second, {baseline} before"
+        );
         let lost = world.places.iter().flat_map(|place| &place.proxy);
         ensure!(
             lost.map(|proxy| proxy.met()).sum::<u64>() > 0,
@@ -122,9 +125,9 @@ fn without_metadata_shards_go_on() {
             admin.change(&ClusterChange::Drain { node }).await
         });
         let refused = drained.err().map(|why| why.to_string());
-        let told = refused.as_ref();
+        let reported = refused.as_ref();
         ensure!(
-            told.is_some_and(|why| why.starts_with("no_quorum")),
+            reported.is_some_and(|why| why.starts_with("no_quorum")),
             "draining without metadata: {refused:?}"
         );
         let view = world.view(0)?;
@@ -137,8 +140,8 @@ fn without_metadata_shards_go_on() {
         world.pass(secs(5))?;
         let two = acks(world, 10)?;
         ensure!(
-            two * 100 >= calm * 50,
-            "{two} acks a second of two nodes, {calm} before"
+            two * 100 >= baseline * 50,
+            "{two} acks a second of two nodes, {baseline} before"
         );
         world.revive(dead);
         world.pass(secs(5))?;
@@ -149,7 +152,7 @@ fn without_metadata_shards_go_on() {
 
 /// F8: a leader whose peers process its requests but never respond stops leading.
 #[test]
-fn a_leader_that_gets_no_answers_falls_silent() {
+fn a_leader_that_gets_no_responses_stops_leading() {
     let plan = Plan {
         proxies: true,
         ..three(15)
@@ -184,10 +187,10 @@ async fn follow(node: String, topic: TopicName, at: Arc<Mutex<Option<Position>>>
 /// F8: a node without a replica stays connected to a leader that the other replicas cannot reach.
 /// Its subscribers must move to the new leader.
 #[test]
-fn who_listens_to_a_deposed_leader_goes_over_to_the_new_one() {
+fn subscribers_of_a_deposed_leader_move_to_the_new_one() {
     let plan = Plan {
-        calm: secs(20),
-        ..Plan::calm(42, 5)
+        settle: secs(20),
+        ..Plan::healthy(42, 5)
     };
     story(plan, |world| {
         let old = world.leader(0, 0)?;
@@ -206,11 +209,11 @@ fn who_listens_to_a_deposed_leader_goes_over_to_the_new_one() {
         let topic = topic.context("no topic of the shard")?;
 
         let at = Arc::<Mutex<Option<Position>>>::default();
-        let heard = || *at.lock();
+        let received = || *at.lock();
         let node = world.places[without[0]].name.clone();
         world.begin("follow", follow(node, topic.clone(), Arc::clone(&at)));
         world.pass(secs(3))?;
-        ensure!(heard().is_some(), "nothing is heard");
+        ensure!(received().is_some(), "nothing is heard");
         let before = world.events.acked(topic.as_str());
         let others = with.iter().filter(|at| **at != old);
         others.for_each(|at| world.hold(old, *at));
@@ -219,11 +222,11 @@ fn who_listens_to_a_deposed_leader_goes_over_to_the_new_one() {
         let acked = world.events.acked(topic.as_str());
         ensure!(acked > before, "nothing new was acked");
         let end = world.now() + secs(5);
-        while heard() < acked {
-            let heard = heard();
+        while received() < acked {
+            let received = received();
             ensure!(
                 world.now() < end,
-                "{acked:?} was acked, {heard:?} was heard"
+                "{acked:?} was acked, {received:?} was heard"
             );
             world.step()?;
         }
@@ -233,11 +236,11 @@ fn who_listens_to_a_deposed_leader_goes_over_to_the_new_one() {
 
 /// Nodes with high latency between them keep their leaders if the election timeout is long enough.
 #[test]
-fn where_answers_take_long_longer_elections_keep_leaders() {
+fn a_long_election_timeout_keeps_leaders_under_high_latency() {
     let plan = Plan {
         election: secs(2),
         pace: secs(3),
-        calm: secs(30),
+        settle: secs(30),
         ..three(16)
     };
     story(plan, |world| {
@@ -256,7 +259,7 @@ fn where_answers_take_long_longer_elections_keep_leaders() {
 
 /// F8: a node that can only send, or only receive, does no lasting harm.
 #[test]
-fn each_link_that_is_open_one_way_only_does_no_lasting_harm() {
+fn one_way_links_do_no_lasting_harm() {
     story(three(5), |world| {
         let before: u64 = terms(world)?.iter().sum();
         for from in 0..3 {
@@ -278,7 +281,7 @@ fn each_link_that_is_open_one_way_only_does_no_lasting_harm() {
 /// F8: a leader that can send but not receive stops serving, and does not report drafts that the
 /// others received as `not_placed`.
 #[test]
-fn a_leader_that_hears_nobody_falls_silent() {
+fn a_leader_that_cannot_receive_stops_serving() {
     // Run one publisher per node, so that one gets its responses from the leader itself.
     let plan = Plan {
         publishers: 3,
@@ -292,15 +295,15 @@ fn a_leader_that_hears_nobody_falls_silent() {
 
 /// F23: leaderships are transferred repeatedly, including from and to nodes that die.
 #[test]
-fn leaderships_go_round_while_nodes_die() {
+fn leaderships_are_transferred_while_nodes_die() {
     story(three(8), |world| {
         for round in 0..24 {
             let to = world.places[round % 3].name.clone();
             let shard = ShardId(u32::from(round % 2 == 1));
             let by = (round + 1) % 3;
             // The transfer may fail, because a node that has just died cannot hand over.
-            let asked = world.administer(by, async move |admin| admin.transfer(shard, &to).await);
-            if let Err(why) = asked {
+            let result = world.administer(by, async move |admin| admin.transfer(shard, &to).await);
+            if let Err(why) = result {
                 tracing::info!(%why, round, "not handed over");
             }
             if round % 6 == 5 {

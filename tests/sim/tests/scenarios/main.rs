@@ -23,8 +23,8 @@ pub(crate) fn three(seed: u64) -> Plan {
     Plan {
         topics: 5,
         ephemeral: 2,
-        calm: secs(20),
-        ..Plan::calm(seed, 3)
+        settle: secs(20),
+        ..Plan::healthy(seed, 3)
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{holds, leader, secs, three};
 fn members_change_while_nodes_die() {
     let plan = Plan {
         spare: 2,
-        ..Plan::calm(7, 5)
+        ..Plan::healthy(7, 5)
     };
     story(plan, |world| {
         world.revive(3);
@@ -62,11 +62,11 @@ fn a_node_without_its_peers_does_not_know_the_latest() {
                 let target = Target::read(&format!("http://{node}:{EDGE}"))?;
                 let topic = world.plan.topic(topic);
                 let path = format!("/v1/poll?topic={topic}&from=latest&wait=1");
-                let answer = world.ask("the latest", secs(40), async move {
+                let response = world.ask("the latest", secs(40), async move {
                     Probe::new(machine(seed), target).get(&path, secs(30)).await
                 })??;
-                let code = answer.refusal().map(|(code, _)| code);
-                ensure!(code.as_deref() == Some("not_ready"), "{answer:?}");
+                let code = response.refusal().map(|(code, _)| code);
+                ensure!(code.as_deref() == Some("not_ready"), "{response:?}");
             }
             world.heal_all();
             world.pass(secs(4))?;
@@ -78,7 +78,7 @@ fn a_node_without_its_peers_does_not_know_the_latest() {
 /// F24: a node that was cut off while a topic was deleted and recreated keeps nothing of the old
 /// topic.
 #[test]
-fn a_topic_is_deleted_and_made_anew_while_a_node_is_away() {
+fn a_topic_is_deleted_and_recreated_while_a_node_is_away() {
     story(three(9), |world| {
         for _ in 0..3 {
             let (leader, others) = leader(world)?;
@@ -99,7 +99,7 @@ fn a_topic_is_deleted_and_made_anew_while_a_node_is_away() {
 /// F25: with short retention, a node returns long after its part of the log was purged, and readers
 /// resume at positions that were trimmed.
 #[test]
-fn what_is_trimmed_is_told_and_a_late_node_gets_a_snapshot() {
+fn trimmed_messages_are_reported_and_a_late_node_gets_a_snapshot() {
     let plan = Plan {
         payload: 1_000,
         snapshot_after: 32 << 10,

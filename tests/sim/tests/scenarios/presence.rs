@@ -20,14 +20,14 @@ fn crowded(seed: u64) -> Plan {
 }
 
 fn saw_people_go(report: &Report) -> Result<()> {
-    let judged = report.presence;
-    ensure!(judged.departures >= 20 && judged.exact > 0, "{judged}");
+    let counts = report.presence;
+    ensure!(counts.departures >= 20 && counts.exact > 0, "{counts}");
     Ok(())
 }
 
 /// C31: a new leader lists only the members that some node claims.
 #[test]
-fn who_was_at_a_dead_leader_and_goes_is_no_ghost() {
+fn a_new_leader_lists_only_claimed_members() {
     let tell = |world: &mut World| {
         world.pass(secs(5))?;
         let (old, _) = leader(world)?;
@@ -39,7 +39,7 @@ fn who_was_at_a_dead_leader_and_goes_is_no_ghost() {
 
 /// C30: while the leader stays, the members on a node that dies or restarts remain listed.
 #[test]
-fn people_whose_node_dies_come_back_unnoticed() {
+fn members_stay_listed_when_their_node_dies() {
     let tell = |world: &mut World| {
         world.pass(secs(10))?;
         let (_, [one, other]) = leader(world)?;
@@ -58,7 +58,7 @@ fn people_whose_node_dies_come_back_unnoticed() {
 
 /// C28, and C31 for silent members, because the run lasts longer than they may stay listed.
 #[test]
-fn lists_between_many_changes_say_nothing_new() {
+fn member_lists_agree_with_the_changes_between_them() {
     let plan = Plan {
         member_data: 500,
         ..crowded(23)
@@ -73,7 +73,7 @@ fn lists_between_many_changes_say_nothing_new() {
 /// C29, C31: the members on a node that is cut off for a long time are removed, and listed again
 /// when it returns.
 #[test]
-fn the_people_of_a_node_that_was_cut_off_are_listed_again() {
+fn members_of_an_isolated_node_are_listed_again_when_it_returns() {
     let tell = |world: &mut World| {
         world.pass(secs(5))?;
         let (leader, [lone, other]) = leader(world)?;

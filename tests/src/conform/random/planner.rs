@@ -27,7 +27,7 @@ impl Scenario {
             steps: Vec::new(),
             count: 0,
         };
-        let patience = Duration::from_secs(plan.pick(&[4, 20]));
+        let call_timeout = Duration::from_secs(plan.pick(&[4, 20]));
         let cached = plan.one_in(5);
         let policy = Policy {
             lifetime: Duration::from_secs(plan.pick(&[6, 8, 600])),
@@ -47,7 +47,7 @@ impl Scenario {
             plan.logins(anonymous, retries);
         } else {
             // A stream that spans a change of user has no single right result.
-            plan.streams(patience, retries);
+            plan.streams(call_timeout, retries);
         }
         plan.subscriptions();
         plan.publishes();
@@ -65,7 +65,7 @@ impl Scenario {
             names.user("anna")
         };
         Self {
-            patience,
+            call_timeout,
             policy,
             limits,
             user,
@@ -290,11 +290,11 @@ impl Planner<'_> {
         self.publish(at, self.names.public(), 40);
     }
 
-    fn streams(&mut self, patience: Duration, retries: bool) {
+    fn streams(&mut self, call_timeout: Duration, retries: bool) {
         for number in 0..self.within(0..3) {
             let topic = self.names.topic(HOME, &format!("stream{number}"));
             let (at, writer) = (self.within(0..SPAN / 2), self.one_in(2));
-            let impatient = patience < Duration::from_secs(5);
+            let impatient = call_timeout < Duration::from_secs(5);
             // An outage makes a client with a short timeout time out, and fills the queue of any
             // other.
             let (count, every) = if !impatient && self.one_in(10) {

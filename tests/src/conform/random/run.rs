@@ -121,7 +121,7 @@ pub(super) async fn run(
         commands: Vec::new(),
         tasks: JoinSet::new(),
         checker: Checker::new(Timeouts {
-            patience: scenario.patience,
+            call_timeout: scenario.call_timeout,
             slack: context.slack,
         }),
         issuer: Issuer::new(names.clone(), scenario.policy, scenario.user.clone()),
@@ -194,7 +194,7 @@ impl Run<'_> {
     /// Publishes some history to the topics, and makes the driver create its client.
     async fn connect(&mut self) -> Result<()> {
         let Scenario {
-            patience,
+            call_timeout,
             policy,
             limits,
             user,
@@ -217,7 +217,7 @@ impl Run<'_> {
             .split_at(self.context.backend.nodes.len());
         let mut connect = json!({
             "do": "connect", "urls": edges, "transports": [self.context.over],
-            "patience": patience.as_millis(), "ask": true,
+            "patience": call_timeout.as_millis(), "ask": true,
         });
         if self.context.over == "grpc" {
             connect["grpc"] = json!(grpc);

@@ -55,7 +55,7 @@ pub(super) enum Handler {
 /// The plan of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Scenario {
-    pub(super) patience: Duration,
+    pub(super) call_timeout: Duration,
     pub(super) policy: Policy,
     pub(super) limits: Limits,
     /// The first user, or the empty name.

@@ -90,7 +90,7 @@ fn a_pause_belongs_to_every_window_it_reaches_into_and_to_no_other() {
 }
 
 #[test]
-fn shards_that_were_not_touched_are_told_apart() {
+fn unaffected_shards_are_reported_separately() {
     let lines = [sent(0, 1, "a"), acked(50, 1)];
     let rows = Table::new(&pauses(&lines, &[window(0, 60, &[])], 1)).json();
     assert_eq!(rows[0]["operation"], "drain");

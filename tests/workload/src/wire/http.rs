@@ -17,13 +17,13 @@ use super::refused::Refused;
 
 /// A complete response.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub body: Bytes,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Reads the whole body of a response.
     pub async fn read(response: Response<Incoming>) -> Result<Self> {
         let (head, body) = response.into_parts();
@@ -100,7 +100,7 @@ pub async fn ensure_ok(response: Response<Incoming>) -> Result<Response<Incoming
     if response.status() == StatusCode::OK {
         return Ok(response);
     }
-    let response = Answer::read(response).await?;
+    let response = HttpResponse::read(response).await?;
     let refused = Refused::from_json(&response.json().unwrap_or_default());
     Err(refused).context(format!("{}: {}", response.status, response.text()))
 }
@@ -121,12 +121,12 @@ pub async fn send(
     path: &str,
     headers: &[(&str, &str)],
     body: impl Into<Bytes>,
-) -> Result<Answer> {
-    Answer::read(open(address, method, path, headers, body.into()).await?).await
+) -> Result<HttpResponse> {
+    HttpResponse::read(open(address, method, path, headers, body.into()).await?).await
 }
 
 /// Sends a GET request.
-pub async fn get(address: &str, path: &str) -> Result<Answer> {
+pub async fn get(address: &str, path: &str) -> Result<HttpResponse> {
     send(address, Method::GET, path, &[], Bytes::new()).await
 }
 
@@ -136,7 +136,7 @@ pub async fn post(
     path: &str,
     content_type: &str,
     body: impl Into<Bytes>,
-) -> Result<Answer> {
+) -> Result<HttpResponse> {
     let headers = [("content-type", content_type)];
     send(address, Method::POST, path, &headers, body).await
 }
@@ -151,11 +151,11 @@ pub async fn publish(address: &str, topic: &str, text: &str) -> Result<String> {
         ("content-type", "text/plain"),
         ("idempotency-key", key.as_str()),
     ];
-    let answer = send(address, Method::POST, &path, &headers, text.to_owned()).await?;
-    let json = answer.json()?;
+    let response = send(address, Method::POST, &path, &headers, text.to_owned()).await?;
+    let json = response.json()?;
     match json["position"].as_str() {
-        Some(position) if answer.status == StatusCode::OK => Ok(position.to_owned()),
-        _ => bail!("publish to {address}: {} {json}", answer.status),
+        Some(position) if response.status == StatusCode::OK => Ok(position.to_owned()),
+        _ => bail!("publish to {address}: {} {json}", response.status),
     }
 }
 

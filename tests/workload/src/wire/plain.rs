@@ -43,7 +43,7 @@ impl Plain {
     pub async fn request(&mut self, what: &str, headers: &str, body: &[u8]) -> Result<Reply> {
         self.begin(what, headers, body.len()).await?;
         self.stream.write_all(body).await.context("sending")?;
-        self.answer().await
+        self.next_response().await
     }
 
     /// Sends a request head with this content length. A `Host` in `headers` replaces the default.
@@ -65,7 +65,7 @@ impl Plain {
     }
 
     /// Reads one response. `100 Continue` counts as a response.
-    pub async fn answer(&mut self) -> Result<Reply> {
+    pub async fn next_response(&mut self) -> Result<Reply> {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             let read = self.stream.read_line(&mut head).await.context("reading")?;

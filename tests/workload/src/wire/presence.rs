@@ -12,7 +12,7 @@ use fanfare_client::{Connector, Transport};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 
-use super::http::{self, Answer};
+use super::http::{self, HttpResponse};
 use super::refused::Refused;
 use super::ws::{Ws, WsEvent};
 use crate::grpc::pb::presence_client::PresenceClient;
@@ -88,7 +88,7 @@ impl Connection {
         let response = http::open_over(stream, &node.edge, Method::GET, &url, &[], Bytes::new());
         let response = http::ensure_ok(response.await?).await?;
         if is_poll(transport) {
-            Answer::read(response).await?;
+            HttpResponse::read(response).await?;
             return Ok(Self::Polled);
         }
         let mut connection = Self::Stream(response.into_body());
@@ -214,7 +214,7 @@ pub async fn query_members(
         let stream = connector.connect(&node.edge).await?;
         let url = format!("/v1/members?topic={topic}&limit={LIMIT}");
         let response = http::open_over(stream, &node.edge, Method::GET, &url, &[], Bytes::new());
-        let response = Answer::read(http::ensure_ok(response.await?).await?).await?;
+        let response = HttpResponse::read(http::ensure_ok(response.await?).await?).await?;
         // Callers ignore errors during faults, but no fault excuses a malformed response.
         let json = response.json().expect("the response is JSON");
         let roll = members::parse(&json).expect("the response is a member list");

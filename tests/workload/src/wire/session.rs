@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use super::grpc::Subscription;
-use super::http::{self, Answer};
+use super::http::{self, HttpResponse};
 use super::seen::{Attached, Seen};
 use super::sse::{self, Part};
 use super::ws::{Ws, WsEvent};
@@ -181,7 +181,7 @@ impl Session {
                 if !*wait && !attached.is_empty() {
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
-                let response = Answer::read(get_ok(edge, next).await?).await?;
+                let response = HttpResponse::read(get_ok(edge, next).await?).await?;
                 *next = response.next().context("a poll without `next`")?;
                 let value = response.json()?;
                 take_poll(&value, attached, &mut self.waiting)?;

@@ -47,9 +47,9 @@ impl Ws {
             .headers_mut()
             .insert("sec-websocket-protocol", "fanfare.v1".parse()?);
         let config = WebSocketConfig::default().read_buffer_size(4 << 10);
-        let (socket, answer) =
+        let (socket, response) =
             tokio_tungstenite::client_async_with_config(request, stream, Some(config)).await?;
-        let chosen = answer.headers().get("sec-websocket-protocol");
+        let chosen = response.headers().get("sec-websocket-protocol");
         ensure!(
             chosen.is_some_and(|name| name == "fanfare.v1"),
             "the subprotocol is {chosen:?}"
@@ -162,8 +162,8 @@ pub async fn raw_over(
         read.extend_from_slice(&buffer[..n]);
         // The subscription is active once its response has arrived.
         if let Some(end) = find(&read, b"\r\n\r\n")
-            && let Some(answer) = find(&read, b"\"subscribed\"")
-            && answer > end
+            && let Some(response) = find(&read, b"\"subscribed\"")
+            && response > end
         {
             ensure!(read.starts_with(b"HTTP/1.1 101"), "refused");
             return Ok((stream, read.split_off(end + 4)));

@@ -205,7 +205,7 @@ impl History {
         self.note(second + self.delay, change);
     }
 
-    fn answered(&mut self, second: u64, whole: bool, roll: Roll) {
+    fn record_response(&mut self, second: u64, whole: bool, roll: Roll) {
         let (topic, asked) = (CHAT.to_owned(), second * 1_000_000_000);
         self.note(
             second,
@@ -218,12 +218,12 @@ impl History {
         );
     }
 
-    pub(super) fn answer(&mut self, second: u64, roll: Roll) {
-        self.answered(second, true, roll);
+    pub(super) fn respond(&mut self, second: u64, roll: Roll) {
+        self.record_response(second, true, roll);
     }
 
     pub(super) fn page(&mut self, second: u64, roll: Roll) {
-        self.answered(second, false, roll);
+        self.record_response(second, false, roll);
     }
 
     /// Checks the history as if it were read from a file. The follower closes with its last

@@ -11,7 +11,7 @@ async fn outage() -> (FakeEdge, Client, Arc<AtomicBool>) {
     let flag = is_over.clone();
     let edge = FakeEdge::requests(move |_, request| match flag.load(Ordering::SeqCst) {
         true => request.ack_all(),
-        false => answer(503, &problem("no_quorum", "retry_later")),
+        false => respond(503, &problem("no_quorum", "retry_later")),
     })
     .await;
     let client = over_http(real_time(), &edge).timeout(Duration::from_millis(1_500));
@@ -51,7 +51,7 @@ async fn an_unobserved_failure_stops_the_next_message_of_its_topic_once() {
 
 #[tokio::test]
 async fn a_message_whose_connection_a_proxy_refuses_stops_the_next_one() {
-    let edge = FakeEdge::start(|_| answer(404, "<h1>No backend</h1>")).await;
+    let edge = FakeEdge::start(|_| respond(404, "<h1>No backend</h1>")).await;
     let options = options_via(crate::Via::Ws);
     let publisher = Publisher::start(real_time(), edge.server.endpoints(), options);
     drop(publisher.submit(draft("news", None)).await.unwrap());
@@ -113,7 +113,7 @@ async fn a_message_that_is_too_large_for_a_proxy_fails_alone() {
     for (status, code) in [(413, "payload_too_large"), (414, "http_414")] {
         let edge = FakeEdge::requests(move |_, request| {
             match request.texts().iter().any(|text| text == "large") {
-                true => answer(status, "<h1>Too large</h1>"),
+                true => respond(status, "<h1>Too large</h1>"),
                 false => request.ack_all(),
             }
         })

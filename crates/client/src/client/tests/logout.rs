@@ -43,7 +43,7 @@ fn user(request: &Recorded) -> &str {
     header.map_or("", |value| &value.to_str().unwrap()["Bearer ".len()..])
 }
 
-fn three_messages() -> Answer {
+fn three_messages() -> FakeResponse {
     silent_after(&[&[SUBSCRIBED, &event(41), &event(42), &event(43)].concat()])
 }
 
@@ -87,7 +87,7 @@ async fn a_public_subscription_continues_after_the_last_message_that_was_read() 
 async fn unread_messages_are_dropped_while_the_next_user_has_no_valid_token() {
     let edge = FakeEdge::requests(|_, request| match user(request) {
         "anna" => three_messages(),
-        "" => answer(502, "<h1>Bad gateway</h1>"),
+        "" => respond(502, "<h1>Bad gateway</h1>"),
         "expired" => refusal("token_expired", "reauthenticate"),
         _ => refusal("forbidden", "give_up"),
     })
@@ -109,8 +109,8 @@ async fn unread_messages_are_dropped_while_the_next_user_has_no_valid_token() {
 
 #[tokio::test]
 async fn a_page_that_arrives_after_the_logout_is_requested_again() {
-    let (asked, release) = (CancellationToken::new(), CancellationToken::new());
-    let (on_request, released) = (asked.clone(), release.clone());
+    let (requested, release) = (CancellationToken::new(), CancellationToken::new());
+    let (on_request, released) = (requested.clone(), release.clone());
     let edge = FakeEdge::requests(move |_, request| {
         on_request.cancel();
         match user(request) {
@@ -121,7 +121,7 @@ async fn a_page_that_arrives_after_the_logout_is_requested_again() {
     .await;
     let app = App::of_anna(&edge);
     let logout = async {
-        asked.cancelled().await;
+        requested.cancelled().await;
         app.switch_to("").await;
         release.cancel();
     };

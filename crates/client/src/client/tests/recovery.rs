@@ -9,7 +9,7 @@ use super::*;
 use crate::testing::real_time;
 
 async fn acking() -> FakeEdge {
-    FakeEdge::start(|_| answer(200, &ack_json("news", 45))).await
+    FakeEdge::start(|_| respond(200, &ack_json("news", 45))).await
 }
 
 #[tokio::test]
@@ -142,7 +142,7 @@ async fn after_sleep_a_connection_is_replaced_without_waiting_for_its_heartbeat(
 
 #[tokio::test]
 async fn a_page_whose_url_is_too_long_is_not_repeated() {
-    let edge = FakeEdge::start(|_| answer(414, "<h1>Too long</h1>")).await;
+    let edge = FakeEdge::start(|_| respond(414, "<h1>Too long</h1>")).await;
     let error = over_http(real_time(), &edge)
         .page("news")
         .await

@@ -41,7 +41,7 @@ impl PresenceTask {
                 return Ok(Duration::ZERO);
             }
             if let Some(update) = sent.filter(|_| was_here && error.is_invalid("data")) {
-                self.answer(update.number, Some(ending.into()));
+                self.confirm(update.number, Some(ending.into()));
                 return Ok(Duration::ZERO);
             }
             // These refusals are temporary for a guest that an outage has moved to polls, and on a

@@ -85,7 +85,7 @@ async fn a_batch_is_split_after_a_413_and_only_the_oversized_message_fails() {
     let fits = |request: &Recorded| request.body.len() <= 2_000;
     let edge = FakeEdge::requests(move |_, request| match fits(request) {
         true => request.ack_all(),
-        false => answer(413, "<h1>Too large</h1>"),
+        false => respond(413, "<h1>Too large</h1>"),
     })
     .await;
     let mut sent = texts(60, 100);
@@ -106,7 +106,7 @@ async fn a_batch_is_split_after_a_413_and_only_the_oversized_message_fails() {
 #[tokio::test]
 async fn messages_go_one_by_one_through_a_proxy_that_refuses_batches() {
     let edge = FakeEdge::requests(|_, request| match request.is_batch() {
-        true => answer(404, "<h1>Not found</h1>"),
+        true => respond(404, "<h1>Not found</h1>"),
         false => request.ack_all(),
     })
     .await;
@@ -122,7 +122,7 @@ async fn lines_without_a_response_are_sent_again_in_order_and_with_their_keys() 
     let edge = FakeEdge::requests(move |_, request| {
         if request.is_batch() && !was_cut.swap(true, Ordering::SeqCst) {
             let ack = ack_json("news", 45);
-            return answer(200, &format!("{{\"index\":0,\"ack\":{ack}}}\n{{\"ind"));
+            return respond(200, &format!("{{\"index\":0,\"ack\":{ack}}}\n{{\"ind"));
         }
         request.ack_all()
     })
@@ -186,7 +186,7 @@ async fn lines_that_a_proxy_may_have_forwarded_are_never_reported_as_not_placed(
         let was_rejected = AtomicBool::new(false);
         let edge = FakeEdge::requests(move |_, request| {
             if request.is_batch() && !was_rejected.swap(true, Ordering::SeqCst) {
-                return answer(status, "<h1>Rejected</h1>");
+                return respond(status, "<h1>Rejected</h1>");
             }
             request.respond(|_| Err(problem("invalid_argument", "give_up")))
         })
@@ -201,7 +201,7 @@ async fn lines_that_a_proxy_may_have_forwarded_are_never_reported_as_not_placed(
 async fn a_message_without_a_key_reaches_a_proxy_with_a_size_limit_only_once() {
     let edge = FakeEdge::requests(|_, request| match request.body.len() <= 500 {
         true => request.ack_all(),
-        false => answer(413, "<h1>Too large</h1>"),
+        false => respond(413, "<h1>Too large</h1>"),
     })
     .await;
     let sent = texts(20, 100);

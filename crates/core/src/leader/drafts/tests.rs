@@ -86,7 +86,7 @@ fn response_codes(
     decision: impl IntoIterator<Item = impl Into<Decision<Nth>>>,
 ) -> Vec<(u64, Option<Code>)> {
     let one = |decision: Decision<Nth>| match decision {
-        Decision::Answer(Answer { work, verdict }) => match verdict {
+        Decision::Response(Response { work, verdict }) => match verdict {
             Verdict::Placed(_) => (work.ticket.nth, None),
             Verdict::Refused(refusal) => (work.ticket.nth, Some(refusal.code)),
             Verdict::Reroute(_) => (work.ticket.nth, Some(Code::NotReady)),
@@ -123,15 +123,15 @@ fn responses_keep_the_order_of_the_proposals() {
     assert!(first.is_alone && !second.is_alone);
     drafts.record_end(second.id, placed(2));
     assert!(
-        drafts.next_answers(&GOOD).is_none(),
+        drafts.next_responses(&GOOD).is_none(),
         "the first is in flight"
     );
     drafts.record_end(first.id, placed(1));
     assert_eq!(
-        response_codes(drafts.next_answers(&GOOD).unwrap()),
+        response_codes(drafts.next_responses(&GOOD).unwrap()),
         [(0, None)]
     );
-    let second = response_codes(drafts.next_answers(&GOOD).unwrap());
+    let second = response_codes(drafts.next_responses(&GOOD).unwrap());
     assert_eq!(second, [(1, None), (2, None)]);
     assert!(drafts.none_in_flight());
 }
@@ -143,7 +143,7 @@ fn only_what_was_applied_in_the_own_term_is_acked() {
         let mut drafts = drafts([(1, 9_000)]);
         let id = close(&mut drafts, MS).unwrap().0.id;
         drafts.record_end(id, end);
-        response_codes(drafts.next_answers(&standing).unwrap())[0].1
+        response_codes(drafts.next_responses(&standing).unwrap())[0].1
     };
     let deposed = Standing {
         leads: false,
@@ -164,10 +164,10 @@ fn after_a_batch_without_quorum_the_next_waits_for_those_in_flight() {
     let first = close(&mut drafts, MS).unwrap().0.id;
     let second = close(&mut drafts, MS).unwrap().0.id;
     drafts.record_end(first, BatchEnd::NoQuorum);
-    drafts.next_answers(&GOOD).unwrap();
+    drafts.next_responses(&GOOD).unwrap();
     assert!(close(&mut drafts, MS).is_none());
     drafts.record_end(second, BatchEnd::NoQuorum);
-    drafts.next_answers(&GOOD).unwrap();
+    drafts.next_responses(&GOOD).unwrap();
     assert!(close(&mut drafts, MS).unwrap().0.is_alone);
 }
 
@@ -186,7 +186,7 @@ fn a_timeout_is_definite_before_the_proposal_and_unknown_after() {
     let unsure = Some(Code::OutcomeUnknown);
     assert_eq!(response_codes(drafts.expire(200 * MS)), [(1, unsure)]);
     drafts.record_end(closed.id, placed(2));
-    let rest = response_codes(drafts.next_answers(&GOOD).unwrap());
+    let rest = response_codes(drafts.next_responses(&GOOD).unwrap());
     assert_eq!(rest, [(2, None)], "one completed meanwhile");
 }
 
@@ -222,7 +222,7 @@ fn a_topic_that_became_ephemeral_waits_for_its_drafts_in_the_log() {
     assert!(matches!(other, Some(Decision::Ephemeral(_))));
     let closed = close(&mut drafts, MS).unwrap().0;
     drafts.record_end(closed.id, placed(1));
-    drafts.next_answers(&GOOD).unwrap();
+    drafts.next_responses(&GOOD).unwrap();
     let later = take(&mut drafts, "s.score", &world.shard);
     assert!(matches!(later, Some(Decision::Ephemeral(_))));
 }
@@ -281,10 +281,10 @@ fn ephemeral_drafts_of_a_batch_come_after_the_stored_ones() {
     let id = close(&mut drafts, MS).unwrap().0.id;
     let outcomes = vec![DraftOutcome::Ephemeral, PLACED];
     drafts.record_end(id, BatchEnd::Applied(TERM, Outcome::Placed(outcomes)));
-    let answers = drafts.next_answers(&GOOD).unwrap();
+    let responses = drafts.next_responses(&GOOD).unwrap();
     let ephemeral = |decision: &Decision<Nth>| matches!(decision, Decision::Ephemeral(_));
     assert_eq!(
-        answers.iter().map(ephemeral).collect::<Vec<_>>(),
+        responses.iter().map(ephemeral).collect::<Vec<_>>(),
         [false, true]
     );
 }

@@ -161,7 +161,8 @@ impl Keys {
     ) -> impl Iterator<Item = &'a Key> {
         self.all.iter().filter(move |key| {
             let ids = key.id.as_deref().zip(id);
-            key.algorithms.contains(&algorithm) && ids.is_none_or(|(own, asked)| own == asked)
+            key.algorithms.contains(&algorithm)
+                && ids.is_none_or(|(own, requested)| own == requested)
         })
     }
 

@@ -96,7 +96,7 @@ impl State {
                     cursor.remove(topic.hash64());
                 }
                 self.deliver(id, *attached, self.cursors && self.attaching.is_empty());
-                self.answered(id);
+                self.mark_responded(id);
             }
             Err(refusal) => {
                 self.control.on_detached(topic);

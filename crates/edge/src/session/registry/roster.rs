@@ -31,18 +31,18 @@ pub struct Roster(pub(crate) Sessions);
 
 impl Roster {
     /// Returns a page of sessions, ordered by id.
-    pub fn page(&self, asked: &SessionsAsked) -> SessionsPage<SessionInfo> {
-        let numbers = self.0.numbers(asked.after, MAX_EXAMINED);
+    pub fn page(&self, query: &SessionsAsked) -> SessionsPage<SessionInfo> {
+        let numbers = self.0.numbers(query.after, MAX_EXAMINED);
         let all = numbers.len() < MAX_EXAMINED;
         let mut page = SessionsPage::default();
         let mut join_bytes = 0;
         for number in numbers {
-            if page.sessions.len() >= asked.limit || join_bytes >= JOIN_BYTES {
+            if page.sessions.len() >= query.limit || join_bytes >= JOIN_BYTES {
                 return page;
             }
             page.next = Some(number);
             if let Some(row) = self.0.row(number)
-                && let Some(row) = self.describe(number, &row, &asked.whom)
+                && let Some(row) = self.describe(number, &row, &query.whom)
             {
                 join_bytes += row
                     .joins

@@ -50,7 +50,7 @@ impl Inner {
     fn attach(&mut self, link: LinkId, request: &Attach) {
         let Link { node, outbox, .. } = self.links.get_mut(&link).unwrap();
         let (id, topic, after) = (request.id, &request.topic, request.after);
-        self.asked.push((*node, topic.clone(), after));
+        self.attach_requests.push((*node, topic.clone(), after));
         if self.ignored.contains(topic) {
             return;
         }

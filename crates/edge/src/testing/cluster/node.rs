@@ -64,8 +64,8 @@ impl Peer for FakeNode {
         })
     }
 
-    fn publish(&self, mut drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
-        let (answers, receiver) = mpsc::channel(1_024);
+    fn publish(&self, mut drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
+        let (responses, receiver) = mpsc::channel(1_024);
         let (cluster, node) = (self.cluster.clone(), self.node);
         let (cut, hush) = cluster.with(|inner| (inner.cut.clone(), inner.hush.clone()));
         let tracker = cluster.with(|inner| inner.tracker.clone());
@@ -77,7 +77,7 @@ impl Peer for FakeNode {
                     && let Some(verdict) =
                         cluster.with(|inner| inner.on_publish(node, &mut runs, request))
                 {
-                    answers.send(PublishAnswer { seq, verdict }).await.ok();
+                    responses.send(PublishReply { seq, verdict }).await.ok();
                 }
             }
         }));

@@ -27,7 +27,7 @@ async fn stream(
     drop(client);
     let mut results = Vec::new();
     while let Some(response) = responses.recv().await {
-        let StreamAnswer { seq, result } = response.unwrap();
+        let StreamReply { seq, result } = response.unwrap();
         results.push((seq, result.map(drop).map_err(|refusal| refusal.code)));
     }
     results

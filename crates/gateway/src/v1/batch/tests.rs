@@ -4,10 +4,10 @@ use futures_util::StreamExt as _;
 use serde_json::Value;
 
 use super::*;
-use crate::testing::{Answer, Fixture, assert_contains, batch, call};
+use crate::testing::{Fixture, HttpResponse, assert_contains, batch, call};
 
-fn lines(answer: &Answer) -> Vec<Value> {
-    answer
+fn lines(response: &HttpResponse) -> Vec<Value> {
+    response
         .body
         .lines()
         .map(|line| serde_json::from_str(line).unwrap())
@@ -30,10 +30,10 @@ async fn a_bad_line_of_a_batch_fails_alone() {
     ];
     // Empty lines get no result.
     let body = rows.map(|(line, _)| line).join("\n\n");
-    let answer = fixture.send(batch(), body).await;
-    assert_eq!(answer.status, 200);
-    assert_eq!(answer.header("content-type"), "application/x-ndjson");
-    let lines = lines(&answer);
+    let response = fixture.send(batch(), body).await;
+    assert_eq!(response.status, 200);
+    assert_eq!(response.header("content-type"), "application/x-ndjson");
+    let lines = lines(&response);
     assert_eq!(lines.len(), rows.len());
     for (index, (line, (_, expected))) in lines.iter().zip(rows).enumerate() {
         assert_eq!(line["index"], index);
@@ -56,32 +56,32 @@ async fn a_batch_has_its_limits() {
     })
     .await;
     let line = |n: usize| format!("{{\"topic\":\"news\",\"data\":\"{n}\"}}\n");
-    let answer = fixture
+    let response = fixture
         .send(batch(), (0..4).map(line).collect::<String>())
         .await;
-    let ends = lines(&answer);
+    let ends = lines(&response);
     assert_eq!(ends.len(), 3);
     assert_eq!(ends[2]["error"]["code"], "payload_too_large");
     assert_eq!(fixture.cluster.placed("news"), ["0", "1"]);
-    let answer = fixture
+    let response = fixture
         .send(batch().header("Content-Length", 201), Body::empty())
         .await;
-    assert_contains(&answer.problem(), "413 ");
+    assert_contains(&response.problem(), "413 ");
     let large = format!("{{\"topic\":\"news\",\"data\":\"{}\"}}", "x".repeat(200));
     let parts = futures_util::stream::iter([large]).map(Ok::<_, std::io::Error>);
-    let answer = fixture.send(batch(), Body::from_stream(parts)).await;
-    assert_eq!(lines(&answer)[0]["error"]["code"], "payload_too_large");
+    let response = fixture.send(batch(), Body::from_stream(parts)).await;
+    assert_eq!(lines(&response)[0]["error"]["code"], "payload_too_large");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
+async fn a_line_gets_its_response_before_the_next_is_sent() {
     let fixture = Fixture::start().await;
     let (client, lines) = mpsc::channel::<Result<String, std::io::Error>>(1);
     let body = Body::from_stream(tokio_stream::wrappers::ReceiverStream::new(lines));
     let response = call(&fixture.router, batch(), body).await;
-    let mut answers = response.into_body().into_data_stream();
+    let mut responses = response.into_body().into_data_stream();
     let mut next_result = async || -> Value {
-        let line = answers.next().await.unwrap().unwrap();
+        let line = responses.next().await.unwrap().unwrap();
         serde_json::from_slice(&line).unwrap()
     };
     for n in 0..3 {
@@ -95,7 +95,7 @@ async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
         assert_eq!(next_result().await["error"]["field"], "topic");
     }
     drop(client);
-    assert!(answers.next().await.is_none());
+    assert!(responses.next().await.is_none());
 }
 
 #[tokio::test(start_paused = true)]
@@ -103,7 +103,7 @@ async fn a_truncated_batch_publishes_no_partial_line() {
     let fixture = Fixture::start().await;
     let sent = "{\"topic\":\"news\",\"data\":\"whole\"}\n{\"topic\":\"news\",\"data\":\"cut\"}";
     let parts = stream::iter([Ok(sent), Err(std::io::Error::other("reset"))]);
-    let answer = fixture.send(batch(), Body::from_stream(parts)).await;
-    assert_eq!(lines(&answer).len(), 1);
+    let response = fixture.send(batch(), Body::from_stream(parts)).await;
+    assert_eq!(lines(&response).len(), 1);
     assert_eq!(fixture.cluster.placed("news"), ["whole"]);
 }

@@ -133,10 +133,10 @@ mod tests {
             let limits = Limits::default();
             ReadQuery::read(ReadRoute::Poll, text, None, &limits).unwrap()
         };
-        let answers = ResponseCache::default();
+        let responses = ResponseCache::default();
         let encoded = std::cell::Cell::new(0);
         let ask = |query: &ReadQuery, found: FetchResult| {
-            answers.get_or_encode(query, &found, || {
+            responses.get_or_encode(query, &found, || {
                 encoded.set(encoded.get() + 1);
                 let value = HeaderValue::from_str(&found.cursor).unwrap();
                 Encoded {

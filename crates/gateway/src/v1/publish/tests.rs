@@ -20,9 +20,9 @@ async fn stalled_bodies_reserve_no_budget() {
             request = request.header("content-length", "65536");
         }
         let nothing = stream::pending::<Result<Bytes, Infallible>>();
-        let mut answer = Box::pin(call(&fixture.router, request, Body::from_stream(nothing)));
-        assert!(futures_util::poll!(&mut answer).is_pending());
-        idle.push(answer);
+        let mut response = Box::pin(call(&fixture.router, request, Body::from_stream(nothing)));
+        assert!(futures_util::poll!(&mut response).is_pending());
+        idle.push(response);
     }
     let held = fixture.edge.publisher().bytes_in_flight();
     assert!((1_100..1 << 20).contains(&held), "{held} bytes");

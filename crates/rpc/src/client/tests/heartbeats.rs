@@ -45,7 +45,7 @@ impl Raft for Scripted {
         &self,
         call: tonic::Request<Streaming<pb::RaftCalls>>,
     ) -> Result<Response<Self::HeartbeatsStream>, Status> {
-        let (reply, answers) = mpsc::channel(16);
+        let (reply, responses) = mpsc::channel(16);
         let (to_test, mut incoming) = (self.0.clone(), call.into_inner());
         TaskTracker::new().spawn(async move {
             while let Ok(Some(calls)) = incoming.message().await {
@@ -54,7 +54,7 @@ impl Raft for Scripted {
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(answers).boxed()))
+        Ok(Response::new(ReceiverStream::new(responses).boxed()))
     }
 }
 
@@ -113,13 +113,13 @@ fn echo(pb::raft_calls::Numbered { number, call }: pb::raft_calls::Numbered) -> 
 }
 
 /// Sends a heartbeat to replica 2, echoes it, and checks that the response arrives.
-async fn assert_next_is_answered(clients: &PeerClients, at: &At, sent: &mut Sent) {
-    let answering = async {
+async fn assert_next_gets_response(clients: &PeerClients, at: &At, sent: &mut Sent) {
+    let responding = async {
         let (mut calls, reply) = sent.recv().await.unwrap();
         reply.send(Ok(echo(calls.calls.remove(0)))).await.unwrap();
     };
-    let (answer, ()) = tokio::join!(heartbeat(clients, at, 2), answering);
-    assert_eq!(answer, Ok(Bytes::from_static(b"\x02")));
+    let (response, ()) = tokio::join!(heartbeat(clients, at, 2), responding);
+    assert_eq!(response, Ok(Bytes::from_static(b"\x02")));
 }
 
 #[track_caller]
@@ -133,7 +133,7 @@ async fn concurrent_heartbeats_share_one_message_and_each_gets_its_response() {
     let (clients, at, mut sent, _served) = scripted().await;
     for _ in 0..3 {
         let heartbeats = (0..50).map(|replica| heartbeat(&clients, &at, replica));
-        let answering = async {
+        let responding = async {
             let (pb::RaftCalls { calls }, reply) = sent.recv().await.unwrap();
             let order: Vec<u64> = calls.iter().map(replica_of).collect();
             assert_eq!(
@@ -146,19 +146,19 @@ async fn concurrent_heartbeats_share_one_message_and_each_gets_its_response() {
                 reply.send(Ok(echo(call))).await.unwrap();
             }
         };
-        let (answers, ()) = tokio::join!(join_all(heartbeats), answering);
-        for (replica, answer) in answers.into_iter().enumerate() {
-            assert_eq!(answer, Ok(Bytes::from(vec![replica as u8])));
+        let (responses, ()) = tokio::join!(join_all(heartbeats), responding);
+        for (replica, response) in responses.into_iter().enumerate() {
+            assert_eq!(response, Ok(Bytes::from(vec![replica as u8])));
         }
     }
 }
 
 #[tokio::test]
-async fn an_unanswered_heartbeat_blocks_no_other() {
+async fn a_heartbeat_without_a_response_blocks_no_other() {
     let (clients, at, mut sent, _served) = scripted().await;
     let silent = heartbeat(&clients, &at, 7);
     let others = join_all((10..20).map(|replica| heartbeat(&clients, &at, replica)));
-    let answering = async {
+    let responding = async {
         for _ in 0..2 {
             let (calls, reply) = sent.recv().await.unwrap();
             for call in calls.calls {
@@ -173,8 +173,8 @@ async fn an_unanswered_heartbeat_blocks_no_other() {
         assert!(heartbeat(&clients, &at, 21).await.is_ok());
     };
     tokio::select! { biased;
-        answer = silent => panic!("answered: {answer:?}"),
-        _ = async { tokio::join!(going_on, answering) } => {}
+        response = silent => panic!("answered: {response:?}"),
+        _ = async { tokio::join!(going_on, responding) } => {}
     }
 }
 
@@ -193,7 +193,7 @@ async fn beyond_the_bound_a_heartbeat_is_refused_at_once() {
 }
 
 #[tokio::test]
-async fn a_node_that_never_answers_is_sent_no_more_than_the_bound() {
+async fn a_node_that_never_responds_is_sent_no_more_than_the_bound() {
     let (clients, at, mut sent, _served) = scripted().await;
     let mut reached = 0;
     while reached < 4_096 {
@@ -217,9 +217,9 @@ async fn a_closed_stream_fails_and_the_next_heartbeat_opens_another() {
             .await
             .unwrap();
     };
-    let (answer, ()) = tokio::join!(heartbeat(&clients, &at, 1), ending);
-    assert_unreachable(&answer);
-    assert_next_is_answered(&clients, &at, &mut sent).await;
+    let (response, ()) = tokio::join!(heartbeat(&clients, &at, 1), ending);
+    assert_unreachable(&response);
+    assert_next_gets_response(&clients, &at, &mut sent).await;
 }
 
 #[tokio::test]
@@ -229,9 +229,9 @@ async fn a_silent_stream_is_replaced() {
         connected_with_timeout(served.address.to_string(), Duration::from_millis(100));
     let first = heartbeat(&clients, &at, 1);
     let receiving = async { sent.recv().await.unwrap() };
-    let (answer, _open) = tokio::join!(first, receiving);
-    assert_eq!(answer, Err(RaftError::Timeout));
-    assert_next_is_answered(&clients, &at, &mut sent).await;
+    let (response, _open) = tokio::join!(first, receiving);
+    assert_eq!(response, Err(RaftError::Timeout));
+    assert_next_gets_response(&clients, &at, &mut sent).await;
 }
 
 #[tokio::test]
@@ -261,8 +261,8 @@ async fn a_node_without_the_stream_is_probed_once_and_then_gets_single_calls() {
     let (clients, at) = connected(served.address.to_string());
     for _ in 0..2 {
         let heartbeats = join_all((1..20).map(|replica| heartbeat(&clients, &at, replica)));
-        for (nth, answer) in heartbeats.await.into_iter().enumerate() {
-            assert_eq!(answer, Ok(Bytes::from(vec![1, nth as u8 + 1])));
+        for (nth, response) in heartbeats.await.into_iter().enumerate() {
+            assert_eq!(response, Ok(Bytes::from(vec![1, nth as u8 + 1])));
         }
     }
     assert_eq!(probes.load(Ordering::SeqCst), 1);
@@ -288,7 +288,7 @@ async fn each_replica_responds_or_is_reported_absent_and_a_hung_one_blocks_none(
         assert!(matches!(again, Err(RaftError::Failed(_))), "{again:?}");
     };
     tokio::select! { biased;
-        answer = hangs => panic!("answered: {answer:?}"),
+        response = hangs => panic!("answered: {response:?}"),
         () = going_on => {}
     }
 }
@@ -325,6 +325,6 @@ async fn closing_the_listener_ends_the_stream_and_its_pending_heartbeats() {
     assert!(heartbeat(&pair.clients, &at, 7).await.is_ok());
     let hangs = heartbeat(&pair.clients, &at, 98);
     let closing = async { pair.script.close.cancel() };
-    let (answer, ()) = tokio::join!(hangs, closing);
-    assert_unreachable(&answer);
+    let (response, ()) = tokio::join!(hangs, closing);
+    assert_unreachable(&response);
 }

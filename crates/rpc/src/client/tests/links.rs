@@ -7,7 +7,7 @@ use super::*;
 #[tokio::test]
 async fn a_publish_link_keeps_its_order_and_responds_after_the_half_close() {
     let pair = pair().await;
-    let (drafts, mut answers) = pair.publish();
+    let (drafts, mut responses) = pair.publish();
     let sending = async {
         for seq in 0..2_000 {
             drafts.send(request(seq, 0)).await.unwrap();
@@ -16,11 +16,11 @@ async fn a_publish_link_keeps_its_order_and_responds_after_the_half_close() {
     };
     let receiving = async {
         for seq in 0..2_000 {
-            let answer = answers.recv().await.unwrap();
+            let response = responses.recv().await.unwrap();
             let verdict = Verdict::Placed(receipt(&request(seq, 0).draft, seq + 1));
-            assert_eq!(answer, PublishAnswer { seq, verdict });
+            assert_eq!(response, PublishReply { seq, verdict });
         }
-        assert_eq!(answers.recv().await, None);
+        assert_eq!(responses.recv().await, None);
     };
     tokio::join!(sending, receiving);
 }
@@ -28,14 +28,14 @@ async fn a_publish_link_keeps_its_order_and_responds_after_the_half_close() {
 #[tokio::test]
 async fn redirects_and_refusals_arrive_unchanged() {
     let pair = pair().await;
-    let (drafts, mut answers) = pair.publish();
+    let (drafts, mut responses) = pair.publish();
     let refusal = Refusal::for_publish(Code::StorageFull, "no room");
     for (shard, verdict) in [
         (1, Verdict::Reroute(redirect(3))),
         (2, Verdict::Refused(refusal)),
     ] {
         drafts.send(request(1, shard)).await.unwrap();
-        assert_eq!(answers.recv().await.unwrap().verdict, verdict);
+        assert_eq!(responses.recv().await.unwrap().verdict, verdict);
     }
 }
 
@@ -48,12 +48,12 @@ async fn unsent_drafts_are_reported_as_not_placed() {
 #[tokio::test]
 async fn a_sent_draft_without_a_response_is_unknown_when_the_link_ends() {
     let pair = pair().await;
-    let (drafts, mut answers) = pair.publish();
+    let (drafts, mut responses) = pair.publish();
     drafts.send(request(1, 99)).await.unwrap();
     drafts.send(request(2, 0)).await.unwrap();
-    assert_eq!(answers.recv().await.unwrap().seq, 2);
+    assert_eq!(responses.recv().await.unwrap().seq, 2);
     drop(drafts);
-    assert_eq!(answers.recv().await, None);
+    assert_eq!(responses.recv().await, None);
 }
 
 #[tokio::test]
@@ -89,10 +89,10 @@ async fn reads_return_one_result_per_request() {
     let pair = pair().await;
     let peer = pair.peer(2);
     let request = resume_request("news", Since::Latest);
-    let answers = peer
+    let responses = peer
         .resume_from(ShardId(0), vec![request.clone(), request.clone()], 0)
         .await;
-    assert_eq!(answers, [Ok(resumed(0)), Ok(resumed(1))]);
+    assert_eq!(responses, [Ok(resumed(0)), Ok(resumed(1))]);
     let page = PageRequest {
         shard: ShardId(0),
         topic: "news".parse().unwrap(),
@@ -121,8 +121,8 @@ async fn a_call_to_a_hung_node_times_out_at_the_deadline() {
     let pair = pair().await;
     let peer = pair.peer(2);
     let request = resume_request("news", Since::Latest);
-    let answers = peer.resume_from(ShardId(99), vec![request], 50).await;
-    assert_eq!(answers, [Err(ReadError::Reroute(Redirect::default()))]);
+    let responses = peer.resume_from(ShardId(99), vec![request], 50).await;
+    assert_eq!(responses, [Err(ReadError::Reroute(Redirect::default()))]);
     let delete = TopicCommand::Delete {
         name: "news".parse().unwrap(),
         epoch: None,
@@ -159,13 +159,13 @@ async fn a_link_that_a_node_never_opens_ends_and_no_draft_was_taken() {
 }
 
 #[tokio::test]
-async fn a_publish_link_ends_when_nobody_waits_for_its_verdicts() {
+async fn a_publish_link_ends_when_its_receiver_is_dropped() {
     let pair = pair().await;
-    let (drafts, mut answers) = pair.publish();
+    let (drafts, mut responses) = pair.publish();
     drafts.send(request(1, 0)).await.unwrap();
-    assert_eq!(answers.recv().await.unwrap().seq, 1);
+    assert_eq!(responses.recv().await.unwrap().seq, 1);
     // Shard 99 never responds.
     drafts.send(request(2, 99)).await.unwrap();
-    drop(answers);
+    drop(responses);
     drafts.closed().await;
 }

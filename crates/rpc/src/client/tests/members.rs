@@ -24,13 +24,13 @@ async fn remote_members_respond_like_local_ones() {
         ..info()
     };
     let name_taken = fanfare_core::view::Refusal::NameTaken { node: NodeId(1) };
-    for (name, answer) in [
+    for (name, response) in [
         ("n4", Ok(NodeId(4))),
         ("stranger", Err(JoinError::Closed)),
         ("taken", Err(JoinError::Refused(name_taken))),
         ("early", Err(JoinError::Later("no leader".to_owned()))),
     ] {
-        assert_eq!(members.join(named(name)).await, answer);
+        assert_eq!(members.join(named(name)).await, response);
     }
     let heartbeat = crate::testing::heartbeat();
     assert_eq!(

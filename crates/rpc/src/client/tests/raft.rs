@@ -74,9 +74,9 @@ async fn another_node_at_the_address_is_refused_and_named() {
         .view
         .send(Arc::new(view(&[(1, nowhere().await), (3, address)])))
         .unwrap();
-    let answer = call(&pair, 3, 7).await;
-    let Err(RaftError::Misdirected(refused)) = answer else {
-        panic!("accepted by the wrong node: {answer:?}");
+    let response = call(&pair, 3, 7).await;
+    let Err(RaftError::Misdirected(refused)) = response else {
+        panic!("accepted by the wrong node: {response:?}");
     };
     assert_eq!(
         (refused.reason, refused.node),
@@ -88,16 +88,16 @@ async fn another_node_at_the_address_is_refused_and_named() {
 async fn raft_calls_succeed_are_refused_or_time_out() {
     let pair = pair().await;
     for bulk in [false, true] {
-        let answer = call_with(&pair, 2, 7, bulk, Duration::from_secs(5)).await;
-        assert_eq!(answer.unwrap(), "\x01v");
+        let response = call_with(&pair, 2, 7, bulk, Duration::from_secs(5)).await;
+        assert_eq!(response.unwrap(), "\x01v");
     }
     assert_eq!(call(&pair, 2, 99).await, Err(RaftError::NotHere));
     let hangs = call_with(&pair, 2, 98, false, Duration::from_millis(100)).await;
     assert_eq!(hangs, Err(RaftError::Timeout));
-    let nobody = call(&pair, 3, 7).await;
+    let unknown = call(&pair, 3, 7).await;
     assert!(
-        matches!(nobody, Err(RaftError::Unreachable(_))),
-        "{nobody:?}"
+        matches!(unknown, Err(RaftError::Unreachable(_))),
+        "{unknown:?}"
     );
 }
 
@@ -105,7 +105,7 @@ async fn raft_calls_succeed_are_refused_or_time_out() {
 async fn a_pipeline_responds_in_request_order() {
     let pair = pair().await;
     let (bodies, rx) = mpsc::channel(4);
-    let mut answers = pair.clients.raft_pipeline(&pair.at(2), route(7), false, rx);
+    let mut responses = pair.clients.raft_pipeline(&pair.at(2), route(7), false, rx);
     let sending = async {
         for n in 0..100_u8 {
             bodies.send(Bytes::from(vec![n])).await.unwrap();
@@ -114,9 +114,9 @@ async fn a_pipeline_responds_in_request_order() {
     };
     let receiving = async {
         for n in 0..100_u8 {
-            assert_eq!(answers.recv().await, Some(Ok(Bytes::from(vec![1, n]))));
+            assert_eq!(responses.recv().await, Some(Ok(Bytes::from(vec![1, n]))));
         }
-        assert_eq!(answers.recv().await, None);
+        assert_eq!(responses.recv().await, None);
     };
     tokio::join!(sending, receiving);
 }
@@ -125,10 +125,10 @@ async fn a_pipeline_responds_in_request_order() {
 async fn a_pipeline_ends_with_its_first_error() {
     let pair = pair().await;
     let (bodies, rx) = mpsc::channel(4);
-    let mut answers = pair
+    let mut responses = pair
         .clients
         .raft_pipeline(&pair.at(2), route(99), false, rx);
     bodies.send(Bytes::new()).await.unwrap();
-    assert_eq!(answers.recv().await, Some(Err(RaftError::NotHere)));
-    assert_eq!(answers.recv().await, None);
+    assert_eq!(responses.recv().await, Some(Err(RaftError::NotHere)));
+    assert_eq!(responses.recv().await, None);
 }

@@ -124,7 +124,7 @@ proptest! {
         any_of::refusal().prop_map(Verdict::Refused),
         any_of::redirect().prop_map(Verdict::Reroute),
     ]) {
-        round_trip::<pb::Verdict, _>(PublishAnswer { seq, verdict });
+        round_trip::<pb::Verdict, _>(PublishReply { seq, verdict });
     }
 
     #[test]
@@ -146,7 +146,7 @@ proptest! {
     }
 
     #[test]
-    fn answers_round_trip(sent in proptest::result::maybe_ok(any_of::resumed(), read_error())) {
+    fn responses_round_trip(sent in proptest::result::maybe_ok(any_of::resumed(), read_error())) {
         round_trip::<pb::StandResult, _>(sent);
     }
 

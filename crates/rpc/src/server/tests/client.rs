@@ -59,18 +59,18 @@ async fn a_refused_connection_means_nothing_was_sent() {
 }
 
 #[tokio::test]
-async fn a_stream_answers_many_drafts_and_then_ends_in_order() {
+async fn a_stream_responds_to_many_drafts_and_then_ends_in_order() {
     let public = public().await;
     let client = public.client();
     let (drafts, rx) = mpsc::channel(8);
-    let mut answers = client.publish_stream(rx).await.unwrap();
+    let mut responses = client.publish_stream(rx).await.unwrap();
     let rows = [(3, "news"), (4, "full"), (9, "news")];
     for (seq, to) in rows {
         drafts.send(sent(seq, to)).await.unwrap();
     }
     drop(drafts);
     let mut got = Vec::new();
-    while let Some((seq, result)) = answers.next().await.unwrap() {
+    while let Some((seq, result)) = responses.next().await.unwrap() {
         got.push((seq, result));
     }
     got.sort_by_key(|row| row.0);
@@ -83,9 +83,12 @@ async fn a_broken_stream_is_distinguished_from_a_finished_one() {
     let public = public().await;
     let client = public.client();
     let (drafts, rx) = mpsc::channel(8);
-    let mut answers = client.publish_stream(rx).await.unwrap();
+    let mut responses = client.publish_stream(rx).await.unwrap();
     drafts.send(sent(1, "crash")).await.unwrap();
-    assert!(matches!(answers.next().await, Err(CallError::NoAnswer(_))));
+    assert!(matches!(
+        responses.next().await,
+        Err(CallError::NoAnswer(_))
+    ));
 }
 
 #[tokio::test]

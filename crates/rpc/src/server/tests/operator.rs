@@ -175,8 +175,8 @@ async fn sessions_come_in_pages_and_are_ended_by_subject() {
         ("s-2-2f", None)
     );
     assert_eq!(client.disconnect(alice()).await.unwrap(), 1);
-    let nobody = Target::Session("s-2-0".to_owned());
-    assert_eq!(client.disconnect(nobody).await.unwrap(), 0);
+    let unknown = Target::Session("s-2-0".to_owned());
+    assert_eq!(client.disconnect(unknown).await.unwrap(), 0);
     assert_eq!(client.counts().await.unwrap(), counts());
     let loudest = client.clients(ClientOrder::Sessions, 1).await.unwrap();
     assert_eq!((loudest.total, loudest.clients[0].sessions), (2, 3));

@@ -172,7 +172,7 @@ async fn a_stream_responds_in_order_and_after_the_half_close() {
 }
 
 #[tokio::test]
-async fn reading_stops_while_too_much_is_unanswered() {
+async fn reading_stops_while_too_much_is_pending() {
     assert_all_are_placed("hoard", 2 * MAX_STREAM_DRAFTS as u64).await;
 }
 
@@ -200,7 +200,7 @@ async fn assert_all_are_placed(name: &str, count: u64) {
 }
 
 #[tokio::test]
-async fn an_invalid_draft_fails_alone_and_is_answered_in_order() {
+async fn an_invalid_draft_fails_alone_and_gets_its_response_in_order() {
     let (public, drafts, mut responses) = open().await;
     let bad = |name: &str| pb::Draft {
         event: "open".to_owned(),

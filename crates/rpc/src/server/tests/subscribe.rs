@@ -49,7 +49,12 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
     let public = public().await;
     let request = of(vec![start("news")]);
     let mut events = subscribe(&public, request).await.unwrap();
-    let mut next = async || events.message().await.map(|answer| answer.unwrap().event);
+    let mut next = async || {
+        events
+            .message()
+            .await
+            .map(|response| response.unwrap().event)
+    };
     let Some(Event::Subscribed(subscribed)) = next().await.unwrap() else {
         panic!("the subscribe result comes first");
     };

@@ -151,12 +151,12 @@ async fn call(address: &str, path: &str, token: Option<&str>) -> Result<Option<S
     let method = path.rsplit('/').next().unwrap_or_default();
     let mut client = tonic::client::Grpc::new(grpc::channel(address).await?);
     client.ready().await?;
-    let asked = authorized(tokio_stream::iter([request(path)]), token)?;
-    let answer = match client.streaming(asked, path.parse()?, Raw).await {
-        Ok(answer) => answer,
+    let call = authorized(tokio_stream::iter([request(path)]), token)?;
+    let response = match client.streaming(call, path.parse()?, Raw).await {
+        Ok(response) => response,
         Err(status) => return Ok(Some(status)),
     };
-    match answer.into_inner().message().await {
+    match response.into_inner().message().await {
         Err(status) => Ok(Some(status)),
         // Each draft of a stream has its own response.
         Ok(Some(first)) if method == "PublishStream" => {
@@ -176,15 +176,15 @@ fn s01_every_endpoint_requires_a_credential() -> Result<()> {
         let node = cluster.node(0);
         let topic = "topic=orders.new";
         for route in ["poll", "sse", "tail"] {
-            let answer = get(cluster, &format!("/v1/{route}?{topic}"), None).await?;
-            ensure!(answer.status == 401 && answer.header("www-authenticate") == "Bearer");
-            ensure!(code(&answer)? == "unauthenticated", "{route}");
+            let response = get(cluster, &format!("/v1/{route}?{topic}"), None).await?;
+            ensure!(response.status == 401 && response.header("www-authenticate") == "Bearer");
+            ensure!(code(&response)? == "unauthenticated", "{route}");
         }
-        let answer = post_text(&node.edge, topic, "x").await?;
-        ensure!(code(&answer)? == "unauthenticated");
+        let response = post_text(&node.edge, topic, "x").await?;
+        ensure!(code(&response)? == "unauthenticated");
         let line = r#"{"topic":"orders.new","data":1}"#;
-        let answer = post_batch(&node.edge, None, line).await?;
-        ensure!(answer.status == 401 && code(&answer)? == "unauthenticated");
+        let response = post_batch(&node.edge, None, line).await?;
+        ensure!(response.status == 401 && code(&response)? == "unauthenticated");
         // An anonymous client may connect in order to read `public.…`, and do nothing else.
         let mut ws = hello(&node.edge, None).await?;
         let subscribe = json!({ "type": "subscribe", "id": 1, "topic": "orders.new" });
@@ -199,8 +199,8 @@ fn s01_every_endpoint_requires_a_credential() -> Result<()> {
         }
         // Routes that are the same for everybody need no credential.
         for path in ["/", "/v1/ready", "/v1/errors/forbidden"] {
-            let answer = get(cluster, path, None).await?;
-            ensure!(answer.status.is_success(), "{path}: {}", answer.status);
+            let response = get(cluster, path, None).await?;
+            ensure!(response.status.is_success(), "{path}: {}", response.status);
         }
         let asks = [
             ("origin", "http://localhost"),
@@ -252,13 +252,13 @@ fn s17_a_call_ends_with_its_token() -> Result<()> {
             // A publisher keeps its request stream open.
             let later = tokio_stream::pending().take(usize::from(method == "PublishStream"));
             let messages = tokio_stream::iter([request(path)]).chain(later);
-            let asked = authorized(messages, Some(&short))?;
-            let mut answers = client
-                .streaming(asked, path.parse()?, Raw)
+            let call = authorized(messages, Some(&short))?;
+            let mut responses = client
+                .streaming(call, path.parse()?, Raw)
                 .await?
                 .into_inner();
             loop {
-                match answers.message().await {
+                match responses.message().await {
                     Ok(Some(_)) => {}
                     Ok(None) => anyhow::bail!("{path} ends without a reason"),
                     Err(status) => return Ok::<_, anyhow::Error>((path.to_owned(), status)),
@@ -282,7 +282,7 @@ fn s17_a_call_ends_with_its_token() -> Result<()> {
 }
 
 #[tokio::test]
-async fn s02_a_node_that_nobody_could_use_does_not_start() -> Result<()> {
+async fn s02_a_node_that_no_client_could_use_does_not_start() -> Result<()> {
     let (good, short) = ("s".repeat(32), "s".repeat(31));
     for (flag, secret, parts) in [
         (None, None, &["`insecure_open`", "auth.secret"][..]),
