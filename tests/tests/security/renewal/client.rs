@@ -62,7 +62,7 @@ async fn next(subscription: &mut Subscription) -> Result<String> {
 
 /// Runs a test on all transports at once, with one node.
 fn on_every_transport(story: impl AsyncFn(&Cluster, Transport) -> Result<()>) -> Result<()> {
-    closed(1, async |cluster| {
+    closed(1, async move |cluster| {
         let on = async |transport| Box::pin(story(cluster, transport)).await.context(transport);
         futures_util::future::try_join_all(TRANSPORTS.map(on))
             .await
