@@ -5,7 +5,8 @@ default:
 # Run the checks that must pass before a commit, without changing files.
 check:
     cargo fmt --all --check
-    cargo clippy --workspace --all-targets --test '*' -- -D warnings
+    cargo clippy --workspace --all-targets -- -D warnings
+    cargo clippy --workspace --test determinism --test scenarios -- -D warnings
     cargo test --workspace
     -cargo deny check bans licenses sources
     .ci/lint
