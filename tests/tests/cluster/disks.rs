@@ -183,13 +183,19 @@ fn corruption_loses_one_replica_which_is_rebuilt_under_a_new_id() -> Result<()> 
         let before = cluster.view().await?;
         let node = cluster.id_of(victim).await?;
         let old = replica_of(&before, shard, node)?;
+        // Corruption is attributed to a replica by the next roster in the log. The large message
+        // makes a roster due, and the write after it contains that roster.
+        for text in ["padding ".repeat(4096), "after the padding".to_owned()] {
+            let response = post_text(&cluster.node(0).edge, "topic=rot", &text).await?;
+            expect_status(&response, 200)?;
+            until("the victim to have the message", TIMEOUT, || async {
+                ensure!(count_in_log(&cluster.data(victim), &text, 1)? == 1);
+                Ok(())
+            })
+            .await?;
+        }
         // The victim is killed, because a graceful stop might replace these entries with a
         // snapshot.
-        until("the victim to have the messages", TIMEOUT, || async {
-            ensure!(count_in_log(&cluster.data(victim), body, 3)? == 3);
-            Ok(())
-        })
-        .await?;
         cluster.kill(victim).await?;
         corrupt_log(&cluster.data(victim), body)?;
         cluster.start_node(victim).await?;
@@ -210,9 +216,9 @@ fn corruption_loses_one_replica_which_is_rebuilt_under_a_new_id() -> Result<()> 
         .await?;
         let aside = fs::read_dir(cluster.data(victim).join("quarantine"))?.count();
         ensure!(aside == 1, "{aside} files are set aside");
-        cluster.head(victim, "rot", 3).await?;
-        cluster.publish(victim, "rot", 4..=6).await?;
-        cluster.head(victim, "rot", 6).await
+        cluster.head(victim, "rot", 5).await?;
+        cluster.publish(victim, "rot", 6..=8).await?;
+        cluster.head(victim, "rot", 8).await
     })
 }
 
