@@ -44,7 +44,7 @@ export async function start() {
     log: () => log,
     async stop() {
       child.kill("SIGTERM");
-      await Promise.race([gone, sleep(20_000).then(() => child.kill("SIGKILL"))]);
+      await Promise.race([gone, sleep(20_000, null, { ref: false }).then(() => child.kill("SIGKILL"))]);
       rmSync(dir, { recursive: true, force: true });
     },
   };
