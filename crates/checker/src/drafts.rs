@@ -35,7 +35,7 @@ pub(crate) struct Draft {
     /// The times of the first and the last attempt.
     pub(crate) first: u64,
     pub(crate) last: u64,
-    pub(crate) sendings: u32,
+    pub(crate) attempts: u32,
     /// The number of attempts that were definitely rejected.
     refused: u32,
     /// The position in its first ack.
@@ -47,7 +47,7 @@ pub(crate) struct Draft {
 impl Draft {
     /// Returns true if every attempt was rejected, so the draft must not be stored (C9).
     pub(crate) fn is_refused(&self) -> bool {
-        self.refused == self.sendings
+        self.refused == self.attempts
     }
 }
 
@@ -88,12 +88,12 @@ impl Drafts {
             keyed: attempt.key.is_some(),
             first: attempt.t,
             last: attempt.t,
-            sendings: 0,
+            attempts: 0,
             refused: 0,
             acked: None,
             placed: None,
         });
-        draft.sendings += 1;
+        draft.attempts += 1;
         draft.first = draft.first.min(attempt.t);
         draft.last = draft.last.max(attempt.t);
         let open = self.open.entry(by.to_owned()).or_default();

@@ -22,7 +22,7 @@ impl Order {
         for (stream, sent) in &self.sent {
             let mut highest: Option<(Position, &str)> = None;
             for draft in sent.iter().filter_map(|id| drafts.get(*id)) {
-                let Some(at) = draft.acked.filter(|_| draft.sendings == 1) else {
+                let Some(at) = draft.acked.filter(|_| draft.attempts == 1) else {
                     continue;
                 };
                 match highest {

@@ -26,17 +26,17 @@ use scenarios::{Run, Scenario};
 const USAGE: &str = "usage: fanfare-peers SCENARIO --subscribe NAME:PORT --publish NAME:PORT --pid PID [--OPTION VALUE]...
        fanfare-peers raw-server --port PORT
 
-Prints what was measured of the server with that PID on CPU 0, from CPU 1, as a line of JSON.
+Measures the server with that PID (on CPU 0) from CPU 1, and prints the results as a line of JSON.
 
 scenarios:
-  fanout   messages to all subscribers, by --window or --rate: CPU time of the server for each delivery
-  poll     short polls in a closed loop, with nothing new: CPU time of the server for each answer
-  resume   all subscribers drop, miss --msgs messages and come back: seconds
-  idle     subscribers and nothing to say: memory of the server for each
+  fanout   messages to all subscribers, by --window or --rate: CPU time of the server per delivery
+  poll     short polls in a closed loop, with nothing new: CPU time of the server per response
+  resume   all subscribers disconnect, miss --msgs messages and resume: seconds to catch up
+  idle     subscribers without messages: memory of the server per subscriber
 options (default):
   --subs (1000)  --topics (1)  --pubs (1)  --msgs (1000)
-  --window (32)  messages on their way at the same time
-  --rate         messages a second, in place of --window
+  --window (32)  messages in flight
+  --rate         messages per second, instead of --window
   --cpus (0,1)   the CPUs of the server and of this process";
 
 /// The command-line options that have not been consumed yet.
@@ -48,7 +48,7 @@ impl Options {
         while let Some(word) = words.next() {
             let name = word
                 .strip_prefix("--")
-                .ok_or(format!("{word} is no option"))?;
+                .ok_or(format!("{word} is not an option"))?;
             given.insert(
                 name.to_owned(),
                 words.next().ok_or(format!("{word} needs a value"))?,

@@ -118,7 +118,7 @@ pub fn poll(run: &Run) -> Measured {
     let before = engine.meter.empty;
     engine.settle(POLLING)?;
     match engine.meter.empty - before {
-        0 => Err(io::Error::other("no poll was answered")),
+        0 => Err(io::Error::other("no poll got a response")),
         responses => mark.report(run, responses),
     }
 }
@@ -156,7 +156,7 @@ pub fn resume(run: &Run) -> Measured {
         }
         if moved.elapsed() > STALL {
             return Err(io::Error::other(format!(
-                "{delivered} of {expected} missed messages came"
+                "{delivered} of {expected} missed messages arrived"
             )));
         }
         engine.turn(Duration::from_millis(20))?;
@@ -169,7 +169,7 @@ pub fn resume(run: &Run) -> Measured {
         .sum();
     if missing > 0 {
         return Err(io::Error::other(format!(
-            "{missing} missed messages never came"
+            "{missing} missed messages never arrived"
         )));
     }
     let mut measured = mark.report(run, expected)?;

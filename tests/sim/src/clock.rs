@@ -22,7 +22,7 @@ pub struct SimClock {
 
 impl SimClock {
     /// Sets the skew of the wall clock.
-    pub fn set_wrong(&self, ms: i64) {
+    pub fn set_skew(&self, ms: i64) {
         assert!(ms.unsigned_abs().is_multiple_of(STEP_MS), "see `true_ms`");
         self.wrong_ms.store(ms, Ordering::Relaxed);
     }

@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 
 /// The bytes of log that must follow a corrupted spot. They include a list of the replicas that had
 /// records there. Without it the damage cannot be attributed, and the whole node must be replaced.
-const BEHIND: usize = 40 << 10;
+const MIN_TAIL: usize = 40 << 10;
 /// A log with fewer matching messages than this is not corrupted.
-const FEW: usize = 20;
+const MIN_MATCHES: usize = 20;
 
 /// The disk of one machine, which persists across restarts.
 pub struct SimDisk {
@@ -33,7 +33,7 @@ pub struct SimDisk {
     /// Extra latency for syncs of the log, and for reads of any file.
     of_log: Faults,
     of_all: Faults,
-    in_the_way: InTheWay,
+    blocking_call: BlockingCall,
     chance: Arc<SeededRng>,
 }
 
@@ -49,7 +49,7 @@ impl SimDisk {
             lag: Arc::new(AtomicU64::new(micros(lag))),
             of_log: Faults::default(),
             of_all: Faults::default(),
-            in_the_way: InTheWay::default(),
+            blocking_call: BlockingCall::default(),
             chance: Arc::new(SeededRng::new(seed)),
         }
     }
@@ -61,7 +61,7 @@ impl SimDisk {
         let disk = Lagging {
             inner: disk,
             lag: Arc::clone(&self.lag),
-            in_the_way: self.in_the_way.clone(),
+            blocking_call: self.blocking_call.clone(),
             chance: Arc::clone(&self.chance),
         };
         let disk = FaultyDisk::of(Arc::new(disk), ".wal", self.of_log.clone());
@@ -134,12 +134,12 @@ impl SimDisk {
         for path in self.durable.list(log).unwrap_or_default() {
             let bytes = read(&self.durable, &path).expect("a file");
             let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-            let all = (0..end.saturating_sub(BEHIND)).filter(|at| bytes[*at..].starts_with(text));
+            let all = (0..end.saturating_sub(MIN_TAIL)).filter(|at| bytes[*at..].starts_with(text));
             places.extend(
                 all.map(|at| (path.clone(), at as u64, [bytes[at] ^ 1, bytes[at + 1] ^ 1])),
             );
         }
-        if places.len() < FEW {
+        if places.len() < MIN_MATCHES {
             return false;
         }
         let (path, at, rotten) = places.swap_remove(places.len() / 2);
@@ -181,8 +181,8 @@ impl SimDisk {
     }
 
     /// Describes the first call that blocked a runtime thread, if any.
-    pub fn in_the_way(&self) -> Option<String> {
-        self.in_the_way.0.lock().clone()
+    pub fn blocking_call(&self) -> Option<String> {
+        self.blocking_call.0.lock().clone()
     }
 }
 
@@ -207,13 +207,13 @@ fn micros(time: Duration) -> u64 {
 /// The first call that would have blocked a runtime thread, and with it heartbeats, votes and
 /// clients.
 #[derive(Clone, Default)]
-struct InTheWay(Arc<Mutex<Option<String>>>);
+struct BlockingCall(Arc<Mutex<Option<String>>>);
 
-impl InTheWay {
+impl BlockingCall {
     fn see(&self, call: &str, path: &Path) {
         if !may_block() {
             let from = Backtrace::force_capture();
-            let text = || format!("{call} {} holds up the node:\n{from}", path.display());
+            let text = || format!("{call} {} blocks the runtime:\n{from}", path.display());
             self.0.lock().get_or_insert_with(text);
         }
     }
@@ -223,7 +223,7 @@ impl InTheWay {
 struct Lagging {
     inner: VolatileDisk,
     lag: Arc<AtomicU64>,
-    in_the_way: InTheWay,
+    blocking_call: BlockingCall,
     chance: Arc<SeededRng>,
 }
 
@@ -233,34 +233,34 @@ impl Disk for Lagging {
         Some(Duration::from_micros(self.chance.below(most + 1)))
     }
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>> {
-        self.in_the_way.see("opening", path);
+        self.blocking_call.see("opening", path);
         Ok(Box::new(Opened {
             inner: self.inner.open(path, how)?,
             path: path.to_path_buf(),
-            in_the_way: self.in_the_way.clone(),
+            blocking_call: self.blocking_call.clone(),
         }))
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.in_the_way.see("renaming", from);
+        self.blocking_call.see("renaming", from);
         self.inner.rename(from, to)
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.in_the_way.see("removing", path);
+        self.blocking_call.see("removing", path);
         self.inner.remove(path)
     }
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.in_the_way.see("removing", path);
+        self.blocking_call.see("removing", path);
         self.inner.remove_dir(path)
     }
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         self.inner.create_dir_all(path)
     }
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.in_the_way.see("syncing", path);
+        self.blocking_call.see("syncing", path);
         self.inner.sync_dir(path)
     }
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
-        self.in_the_way.see("listing", path);
+        self.blocking_call.see("listing", path);
         self.inner.list(path)
     }
     fn space(&self, path: &Path) -> io::Result<Space> {
@@ -274,20 +274,20 @@ impl Disk for Lagging {
 struct Opened {
     inner: Box<dyn File>,
     path: PathBuf,
-    in_the_way: InTheWay,
+    blocking_call: BlockingCall,
 }
 
 impl File for Opened {
     fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        self.in_the_way.see("reading", &self.path);
+        self.blocking_call.see("reading", &self.path);
         self.inner.read_exact_at(buf, at)
     }
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
-        self.in_the_way.see("writing", &self.path);
+        self.blocking_call.see("writing", &self.path);
         self.inner.write_all_at(buf, at)
     }
     fn sync(&self) -> io::Result<()> {
-        self.in_the_way.see("syncing", &self.path);
+        self.blocking_call.see("syncing", &self.path);
         self.inner.sync()
     }
     fn len(&self) -> io::Result<u64> {
@@ -302,15 +302,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_reads_where_others_would_have_to_wait_is_named() {
+    fn a_blocking_read_is_reported() {
         let disk = SimDisk::new(Duration::ZERO, 1);
         let (powered, path) = (disk.power_on(), Path::new("/log.wal"));
         powered.create_dir_all(Path::new("/")).unwrap();
         let file = as_blocking_thread(|| powered.open(path, Open::Create)).unwrap();
         as_blocking_thread(|| file.write_all_at(b"text", 0)).unwrap();
-        assert_eq!(disk.in_the_way(), None);
+        assert_eq!(disk.blocking_call(), None);
         file.read_exact_at(&mut [0; 4], 0).unwrap();
-        let named = disk.in_the_way().unwrap();
-        assert!(named.starts_with("reading /log.wal holds up"), "{named}");
+        let named = disk.blocking_call().unwrap();
+        assert!(named.starts_with("reading /log.wal blocks"), "{named}");
     }
 }

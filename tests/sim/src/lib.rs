@@ -24,7 +24,7 @@ pub use fanfare_workload::grpc::pb;
 ///
 /// Only the first call in a process has an effect, so a run that must be reproducible needs its own
 /// process.
-pub fn tame(seed: u64) {
+pub fn seed_process(seed: u64) {
     use rand::{SeedableRng as _, rngs::StdRng};
     if !cfg!(tokio_unstable) {
         panic!("this build cannot be seeded: run cargo in tests/sim, or use .ci/sim");

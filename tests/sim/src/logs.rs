@@ -18,10 +18,10 @@ use tracing_subscriber::fmt::time::FormatTime;
 use crate::clock::now;
 
 /// The number of lines kept in memory.
-const KEPT: usize = 200;
+const MAX_LINES: usize = 200;
 
 /// The default log filter.
-pub const USUAL: &str = "info,turmoil=off,openraft=error";
+pub const DEFAULT: &str = "info,turmoil=off,openraft=error";
 
 #[derive(Default)]
 struct State {
@@ -95,7 +95,7 @@ impl io::Write for Logs {
         if let Some(file) = &mut state.file {
             file.write_all(text)?;
         }
-        if state.last.len() == KEPT {
+        if state.last.len() == MAX_LINES {
             state.last.pop_front();
         }
         state

@@ -5,18 +5,18 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use fanfare_sim::logs::{Logs, USUAL};
+use fanfare_sim::logs::{DEFAULT, Logs};
 use fanfare_sim::plan::Plan;
 use fanfare_sim::run::run;
 use parking_lot::Mutex;
 
 const USAGE: &str = "fanfare-sim SEED [--log FILE] [--filter DIRECTIVES] | --count N [--jobs J]
 
-Simulates a cluster as the seed decides, and judges it. The exit code is 0 if it was clean.
-  --log FILE     write all log lines there
-  --filter F     which lines, as RUST_LOG has them
-  --count N      so many seeds from SEED on, each in a process of its own
-  --jobs J       so many at a time; default 1";
+Simulates the run that the seed determines, and verifies it. Exits with 0 if there is no violation.
+  --log FILE     write all log lines to this file
+  --filter F     log filter, in RUST_LOG syntax
+  --count N      run N seeds starting at SEED, each in its own process
+  --jobs J       run J seeds in parallel; default 1";
 
 struct Args {
     seed: u64,
@@ -31,7 +31,7 @@ fn args() -> Option<Args> {
     let mut args = Args {
         seed: given.next()?.parse().ok()?,
         log: None,
-        filter: USUAL.to_owned(),
+        filter: DEFAULT.to_owned(),
         count: None,
         jobs: 1,
     };
@@ -102,7 +102,7 @@ fn one(args: &Args) -> ExitCode {
     let seed = args.seed;
     // This must come first, because a thread's first hash map draws the keys that order all its
     // maps.
-    fanfare_sim::tame(seed);
+    fanfare_sim::seed_process(seed);
     let logs = match Logs::begin(&args.filter, args.log.as_deref()) {
         Ok(logs) => logs,
         Err(why) => {

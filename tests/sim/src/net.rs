@@ -16,7 +16,7 @@ use turmoil::net::{TcpListener, TcpStream};
 use crate::clock::now;
 
 /// The connect timeout of a simulated machine.
-const TRYING: Duration = Duration::from_secs(120);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Adapts a simulated stream to the readiness-based [`Socket`] interface.
 struct SimSocket(Mutex<TcpStream>);
@@ -115,7 +115,7 @@ impl Connector for SimConnector {
             // turmoil refuses a partitioned connection immediately, but a real machine would keep
             // trying.
             if connected.is_err() && now() == began {
-                tokio::time::sleep(TRYING).await;
+                tokio::time::sleep(CONNECT_TIMEOUT).await;
             }
             connected.map(stream)
         }

@@ -98,7 +98,7 @@ pub struct Plan {
     pub payload: usize,
     /// The number of members who join and leave, with a fifth as many guests in addition.
     /// `member_data` is the size of their data in bytes.
-    pub people: usize,
+    pub users: usize,
     pub member_data: usize,
     /// How long the members stay unchanged after the load, to expose stale members and wrong
     /// counts.
@@ -129,7 +129,7 @@ impl Plan {
             subscribers: 6,
             pace: Duration::from_millis(50),
             payload: 64,
-            people: 40,
+            users: 40,
             member_data: 8,
             frozen_time: Duration::ZERO,
         }

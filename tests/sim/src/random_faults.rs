@@ -12,7 +12,7 @@ use crate::world::{DATA, LOG, World};
 /// The latency of a call on a slow disk.
 const SLOW: Duration = Duration::from_millis(800);
 /// The time for the replacement of a lost replica to become a voter, despite other faults.
-const BETWEEN_ROTS: Duration = Duration::from_secs(25);
+const REBUILD_TIME: Duration = Duration::from_secs(25);
 
 /// Injects and heals faults for the duration that the plan gives. None remains afterwards.
 pub fn inject(world: &mut World) -> Result<()> {
@@ -28,7 +28,7 @@ pub fn inject(world: &mut World) -> Result<()> {
         for kind in kinds.sample(&mut rng, count) {
             begin(world, &mut rng, *kind);
             if *kind == Kind::Rot {
-                rots = world.now() + BETWEEN_ROTS;
+                rots = world.now() + REBUILD_TIME;
             }
             let between = ms(&mut rng, 0, 1_500);
             world.pass(between)?;
@@ -85,7 +85,7 @@ fn begin(world: &mut World, rng: &mut StdRng, kind: Kind) {
         }
         Kind::Skew => {
             let wrong = [-3_600_000, -600_000, 600_000, 86_400_000][rng.random_range(0..4)];
-            world.places[one].clock.set_wrong(wrong);
+            world.places[one].clock.set_skew(wrong);
             world.fault("clock", &world.places[one].name, "installed");
         }
         Kind::SlowDisk => {

@@ -73,7 +73,7 @@ pub fn run(plan: Plan) -> Result<Outcome> {
     let end = world.now() + SETTLE;
     let is_departure =
         |event: &Event| matches!(event, Event::Change { roll, .. } if !roll.left.is_empty());
-    while world.plan.people > 0 && world.events.count(is_departure) == 0 && world.now() < end {
+    while world.plan.users > 0 && world.events.count(is_departure) == 0 && world.now() < end {
         world.pass(Duration::from_secs(1))?;
     }
     load.finish(world)
@@ -82,7 +82,7 @@ pub fn run(plan: Plan) -> Result<Outcome> {
 /// Starts the cluster and its load, and lets them run for a moment without faults.
 pub(crate) fn start(plan: Plan) -> Result<(World, Load)> {
     let mut world = World::new(plan);
-    world.start().context("the cluster does not begin")?;
+    world.start().context("the cluster did not start")?;
     let load = Load::begin(&mut world)?;
     world.pass(Duration::from_secs(2))?;
     Ok((world, load))
@@ -110,15 +110,15 @@ impl Load {
         })
     }
 
-    /// Stops the load, waits until everything is answered and read, and checks the observations.
+    /// Stops the load, waits for all responses and deliveries, and checks the observations.
     pub fn finish(self, mut world: World) -> Result<Outcome> {
         self.stop_publishing.cancel();
-        world.finish("an outcome for each draft", &self.publishers, SETTLE)??;
+        world.finish("an outcome for each message", &self.publishers, SETTLE)??;
         world.pass(world.plan.frozen_time + GRACE)?;
         self.stop_reading.cancel();
         world.finish("readers at the head", &self.readers, SETTLE)??;
         let replicas = dump(&mut world)?;
-        ensure!(world.safety.states() > 0, "nobody looked into the nodes");
+        ensure!(world.safety.states() > 0, "no invariant was checked");
         let run = Run {
             heal_ms: u64::try_from(HEAL.as_millis())?,
             // Four hops: from a client to its node and on to the leader, each behind data already
@@ -128,7 +128,7 @@ impl Load {
             ..Run::with_replicas(replicas)
         };
         let report = verify(&world.events.take(), run);
-        if report.is_clean() && world.plan.people > 0 {
+        if report.is_clean() && world.plan.users > 0 {
             let lacks = report.presence.lacks().unwrap_or_default();
             ensure!(lacks.is_empty(), "no {lacks} were verified\n{report}");
         }
@@ -161,8 +161,8 @@ fn dump(world: &mut World) -> Result<usize> {
         }
     };
     let within = SETTLE + Duration::from_secs(60);
-    let replicas = world.ask("what the nodes hold", within, dumped)?;
-    replicas.context("replicas are not equally far")
+    let replicas = world.ask("the final dumps", within, dumped)?;
+    replicas.context("the replicas have not converged")
 }
 
 /// Returns the environment of client `n`. `salt` gives each kind of client its own random numbers.

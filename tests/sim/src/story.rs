@@ -9,7 +9,7 @@ use std::thread;
 use anyhow::{Result, ensure};
 use fanfare_checker::Report;
 
-use crate::logs::{Logs, USUAL};
+use crate::logs::{DEFAULT, Logs};
 use crate::plan::Plan;
 use crate::run;
 use crate::world::World;
@@ -43,8 +43,8 @@ pub fn story_that(
         ..plan
     };
     let seed = plan.seed;
-    crate::tame(seed);
-    let filter = text(FILTER).map_or_else(|| USUAL.to_owned(), |it| it.expect("directives"));
+    crate::seed_process(seed);
+    let filter = text(FILTER).map_or_else(|| DEFAULT.to_owned(), |it| it.expect("directives"));
     let file = env::var_os(LOG).map(PathBuf::from);
     let logs = Logs::begin(&filter, file.as_deref()).expect("logs can be written");
     // Use a new thread, because its first hash map draws the keys that order all its maps.

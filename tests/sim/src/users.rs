@@ -19,7 +19,7 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(700);
 
 /// Runs all users, who stop joining and leaving once `frozen` is cancelled. This never returns.
 pub(crate) async fn run(plan: Plan, env: Environment, frozen: CancellationToken) {
-    let guests = plan.people / 5;
+    let guests = plan.users / 5;
     let user = |n: usize| {
         let room = ROOMS[usize::from(n.is_multiple_of(4))];
         User {
@@ -47,7 +47,7 @@ pub(crate) async fn run(plan: Plan, env: Environment, frozen: CancellationToken)
             version: 0.into(),
         }
     };
-    let users = (0..plan.people + guests).map(|n| user(n).run());
+    let users = (0..plan.users + guests).map(|n| user(n).run());
     join(join_all(users), query(&env)).await;
 }
 

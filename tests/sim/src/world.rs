@@ -27,7 +27,7 @@ const TICK: Duration = Duration::from_millis(1);
 pub const DATA: &str = "/data";
 pub const LOG: &str = "/data/log";
 /// The number of ticks between invariant checks.
-const BLINK: u64 = 10;
+const CHECK_TICKS: u64 = 10;
 
 /// A simulated cluster with its clients and observations.
 pub struct World {
@@ -94,7 +94,7 @@ impl World {
             .record(&self.places, &self.events, self.sim.elapsed());
         self.sim.step().map_err(|why| anyhow!("{why}"))?;
         self.ticks += 1;
-        if self.ticks.is_multiple_of(BLINK) {
+        if self.ticks.is_multiple_of(CHECK_TICKS) {
             for place in &self.places {
                 if let Some(inspector) = place.inspector() {
                     self.safety
@@ -102,7 +102,7 @@ impl World {
                 }
             }
         }
-        let wrong = |place: &Arc<Place>| place.ended().or_else(|| place.disk.in_the_way());
+        let wrong = |place: &Arc<Place>| place.ended().or_else(|| place.disk.blocking_call());
         match self.places.iter().find_map(wrong) {
             Some(wrong) => Err(anyhow!("{wrong}")),
             None => Ok(()),
@@ -210,7 +210,7 @@ impl World {
         let node = view.nodes.iter().find(|node| node.id == leader);
         let name = &node.context("no such node")?.name;
         let found = self.places.iter().position(|place| place.name == *name);
-        found.context("a strange node")
+        found.context("an unknown node")
     }
 
     /// Runs an admin request against node `at`.
@@ -221,7 +221,7 @@ impl World {
     ) -> Result<T> {
         let (seed, node) = (self.plan.seed, self.places[at].name.clone());
         let pending = async move { work(Admin::new(machine(seed), &endpoints(&node))).await };
-        Ok(self.ask("an administrator", Duration::from_secs(30), pending)??)
+        Ok(self.ask("an admin request", Duration::from_secs(30), pending)??)
     }
 
     /// Records a fault, or another event that the checker must know about.
@@ -264,7 +264,7 @@ impl World {
                 self.kill(at);
                 return Ok(why);
             }
-            ensure!(self.now() < end, "{} runs", place.name);
+            ensure!(self.now() < end, "{} is still running", place.name);
         }
     }
 

@@ -15,7 +15,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let code = match &plan.scratch {
         None => runtime.block_on(chaos::supervise(&plan))?,
         Some(scratch) => {
-            std::thread::spawn(left);
+            std::thread::spawn(exit_when_stdin_closes);
             runtime.block_on(chaos::inside(&plan, scratch))?
         }
     };
@@ -23,7 +23,7 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 /// Ends the run when the supervisor closes standard input or exits.
-fn left() {
+fn exit_when_stdin_closes() {
     // A read error also ends the run.
     while matches!(std::io::stdin().read(&mut [0]), Ok(1..)) {}
     std::process::exit(130);

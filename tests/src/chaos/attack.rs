@@ -23,7 +23,7 @@ const ERRORS: [i32; 2] = [5, 28];
 const JUMPS: [i64; 6] = [-86_400, -600, -10, 10, 3_600, 86_400];
 
 /// The fault injector.
-pub(super) struct Attacker {
+pub(super) struct Injector {
     rng: StdRng,
     /// The tool that simulates a power loss on volumes.
     powercut: String,
@@ -33,16 +33,16 @@ pub(super) struct Attacker {
 }
 
 /// An active fault.
-pub(super) struct Wound {
+pub(super) struct Active {
     pub(super) fault: Fault,
     /// Indices of the affected nodes.
-    pub(super) victims: Vec<usize>,
+    pub(super) targets: Vec<usize>,
     rot: Option<Rot>,
     strobe: Option<tokio::task::JoinHandle<()>>,
     links: Option<Links>,
 }
 
-impl Drop for Wound {
+impl Drop for Active {
     fn drop(&mut self) {
         if let Some(strobe) = &self.strobe {
             strobe.abort();
@@ -50,7 +50,7 @@ impl Drop for Wound {
     }
 }
 
-impl Attacker {
+impl Injector {
     pub(super) fn new(
         seed: u64,
         scratch: &Path,
@@ -77,7 +77,7 @@ impl Attacker {
             // The spare node is appended, so it gets the next index.
             return cluster.spare.as_ref().map(|_| vec![cluster.nodes.len()]);
         }
-        let mut free = cluster.which(|node| node.up && node.well);
+        let mut free = cluster.which(|node| node.up && node.healthy);
         free.retain(|at| !taken.contains(at));
         free.shuffle(&mut self.rng);
         // A fault that can cause a leader change targets the node that leads the most shards.
@@ -97,43 +97,43 @@ impl Attacker {
     }
 
     /// Injects a fault. An error means that its effect was not observed; it must still be reverted.
-    pub(super) async fn inflict(
+    pub(super) async fn inject(
         &mut self,
         fault: Fault,
-        victims: &[usize],
+        targets: &[usize],
         cluster: &mut Cluster,
-    ) -> (Wound, Result<()>) {
-        let mut wound = Wound {
+    ) -> (Active, Result<()>) {
+        let mut active = Active {
             fault,
-            victims: victims.to_vec(),
+            targets: targets.to_vec(),
             rot: None,
             strobe: None,
             links: None,
         };
-        let done = self.act(&mut wound, cluster).await;
-        (wound, done)
+        let done = self.act(&mut active, cluster).await;
+        (active, done)
     }
 
-    async fn act(&mut self, wound: &mut Wound, cluster: &mut Cluster) -> Result<()> {
-        let victims = wound.victims.clone();
-        let first = victims[0];
-        match wound.fault {
+    async fn act(&mut self, active: &mut Active, cluster: &mut Cluster) -> Result<()> {
+        let targets = active.targets.clone();
+        let first = targets[0];
+        match active.fault {
             Fault::KillLeader | Fault::Kill | Fault::KillMajority => {
-                life::kill(cluster, &victims).await
+                life::kill(cluster, &targets).await
             }
-            Fault::Pause | Fault::PauseAll => life::pause(cluster, &victims).await,
+            Fault::Pause | Fault::PauseAll => life::pause(cluster, &targets).await,
             Fault::Freeze => life::freeze(&mut cluster.nodes[first]).await,
-            Fault::Cpu => life::starve(&cluster.nodes[first]).await,
+            Fault::Cpu => life::throttle(&cluster.nodes[first]).await,
             Fault::Restart => life::stop(&mut cluster.nodes[first]).await,
             Fault::Transfer => life::hand_over(cluster, first).await,
             Fault::PartNode => network::part_node(cluster, first).await,
             Fault::PartClients => network::part_clients(&mut cluster.nodes[first]).await,
             Fault::OneWay => {
-                let (to, from) = (&cluster.nodes[first], &cluster.nodes[victims[1]]);
+                let (to, from) = (&cluster.nodes[first], &cluster.nodes[targets[1]]);
                 network::drop_from(to, from).await
             }
             Fault::Bridge => {
-                let (a, b) = (&cluster.nodes[first], &cluster.nodes[victims[1]]);
+                let (a, b) = (&cluster.nodes[first], &cluster.nodes[targets[1]]);
                 // The second rule only sees the packets that the first one lets through.
                 let both = (network::drop_from(a, b), network::drop_from(b, a));
                 let (one, other) = tokio::join!(both.0, both.1);
@@ -152,22 +152,22 @@ impl Attacker {
                 let least = Duration::from_millis(self.rng.random_range(50..=300));
                 let jitter = Duration::from_millis(self.rng.random_range(0..=200));
                 let around = links::around(cluster, first);
-                let manner = ProxyFault::Delay { least, jitter };
-                wound.lead(cluster, &around, manner).await
+                let effect = ProxyFault::Delay { least, jitter };
+                active.proxy(cluster, &around, effect).await
             }
             Fault::HalfClose => {
                 let around = links::around(cluster, first);
-                wound.lead(cluster, &around, ProxyFault::HalfClose).await
+                active.proxy(cluster, &around, ProxyFault::HalfClose).await
             }
             Fault::Unanswered => {
                 let out = links::out_of(cluster, first);
-                let manner = ProxyFault::Calls(Rule::Unanswered);
-                wound.lead(cluster, &out, manner).await
+                let effect = ProxyFault::Calls(Rule::Unanswered);
+                active.proxy(cluster, &out, effect).await
             }
             Fault::MetadataCut => {
                 let all = links::all(cluster);
-                let manner = ProxyFault::Calls(Rule::WithoutMetadata);
-                wound.lead(cluster, &all, manner).await
+                let effect = ProxyFault::Calls(Rule::WithoutMetadata);
+                active.proxy(cluster, &all, effect).await
             }
             Fault::FullDisk => storage::fill(cluster, first).await,
             Fault::SlowDisk => {
@@ -180,11 +180,11 @@ impl Attacker {
             }
             Fault::ReadOnly => storage::read_only(&mut cluster.nodes[first]).await,
             Fault::BitRot => {
-                wound.rot = Some(storage::rot(cluster, first, &mut self.rng).await?);
+                active.rot = Some(storage::rot(cluster, first, &mut self.rng).await?);
                 Ok(())
             }
             Fault::PowerOne | Fault::PowerAll => {
-                storage::cut(cluster, &victims, &self.powercut).await
+                storage::cut(cluster, &targets, &self.powercut).await
             }
             Fault::Join => members::join(cluster).await,
             Fault::Wipe => members::wipe(cluster, first).await,
@@ -201,39 +201,39 @@ impl Attacker {
             Fault::ClockStrobe => {
                 let node = cluster.nodes[first].clone();
                 clock::jump(&node, 60).await?;
-                wound.strobe = Some(tokio::spawn(clock::strobe(node)));
+                active.strobe = Some(tokio::spawn(clock::strobe(node)));
                 Ok(())
             }
         }
     }
 }
 
-impl Wound {
+impl Active {
     /// Routes links through proxies and waits until each proxy has affected traffic.
-    async fn lead(
+    async fn proxy(
         &mut self,
         cluster: &Cluster,
         pairs: &[(usize, usize)],
-        manner: ProxyFault,
+        effect: ProxyFault,
     ) -> Result<()> {
         let links = self.links.insert(Links::default());
-        links.open(cluster, pairs, manner).await?;
-        links.met().await
+        links.open(cluster, pairs, effect).await?;
+        links.until_applied().await
     }
 
     /// Reverts the fault. The nodes run again afterwards, but may not be healthy yet.
-    pub(super) async fn heal(&mut self, cluster: &mut Cluster) -> Result<()> {
-        let first = self.victims[0];
+    pub(super) async fn revert(&mut self, cluster: &mut Cluster) -> Result<()> {
+        let first = self.targets[0];
         match self.fault {
             Fault::KillLeader
             | Fault::Kill
             | Fault::KillMajority
             | Fault::Restart
             | Fault::PowerOne
-            | Fault::PowerAll => life::start(cluster, &self.victims).await,
-            Fault::Pause | Fault::PauseAll => life::go_on(cluster, &self.victims).await,
+            | Fault::PowerAll => life::start(cluster, &self.targets).await,
+            Fault::Pause | Fault::PauseAll => life::resume(cluster, &self.targets).await,
             Fault::Freeze => life::thaw(&mut cluster.nodes[first]).await,
-            Fault::Cpu => life::feed(&cluster.nodes[first]).await,
+            Fault::Cpu => life::unthrottle(&cluster.nodes[first]).await,
             Fault::PartNode => network::join(&mut cluster.nodes[first], "peers").await,
             Fault::PartClients => network::join(&mut cluster.nodes[first], "clients").await,
             // There is nothing to revert.
@@ -248,28 +248,28 @@ impl Wound {
             Fault::Join => members::leave(cluster).await,
             Fault::Wipe => members::replace(cluster, first).await,
             Fault::OneWay | Fault::Bridge | Fault::Loss | Fault::Reset => {
-                for at in &self.victims {
+                for at in &self.targets {
                     network::flush(&cluster.nodes[*at]).await?;
                 }
                 Ok(())
             }
             Fault::Narrow => network::widen(&cluster.nodes[first]).await,
             Fault::FullDisk => cluster.nodes[first].disk.free(),
-            Fault::SlowDisk => storage::mend(&cluster.nodes[first]),
+            Fault::SlowDisk => storage::clear_fault(&cluster.nodes[first]),
             Fault::SyncError => {
-                storage::mend(&cluster.nodes[first])?;
-                life::start(cluster, &self.victims).await
+                storage::clear_fault(&cluster.nodes[first])?;
+                life::start(cluster, &self.targets).await
             }
             Fault::ReadOnly => storage::writable(&mut cluster.nodes[first]).await,
             Fault::BitRot => storage::restore(&mut cluster.nodes[first], self.rot.as_ref()).await,
-            Fault::Clock => clock::tell_the_truth(&cluster.nodes[first]),
+            Fault::Clock => clock::reset(&cluster.nodes[first]),
             Fault::ClockStrobe => {
                 if let Some(strobe) = self.strobe.take() {
                     strobe.abort();
                     // The task was aborted, so an error is expected.
                     drop(strobe.await);
                 }
-                clock::tell_the_truth(&cluster.nodes[first])
+                clock::reset(&cluster.nodes[first])
             }
         }
     }

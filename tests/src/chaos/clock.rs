@@ -9,13 +9,13 @@ use super::docker::{self, run};
 use crate::wait;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Shifts a node's wall clock by `seconds` and waits until a log timestamp shows the shift.
 /// Sessions end constantly, so there are always new log lines.
 pub(super) async fn jump(node: &Container, seconds: i64) -> Result<()> {
     node.control("clock", Some(&format!("{seconds:+}")))?;
-    wait::until_every("the node to date a line so", TIMEOUT, LOOK, || async {
+    wait::until_every("a shifted log timestamp", TIMEOUT, INTERVAL, || async {
         let line = docker::logs(&node.name, "1").await?;
         let date = line.split_whitespace().next().context("no line")?;
         let output: i64 = run("date", &["--date", date, "+%s"])
@@ -43,6 +43,6 @@ pub(super) async fn strobe(node: Container) {
 }
 
 /// Restores the correct time. The file is kept, because without it the shim keeps its last offset.
-pub(super) fn tell_the_truth(node: &Container) -> Result<()> {
+pub(super) fn reset(node: &Container) -> Result<()> {
     node.control("clock", Some("+0"))
 }

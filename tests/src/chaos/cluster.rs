@@ -32,7 +32,7 @@ pub(super) struct Container {
     /// Whether its process is expected to exist, even if it is paused.
     pub(super) up: bool,
     /// Whether it is expected to respond to clients and peers.
-    pub(super) well: bool,
+    pub(super) healthy: bool,
 }
 
 /// A container's state as reported by Docker.
@@ -75,14 +75,14 @@ impl Cluster {
                 name,
                 bin: scratch.join("bin").join(format!("n{n}")),
                 up: true,
-                well: true,
+                healthy: true,
             });
         }
         if let Some(old) = old {
             nodes.iter().try_for_each(|node| node.runs(old))?;
         }
         let mut spare = nodes.pop().context("no spare node")?;
-        (spare.up, spare.well) = (false, false);
+        (spare.up, spare.healthy) = (false, false);
         let compose =
             async |args: &[&str]| docker::compose(scratch, clocks, old.is_some(), args).await;
         compose(&["up", "--no-start"]).await?;
@@ -118,7 +118,7 @@ impl Cluster {
 
     /// Returns the combined view of all healthy nodes except `without`.
     pub(super) async fn combined_status(&self, without: &[usize]) -> Result<ClusterStatus> {
-        let seeing = self.which(|node| node.up && node.well);
+        let seeing = self.which(|node| node.up && node.healthy);
         let seeing = seeing.iter().filter(|at| !without.contains(at));
         let endpoints: Vec<String> = seeing.map(|at| self.nodes[*at].node.grpc.clone()).collect();
         let look = status::fetch(&endpoints);
@@ -128,7 +128,7 @@ impl Cluster {
     /// Waits until all nodes reach each other, every shard has a leader, and no replica lags.
     pub(super) async fn until_healthy(&self, limit: Duration) -> Result<ClusterStatus> {
         let every = Duration::from_millis(200);
-        wait::until_every("the cluster to be calm", limit, every, || async {
+        wait::until_every("the cluster to be healthy", limit, every, || async {
             let status = self.combined_status(&[]).await?;
             if !self.old {
                 status.ensure_alive()?;
@@ -165,7 +165,7 @@ impl Container {
     pub(super) async fn pid(&self) -> Result<String> {
         let format = ["inspect", "--format", "{{.State.Pid}}", &self.name];
         let pid = run("docker", &format).await?.trim().to_owned();
-        ensure!(pid != "0", "{} does not run", self.name);
+        ensure!(pid != "0", "{} is not running", self.name);
         Ok(pid)
     }
 
@@ -177,7 +177,7 @@ impl Container {
 
     /// Waits for the container to exit and returns its exit code.
     pub(super) async fn ended(&self) -> Result<i32> {
-        let what = format!("{} to end", self.name);
+        let what = format!("{} to exit", self.name);
         let ended = wait::until(&what, TIMEOUT, || async {
             let state = self.state().await?;
             ensure!(state.status == "exited", "{state:?}");
@@ -189,7 +189,7 @@ impl Container {
     /// Starts the container again. It is healthy once it responds.
     pub(super) async fn start(&mut self) -> Result<()> {
         run("docker", &["start", &self.name]).await?;
-        (self.up, self.well) = (true, true);
+        (self.up, self.healthy) = (true, true);
         Ok(())
     }
 

@@ -82,7 +82,7 @@ impl Disk {
     }
 
     /// True if a file can be written and synced.
-    pub(super) fn takes_writes(&self) -> bool {
+    pub(super) fn is_writable(&self) -> bool {
         let probe = self.mount.join("lost+found/probe");
         let written = File::create(&probe).and_then(|mut file| {
             file.write_all(b"x")?;

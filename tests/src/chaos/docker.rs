@@ -58,7 +58,7 @@ impl Daemon {
             .spawn()?;
         let mut daemon = Self(KillOnDrop(child));
         let responds = wait::until_every(
-            "dockerd to answer",
+            "dockerd to respond",
             Duration::from_secs(40),
             Duration::from_millis(200),
             || {
@@ -75,7 +75,7 @@ impl Daemon {
         if let Err(code) = responds {
             let log = std::fs::read_to_string(scratch.join("dockerd.log"))?;
             let why = log.lines().rev().find(|l| l.contains("fail"));
-            anyhow::bail!("dockerd ended with {code}: {}", why.unwrap_or_default());
+            anyhow::bail!("dockerd exited with {code}: {}", why.unwrap_or_default());
         }
         Ok(daemon)
     }
@@ -136,7 +136,7 @@ pub(super) async fn compose(scratch: &Path, clocks: bool, old: bool, args: &[&st
     };
     let mut preload = "/chaos/lib/libchaosfs.so".to_owned();
     if clocks {
-        ensure!(faketime().is_some(), "there is no libfaketime");
+        ensure!(faketime().is_some(), "libfaketime is not installed");
         preload.push_str(":/chaos/lib/libfaketime.so");
     }
     command

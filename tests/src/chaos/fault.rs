@@ -123,12 +123,12 @@ impl Fault {
 
     /// Returns true if no other fault may run concurrently: losing a second disk would lose acked
     /// messages, and a rolling restart waits for a healthy cluster.
-    pub fn is_alone(self) -> bool {
+    pub fn is_exclusive(self) -> bool {
         matches!(self, Self::Wipe | Self::Roll)
     }
 
     /// True if it needs the shim for the clock.
-    pub fn is_of_clocks(self) -> bool {
+    pub fn needs_clock_shim(self) -> bool {
         matches!(self, Self::Clock | Self::ClockStrobe)
     }
 }

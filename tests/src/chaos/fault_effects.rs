@@ -24,14 +24,14 @@ impl FaultEffects {
     }
 
     /// Records that a fault is about to be injected.
-    pub(super) fn begin(&mut self, fault: Fault, victims: &[usize], cluster: &Cluster) {
+    pub(super) fn begin(&mut self, fault: Fault, targets: &[usize], cluster: &Cluster) {
         self.hang_up(fault, cluster, false);
         for (at, container) in cluster.nodes.iter().enumerate() {
-            let (node, hit) = (&container.node, victims.contains(&at));
+            let (node, hit) = (&container.node, targets.contains(&at));
             if hit && fault == Fault::PartClients {
                 self.events.set_lossy(node, true);
             }
-            let what = trouble(fault).filter(|_| hit || troubles_peers(fault));
+            let what = trouble(fault).filter(|_| hit || affects_peers(fault));
             if let Some(what) = what
                 && (what != Trouble::Cut || self.cut.insert(at))
             {
@@ -50,9 +50,9 @@ impl FaultEffects {
     }
 
     /// Records that a fault has been reverted.
-    pub(super) fn healed(&self, fault: Fault, victims: &[usize], cluster: &Cluster) {
+    pub(super) fn healed(&self, fault: Fault, targets: &[usize], cluster: &Cluster) {
         self.hang_up(fault, cluster, true);
-        for container in victims.iter().filter_map(|at| cluster.nodes.get(*at)) {
+        for container in targets.iter().filter_map(|at| cluster.nodes.get(*at)) {
             if fault == Fault::PartClients {
                 self.events.set_lossy(&container.node, false);
             }
@@ -106,7 +106,7 @@ fn trouble(fault: Fault) -> Option<Trouble> {
 
 /// Returns true if the target may remain leader while its links break or stall, in which case it is
 /// the other nodes that cannot reach the leader.
-fn troubles_peers(fault: Fault) -> bool {
+fn affects_peers(fault: Fault) -> bool {
     matches!(
         fault,
         Fault::Loss | Fault::Reset | Fault::HalfClose | Fault::Narrow

@@ -64,7 +64,7 @@ impl HttpPublisher {
     /// Publishes until it is stopped, then waits for all responses.
     pub(super) async fn run(self) -> Result<()> {
         let room = Arc::new(Semaphore::new(IN_FLIGHT));
-        let mut under_way = JoinSet::new();
+        let mut in_flight = JoinSet::new();
         let mut pace = tokio::time::interval(self.pace);
         pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         for n in 1_u64.. {
@@ -75,13 +75,13 @@ impl HttpPublisher {
             }
             let permit = room.clone().acquire_owned().await?;
             let publisher = self.clone();
-            under_way.spawn(async move {
+            in_flight.spawn(async move {
                 publisher.deliver(n).await;
                 drop(permit);
             });
-            while under_way.try_join_next().is_some() {}
+            while in_flight.try_join_next().is_some() {}
         }
-        while let Some(ended) = under_way.join_next().await {
+        while let Some(ended) = in_flight.join_next().await {
             ended?;
         }
         Ok(())
@@ -159,7 +159,7 @@ impl HttpPublisher {
         self.env.events.record(&self.name, event);
         let result =
             tokio::time::timeout(REQUEST_TIMEOUT, self.send_draft(draft, &node.edge)).await;
-        let response = result.context("no answer in its time").flatten();
+        let response = result.context("the request timed out").flatten();
         let (event, outcome) =
             match response.and_then(|response| parse_response(op, draft, &response)) {
                 Ok(parsed) => parsed,

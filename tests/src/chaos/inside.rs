@@ -12,15 +12,15 @@ use anyhow::{Context as _, Result};
 use fanfare_checker::Event;
 use fanfare_workload::{EventLog, save, verify};
 
-use super::attack::{Attacker, HEALTHY_TIMEOUT, Wound};
+use super::attack::{Active, HEALTHY_TIMEOUT, Injector};
 use super::cluster::{Cluster, SHARDS};
 use super::docker::{self, Daemon};
 use super::fault::Fault;
 use super::fault_effects::FaultEffects;
-use super::members::Broken;
+use super::members::ClusterError;
 use super::outcome::{Figures, Span};
 use super::plan::Plan;
-use super::report::{Colour, Report, Tries, Usage};
+use super::report::{Attempts, Colour, Report, Usage};
 use super::sampler::{LeaderChanges, sample_forever};
 use super::schedule::{Step, alone, schedule};
 use super::screen::Screen;
@@ -33,7 +33,7 @@ use crate::process;
 /// The label for concurrent faults, whose pauses cannot be attributed to one of them.
 const SEVERAL: &str = "several";
 /// The time allowed for everything other than the steps of a run.
-const REST: Duration = Duration::from_secs(900);
+const OVERHEAD: Duration = Duration::from_secs(900);
 
 /// The exit code if containers cannot run on this machine.
 pub(super) const UNAVAILABLE: u8 = 69;
@@ -59,9 +59,9 @@ pub async fn inside(plan: &Plan, scratch: &Path) -> Result<u8> {
         .iter()
         .map(|step| step.rest + step.hold + HEALTHY_TIMEOUT)
         .sum();
-    let carried = carry_out(plan, &steps, scratch, &dir, &screen);
-    let carried = tokio::time::timeout(length + REST, carried);
-    let report = match carried.await.context("the run takes too long").flatten() {
+    let result = execute(plan, &steps, scratch, &dir, &screen);
+    let result = tokio::time::timeout(length + OVERHEAD, result);
+    let report = match result.await.context("the run timed out").flatten() {
         Ok(report) => report,
         Err(why) => {
             logs(&dir).await;
@@ -91,18 +91,18 @@ async fn logs(dir: &Path) {
     }
 }
 
-async fn carry_out(
+async fn execute(
     plan: &Plan,
     steps: &[Step],
     scratch: &Path,
     dir: &Path,
     screen: &Screen,
 ) -> Result<Report> {
-    screen.print_line("image and disks");
+    screen.print_line("building the image and disks");
     docker::image(&process::binary()?).await?;
     docker::shims(scratch).await?;
     let planned = steps.iter().flat_map(|step| step.faults.iter().copied());
-    let clocks = planned.clone().any(Fault::is_of_clocks);
+    let clocks = planned.clone().any(Fault::needs_clock_shim);
     let old = plan.old_binary.as_deref();
     let cluster = Cluster::start(scratch, clocks, old).await?;
     screen.print_line("three nodes are up");
@@ -120,49 +120,49 @@ async fn carry_out(
     ));
     let watch = tokio::spawn(screen.clone().watch(events.clone(), traffic::setup()));
     let new_binary = old.map(|_| process::binary()).transpose()?;
-    let mut siege = Siege {
-        attacker: Attacker::new(plan.seed, scratch, new_binary, events.clone()),
+    let mut runner = Runner {
+        injector: Injector::new(plan.seed, scratch, new_binary, events.clone()),
         effects: FaultEffects::new(events.clone()),
         cluster,
         events: events.clone(),
         screen: screen.clone(),
-        tries: BTreeMap::new(),
-        owed: BTreeSet::new(),
+        attempts: BTreeMap::new(),
+        deferred: BTreeSet::new(),
         windows: Vec::new(),
         recoveries: Vec::new(),
         usage: BTreeMap::new(),
-        wrongs: Vec::new(),
+        violations: Vec::new(),
     };
-    if let Err(why) = siege.carry_out(steps).await {
+    if let Err(why) = runner.execute(steps).await {
         // The observations so far are still useful for debugging.
         save(dir, &events.take(), &traffic::setup())?;
         return Err(why);
     }
-    screen.now("healed");
+    screen.now("faults over");
     clients.users.freeze();
     tokio::time::sleep(traffic::HEAL + Duration::from_secs(3)).await;
-    siege.look_after().await?;
+    runner.check_nodes().await?;
     sampler.abort();
     screen.now("reading everything");
     let behind = clients.finish().await?;
     watch.abort();
-    let behind = behind.iter().map(|lack| format!("never at head: {lack}"));
-    siege.wrongs.extend(behind);
+    let behind = behind.iter().map(|lack| format!("not at head: {lack}"));
+    runner.violations.extend(behind);
     let accepted = accepted_invalid.load(Ordering::Relaxed);
     if accepted > 0 {
-        let wrong = format!("{accepted} drafts to a pattern were acked");
-        siege.wrongs.push(wrong);
+        let violation = format!("{accepted} publishes to a pattern were acked");
+        runner.violations.push(violation);
     }
-    screen.print_line("final dumps");
+    screen.print_line("dumping the replicas");
     let durable = &traffic::topics()[..traffic::DURABLE];
     if let Err(why) = record_replicas(&events, &nodes[0], durable).await {
-        siege.wrongs.push(format!("no final dump: {why:#}"));
+        runner.violations.push(format!("no final dump: {why:#}"));
     }
     let lines = events.take();
-    screen.print_line(&format!("judging {} observations", lines.len()));
+    screen.print_line(&format!("verifying {} observations", lines.len()));
     save(dir, &lines, &traffic::setup())?;
-    let usage = siege.usage(dir).await?;
-    let faults: Vec<Span> = siege.windows.iter().map(|w| (w.from, w.to)).collect();
+    let usage = runner.usage(dir).await?;
+    let faults: Vec<Span> = runner.windows.iter().map(|w| (w.from, w.to)).collect();
     let changes = seen.changes();
     Ok(Report {
         command: plan.command(),
@@ -172,16 +172,16 @@ async fn carry_out(
         planned: planned.collect(),
         // An old release may have no presence.
         verifies_presence: plan.people > 0 && old.is_none(),
-        tries: siege.tries,
+        attempts: runner.attempts,
         checked: verify(&lines, traffic::setup()),
         figures: Figures::of(&lines, &faults),
-        pauses: pauses(&lines, &siege.windows, SHARDS),
-        recoveries: siege.recoveries,
+        pauses: pauses(&lines, &runner.windows, SHARDS),
+        recoveries: runner.recoveries,
         leader_changes: changes.len() as u64,
         terms: changes.iter().map(|change| change.terms).sum(),
         usage,
-        wrongs: siege.wrongs,
-        troubles: Vec::new(),
+        violations: runner.violations,
+        run_errors: Vec::new(),
     })
 }
 
@@ -197,30 +197,30 @@ async fn commit() -> String {
 }
 
 /// Executes the fault steps of a run in order.
-struct Siege {
-    attacker: Attacker,
+struct Runner {
+    injector: Injector,
     effects: FaultEffects,
     cluster: Cluster,
     events: Arc<EventLog>,
     screen: Screen,
-    tries: BTreeMap<Fault, Tries>,
+    attempts: BTreeMap<Fault, Attempts>,
     /// Faults that have not run yet because other faults occupied all nodes.
-    owed: BTreeSet<Fault>,
+    deferred: BTreeSet<Fault>,
     windows: Vec<Window>,
     recoveries: Vec<Duration>,
     usage: BTreeMap<String, (u64, u64)>,
-    wrongs: Vec<String>,
+    violations: Vec<String>,
 }
 
-impl Siege {
+impl Runner {
     /// Runs all steps, then each skipped fault on its own. Stops if the cluster does not recover.
-    async fn carry_out(&mut self, steps: &[Step]) -> Result<()> {
-        let mut well = true;
+    async fn execute(&mut self, steps: &[Step]) -> Result<()> {
+        let mut healthy = true;
         for step in steps {
-            well = well && self.step(step).await?;
+            healthy = healthy && self.step(step).await?;
         }
-        for fault in std::mem::take(&mut self.owed) {
-            well = well && self.step(&alone(fault)).await?;
+        for fault in std::mem::take(&mut self.deferred) {
+            healthy = healthy && self.step(&alone(fault)).await?;
         }
         Ok(())
     }
@@ -228,60 +228,60 @@ impl Siege {
     /// Runs one step. Returns false if the cluster did not recover, in which case later steps would
     /// prove nothing about their faults.
     async fn step(&mut self, step: &Step) -> Result<bool> {
-        self.screen.now("calm");
+        self.screen.now("healthy");
         tokio::time::sleep(step.rest).await;
-        self.look_after().await?;
+        self.check_nodes().await?;
         let before = self.cluster.until_healthy(HEALTHY_TIMEOUT).await?;
         let from = self.events.now();
-        let mut wounds: Vec<(Wound, bool)> = Vec::new();
+        let mut actives: Vec<(Active, bool)> = Vec::new();
         for fault in &step.faults {
-            let wound = self.inflict(*fault, &wounds).await;
-            wounds.extend(wound);
+            let active = self.inject(*fault, &actives).await;
+            actives.extend(active);
         }
         tokio::time::sleep(step.hold).await;
-        for (wound, _) in wounds.iter_mut().rev() {
-            self.effects.hang_up(wound.fault, &self.cluster, false);
-            if let Err(why) = wound.heal(&mut self.cluster).await {
-                let why = why.context(format!("healing {}", wound.fault));
-                self.is_broken(&why).then_some(()).ok_or(why)?;
+        for (active, _) in actives.iter_mut().rev() {
+            self.effects.hang_up(active.fault, &self.cluster, false);
+            if let Err(why) = active.revert(&mut self.cluster).await {
+                let why = why.context(format!("reverting {}", active.fault));
+                self.is_violation(&why).then_some(()).ok_or(why)?;
                 return Ok(false);
             }
             self.effects
-                .healed(wound.fault, &wound.victims, &self.cluster);
-            self.note(wound.fault, &wound.victims, "healed");
+                .healed(active.fault, &active.targets, &self.cluster);
+            self.note(active.fault, &active.targets, "healed");
         }
         let healed = self.events.now();
-        self.screen.now("healing");
+        self.screen.now("recovering");
         let after = match self.cluster.until_healthy(HEALTHY_TIMEOUT).await {
             Ok(after) => after,
             Err(why) => {
                 let names: Vec<&str> = step.faults.iter().map(|fault| fault.as_str()).collect();
-                let wrong = format!("not calm after {}: {why:#}", names.join(" and "));
-                self.screen.print_line(&wrong);
-                self.wrongs.push(wrong);
+                let violation = format!("not healthy after {}: {why:#}", names.join(" and "));
+                self.screen.print_line(&violation);
+                self.violations.push(violation);
                 return Ok(false);
             }
         };
         self.effects.recover(&self.cluster);
         let to = self.events.now();
-        if !wounds.is_empty() {
+        if !actives.is_empty() {
             self.recoveries.push(to - healed);
         }
         let reelected = after.reelected_since(&before);
         let mut touched = BTreeSet::new();
-        for (wound, installed) in &wounds {
-            let led = self.cluster.led(&before, &wound.victims);
-            let tries = self.tries.entry(wound.fault).or_default();
-            tries.reelected_since += u64::from(*installed && !led.is_disjoint(&reelected));
+        for (active, installed) in &actives {
+            let led = self.cluster.led(&before, &active.targets);
+            let attempts = self.attempts.entry(active.fault).or_default();
+            attempts.reelected_since += u64::from(*installed && !led.is_disjoint(&reelected));
             touched.extend(led);
-            if wound.fault == Fault::Join {
+            if active.fault == Fault::Join {
                 touched.extend(before.changed(&after));
             }
         }
         self.windows.push(Window {
-            name: match wounds.as_slice() {
+            name: match actives.as_slice() {
                 [] => return Ok(true),
-                [(wound, _)] => wound.fault.as_str(),
+                [(active, _)] => active.fault.as_str(),
                 _ => SEVERAL,
             },
             subject: String::new(),
@@ -294,58 +294,58 @@ impl Siege {
 
     /// Injects one fault if nodes are available for it. The flag is true if its effect was
     /// observed.
-    async fn inflict(&mut self, fault: Fault, wounds: &[(Wound, bool)]) -> Option<(Wound, bool)> {
-        let taken = wounds.iter().flat_map(|(wound, _)| wound.victims.clone());
+    async fn inject(&mut self, fault: Fault, actives: &[(Active, bool)]) -> Option<(Active, bool)> {
+        let taken = actives.iter().flat_map(|(other, _)| other.targets.clone());
         let taken: Vec<usize> = taken.collect();
-        let chosen = self.attacker.choose(fault, &self.cluster, &taken).await;
-        let Some(victims) = chosen else {
-            let tries = self.tries.entry(fault).or_default();
-            tries.skipped += 1;
-            if tries.installed == 0 {
-                self.owed.insert(fault);
+        let chosen = self.injector.choose(fault, &self.cluster, &taken).await;
+        let Some(targets) = chosen else {
+            let attempts = self.attempts.entry(fault).or_default();
+            attempts.skipped += 1;
+            if attempts.installed == 0 {
+                self.deferred.insert(fault);
             }
             self.note(fault, &[], "skipped");
             return None;
         };
         self.screen
-            .now(&format!("{fault} {}", self.names(&victims)));
-        self.effects.begin(fault, &victims, &self.cluster);
-        let (wound, done) = self
-            .attacker
-            .inflict(fault, &victims, &mut self.cluster)
+            .now(&format!("{fault} {}", self.names(&targets)));
+        self.effects.begin(fault, &targets, &self.cluster);
+        let (active, done) = self
+            .injector
+            .inject(fault, &targets, &mut self.cluster)
             .await;
         self.effects.hang_up(fault, &self.cluster, true);
-        let tries = self.tries.entry(fault).or_default();
+        let attempts = self.attempts.entry(fault).or_default();
         let phase = match &done {
             Ok(()) => {
-                tries.installed += 1;
-                self.owed.remove(&fault);
+                attempts.installed += 1;
+                self.deferred.remove(&fault);
                 "installed"
             }
             Err(_) => {
-                tries.indeterminate += 1;
-                if tries.installed == 0 {
-                    self.owed.insert(fault);
+                attempts.indeterminate += 1;
+                if attempts.installed == 0 {
+                    self.deferred.insert(fault);
                 }
                 "indeterminate"
             }
         };
-        self.note(fault, &victims, phase);
-        let names = self.names(&victims);
+        self.note(fault, &targets, phase);
+        let names = self.names(&targets);
         let why = done.as_ref().err();
-        why.map(|why| self.is_broken(why));
+        why.map(|why| self.is_violation(why));
         let why = why.map(|why| format!(": {why:#}")).unwrap_or_default();
         self.screen
             .print_line(&format!("{fault} {names} {phase}{why}"));
-        Some((wound, done.is_ok()))
+        Some((active, done.is_ok()))
     }
 
     /// Returns true, and records the error, if it was caused by the cluster and not by the harness.
-    fn is_broken(&mut self, why: &anyhow::Error) -> bool {
-        let broken = why.is::<Broken>();
+    fn is_violation(&mut self, why: &anyhow::Error) -> bool {
+        let broken = why.is::<ClusterError>();
         if broken {
             self.screen.print_line(&format!("{why:#}"));
-            self.wrongs.push(format!("{why:#}"));
+            self.violations.push(format!("{why:#}"));
         }
         broken
     }
@@ -359,23 +359,23 @@ impl Siege {
         names.collect::<Vec<_>>().join(" ")
     }
 
-    fn note(&self, fault: Fault, victims: &[usize], phase: &str) {
+    fn note(&self, fault: Fault, targets: &[usize], phase: &str) {
         let event = Event::Fault {
             fault: fault.to_string(),
-            target: self.names(victims),
+            target: self.names(targets),
             phase: phase.to_owned(),
         };
         self.events.record("run", event);
     }
 
     /// Checks that every node that should be running is, and samples its resource usage.
-    async fn look_after(&mut self) -> Result<()> {
+    async fn check_nodes(&mut self) -> Result<()> {
         for node in &mut self.cluster.nodes {
             let state = node.state().await?;
             if node.up && state.status == "exited" {
-                let wrong = format!("{} ended by itself: {state:?}", node.name);
-                self.screen.print_line(&wrong);
-                self.wrongs.push(wrong);
+                let violation = format!("{} exited unexpectedly: {state:?}", node.name);
+                self.screen.print_line(&violation);
+                self.violations.push(violation);
                 node.start().await?;
                 continue;
             }
@@ -404,7 +404,7 @@ impl Siege {
                 errors: count("ERROR"),
             };
             if usage.panics > 0 {
-                self.wrongs
+                self.violations
                     .push(format!("{} panicked {} times", usage.name, usage.panics));
             }
             all.push(usage);

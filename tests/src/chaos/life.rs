@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::cluster::{Cluster, Container};
 use super::docker::{CGROUP, run};
-use super::members::Broken;
+use super::members::ClusterError;
 use crate::wait;
 
 /// Cores of a node, as the compose file gives them.
@@ -38,7 +38,7 @@ pub(super) async fn pause(cluster: &mut Cluster, which: &[usize]) -> Result<()> 
     signal(cluster, which, "STOP").await?;
     for at in which {
         let node = &mut cluster.nodes[*at];
-        node.well = false;
+        node.healthy = false;
         let pid = node.pid().await?;
         wait::until("the process to be stopped", TIMEOUT, || async {
             let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
@@ -52,10 +52,10 @@ pub(super) async fn pause(cluster: &mut Cluster, which: &[usize]) -> Result<()> 
 }
 
 /// Resumes stopped processes.
-pub(super) async fn go_on(cluster: &mut Cluster, which: &[usize]) -> Result<()> {
+pub(super) async fn resume(cluster: &mut Cluster, which: &[usize]) -> Result<()> {
     signal(cluster, which, "CONT").await?;
     for at in which {
-        cluster.nodes[*at].well = true;
+        cluster.nodes[*at].healthy = true;
     }
     Ok(())
 }
@@ -74,7 +74,7 @@ async fn signal(cluster: &Cluster, which: &[usize], signal: &str) -> Result<()> 
 /// Suspends a node with the cgroup freezer, which no signal can undo.
 pub(super) async fn freeze(node: &mut Container) -> Result<()> {
     run("docker", &["pause", &node.name]).await?;
-    node.well = false;
+    node.healthy = false;
     let state = node.state().await?;
     ensure!(state.status == "paused", "{state:?}");
     Ok(())
@@ -83,7 +83,7 @@ pub(super) async fn freeze(node: &mut Container) -> Result<()> {
 /// Resumes a frozen node.
 pub(super) async fn thaw(node: &mut Container) -> Result<()> {
     run("docker", &["unpause", &node.name]).await?;
-    node.well = true;
+    node.healthy = true;
     Ok(())
 }
 
@@ -92,7 +92,7 @@ pub(super) async fn stop(node: &mut Container) -> Result<()> {
     node.up = false;
     run("docker", &["stop", "--time", "60", &node.name]).await?;
     let code = node.ended().await?;
-    let why = || Broken(format!("{} ended with {code} when told to", node.name));
+    let why = || ClusterError(format!("{} exited with {code} on SIGTERM", node.name));
     ensure!(code == 0, why());
     Ok(())
 }
@@ -100,16 +100,16 @@ pub(super) async fn stop(node: &mut Container) -> Result<()> {
 /// Transfers each shard that a node leads to another node, and waits for the new leader.
 pub(super) async fn hand_over(cluster: &Cluster, from: usize) -> Result<()> {
     let led = cluster.led(&cluster.combined_status(&[]).await?, &[from]);
-    ensure!(!led.is_empty(), "it leads nothing");
-    let successors = cluster.which(|node| node.up && node.well);
+    ensure!(!led.is_empty(), "the node leads no shard");
+    let successors = cluster.which(|node| node.up && node.healthy);
     let successors: Vec<usize> = successors.into_iter().filter(|at| *at != from).collect();
-    ensure!(!successors.is_empty(), "there is no heir");
+    ensure!(!successors.is_empty(), "there is no successor");
     for (shard, successor) in led.into_iter().zip(successors.into_iter().cycle()) {
         let (id, successor_name) = (shard.to_string(), &cluster.nodes[successor].name);
         let command = ["cluster", "transfer", &id, successor_name];
         let exec = ["exec", &cluster.nodes[from].name, "/usr/bin/fanfare"];
         run("docker", &[&exec[..], &command].concat()).await?;
-        wait::until("the heir to lead", TIMEOUT, || async {
+        wait::until("the successor to lead", TIMEOUT, || async {
             let status = cluster.combined_status(&[]).await?;
             let led = cluster.led(&status, &[successor]).contains(&shard);
             ensure!(led, "{successor_name} does not lead shard {shard}");
@@ -121,7 +121,7 @@ pub(super) async fn hand_over(cluster: &Cluster, from: usize) -> Result<()> {
 }
 
 /// Limits a node to a tenth of a core and waits until it is throttled.
-pub(super) async fn starve(node: &Container) -> Result<()> {
+pub(super) async fn throttle(node: &Container) -> Result<()> {
     let before = throttled(node).await?;
     run("docker", &["update", "--cpus", "0.1", &node.name]).await?;
     wait::until("the node to be throttled", TIMEOUT, || async {
@@ -134,7 +134,7 @@ pub(super) async fn starve(node: &Container) -> Result<()> {
 }
 
 /// Restores the node's CPU limit.
-pub(super) async fn feed(node: &Container) -> Result<()> {
+pub(super) async fn unthrottle(node: &Container) -> Result<()> {
     run("docker", &["update", "--cpus", CORES, &node.name]).await?;
     Ok(())
 }

@@ -32,12 +32,12 @@ impl Links {
         &mut self,
         cluster: &Cluster,
         pairs: &[(usize, usize)],
-        manner: ProxyFault,
+        effect: ProxyFault,
     ) -> Result<()> {
-        ensure!(!pairs.is_empty(), "no peer is well");
+        ensure!(!pairs.is_empty(), "no peer is healthy");
         for (from, to) in pairs.iter().copied() {
             let target: SocketAddr = format!("{}:{PORT}", cluster.nodes[to].peer).parse()?;
-            let proxy = Proxy::open(GATEWAY.parse()?, target, manner).await?;
+            let proxy = Proxy::open(GATEWAY.parse()?, target, effect).await?;
             // Match the node's address on the peer network: a node that is disconnected from that
             // network must not reach the proxy either.
             let own = &cluster.nodes[from].peer;
@@ -64,10 +64,10 @@ impl Links {
     }
 
     /// Waits until each proxy has applied its fault at least once.
-    pub(super) async fn met(&self) -> Result<()> {
-        wait::until("the proxies to be met", TIMEOUT, || async {
+    pub(super) async fn until_applied(&self) -> Result<()> {
+        wait::until("traffic through the proxies", TIMEOUT, || async {
             let idle = self.0.iter().position(|link| link.proxy.met() == 0);
-            ensure!(idle.is_none(), "nothing met proxy {idle:?}");
+            ensure!(idle.is_none(), "no traffic was affected by proxy {idle:?}");
             Ok(())
         })
         .await
@@ -86,7 +86,7 @@ impl Links {
                     let list = ["iptables", "-w", "-t", table, "-S", "OUTPUT"];
                     let left = node.inside(&list).await?;
                     let port = format!("--dport {PORT}");
-                    ensure!(!left.contains(&port), "a rule stays: {why:#}");
+                    ensure!(!left.contains(&port), "a rule was not removed: {why:#}");
                 }
             }
         }
@@ -110,14 +110,14 @@ pub(super) fn around(cluster: &Cluster, at: usize) -> Vec<(usize, usize)> {
 
 /// Returns the links from one node to all other healthy nodes.
 pub(super) fn out_of(cluster: &Cluster, at: usize) -> Vec<(usize, usize)> {
-    let others = cluster.which(|node| node.up && node.well);
+    let others = cluster.which(|node| node.up && node.healthy);
     let others = others.into_iter().filter(|other| *other != at);
     others.map(|other| (at, other)).collect()
 }
 
 /// Returns the links between all healthy nodes, in both directions.
 pub(super) fn all(cluster: &Cluster) -> Vec<(usize, usize)> {
-    let from = cluster.which(|node| node.up && node.well);
+    let from = cluster.which(|node| node.up && node.healthy);
     from.into_iter()
         .flat_map(|at| out_of(cluster, at))
         .collect()

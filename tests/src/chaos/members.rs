@@ -14,7 +14,7 @@ use super::life;
 use crate::wait;
 
 /// The timeout of an operator command. It is long because shards move under load.
-const WORK: Duration = Duration::from_secs(150);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(150);
 /// An upper bound on the number of feature levels in any binary.
 const LEVELS: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// An error caused by incorrect cluster behaviour, as opposed to a problem in the harness.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Broken(pub(super) String);
+pub(super) struct ClusterError(pub(super) String);
 
 /// Starts the spare node, appends it to the cluster and waits until all others reach it.
 pub(super) async fn join(cluster: &mut Cluster) -> Result<()> {
@@ -38,11 +38,11 @@ pub(super) async fn join(cluster: &mut Cluster) -> Result<()> {
 /// with an empty disk.
 pub(super) async fn leave(cluster: &mut Cluster) -> Result<()> {
     let name = cluster.nodes.last().context("no node")?.name.clone();
-    cluster.until_healthy(WORK).await?;
+    cluster.until_healthy(COMMAND_TIMEOUT).await?;
     operator(cluster, &["cluster", "remove", &name, "--timeout", "2m"]).await?;
     let mut spare = cluster.nodes.pop().context("no node")?;
     let code = spare.ended().await?;
-    let why = || Broken(format!("{name} ended with {code} when it was removed"));
+    let why = || ClusterError(format!("{name} exited with {code} when it was removed"));
     ensure!(code == 0, why());
     spare.up = false;
     spare.disk.empty().await?;
@@ -60,8 +60,8 @@ pub(super) async fn wipe(cluster: &mut Cluster, at: usize) -> Result<()> {
     let output = docker::logs(&node.name, "5").await?;
     let refused = code != 0 && output.contains("lost its data");
     let why = || {
-        Broken(format!(
-            "{} without its data ended with {code}: {output}",
+        ClusterError(format!(
+            "{} without its data exited with {code}: {output}",
             node.name
         ))
     };
@@ -79,7 +79,7 @@ pub(super) async fn replace(cluster: &mut Cluster, at: usize) -> Result<()> {
     operator(cluster, &replace).await?;
     cluster.nodes[at].start().await?;
     until_seen(cluster, &old).await?;
-    cluster.until_healthy(WORK).await?;
+    cluster.until_healthy(COMMAND_TIMEOUT).await?;
     leave(cluster).await
 }
 
@@ -112,14 +112,14 @@ pub(super) async fn roll(
             return Ok(());
         }
     }
-    ensure!(binary.is_none(), "the level is raised without end");
+    ensure!(binary.is_none(), "the feature level keeps rising");
     Ok(())
 }
 
 async fn until_seen(cluster: &Cluster, name: &str) -> Result<()> {
-    wait::until("the node to be heard", TIMEOUT, || async {
+    wait::until("the node to be reachable", TIMEOUT, || async {
         let status = cluster.combined_status(&[]).await?;
-        ensure!(status.is_alive(name), "{name} is not heard");
+        ensure!(status.is_alive(name), "{name} is unreachable");
         Ok::<_, anyhow::Error>(())
     })
     .await
@@ -133,8 +133,8 @@ pub(super) async fn start_all(cluster: &mut Cluster) -> Result<()> {
 
 /// Runs `fanfare ARGS` on a healthy node.
 async fn operator(cluster: &Cluster, args: &[&str]) -> Result<String> {
-    let well = |node: &&Container| node.up && node.well;
-    let node = cluster.nodes.iter().find(well).context("no node is well")?;
+    let is_up = |node: &&Container| node.up && node.healthy;
+    let node = cluster.nodes.iter().find(is_up).context("no node is up")?;
     let exec = ["exec", &node.name, "/usr/bin/fanfare"];
-    run_within("docker", &[&exec[..], args].concat(), WORK).await
+    run_within("docker", &[&exec[..], args].concat(), COMMAND_TIMEOUT).await
 }

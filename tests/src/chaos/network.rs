@@ -17,10 +17,10 @@ const RULES: [&str; 2] = ["INPUT", "OUTPUT"];
 pub(super) async fn part_node(cluster: &mut Cluster, at: usize) -> Result<()> {
     let name = cluster.nodes[at].name.clone();
     run("docker", &["network", "disconnect", "peers", &name]).await?;
-    cluster.nodes[at].well = false;
-    let missed = wait::until("the others to miss the node", TIMEOUT, || async {
+    cluster.nodes[at].healthy = false;
+    let missed = wait::until("the node to be unreachable", TIMEOUT, || async {
         let status = cluster.combined_status(&[at]).await?;
-        ensure!(!status.is_alive(&name), "{name} is heard");
+        ensure!(!status.is_alive(&name), "{name} is still reachable");
         Ok::<_, anyhow::Error>(())
     });
     missed.await
@@ -29,10 +29,10 @@ pub(super) async fn part_node(cluster: &mut Cluster, at: usize) -> Result<()> {
 /// Disconnects a node from the client network and verifies that it is unreachable.
 pub(super) async fn part_clients(node: &mut Container) -> Result<()> {
     run("docker", &["network", "disconnect", "clients", &node.name]).await?;
-    node.well = false;
+    node.healthy = false;
     let edge = tokio::net::TcpStream::connect(&node.node.edge);
     let reached = tokio::time::timeout(Duration::from_secs(1), edge).await;
-    ensure!(!matches!(reached, Ok(Ok(_))), "{} is reached", node.name);
+    ensure!(!matches!(reached, Ok(Ok(_))), "{} is reachable", node.name);
     Ok(())
 }
 
@@ -44,7 +44,7 @@ pub(super) async fn join(node: &mut Container, network: &str) -> Result<()> {
     };
     let args = ["network", "connect", "--ip", address, network, &node.name];
     run("docker", &args).await?;
-    node.well = true;
+    node.healthy = true;
     Ok(())
 }
 
@@ -86,7 +86,7 @@ pub(super) async fn reset(node: &Container) -> Result<()> {
 
 /// Waits until a rule with this target has matched a packet.
 async fn counted(node: &Container, target: &str) -> Result<()> {
-    let seen = wait::until("packets to be met", TIMEOUT, || async {
+    let seen = wait::until("the rule to match a packet", TIMEOUT, || async {
         let rules = node.inside(&["iptables", "-nvxL", "INPUT"]).await?;
         let mut such = rules.lines().filter(|line| line.contains(target));
         let counted = such.any(|line| !line.trim_start().starts_with("0 "));
@@ -111,7 +111,7 @@ pub(super) async fn narrow(node: &Container, kbit: u64) -> Result<()> {
     let shape = ["tbf", "rate", &rate, "burst", "4kb", "latency", "400ms"];
     let add = ["tc", "qdisc", "add", "dev", &device, "root"];
     node.inside(&[&add[..], &shape[..]].concat()).await?;
-    let seen = wait::until("packets to wait", TIMEOUT, || async {
+    let seen = wait::until("packets to be queued", TIMEOUT, || async {
         let output = node
             .inside(&["tc", "-s", "qdisc", "show", "dev", &device])
             .await?;

@@ -41,18 +41,18 @@ pub(super) struct Figures {
     /// Ack counts by ack level.
     pub(super) acked: BTreeMap<String, u64>,
     /// Draft counts by the final outcome that the publisher saw, regardless of retries.
-    pub(super) fates: Fates,
+    pub(super) outcomes: Outcomes,
 }
 
 /// The final outcomes of drafts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Fates {
+pub(super) struct Outcomes {
     pub(super) drafts: u64,
     pub(super) acked: u64,
     pub(super) refused: u64,
 }
 
-impl Fates {
+impl Outcomes {
     /// Returns the number of drafts whose publishers gave up without a response.
     pub(super) fn unknown(self) -> u64 {
         self.drafts - self.acked - self.refused
@@ -77,7 +77,7 @@ impl Fates {
                 _ => {}
             }
         }
-        let count = |fate| drafts.values().filter(|f| **f == Some(fate)).count() as u64;
+        let count = |outcome| drafts.values().filter(|f| **f == Some(outcome)).count() as u64;
         Self {
             drafts: drafts.len() as u64,
             acked: count(true),
@@ -102,7 +102,7 @@ impl Figures {
             epochs: 0,
             unexpected_epochs: 0,
             acked: BTreeMap::new(),
-            fates: Fates::of(lines),
+            outcomes: Outcomes::of(lines),
         };
         let mut requested: BTreeMap<&str, (u64, &str)> = BTreeMap::new();
         let mut sent: BTreeMap<&str, u64> = BTreeMap::new();
@@ -191,11 +191,11 @@ impl Figures {
             });
             (transport.clone(), row)
         });
-        let fates = self.fates;
+        let outcomes = self.outcomes;
         json!({
             "drafts": {
-                "all": fates.drafts, "acked": fates.acked, "refused": fates.refused,
-                "unknown": fates.unknown(),
+                "all": outcomes.drafts, "acked": outcomes.acked, "refused": outcomes.refused,
+                "unknown": outcomes.unknown(),
             },
             "acked": self.acked,
             "resumes": resumes.collect::<serde_json::Map<_, _>>(),

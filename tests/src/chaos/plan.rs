@@ -6,10 +6,10 @@ use std::str::FromStr;
 
 use super::fault::{Fault, Mix};
 
-const PEOPLE: usize = 48;
+const DEFAULT_USERS: usize = 48;
 
 const EXAMPLES: &str = "Tiers:
-  smoke            leader killed twice, a pause, a partition, a power cut of all: four minutes
+  smoke            leader killed twice, a pause, a partition, a power cut of all nodes (4 min)
   standard:MIX     faults of one kind; MIX is nothing, kill, pause, partitions, disk, power, clock,
                    members or everything
   standard         all nine mixes, one after the other
@@ -21,7 +21,7 @@ Examples:
   fanfare-chaos standard:partitions 3 --minutes 20
   fanfare-chaos smoke 1 --faults pause,one-way
 
-Exit codes: 0 GREEN, 1 RED, 2 INCONCLUSIVE (or wrong use), 69 no containers can be run here.";
+Exit codes: 0 GREEN, 1 RED, 2 INCONCLUSIVE (or usage error), 69 containers cannot run here.";
 
 /// Run three nodes in containers under load and faults, and verify the contract. Requires Linux,
 /// root, dockerd (a private daemon is started) and docker-compose.
@@ -53,7 +53,7 @@ pub struct Plan {
     #[arg(long, default_value_t = 24)]
     pub subscribers: usize,
     /// Simulated users who join and leave a few topics; 0 disables the presence checks.
-    #[arg(long, default_value_t = PEOPLE)]
+    #[arg(long, default_value_t = DEFAULT_USERS)]
     pub people: usize,
     /// Directory for the report, observations and logs; default: `target/chaos/TIER-SEED`.
     #[arg(long)]
@@ -140,7 +140,7 @@ impl Plan {
         if matches!(self.tier, Tier::Standard(_)) && self.minutes != 12 {
             command.push_str(&format!(" --minutes {}", self.minutes));
         }
-        if self.people != PEOPLE {
+        if self.people != DEFAULT_USERS {
             command.push_str(&format!(" --people {}", self.people));
         }
         if !self.faults.is_empty() {
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tier_is_read_as_it_is_shown() {
+    fn a_tier_name_round_trips() {
         for raw in ["smoke", "standard", "standard:power", "power", "soak"] {
             assert_eq!(raw.parse::<Tier>().unwrap().to_string(), raw);
         }
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_night_is_every_mix_once_and_a_soak_a_seed_a_round() {
+    fn standard_runs_every_mix_and_soak_uses_one_seed_per_round() {
         let night = Plan::parse_from(["chaos", "standard", "7"]).runs();
         assert_eq!(night.len(), 9);
         assert_eq!(night[3].name(), "standard-partitions-7");

@@ -13,9 +13,9 @@ use super::outcome::Figures;
 use crate::load::{Pauses, Table};
 
 /// The minimum number of acks for a conclusive run.
-const ACKS: u64 = 5_000;
+const MIN_ACKS: u64 = 5_000;
 /// The minimum number of member changes for a conclusive run.
-const CHANGES: u64 = 100;
+const MIN_CHANGES: u64 = 100;
 
 /// How a run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl fmt::Display for Colour {
 
 /// The attempts to inject one fault, counted by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tries {
+pub(super) struct Attempts {
     pub(super) installed: u64,
     pub(super) skipped: u64,
     /// Injected, but no effect was observed.
@@ -77,7 +77,7 @@ pub(super) struct Report {
     /// The faults that the run had to inject at least once.
     pub(super) planned: BTreeSet<Fault>,
     pub(super) verifies_presence: bool,
-    pub(super) tries: BTreeMap<Fault, Tries>,
+    pub(super) attempts: BTreeMap<Fault, Attempts>,
     pub(super) checked: CheckerReport,
     pub(super) figures: Figures,
     pub(super) pauses: Vec<Pauses>,
@@ -87,14 +87,14 @@ pub(super) struct Report {
     pub(super) terms: u64,
     pub(super) usage: Vec<Usage>,
     /// Violated guarantees that do not show in the clients' observations.
-    pub(super) wrongs: Vec<String>,
+    pub(super) violations: Vec<String>,
     /// What went wrong with the run itself.
-    pub(super) troubles: Vec<String>,
+    pub(super) run_errors: Vec<String>,
 }
 
 impl Report {
     pub(super) fn colour(&self) -> Colour {
-        if !self.checked.is_clean() || !self.wrongs.is_empty() {
+        if !self.checked.is_clean() || !self.violations.is_empty() {
             Colour::Red
         } else if !self.lacks().is_empty() {
             Colour::Inconclusive
@@ -105,13 +105,13 @@ impl Report {
 
     /// Returns the reasons why the run is inconclusive.
     fn lacks(&self) -> Vec<String> {
-        let mut lacks = self.troubles.clone();
+        let mut lacks = self.run_errors.clone();
         for fault in &self.planned {
-            let tries = self.tries.get(fault).copied().unwrap_or_default();
-            if tries.installed == 0 {
+            let attempts = self.attempts.get(fault).copied().unwrap_or_default();
+            if attempts.installed == 0 {
                 lacks.push(format!("{fault} was never installed"));
-            } else if fault.changes_leaders() && tries.reelected_since == 0 {
-                lacks.push(format!("no shard was led anew after {fault}"));
+            } else if fault.changes_leaders() && attempts.reelected_since == 0 {
+                lacks.push(format!("no leader change after {fault}"));
             }
         }
         if !self.planned.is_empty() {
@@ -119,27 +119,27 @@ impl Report {
             let idle = idle.filter(|(_, resumes)| resumes.under_fault == 0);
             lacks.extend(idle.map(|(name, _)| format!("no resume over {name} under a fault")));
         }
-        let fates = self.figures.fates;
-        let (acked, drafts, unknown) = (fates.acked, fates.drafts, fates.unknown());
-        if acked < ACKS {
-            lacks.push(format!("{acked} acks, fewer than {ACKS}"));
+        let outcomes = self.figures.outcomes;
+        let (acked, drafts, unknown) = (outcomes.acked, outcomes.drafts, outcomes.unknown());
+        if acked < MIN_ACKS {
+            lacks.push(format!("{acked} acks, fewer than {MIN_ACKS}"));
         }
         if acked * 2 < drafts {
-            lacks.push(format!("{acked} of {drafts} drafts acked, less than half"));
+            lacks.push(format!("{acked} of {drafts} acked, less than half"));
         }
         if unknown * 5 > drafts {
             lacks.push(format!(
-                "{unknown} of {drafts} drafts unknown, over a fifth"
+                "{unknown} of {drafts} outcomes unknown, over a fifth"
             ));
         }
         if self.verifies_presence {
             let presence = self.checked.presence;
             if let Some(what) = presence.lacks() {
-                lacks.push(format!("no {what} of presence were judged"));
-            } else if presence.changes < CHANGES {
+                lacks.push(format!("no presence {what} were verified"));
+            } else if presence.changes < MIN_CHANGES {
                 let changes = presence.changes;
                 lacks.push(format!(
-                    "{changes} changes of members, fewer than {CHANGES}"
+                    "{changes} member changes, fewer than {MIN_CHANGES}"
                 ));
             }
         }
@@ -153,7 +153,7 @@ impl Report {
 
     /// Returns the report as JSON.
     pub(super) fn json(&self) -> Value {
-        let tries = self.tries.iter().map(|(fault, t)| {
+        let attempts = self.attempts.iter().map(|(fault, t)| {
             let row = json!({
                 "installed": t.installed, "skipped": t.skipped,
                 "indeterminate": t.indeterminate, "led_anew": t.reelected_since,
@@ -173,7 +173,7 @@ impl Report {
             "seed": self.seed,
             "commit": self.commit,
             "seconds": self.length.as_secs(),
-            "faults": tries.collect::<serde_json::Map<_, _>>(),
+            "faults": attempts.collect::<serde_json::Map<_, _>>(),
             "checker": self.checked,
             "figures": self.figures.json(),
             "write_pauses": Table::new(&self.pauses).json(),
@@ -181,7 +181,7 @@ impl Report {
             "leader_changes": self.leader_changes,
             "terms": self.terms,
             "nodes": usage.collect::<Vec<_>>(),
-            "wrongs": self.wrongs,
+            "wrongs": self.violations,
             "lacks": self.lacks(),
         })
     }
@@ -193,28 +193,28 @@ impl fmt::Display for Report {
         writeln!(f, "seed {seed}, commit {commit}, {length} s\n")?;
         writeln!(
             f,
-            "fault           installed  skipped  indeterminate  led anew"
+            "fault           installed  skipped  indeterminate  leader changes"
         )?;
-        for (fault, tries) in &self.tries {
+        for (fault, row) in &self.attempts {
             writeln!(
                 f,
-                "{fault:<15} {:>9} {:>8} {:>14} {:>9}",
-                tries.installed, tries.skipped, tries.indeterminate, tries.reelected_since
+                "{fault:<15} {:>9} {:>8} {:>14} {:>15}",
+                row.installed, row.skipped, row.indeterminate, row.reelected_since
             )?;
         }
-        let fates = self.figures.fates;
-        let share = |count: u64| count as f64 * 100.0 / fates.drafts.max(1) as f64;
+        let outcomes = self.figures.outcomes;
+        let share = |count: u64| count as f64 * 100.0 / outcomes.drafts.max(1) as f64;
         writeln!(
             f,
-            "\n{} drafts: {:.1} % acked, {:.1} % refused, {:.1} % unknown to the end",
-            fates.drafts,
-            share(fates.acked),
-            share(fates.refused),
-            share(fates.unknown())
+            "\n{} messages: {:.1} % acked, {:.1} % refused, {:.1} % with unknown outcome",
+            outcomes.drafts,
+            share(outcomes.acked),
+            share(outcomes.refused),
+            share(outcomes.unknown())
         )?;
         writeln!(
             f,
-            "{} sendings: {} acked durable, {} ephemeral, {} none; {} refused, {} unknown",
+            "{} publish attempts: {} acked durable, {} ephemeral, {} none; {} refused, {} unknown",
             self.checked.sendings,
             self.reached(Reached::Durable),
             self.reached(Reached::Ephemeral),
@@ -224,13 +224,13 @@ impl fmt::Display for Report {
         )?;
         writeln!(
             f,
-            "{} shards led anew over {} terms; ephemeral topics began anew {} times, {} of them out of the blue",
+            "{} leader changes over {} terms; {} epoch changes in ephemeral topics, {} of them without a fault",
             self.leader_changes, self.terms, self.figures.epochs, self.figures.unexpected_epochs
         )?;
         self.verdicts(f)?;
         self.resumes(f)?;
         for (when, h) in [
-            ("calm", &self.figures.baseline),
+            ("without faults", &self.figures.baseline),
             ("under a fault", &self.figures.faulty),
         ] {
             let ms = |share| h.value_at_quantile(share) as f64 / 1_000.0;
@@ -247,13 +247,13 @@ impl fmt::Display for Report {
         let recoveries: Vec<String> = recoveries.map(|s| format!("{s:.1}")).collect();
         writeln!(
             f,
-            "seconds from each heal until all was calm: {}",
+            "recovery time after each fault, in seconds: {}",
             recoveries.join(" ")
         )?;
         for usage in &self.usage {
             writeln!(
                 f,
-                "{}: {} MiB, {} descriptors at most, {} panics, {} errors in the log",
+                "{}: at most {} MiB and {} file descriptors, {} panics, {} errors in the log",
                 usage.name,
                 usage.memory / 1_024,
                 usage.descriptors,
@@ -261,18 +261,18 @@ impl fmt::Display for Report {
                 usage.errors
             )?;
         }
-        for wrong in &self.wrongs {
-            writeln!(f, "WRONG: {wrong}")?;
+        for violation in &self.violations {
+            writeln!(f, "violation: {violation}")?;
         }
         for lack in self.lacks() {
-            writeln!(f, "lacking: {lack}")?;
+            writeln!(f, "inconclusive: {lack}")?;
         }
-        writeln!(f, "again: {}", self.command)?;
+        writeln!(f, "to reproduce: {}", self.command)?;
         write!(f, "{}", self.colour())
     }
 }
 
-const PAUSE: &str = "longest time without an ack of a shard that the fault's victims led";
+const PAUSE: &str = "write pause of a shard whose leader was a target of the fault";
 
 impl Report {
     fn verdicts(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -322,13 +322,13 @@ impl Report {
 mod tests {
     use fanfare_checker::PresenceCounts;
 
-    use super::super::outcome::{Fates, Resumes};
+    use super::super::outcome::{Outcomes, Resumes};
     use super::*;
 
     /// A good run with one fault.
     fn good() -> Report {
         let mut figures = Figures::of(&[], &[]);
-        figures.fates = Fates {
+        figures.outcomes = Outcomes {
             drafts: 10_000,
             acked: 9_000,
             refused: 100,
@@ -341,10 +341,10 @@ mod tests {
             took: figures.baseline.clone(),
         };
         figures.resumes.insert("ws".to_owned(), resumes);
-        let tries = Tries {
+        let attempts = Attempts {
             installed: 1,
             reelected_since: 1,
-            ..Tries::default()
+            ..Attempts::default()
         };
         Report {
             command: "just chaos smoke 1".to_owned(),
@@ -352,7 +352,7 @@ mod tests {
             commit: String::new(),
             length: Duration::from_secs(200),
             planned: [Fault::KillLeader].into(),
-            tries: [(Fault::KillLeader, tries)].into(),
+            attempts: [(Fault::KillLeader, attempts)].into(),
             verifies_presence: true,
             checked: CheckerReport {
                 presence: PresenceCounts {
@@ -372,62 +372,62 @@ mod tests {
             leader_changes: 3,
             terms: 4,
             usage: Vec::new(),
-            wrongs: Vec::new(),
-            troubles: Vec::new(),
+            violations: Vec::new(),
+            run_errors: Vec::new(),
         }
     }
 
     #[test]
-    fn a_run_that_shows_all_it_should_is_green() {
+    fn a_run_with_enough_evidence_is_green() {
         assert_eq!(good().colour(), Colour::Green, "{:?}", good().lacks());
     }
 
     #[test]
-    fn a_broken_promise_is_red_whatever_else_is_lacking() {
+    fn a_violation_is_red_even_with_too_little_evidence() {
         let mut report = good();
         report.checked.verdicts.insert(Verdict::Lost, 1);
         report.planned.insert(Fault::Pause);
         assert_eq!(report.colour(), Colour::Red);
         let mut report = good();
-        report.wrongs.push("n1 ended by itself".to_owned());
+        report.violations.push("n1 exited unexpectedly".to_owned());
         assert_eq!(report.colour(), Colour::Red);
     }
 
     #[test]
-    fn a_run_that_cannot_tell_says_what_it_lacks() {
+    fn an_inconclusive_run_reports_its_reasons() {
         let lacks = |spoil: fn(&mut Report)| {
             let mut report = good();
             spoil(&mut report);
             assert_eq!(report.colour(), Colour::Inconclusive);
             report.lacks().join("; ")
         };
-        let never = lacks(|report| report.tries.clear());
+        let never = lacks(|report| report.attempts.clear());
         assert_eq!(never, "kill-leader was never installed");
         let led = lacks(|report| {
             report
-                .tries
+                .attempts
                 .entry(Fault::KillLeader)
                 .or_default()
                 .reelected_since = 0;
         });
-        assert_eq!(led, "no shard was led anew after kill-leader");
-        let unknown = lacks(|report| report.figures.fates.acked = 7_800);
-        assert_eq!(unknown, "2100 of 10000 drafts unknown, over a fifth");
+        assert_eq!(led, "no leader change after kill-leader");
+        let unknown = lacks(|report| report.figures.outcomes.acked = 7_800);
+        assert_eq!(unknown, "2100 of 10000 outcomes unknown, over a fifth");
         let idle = lacks(|report| {
             let ws = report.figures.resumes.get_mut("ws");
             ws.unwrap().under_fault = 0;
         });
         assert_eq!(idle, "no resume over ws under a fault");
-        let few = lacks(|report| report.figures.fates = Fates::default());
+        let few = lacks(|report| report.figures.outcomes = Outcomes::default());
         assert_eq!(few, "0 acks, fewer than 5000");
         let stayed = lacks(|report| report.checked.presence.departures = 0);
-        assert_eq!(stayed, "no departures of presence were judged");
+        assert_eq!(stayed, "no presence departures were verified");
         let quiet = lacks(|report| report.checked.presence.changes = 7);
-        assert_eq!(quiet, "7 changes of members, fewer than 100");
+        assert_eq!(quiet, "7 member changes, fewer than 100");
     }
 
     #[test]
-    fn a_run_without_people_lacks_nothing_of_presence() {
+    fn a_run_without_users_needs_no_presence_evidence() {
         let mut report = good();
         report.verifies_presence = false;
         report.checked.presence = PresenceCounts::default();

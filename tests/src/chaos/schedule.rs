@@ -97,7 +97,7 @@ fn mixed(mix: Mix, length: Duration, rng: &mut StdRng) -> Vec<Step> {
             }
             faults.extend(pool.pop().filter(|fault| !faults.contains(fault)));
         }
-        if let Some(lone) = faults.iter().position(|fault| fault.is_alone()) {
+        if let Some(lone) = faults.iter().position(|fault| fault.is_exclusive()) {
             let lone = faults.swap_remove(lone);
             pool.append(&mut faults);
             faults.push(lone);
@@ -127,14 +127,14 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_decides_everything() {
+    fn the_seed_determines_the_schedule() {
         let run = ["standard:everything", "5"];
         assert_eq!(steps(&run), steps(&run));
         assert_ne!(steps(&run), steps(&["standard:everything", "6"]));
     }
 
     #[test]
-    fn every_fault_of_a_mix_comes_in_its_time() {
+    fn every_fault_of_a_mix_is_scheduled() {
         for mix in Mix::ALL {
             let steps = steps(&[
                 &format!("standard:{}", mix.as_str()),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn smoke_is_over_in_its_minutes() {
+    fn the_smoke_schedule_is_short() {
         for seed in 1..50_u64 {
             let steps = steps(&["smoke", &seed.to_string()]);
             let length: Duration = steps.iter().map(|step| step.rest + step.hold).sum();

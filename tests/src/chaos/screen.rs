@@ -1,4 +1,4 @@
-//! Progress output: elapsed time, the current fault, acks and verdicts so far.
+//! Progress output: elapsed time, the current fault, acks and violations so far.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use fanfare_workload::EventLog;
 use parking_lot::Mutex;
 
 /// Seconds between progress lines when the output is not a terminal.
-const SELDOM: u64 = 15;
+const PROGRESS_INTERVAL_SECS: u64 = 15;
 
 /// A shared handle for progress output.
 #[derive(Clone, Debug)]
@@ -61,7 +61,7 @@ impl Screen {
                 checker.see(&line);
                 read += 1;
             }
-            if !self.terminal && second % SELDOM != 0 {
+            if !self.terminal && second % PROGRESS_INTERVAL_SECS != 0 {
                 continue;
             }
             let (acks, messages) = (events.acks(), events.messages());
@@ -88,7 +88,7 @@ fn verdicts(report: &Report) -> String {
         .map(|(verdict, count)| format!("{verdict} {count}"))
         .collect();
     if given.is_empty() {
-        return "no verdict so far".to_owned();
+        return "no violations so far".to_owned();
     }
     given.join(", ")
 }

@@ -25,8 +25,8 @@ pub(super) async fn cut(cluster: &mut Cluster, which: &[usize], tool: &str) -> R
     run(tool, &args).await?;
     for at in which {
         let name = &cluster.nodes[*at].name;
-        let dead = !cluster.nodes[*at].disk.takes_writes();
-        ensure!(dead, "the volume of {name} still takes writes");
+        let dead = !cluster.nodes[*at].disk.is_writable();
+        ensure!(dead, "the volume of {name} still accepts writes");
     }
     // A node may have exited already because its disk failed.
     for at in which {
@@ -36,8 +36,8 @@ pub(super) async fn cut(cluster: &mut Cluster, which: &[usize], tool: &str) -> R
         cluster.nodes[*at].disk.unmount().await?;
         cluster.nodes[*at].disk.mount().await?;
         let name = &cluster.nodes[*at].name;
-        let alive = cluster.nodes[*at].disk.takes_writes();
-        ensure!(alive, "the volume of {name} is not back");
+        let alive = cluster.nodes[*at].disk.is_writable();
+        ensure!(alive, "the volume of {name} is not writable again");
     }
     Ok(())
 }
@@ -46,9 +46,9 @@ pub(super) async fn cut(cluster: &mut Cluster, which: &[usize], tool: &str) -> R
 pub(super) async fn fill(cluster: &Cluster, at: usize) -> Result<()> {
     let node = &cluster.nodes[at];
     node.disk.fill()?;
-    wait::until("the node to say that it is full", TIMEOUT, || async {
+    wait::until("the node to report a full disk", TIMEOUT, || async {
         let status = cluster.combined_status(&[]).await?;
-        ensure!(status.is_full(&node.name), "{} has room", node.name);
+        ensure!(status.is_full(&node.name), "{} is not full", node.name);
         Ok::<_, anyhow::Error>(())
     })
     .await
@@ -57,23 +57,23 @@ pub(super) async fn fill(cluster: &Cluster, at: usize) -> Result<()> {
 /// Makes each sync of a node take longer, and waits for the first.
 pub(super) async fn slow(node: &Container, ms: u64) -> Result<()> {
     node.control("disk", Some(&format!("0 {ms}")))?;
-    met(node).await
+    until_injected(node).await
 }
 
 /// Makes a node's next sync fail, after which the node must exit.
 pub(super) async fn fail_sync(node: &mut Container, error: i32) -> Result<()> {
     node.up = false;
     node.control("disk", Some(&format!("{error} 0")))?;
-    met(node).await?;
+    until_injected(node).await?;
     let code = node.ended().await?;
-    ensure!(code != 0, "{} ended with 0 after a failed sync", node.name);
+    ensure!(code != 0, "{} exited with 0 after a failed sync", node.name);
     Ok(())
 }
 
 /// Waits until the shim has injected its fault.
-async fn met(node: &Container) -> Result<()> {
+async fn until_injected(node: &Container) -> Result<()> {
     let seen = node.ctl.join("disk.seen");
-    wait::until("a sync to meet the fault", TIMEOUT, || async {
+    wait::until("the fault to affect a sync", TIMEOUT, || async {
         let bytes = std::fs::metadata(&seen)?.len();
         ensure!(bytes > 0, "none yet");
         Ok::<_, anyhow::Error>(())
@@ -83,7 +83,7 @@ async fn met(node: &Container) -> Result<()> {
 }
 
 /// Clears the fault of a node's disk shim.
-pub(super) fn mend(node: &Container) -> Result<()> {
+pub(super) fn clear_fault(node: &Container) -> Result<()> {
     node.control("disk", None)?;
     node.control("disk.seen", None)
 }
@@ -91,9 +91,9 @@ pub(super) fn mend(node: &Container) -> Result<()> {
 /// Makes the kernel remount a volume read-only, as it does after an error.
 pub(super) async fn read_only(node: &mut Container) -> Result<()> {
     // The node exits as soon as it tries to write.
-    (node.up, node.well) = (false, false);
+    (node.up, node.healthy) = (false, false);
     node.disk.fail().await?;
-    ensure!(!node.disk.takes_writes(), "the volume still takes writes");
+    ensure!(!node.disk.is_writable(), "the volume still accepts writes");
     Ok(())
 }
 
@@ -123,10 +123,10 @@ pub(super) async fn restore(node: &mut Container, rot: Option<&Rot>) -> Result<(
             return Ok(false);
         }
         let port = tokio::net::TcpStream::connect(&node.node.edge).await;
-        port.map(|_| true).context("it starts")
+        port.map(|_| true).context("the node is still starting")
     });
     if started.await? {
-        (node.up, node.well) = (true, true);
+        (node.up, node.healthy) = (true, true);
         return Ok(());
     }
     if let Some(rot) = rot {

@@ -68,7 +68,7 @@ pub async fn supervise(plan: &Plan) -> Result<u8> {
 fn unavailable() -> Option<String> {
     use std::os::unix::fs::MetadataExt as _;
     if !fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0) {
-        return Some("a Docker daemon of its own needs root".to_owned());
+        return Some("a private Docker daemon requires root".to_owned());
     }
     let path = std::env::var("PATH").unwrap_or_default();
     let has = |tool: &str| {
@@ -76,7 +76,7 @@ fn unavailable() -> Option<String> {
             .any(|dir| Path::new(dir).join(tool).exists())
     };
     let (tool, package) = TOOLS.into_iter().find(|(tool, _)| !has(tool))?;
-    Some(format!("there is no {tool} (Debian: {package})"))
+    Some(format!("{tool} is not installed (Debian: {package})"))
 }
 
 /// The signals that stop a run early.
@@ -114,7 +114,7 @@ impl Stop {
             let every = Duration::from_millis(100);
             wait::until_every("the run to end", limit, every, || {
                 let ended = child.try_wait();
-                async move { ended?.context("it runs") }
+                async move { ended?.context("it is still running") }
             })
             .await
         };

@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_takes_what_its_files_take_not_what_they_claim() {
+    fn disk_usage_counts_allocated_blocks() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("deep")).unwrap();
         std::fs::write(dir.path().join("deep/full"), vec![7; 100_000]).unwrap();

@@ -24,7 +24,7 @@ const TOPIC: &str = "upgrade.here";
 const MEMBERS: &str = "$members.upgrade.here";
 /// The command that a new node's error must suggest.
 const ADVICE: &str = "fanfare cluster upgrade";
-/// Counters of a node that rise when a link of it breaks.
+/// The counters that increase when a node loses a link.
 const BREAKS: [&str; 2] = [
     "fanfare_reattached_total",
     "fanfare_publish_links_lost_total",
@@ -63,7 +63,7 @@ impl Refusals {
     }
 
     /// Verifies that a new node returns the same codes as an old one, and suggests the fix.
-    async fn are_those_of(&self, node: &Node) -> Result<()> {
+    async fn verify_same_on(&self, node: &Node) -> Result<()> {
         let new = Self::of(node).await?;
         let new = new.with_context(|| format!("{} offers presence", node.edge))?;
         for ((what, old), new) in self.0.iter().zip(new.0.values()) {
@@ -72,7 +72,7 @@ impl Refusals {
                 && new.code == "invalid_topic";
             ensure!(
                 (old.code == new.code || is_corrected) && new.detail.contains(ADVICE),
-                "{what}: the old release says `{old}`, the new one `{new}`"
+                "{what}: the old release returns `{old}`, the new one `{new}`"
             );
         }
         // An old node has no comparable error here: it lacks the service and ignores the grant.
@@ -94,7 +94,7 @@ impl Refusals {
 
 impl Operator<'_> {
     /// Verifies the rejections while the first `new` nodes are upgraded and the level is unchanged.
-    pub(super) async fn refuses_presence(&self, old: &Refusals, new: usize) -> Result<()> {
+    pub(super) async fn verify_no_presence(&self, old: &Refusals, new: usize) -> Result<()> {
         let (new, others) = self.cluster.nodes.split_at(new);
         // Retry, because a leader change can break links at any time. A link that these requests
         // break would break on every attempt.
@@ -102,7 +102,7 @@ impl Operator<'_> {
             wait::until_every("no link to break", self.limit(), CHECK_INTERVAL, || async {
                 let before = self.breaks().await?;
                 for process in new {
-                    if let Err(wrong) = old.are_those_of(&process.node).await {
+                    if let Err(wrong) = old.verify_same_on(&process.node).await {
                         return Ok(Err(wrong.context(process.name.clone())));
                     }
                 }
@@ -117,7 +117,7 @@ impl Operator<'_> {
         undisturbed.await??;
         let (new, others) = (new.len(), others.len());
         print_progress(format!(
-            "{new} new nodes next to {others} old ones refuse presence, and no link breaks"
+            "{new} new and {others} old nodes reject presence requests, and no link was lost"
         ));
         Ok(())
     }
@@ -135,7 +135,7 @@ impl Operator<'_> {
 
     /// Verifies presence after the level is raised: members join each node over every transport,
     /// and every node lists all of them and none that was rejected earlier.
-    pub(super) async fn has_presence(&self) -> Result<()> {
+    pub(super) async fn verify_presence(&self) -> Result<()> {
         let (mut connections, mut joined) = (Vec::new(), BTreeSet::new());
         for process in &self.cluster.nodes {
             let node = &process.node;
@@ -155,7 +155,7 @@ impl Operator<'_> {
         for process in &self.cluster.nodes {
             let node = &process.node;
             for way in [QueryTransport::Http, QueryTransport::Grpc] {
-                wait::until_every("all to be listed", self.limit(), CHECK_INTERVAL, || async {
+                wait::until_every("the full list", self.limit(), CHECK_INTERVAL, || async {
                     let listed = query_members(way, node).await?;
                     ensure!(listed == joined, "{} lists {listed:?}", process.name);
                     Ok(())
@@ -169,7 +169,7 @@ impl Operator<'_> {
         create_key(&self.cluster.nodes[0].node, "here").await?;
         let count = joined.len();
         print_progress(format!(
-            "{count} people have joined, and every node lists them"
+            "{count} users have joined, and every node lists them"
         ));
         Ok(())
     }

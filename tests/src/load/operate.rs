@@ -22,7 +22,7 @@ use crate::wire::session::Node;
 /// The interval between checks of the cluster.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The percentage of the planned rate at which the load counts as running normally.
-const AT_RATE: u64 = 80;
+const MIN_RATE_PERCENT: u64 = 80;
 
 /// Executes the operations.
 pub(super) struct Operator<'a> {
@@ -43,7 +43,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Executes all operations. Afterwards exactly the remaining members are running.
-    pub(super) async fn carry_out(mut self, operations: &[Operation]) -> Result<Vec<Window>> {
+    pub(super) async fn execute(mut self, operations: &[Operation]) -> Result<Vec<Window>> {
         self.until_stable().await?;
         let before = self.traffic.events().now();
         self.traffic.acks(self.plan.rate * 5, self.limit()).await?;
@@ -91,7 +91,7 @@ impl<'a> Operator<'a> {
         let node = self.cluster.nodes[0].node.clone();
         self.traffic.endpoints().close(&node);
         self.command(&["cluster", "drain", &name]).await?;
-        self.until("the node to lead nothing", |status| {
+        self.until("the node to lead no shard", |status| {
             let led = status.led_by(&name);
             ensure!(led.is_empty(), "{name} leads {led:?}");
             Ok(())
@@ -111,7 +111,7 @@ impl<'a> Operator<'a> {
         let code = process.exited(self.limit()).await?;
         ensure!(
             code == Some(0),
-            "a removed node ended with {code:?}:\n{}",
+            "a removed node exited with {code:?}:\n{}",
             process.tail()
         );
         self.end(begun).await
@@ -189,7 +189,7 @@ impl<'a> Operator<'a> {
         self.end(begun).await
     }
 
-    /// A name that no node of the run had.
+    /// Returns a node name that the run has not used.
     fn new_name(&self) -> String {
         let number = |name: &str| name.trim_start_matches('n').parse::<usize>().ok();
         let known = self.cluster.nodes.iter().filter_map(|n| number(&n.name));
@@ -220,12 +220,12 @@ impl<'a> Operator<'a> {
             .done()
     }
 
-    async fn begin(&self, operation: Operation, subject: &str) -> Result<Begun> {
+    async fn begin(&self, operation: Operation, subject: &str) -> Result<RunningOperation> {
         let before = self.until_stable().await?;
         Ok(self.note(operation, subject, before))
     }
 
-    fn note(&self, operation: Operation, subject: &str, before: ClusterStatus) -> Begun {
+    fn note(&self, operation: Operation, subject: &str, before: ClusterStatus) -> RunningOperation {
         let from = self.traffic.events().now();
         self.traffic.fault(operation.as_str(), subject);
         print_progress(format!(
@@ -242,7 +242,7 @@ impl<'a> Operator<'a> {
             to: from,
             touched: before.led_by(subject),
         };
-        Begun {
+        RunningOperation {
             window,
             down,
             before,
@@ -254,14 +254,14 @@ impl<'a> Operator<'a> {
         self.traffic.events().trouble(node, Trouble::Down, over);
     }
 
-    async fn end(&mut self, begun: Begun) -> Result<()> {
+    async fn end(&mut self, begun: RunningOperation) -> Result<()> {
         begun.down.iter().for_each(|node| self.down(node, true));
         let after = self.until_stable().await?;
         let mut window = begun.window;
         window.to = self.traffic.events().now();
         window.touched.extend(begun.before.changed(&after));
         print_progress(format!(
-            "{:>7.1} s   calm again; {} shards were touched",
+            "{:>7.1} s   healthy again; {} shards affected",
             window.to.as_secs_f64(),
             window.touched.len()
         ));
@@ -279,7 +279,7 @@ impl<'a> Operator<'a> {
             let acks = self.traffic.events().acks() - before;
             let rate = self.plan.rate;
             ensure!(
-                acks * 100 >= rate * AT_RATE,
+                acks * 100 >= rate * MIN_RATE_PERCENT,
                 "{acks} acks in a second, of {rate}"
             );
             let status = status::fetch(&endpoints).await?;
@@ -305,7 +305,7 @@ impl<'a> Operator<'a> {
 }
 
 /// An operation under way.
-struct Begun {
+struct RunningOperation {
     /// Its `touched` starts with the shards that the subject led.
     window: Window,
     /// The affected node, if it existed before the operation.
@@ -313,7 +313,7 @@ struct Begun {
     before: ClusterStatus,
 }
 
-/// The leader of a shard, and the replica after it, which is to lead it.
+/// Returns the leader of a shard, and the next replica, which becomes its successor.
 fn successor(status: &ClusterStatus, shard: u32) -> Result<(String, String)> {
     let row = status
         .shards
@@ -321,7 +321,7 @@ fn successor(status: &ClusterStatus, shard: u32) -> Result<(String, String)> {
         .context("no shard")?;
     let leader = row.leader.context("no leader")?;
     let at = row.replicas.iter().position(|r| r.node == leader);
-    let next = at.context("the leader is no replica")? + 1;
+    let next = at.context("the leader is not a replica")? + 1;
     let target = &row.replicas[next % row.replicas.len()];
     Ok((status.name(leader), status.name(target.node)))
 }

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn all_are_all_and_what_does_not_exist_is_named() {
+    fn all_is_expanded_and_an_unknown_operation_is_reported() {
         let all: Operations = "all".parse().unwrap();
         assert_eq!(all.0, Operation::ALL);
         let wrong = "drain,explode".parse::<Operations>();

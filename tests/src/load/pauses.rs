@@ -151,7 +151,7 @@ impl Table {
             row.touched.sort_unstable();
         }
         Self {
-            title: "write pause of a shard that the operation touched (leader or replicas changed)",
+            title: "write pause of a shard that the operation affected (leader or replicas changed)",
             rows,
         }
     }

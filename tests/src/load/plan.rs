@@ -12,15 +12,15 @@ use super::operation::Operations;
 const EXAMPLES: &str = "Examples:
   Kill the node that leads most shards at second 20, start it again at 40:
     fanfare-load --seconds 60 --rate 2000 --topics 200 --subscribers 500 --kill-at 20 --start-at 40
-  All nodes at once, at second 20, and again at once:
+  Kill all nodes at second 20, and restart them immediately:
     fanfare-load --seconds 60 --kill-all-at 20
-  A kill while 300 people come and go:
+  Kill a node while 300 simulated users join and leave:
     fanfare-load --seconds 90 --rate 200 --subscribers 20 --people 300 --kill-at 20 --start-at 40
-  Every planned operation in turn, under load, until all are done:
+  Run every planned operation in turn, under load:
     fanfare-load --operations all --rate 1000 --subscribers 200
-  How long shards stand still in a rolling restart of nodes that speak TLS, with 3,000 subscribers:
+  Measure the write pauses of a rolling restart with TLS and 3,000 subscribers:
     fanfare-load --operations restart --tls --rate 200 --subscribers 3000 --transport ws
-  What a node's disk and memory do in 20 minutes, and how it starts again:
+  Sample disk and memory usage for 20 minutes, then time the restart of a node:
     fanfare-load --watch-data --minutes 20 --rate 1000 --payload 1024 --retain-bytes 1000000";
 
 /// Put load on a cluster of local processes and verify the contract.
@@ -54,7 +54,7 @@ pub struct Plan {
     /// Publish streams, spread over the nodes.
     #[arg(long, default_value_t = 6)]
     pub streams: usize,
-    /// Maximum number of unacknowledged drafts per stream.
+    /// Maximum number of unacknowledged messages per stream.
     #[arg(long, default_value_t = 1_000)]
     pub in_flight: usize,
     /// Bytes of a payload.

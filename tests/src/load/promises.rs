@@ -38,18 +38,18 @@ pub(super) struct Release<'a> {
 
 /// Names that programs may use, each with what kind it is.
 #[derive(Debug, Default)]
-pub(super) struct Offers(BTreeSet<String>);
+pub(super) struct PublicNames(BTreeSet<String>);
 
-impl Offers {
+impl PublicNames {
     /// Returns the names that `newer` no longer has.
-    pub(super) fn broken_by<'a>(&'a self, newer: &'a Self) -> Vec<&'a str> {
+    pub(super) fn missing_from<'a>(&'a self, newer: &'a Self) -> Vec<&'a str> {
         self.0.difference(&newer.0).map(String::as_str).collect()
     }
 }
 
 impl Release<'_> {
     /// Collects the names that this release exposes on a running cluster.
-    pub(super) async fn offers(&self) -> Result<Offers> {
+    pub(super) async fn public_names(&self) -> Result<PublicNames> {
         self.done(&["pub", TOPIC, "looked at"]).await?;
         let mut all = BTreeSet::new();
         let mut commands: Vec<Vec<String>> = vec![Vec::new()];
@@ -85,12 +85,12 @@ impl Release<'_> {
             let types = metrics.lines().filter_map(|l| l.strip_prefix("# TYPE "));
             all.extend(types.map(|line| format!("metric {line}")));
         }
-        Ok(Offers(all))
+        Ok(PublicNames(all))
     }
 
     /// Uses this release's CLI to publish, read over every transport, and create and delete a
     /// topic.
-    pub(super) async fn works(&self) -> Result<()> {
+    pub(super) async fn verify_cli(&self) -> Result<()> {
         self.done(&["topic", "create", "promises.made", "--retain-count", "5"])
             .await?;
         self.done(&["pub", "promises.made", "kept", "--event", "score"])
@@ -107,7 +107,7 @@ impl Release<'_> {
     }
 
     /// Deletes the topic, because the load's checker does not know its messages.
-    pub(super) async fn leaves_nothing(&self) -> Result<()> {
+    pub(super) async fn clean_up(&self) -> Result<()> {
         self.done(&["topic", "delete", TOPIC]).await?;
         Ok(())
     }
@@ -201,18 +201,18 @@ Examples:
     }
 
     #[test]
-    fn what_is_gone_is_named() {
-        let offers = |json: &str| {
+    fn removed_names_are_reported() {
+        let public_names = |json: &str| {
             let mut all = BTreeSet::new();
             members(&serde_json::from_str(json).unwrap(), "", &mut all);
-            Offers(all)
+            PublicNames(all)
         };
-        let old = offers(r#"{"nodes":[{"name":"n1"},{"id":1}]}"#);
+        let old = public_names(r#"{"nodes":[{"name":"n1"},{"id":1}]}"#);
         assert_eq!(
-            old.broken_by(&offers(r#"{"nodes":[{"id":1}]}"#)),
+            old.missing_from(&public_names(r#"{"nodes":[{"id":1}]}"#)),
             [".nodes.name"]
         );
-        let more = offers(r#"{"nodes":[{"id":1,"name":"n1","more":2}]}"#);
-        assert!(old.broken_by(&more).is_empty());
+        let more = public_names(r#"{"nodes":[{"id":1,"name":"n1","more":2}]}"#);
+        assert!(old.missing_from(&more).is_empty());
     }
 }

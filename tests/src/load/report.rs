@@ -111,7 +111,7 @@ impl fmt::Display for Outcome {
         for (name, latency) in [("ack", &self.ack), ("delivery", &self.delivery)] {
             writeln!(
                 f,
-                "{name:<9} p50 {:8.2} ms   p99 {:8.2} ms   max {:8.2} ms   ({} of them)",
+                "{name:<9} p50 {:8.2} ms   p99 {:8.2} ms   max {:8.2} ms   ({} samples)",
                 ms(latency.p50),
                 ms(latency.p99),
                 ms(latency.max),
@@ -120,7 +120,7 @@ impl fmt::Display for Outcome {
         }
         writeln!(
             f,
-            "longest time without an ack while a draft waited, over {} topics: p50 {:?}  p99 {:?}  max {:?}",
+            "longest time without an ack while a message was pending, over {} topics: p50 {:?}  p99 {:?}  max {:?}",
             self.outages.len(),
             self.outage(0.5),
             self.outage(0.99),
@@ -136,7 +136,7 @@ impl fmt::Display for Outcome {
             write!(f, "{data}")?;
         }
         if let Some(what) = self.unverified {
-            writeln!(f, "lacking: no {what} of presence were judged")?;
+            writeln!(f, "inconclusive: no presence {what} were verified")?;
         }
         let word = match (self.is_clean(), self.unverified) {
             (false, _) => "NOT CLEAN",

@@ -34,7 +34,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     match &plan.operations {
         Some(Operations(list)) => {
             let operator = Operator::new(plan, &mut cluster, &traffic);
-            windows = operator.carry_out(list).await?;
+            windows = operator.execute(list).await?;
         }
         None if plan.watch_data => data = Some(data::watch(plan, &mut cluster, &traffic).await?),
         None => faults(plan, &mut cluster, &traffic).await?,

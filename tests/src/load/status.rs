@@ -10,7 +10,7 @@ use crate::wait;
 use crate::wire::grpc::{self, pb};
 
 /// The maximum lag of a replica in a stable shard, in entries: a moment's writes under load.
-const NEAR: u64 = 500;
+const MAX_LAG: u64 = 500;
 /// Replicas per shard, if there are enough nodes.
 const REPLICAS: usize = 3;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -51,7 +51,7 @@ pub(crate) async fn until<T>(
 impl ClusterStatus {
     fn join(views: Vec<pb::ClusterView>) -> Result<Self> {
         let mut views = views.into_iter();
-        let first = views.next().context("no node runs")?;
+        let first = views.next().context("no node is running")?;
         let nodes = first.nodes.into_iter().map(|node| (node.id, node));
         let mut nodes: BTreeMap<u64, pb::Node> = nodes.collect();
         let mut shards = first.shards;
@@ -100,7 +100,7 @@ impl ClusterStatus {
     pub(crate) fn ensure_alive(&self) -> Result<()> {
         let mut here = self.nodes.values();
         let silent = here.find(|node| node.state() != pb::NodeState::Gone && !node.alive);
-        ensure!(silent.is_none(), "not heard: {silent:?}");
+        ensure!(silent.is_none(), "unreachable: {silent:?}");
         Ok(())
     }
 
@@ -151,7 +151,7 @@ impl ClusterStatus {
             let (has, wants) = (shard.replicas.len(), REPLICAS.min(nodes));
             ensure!(has == wants, "shard {id} has {has} of {wants} replicas");
             let leaving = shard.leaving.first().map(|replica| self.name(replica.node));
-            ensure!(leaving.is_none(), "shard {id} still leaves {leaving:?}");
+            ensure!(leaving.is_none(), "shard {id} is leaving {leaving:?}");
             for replica in &shard.replicas {
                 let name = self.name(replica.node);
                 ensure!(
@@ -160,8 +160,8 @@ impl ClusterStatus {
                 );
                 let behind = replica.behind.or((replica.node == leader).then_some(0));
                 let behind =
-                    behind.with_context(|| format!("shard {id} has not begun on {name}"))?;
-                ensure!(behind <= NEAR, "shard {id} on {name} is {behind} behind");
+                    behind.with_context(|| format!("shard {id} has not started on {name}"))?;
+                ensure!(behind <= MAX_LAG, "shard {id} on {name} is {behind} behind");
             }
         }
         Ok(())
@@ -243,7 +243,7 @@ mod tests {
         let view_behind = view(Some(1), 4, [Some(0), Some(9_000), Some(0)]);
         assert_eq!(why(view_behind), "shard 0 on n2 is 9000 behind");
         let silent = view(Some(1), 4, [Some(0), None, Some(0)]);
-        assert_eq!(why(silent), "shard 0 has not begun on n2");
+        assert_eq!(why(silent), "shard 0 has not started on n2");
         let mut leaving = view(Some(1), 4, [Some(0); 3]);
         leaving.nodes[0].state = pb::NodeState::Draining.into();
         assert_eq!(why(leaving), "shard 0 is still led by n1");

@@ -11,7 +11,7 @@ use super::gate::Refusals;
 use super::operate::Operator;
 use super::operation::Operation;
 use super::plan::Plan;
-use super::promises::{Offers, Release};
+use super::promises::{PublicNames, Release};
 use super::{print_progress, status};
 use crate::process::binary;
 use crate::wait;
@@ -24,8 +24,8 @@ impl Operator<'_> {
         let old = self.plan.old_binary.clone();
         let old = old.context("`upgrade` needs --old-binary")?;
         let before = self.epochs().await?;
-        let offered = match self.plan.keeps_programs {
-            true => Some(self.release(&old).offers().await?),
+        let old_names = match self.plan.keeps_programs {
+            true => Some(self.release(&old).public_names().await?),
             false => None,
         };
         let refusals = Refusals::of(&self.cluster.nodes[0].node).await?;
@@ -33,23 +33,23 @@ impl Operator<'_> {
             self.cluster.nodes[at].runs(None);
             self.restart_node(Operation::Upgrade, at).await?;
             if let Some(old) = &refusals {
-                self.refuses_presence(old, at + 1).await?;
+                self.verify_no_presence(old, at + 1).await?;
             }
         }
         let raised = self.raise().await?;
         // Each shard adopts the level through its own log entry, under load.
         self.until_stable().await?;
-        self.has_presence().await?;
+        self.verify_presence().await?;
         let after = self.epochs().await?;
         ensure!(before == after, "epochs {before:?} became {after:?}");
-        if let Some(offered) = offered {
-            self.keeps(&offered, &old).await?;
+        if let Some(old_names) = old_names {
+            self.verify_compatible(&old_names, &old).await?;
         }
         let last = self.cluster.nodes.len() - 1;
         self.cluster.nodes[last].runs(Some(old));
         if raised > 0 {
             self.down(&self.cluster.nodes[last].node, false);
-            self.refuses_to_start(last).await?;
+            self.verify_start_fails(last).await?;
             self.cluster.nodes[last].runs(None);
             self.cluster.nodes[last].start()?;
             self.cluster.nodes[last].ready().await?;
@@ -68,19 +68,19 @@ impl Operator<'_> {
 
     /// Verifies that nothing of the older release is missing, and that its CLI works with these
     /// nodes.
-    async fn keeps(&self, offered: &Offers, old: &Path) -> Result<()> {
-        self.release(old).works().await?;
+    async fn verify_compatible(&self, old_names: &PublicNames, old: &Path) -> Result<()> {
+        self.release(old).verify_cli().await?;
         // Some metrics appear only after their first event.
         let binary = binary()?;
         let every = Duration::from_secs(5);
-        wait::until_every("all that was offered", self.limit(), every, || async {
-            let offers = self.release(&binary).offers().await?;
-            let missing = offered.broken_by(&offers);
+        wait::until_every("the old release's names", self.limit(), every, || async {
+            let public_names = self.release(&binary).public_names().await?;
+            let missing = old_names.missing_from(&public_names);
             ensure!(missing.is_empty(), "missing: {missing:#?}");
             Ok(())
         })
         .await?;
-        self.release(&binary).leaves_nothing().await
+        self.release(&binary).clean_up().await
     }
 
     fn release<'b>(&'b self, binary: &'b Path) -> Release<'b> {
@@ -103,12 +103,12 @@ impl Operator<'_> {
             }
             raised += 1;
         }
-        print_progress(format!("the level was raised by {raised}"));
+        print_progress(format!("the feature level was raised by {raised}"));
         Ok(raised)
     }
 
     /// Stops a node gracefully and verifies that it exits with an error when it is started again.
-    async fn refuses_to_start(&mut self, at: usize) -> Result<()> {
+    async fn verify_start_fails(&mut self, at: usize) -> Result<()> {
         let limit = self.limit();
         let node = &mut self.cluster.nodes[at];
         node.signal("TERM")?;
@@ -117,7 +117,7 @@ impl Operator<'_> {
         let code = node.exited(limit).await?;
         ensure!(
             code.is_some_and(|code| code != 0),
-            "the older binary ended with {code:?}:\n{}",
+            "the older binary exited with {code:?}:\n{}",
             node.tail()
         );
         let why = node.tail();
@@ -129,8 +129,8 @@ impl Operator<'_> {
     /// The epoch of each topic of the load.
     async fn epochs(&self) -> Result<BTreeMap<String, u64>> {
         let endpoint = status::endpoints(self.cluster);
-        let endpoint = endpoint.first().context("no node runs")?;
-        // Older binaries have short election timeouts, so on a busy machine a shard may have no leader for a moment.
+        let endpoint = endpoint.first().context("no node is running")?;
+        // Older binaries have short election timeouts, so a shard may briefly have no leader.
         let sample = wait::until("a sample of all topics", self.limit(), || async {
             let mut admin = ClusterAdminClient::new(grpc::channel(endpoint).await?);
             let topics = (0..self.plan.topics).map(Plan::topic).collect();

@@ -23,7 +23,7 @@ use crate::wire::ws::{self, Ws};
 const SECOND: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one abusive client runs before it starts over.
-const TURN: Duration = Duration::from_secs(20);
+const ATTEMPT_TIME: Duration = Duration::from_secs(20);
 
 /// The memory settings for a node with 512 MiB.
 const SMALL: [(&str, &str); 5] = [
@@ -53,10 +53,10 @@ type Abuse = fn(Arc<str>, u64) -> BoxFuture<'static, Result<()>>;
 /// The kinds of abuse. Each is repeated with a different number, and is expected to end in an
 /// error.
 const KINDS: [(&str, Abuse); 12] = [
-    ("heads that never end", |edge, _| {
+    ("endless request headers", |edge, _| {
         Box::pin(async move { drip(&edge, "GET /v1/ready HTTP/1.1\r\nX-Slow: ").await })
     }),
-    ("bodies that never come", |edge, n| {
+    ("missing request bodies", |edge, n| {
         Box::pin(async move {
             let length = 10_u64 << 30;
             let head = format!(
@@ -65,18 +65,18 @@ const KINDS: [(&str, Abuse); 12] = [
             drip(&edge, &head).await
         })
     }),
-    ("bodies that are too large", |edge, n| {
+    ("oversized request bodies", |edge, n| {
         Box::pin(async move { publish(&edge, n, &"x".repeat(4 << 20)).await })
     }),
-    ("readers that stop", |edge, n| {
+    ("stalled subscribers", |edge, n| {
         Box::pin(async move {
             let stream = ws::stalled(&edge, &format!("topic=stalled.{}", n % 10)).await?;
-            sleep(TURN).await;
+            sleep(ATTEMPT_TIME).await;
             drop(stream);
             Ok(())
         })
     }),
-    ("messages for them", |edge, n| {
+    ("publishes to stalled subscribers", |edge, n| {
         Box::pin(async move {
             let text = "x".repeat(32 << 10);
             http::publish(&edge, &format!("stalled.{}", n % 10), &text).await?;
@@ -84,31 +84,31 @@ const KINDS: [(&str, Abuse); 12] = [
             Ok(())
         })
     }),
-    ("names that are new", |edge, n| {
+    ("new topic names", |edge, n| {
         Box::pin(async move { publish(&edge, n, "new").await })
     }),
-    ("JSON that is deep", |edge, _| {
+    ("deeply nested JSON", |edge, _| {
         Box::pin(async move {
             let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
             let body = format!("{{\"topic\":\"deep\",\"data\":{deep}}}");
             json_post(&edge, &body).await
         })
     }),
-    ("keys without end", |edge, n| {
+    ("unique idempotency keys", |edge, n| {
         Box::pin(async move {
             let body =
                 json!({ "topic": "keys", "data": n, "key": format!("{n}-{}", "k".repeat(100)) });
             json_post(&edge, &body.to_string()).await
         })
     }),
-    ("cursors of nobody", |edge, n| {
+    ("invalid cursors", |edge, n| {
         Box::pin(async move {
             let cursor = format!("{n:x}").repeat(200);
             http::get(&edge, &format!("/v1/poll?topic=none.{n}&cursor={cursor}")).await?;
             Ok(())
         })
     }),
-    ("frames that say nothing", |edge, _| {
+    ("unknown frame types", |edge, _| {
         Box::pin(async move {
             let mut ws = Ws::open(&edge, "topic=healthy").await?;
             loop {
@@ -116,7 +116,7 @@ const KINDS: [(&str, Abuse); 12] = [
             }
         })
     }),
-    ("pings of HTTP/2", |edge, _| {
+    ("HTTP/2 ping floods", |edge, _| {
         Box::pin(async move {
             let mut stream = TcpStream::connect(&*edge).await?;
             stream
@@ -129,7 +129,7 @@ const KINDS: [(&str, Abuse); 12] = [
             }
         })
     }),
-    ("streams that are left at once", |edge, n| {
+    ("abandoned streams", |edge, n| {
         Box::pin(async move {
             let mut stream = TcpStream::connect(&*edge).await?;
             let head = format!("GET /v1/sse?topic=left.{n} HTTP/1.1\r\nHost: {edge}\r\n\r\n");
@@ -165,7 +165,7 @@ async fn repeat(kind: Abuse, edge: Arc<str>, next: Arc<AtomicU64>) {
     loop {
         let n = next.fetch_add(1, Ordering::Relaxed);
         // A rejected client waits briefly, to leave the node some CPU time.
-        drop(timeout(TURN, kind(Arc::clone(&edge), n)).await);
+        drop(timeout(ATTEMPT_TIME, kind(Arc::clone(&edge), n)).await);
         sleep(SECOND / 10).await;
     }
 }
@@ -211,14 +211,14 @@ pub async fn abuse(plan: &AbusePlan) -> Result<String> {
     let most = usage.resident >> 20;
     ensure!(
         most <= plan.memory,
-        "the node took {most} MiB, and may take {}",
+        "the node used {most} MiB, but the limit is {}",
         plan.memory
     );
     let (alone, loaded) = (alone.delivered.all.latency, loaded.delivered.all.latency);
     Ok(format!(
         "{} clients of {} kinds, {} min, {} attempts: at most {most} MiB\n\
-         20 subscribers beside them missed nothing: p50 {:.1} ms, p99 {:.1} ms (alone {:.1} and {:.1} ms)\n\
-         ready and publishing {:.1} s after the last had gone",
+         20 well-behaved subscribers missed nothing: p50 {:.1} ms, p99 {:.1} ms (alone {:.1} and {:.1} ms)\n\
+         ready and publishing {:.1} s after the abuse ended",
         plan.clients * KINDS.len(),
         KINDS.len(),
         plan.minutes,

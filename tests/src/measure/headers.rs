@@ -89,7 +89,7 @@ pub async fn headers(plan: &HeadersPlan) -> Result<String> {
         ended??;
     }
     Ok(format!(
-        "connect and answer beside {} clients that send a byte a second: p50 {:.1} ms, p99 {:.1} ms\n\
+        "time to connect and get a response with {} clients that send one byte per second: p50 {:.1} ms, p99 {:.1} ms\n\
          alone: p50 {:.1} ms, p99 {:.1} ms",
         plan.clients,
         ms(loaded.p50),

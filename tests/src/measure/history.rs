@@ -10,9 +10,9 @@ use super::testbed::{mib, publish_to_each};
 use crate::process::{Process, Processes};
 
 /// The number of intervals that the run is divided into for comparison.
-const STRETCHES: usize = 6;
+const INTERVALS: usize = 6;
 /// How long the node idles at the end.
-const REST: Duration = Duration::from_secs(5);
+const IDLE_TIME: Duration = Duration::from_secs(5);
 
 /// Memory and publish rate of one node with a small history budget and many one-message topics.
 #[derive(Clone, Debug, clap::Args)]
@@ -43,7 +43,7 @@ pub async fn history(plan: &HistoryPlan) -> Result<String> {
     );
     let names: Vec<String> = (0..plan.topics).map(|n| format!("user.{n}")).collect();
     let before = node.resident()?;
-    for stretch in names.chunks(plan.topics.div_ceil(STRETCHES).max(1)) {
+    for stretch in names.chunks(plan.topics.div_ceil(INTERVALS).max(1)) {
         let (began, busy, trims) = (Instant::now(), node.cpu()?, trims(node).await?);
         publish_to_each(node, stretch, &payload).await?;
         let took = began.elapsed().as_secs_f64();
@@ -51,7 +51,7 @@ pub async fn history(plan: &HistoryPlan) -> Result<String> {
         let trims = self::trims(node).await? - trims;
         writeln!(
             text,
-            "  {:>6.0} acks a second, {:.0} µs of CPU each, {trims} trims; retained {:.1} MiB, the node has {:.0} MiB",
+            "  {:>6.0} acks a second, {:.0} µs of CPU each, {trims} trims; retained {:.1} MiB, resident {:.0} MiB",
             stretch.len() as f64 / took,
             1e6 * used / stretch.len() as f64,
             mib(retained(node).await?),
@@ -59,14 +59,14 @@ pub async fn history(plan: &HistoryPlan) -> Result<String> {
         )?;
     }
     let busy = node.cpu()?;
-    tokio::time::sleep(REST).await;
+    tokio::time::sleep(IDLE_TIME).await;
     let used = node.cpu()?.saturating_sub(busy);
     let after = node.resident()?;
     write!(
         text,
-        "then {:.1} % of a core over {} s; retained {:.1} MiB, the node has {:.0} MiB: {:.0} bytes a topic over what it had and the budget",
-        100.0 * used.as_secs_f64() / REST.as_secs_f64(),
-        REST.as_secs(),
+        "then {:.1} % of a core over {} s; retained {:.1} MiB, resident {:.0} MiB: {:.0} bytes per topic above the initial memory plus the budget",
+        100.0 * used.as_secs_f64() / IDLE_TIME.as_secs_f64(),
+        IDLE_TIME.as_secs(),
         mib(retained(node).await?),
         mib(after),
         after.saturating_sub(before + plan.budget) as f64 / plan.topics as f64,

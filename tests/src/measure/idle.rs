@@ -66,7 +66,7 @@ pub async fn idle(plan: &IdlePlan) -> Result<String> {
     let served = node.resident()?;
     let each = |bytes: u64| (bytes.saturating_sub(before)) as f64 / 1_024.0 / sessions;
     Ok(format!(
-        "{sessions} idle WebSocket subscribers{}: {:.2} KiB a connection ({:.1} MiB before, {:.1} MiB with them); {:.2} KiB after one message to each",
+        "{sessions} idle WebSocket subscribers{}: {:.2} KiB per connection ({:.1} MiB before, {:.1} MiB with them); {:.2} KiB after one message to each",
         if plan.tls { " over TLS" } else { "" },
         each(after),
         mib(before),

@@ -67,7 +67,7 @@ pub async fn members(plan: &MembersPlan) -> Result<String> {
     let (members, mib) = (plan.members as f64, f64::from(1 << 20));
     Ok(format!(
         "{members} members joined in {joined:.2?}: {:.0} a second\n\
-         memory: {:.1} MiB at the leader ({:.0} B a member), {:.1} MiB at the nodes that they are connected to ({:.0} B)\n\
+         memory: {:.1} MiB at the leader ({:.0} B per member), {:.1} MiB at the nodes that they are connected to ({:.0} B)\n\
          the leader was killed: a new one had the first after {elected:.2?} and all after {all:.2?}, \
          and the list was settled after {:.1?}",
         members / joined.as_secs_f64(),

@@ -121,8 +121,8 @@ fn edge(plan: &PositionsPlan) -> Result<String> {
         taken.0
     );
     Ok(format!(
-        "  edge: {:.0} bytes a reader, its share of a tail with it; {ROUNDS} messages to each topic in {took:.2?}, \
-         {:.0} ns of CPU a delivery, nobody woken",
+        "  edge: {:.0} bytes per reader, including its share of a tail; {ROUNDS} messages to each topic in {took:.2?}, \
+         {:.0} ns of CPU per delivery, no wakeups",
         bytes as f64 / plan.readers as f64,
         used.as_nanos() as f64 / due as f64,
     ))
@@ -156,9 +156,9 @@ fn leader(plan: &PositionsPlan) -> Result<String> {
             listeners.unlink(LinkId(link as u64));
         }
     }
-    ensure!(all.iter().all(Listeners::is_empty), "some are left");
+    ensure!(all.iter().all(Listeners::is_empty), "attachments remain");
     Ok(format!(
-        "  leader: {:.0} bytes an attachment; all attached in {attached:.2?}, all links lost in {:.2?}",
+        "  leader: {:.0} bytes per attachment; all attached in {attached:.2?}, all links lost in {:.2?}",
         bytes as f64 / plan.readers as f64,
         began.elapsed(),
     ))

@@ -19,7 +19,7 @@ use crate::wait;
 const TOPICS: usize = 100;
 const SHARDS: u32 = 16;
 /// Subscribers that open their first session at the same time.
-const AT_ONCE: usize = 64;
+const CONNECT_BATCH: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// How long messages are published before the kill, and after the last subscriber has reconnected.
 const STEADY: Duration = Duration::from_secs(3);
@@ -68,7 +68,7 @@ pub async fn returns(plan: &ReturnsPlan) -> Result<String> {
     };
     for n in 1..=plan.subscribers {
         clients.subscribe(&topics[n % TOPICS], &options)?;
-        if n.is_multiple_of(AT_ONCE) || n == plan.subscribers {
+        if n.is_multiple_of(CONNECT_BATCH) || n == plan.subscribers {
             until_sessions(&cluster.nodes[..1], n, &mut 0).await?;
         }
     }
@@ -87,7 +87,7 @@ pub async fn returns(plan: &ReturnsPlan) -> Result<String> {
     let behind = clients.finish().await?;
     ensure!(behind.is_empty(), "never reached the head: {behind:?}");
     Ok(format!(
-        "{} subscribers{} lost their node and came back to two others: {}\n\
+        "{} subscribers{} lost their node and reconnected to two others: {}\n\
          memory of one of these: {:.0} MiB before, {:.0} MiB at most",
         plan.subscribers,
         if plan.tls { " over TLS" } else { "" },
@@ -144,7 +144,7 @@ fn summarize(events: &EventLog, killed: Duration) -> Result<String> {
     }
     let resumes = Latency::of(&resumes);
     Ok(format!(
-        "the last after {last:.1?}, a resume p50 {:.1} ms, p99 {:.1} ms\n\
+        "the last after {last:.1?}, resume latency p50 {:.1} ms, p99 {:.1} ms\n\
          {} messages received, each once and in order; {} subscribers missed {missed}",
         ms(resumes.p50),
         ms(resumes.p99),

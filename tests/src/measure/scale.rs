@@ -113,7 +113,7 @@ pub async fn topics(plan: &TopicsPlan) -> Result<String> {
     };
     Ok(format!(
         "{} topics with one message each on three processes, {} shards: published in {published:.1?}\n\
-         MiB of each node: {} before, {} with them ({:.0} bytes a topic and replica), {} after the restart of the last\n\
+         MiB of each node: {} before, {} with them ({:.0} bytes per topic and replica), {} after the restart of the last\n\
          stop {stopped:.1?}, ready again {ready:.1?}; meanwhile idle:\n{idle}",
         plan.topics,
         plan.shards,

@@ -15,7 +15,7 @@ const TOPICS: usize = 100;
 const PIECES: usize = 16;
 const PIECE: usize = 32 << 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
-const SETTLED: Duration = Duration::from_secs(20);
+const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 /// Memory of WebSocket subscribers that idle and then stall, and the latency of other subscribers.
 #[derive(Clone, Debug, clap::Args)]
@@ -52,7 +52,7 @@ pub async fn stalled(plan: &StalledPlan) -> Result<String> {
         open.push(ws::stalled(edge, &format!("topic=stalled.{}", n % TOPICS)).await?);
     }
     // The memory used for connecting is released after a short delay.
-    tokio::time::sleep(SETTLED).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let idle = node.resident()?;
     let piece = "x".repeat(PIECE);
     for _ in 0..PIECES {
@@ -70,12 +70,12 @@ pub async fn stalled(plan: &StalledPlan) -> Result<String> {
     let stalled = node.resident()?;
     ensure!(
         node.metric("fanfare_sessions").await? >= behind,
-        "sessions have ended before the end: use fewer seconds"
+        "sessions ended during the measurement: lower --seconds"
     );
     drop(open);
     Ok(format!(
         "{} subscribers: {:.0} MiB idle, {:.0} MiB stalled ({:.0} MiB before)\n\
-         {} others beside them: p99 {} µs, alone {} µs (p50 {} and {} µs)\nratio: p99 {:.2}",
+         {} healthy subscribers: p99 {} µs, alone {} µs (p50 {} and {} µs)\nratio: p99 {:.2}",
         plan.subscribers,
         mib(idle.saturating_sub(before)),
         mib(stalled.saturating_sub(before)),

@@ -21,8 +21,8 @@ pub(super) fn ensure_descriptors(connections: usize) -> Result<()> {
     let most = descriptor_limit().and_then(|most| usize::try_from(most).ok());
     ensure!(
         most.is_none_or(|most| most >= wanted),
-        "{connections} connections need {wanted} open files, and the system allows {}: say `ulimit -n {wanted}` in \
-         this shell first; if that is refused, raise the hard limit (`ulimit -Hn`), or take fewer",
+        "{connections} connections need {wanted} open files, and the system allows {}: run `ulimit -n {wanted}` in \
+         this shell first; if that is refused, raise the hard limit (`ulimit -Hn`), or use fewer connections",
         most.unwrap_or(0)
     );
     Ok(())

@@ -107,7 +107,7 @@ impl Subscriber {
             }
             ensure!(
                 !env.deadline.is_cancelled(),
-                "{name} on {}: stands at {:?}, acked is {:?}",
+                "{name} on {}: is at {:?}, the last ack is {:?}",
                 self.topic,
                 state.processed,
                 env.events.acked(self.topic.as_str())

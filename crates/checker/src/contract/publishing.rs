@@ -151,13 +151,13 @@ impl ContractChecker {
             let keyed = draft.keyed && self.run.dedup().is_some_and(within);
             let same = duplicate.first.epoch == duplicate.second.epoch;
             // Deduplication does not extend across epochs.
-            let once = draft.sendings == 1 && (same || !draft.keyed);
+            let once = draft.attempts == 1 && (same || !draft.keyed);
             if once || (keyed && same) {
                 let (topic, report) = self.split(duplicate.topic);
                 report.record_violation(Verdict::Duplicated, &topic.name, || {
                     format!(
                         "draft {}, sent {} times, is in {} and {}",
-                        draft.name, draft.sendings, duplicate.first, duplicate.second
+                        draft.name, draft.attempts, duplicate.first, duplicate.second
                     )
                 });
             }

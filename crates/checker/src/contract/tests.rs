@@ -44,7 +44,7 @@ const ANOMALIES: &[Anomaly] = &[
         respond(h, "a2", at(4));
         h.add_ms(5_950, message("a2", 5));
     }),
-    ("a payload is another", Verdict::Diverged, |h| {
+    ("a payload differs", Verdict::Diverged, |h| {
         h.edit(|event| {
             if let Event::Message {
                 session,
@@ -84,7 +84,7 @@ const ANOMALIES: &[Anomaly] = &[
         },
     ),
     (
-        "a replica's running hash is its own",
+        "a replica's running hash differs",
         Verdict::ReplicaDiverged,
         |h| {
             chains(h, |node| node == "n3");
@@ -137,7 +137,7 @@ const ANOMALIES: &[Anomaly] = &[
             h.swap(4, 7);
         },
     ),
-    ("an answer is older than an ack", Verdict::StaleHead, |h| {
+    ("a head is older than an ack", Verdict::StaleHead, |h| {
         h.edit(|event| {
             if let Event::Attached { session, head, .. } = event
                 && session == "b2"
@@ -207,12 +207,12 @@ const ANOMALIES: &[Anomaly] = &[
             h.remove(&chat("e1", 4, 2));
         },
     ),
-    ("a topic refuses for good", Verdict::NotLive, |h| {
+    ("a topic never recovers", Verdict::NotLive, |h| {
         h.add_ms(39_000, publish(303, "late", "news", "late"));
         h.add_ms(39_500, refused(303, "no_quorum"));
     }),
     (
-        "nobody is given what the nodes hold",
+        "a stored message is never delivered",
         Verdict::NotLive,
         |h| {
             h.add_ms(12_000, publish(304, "late", "news", "late"));

@@ -17,11 +17,11 @@ fn left(count: u64, id: &str) -> Roll {
 
 /// Anna, Ben and a guest are present. Each case continues from second 10.
 const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
-    ("a list has who closed 17 s ago", Verdict::Ghost, |a| {
+    ("listed 17 s after closing", Verdict::Ghost, |a| {
         a.part(10, "ben", Parting::Closed);
         a.list(27, list(&["anna", "ben"]));
     }),
-    ("an answer has who left 2 s ago", Verdict::Ghost, |a| {
+    ("in a response 2 s after leaving", Verdict::Ghost, |a| {
         a.leave(10, "ben");
         a.respond(12, list(&["anna", "ben"]));
     }),
@@ -37,7 +37,7 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
         a.part(10, "ben", Parting::Polled { stay_ms: 30_000 });
         a.respond(42, list(&["anna", "ben"]));
     }),
-    ("who fell silent stays too long", Verdict::Ghost, |a| {
+    ("a silent member stays too long", Verdict::Ghost, |a| {
         a.part(10, "ben", Parting::Silent { within_ms: 60_000 });
         a.respond(72, list(&["anna", "ben"]));
     }),
@@ -57,7 +57,7 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
         a.part(10, "ben", Parting::Closed);
         a.list(32, list(&["anna", "ben"]));
     }),
-    ("an answer lacks who is here", Verdict::Absent, |a| {
+    ("a response lacks a member", Verdict::Absent, |a| {
         a.respond(12, list(&["anna"]));
     }),
     ("a join is not there after 3 s", Verdict::Absent, |a| {
@@ -107,7 +107,7 @@ const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
         a.trouble(10..16, "n2", Trouble::Cut);
         a.change(26, left(2, "ben"));
     }),
-    ("`joined` for who has been here", Verdict::Flapped, |a| {
+    ("`joined` for a listed member", Verdict::Flapped, |a| {
         a.join(10, "cem", "n1");
         a.change(14, change(4, &["cem"], &[]));
     }),
@@ -237,19 +237,19 @@ const EXPLAINED: &[(&str, Mutation)] = &[
         a.part(10, "ben", Parting::Closed);
         a.change(45, left(2, "ben"));
     }),
-    ("graces rest without a majority", |a| {
+    ("grace periods pause without a majority", |a| {
         a.part(10, "ben", Parting::Closed);
         a.trouble(12..100, "n2", Trouble::Cut);
         a.trouble(12..100, "n3", Trouble::Cut);
         a.change(113, left(2, "ben"));
     }),
-    ("graces rest while two disks fail", |a| {
+    ("grace periods pause while two disks fail", |a| {
         a.part(10, "ben", Parting::Closed);
         a.trouble(12..100, "n2", Trouble::Disk);
         a.trouble(12..100, "n3", Trouble::Disk);
         a.change(113, left(2, "ben"));
     }),
-    ("who closes behind a long cut is not brought back", |a| {
+    ("a member that closes during a long cut stays out", |a| {
         a.trouble(10..40, "n2", Trouble::Cut);
         a.change(30, left(2, "ben"));
         a.part(39, "ben", Parting::Closed);
@@ -281,7 +281,7 @@ const EXPLAINED: &[(&str, Mutation)] = &[
         a.part(10, "ben", Parting::Polled { stay_ms: 0 });
         a.change(25, left(2, "ben"));
     }),
-    ("a list that is settling lacks people", |a| {
+    ("a list that is settling lacks members", |a| {
         a.new_leader(10, settling(&[]));
         let updated = named(&["ben"]);
         a.change(
@@ -295,7 +295,7 @@ const EXPLAINED: &[(&str, Mutation)] = &[
         a.respond(13, settling(&[]));
         a.list(25, list(&["anna", "ben"]));
     }),
-    ("a page lacks people", |a| {
+    ("a page lacks members", |a| {
         let members = named(&["anna"]);
         a.page(
             12,

@@ -102,9 +102,9 @@ impl Client {
         }
         let mut words = line.split(|&byte| byte == b' ').skip(2);
         if words.next() == Some(b"9") {
-            const STANDS_ALREADY: &[u8] = b"10058";
+            const ALREADY_EXISTS: &[u8] = b"10058";
             let refused =
-                find(payload, b"\"error\"").is_some() && find(payload, STANDS_ALREADY).is_none();
+                find(payload, b"\"error\"").is_some() && find(payload, ALREADY_EXISTS).is_none();
             match find(payload, b"\"type\"") {
                 _ if refused => sink.fail(payload),
                 Some(_) => sink.ready(), // the stream or the consumer exists

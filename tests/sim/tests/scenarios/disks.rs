@@ -89,11 +89,11 @@ fn a_node_rejoins_with_its_real_disk_after_starting_on_an_empty_one() {
         for victim in [1, 2] {
             world.start_without(victim, DATA);
             world.pass(secs(15))?;
-            ensure!(misses(&world.view(0)?), "nobody misses it");
+            ensure!(misses(&world.view(0)?), "the node is not reported as lost");
             world.put_back(victim);
             world.revive(victim);
             world.pass(secs(10))?;
-            ensure!(!misses(&world.view(0)?), "it stays lost");
+            ensure!(!misses(&world.view(0)?), "the node is still lost");
         }
         Ok(())
     });
@@ -220,7 +220,7 @@ fn leaderships_leave_a_slow_disk_and_return_when_it_recovers() {
         world.places[slow].disk.set_lag(Duration::from_millis(60));
         world.pass(secs(90))?;
         let now = led(world)?;
-        ensure!(now[slow] == 0, "it leads all the same: {now:?}");
+        ensure!(now[slow] == 0, "the slow node still leads: {now:?}");
         let mut others = (0..3).filter(|at| *at != slow).map(|at| now[at]);
         ensure!(others.all(|count| count > 0), "one leads all: {now:?}");
         let reported = world.view(0)?.nodes;
@@ -238,7 +238,7 @@ fn leaderships_leave_a_slow_disk_and_return_when_it_recovers() {
         world.places[slow].disk.set_lag(world.plan.disk_lag);
         world.pass(secs(150))?;
         let now = led(world)?;
-        ensure!(now == [1, 1, 1], "not as it was: {now:?}");
+        ensure!(now == [1, 1, 1], "leaders are not balanced again: {now:?}");
         Ok(())
     });
 }

@@ -25,7 +25,7 @@ fn isolate_leaders(world: &mut World, fault: fn(&mut World, usize, usize)) -> Re
         let (old, others) = leader(world)?;
         others.iter().for_each(|at| fault(world, old, *at));
         world.pass(secs(10))?;
-        ensure!(world.leader(0, others[0])? != old, "nobody else leads");
+        ensure!(world.leader(0, others[0])? != old, "no leader change");
         world.heal_all();
         world.pass(secs(4))?;
     }
@@ -46,7 +46,7 @@ fn a_leader_whose_traffic_is_dropped_is_replaced() {
         let (old, others) = leader(world)?;
         others.iter().for_each(|at| world.cut(old, *at));
         world.pass(secs(10))?;
-        ensure!(world.leader(0, others[0])? != old, "nobody else leads");
+        ensure!(world.leader(0, others[0])? != old, "no leader change");
         Ok(())
     });
 }
@@ -162,7 +162,7 @@ fn a_leader_that_gets_no_responses_stops_leading() {
             let (old, others) = leader(world)?;
             world.set_calls(Some(old), Rule::Unanswered);
             world.pass(secs(10))?;
-            ensure!(world.leader(0, others[0])? != old, "nobody else leads");
+            ensure!(world.leader(0, others[0])? != old, "no leader change");
             world.set_calls(None, Rule::Whole);
             world.pass(secs(4))?;
         }
@@ -213,12 +213,12 @@ fn subscribers_of_a_deposed_leader_move_to_the_new_one() {
         let node = world.places[without[0]].name.clone();
         world.begin("follow", follow(node, topic.clone(), Arc::clone(&at)));
         world.pass(secs(3))?;
-        ensure!(received().is_some(), "nothing is heard");
+        ensure!(received().is_some(), "nothing was received");
         let before = world.events.acked(topic.as_str());
         let others = with.iter().filter(|at| **at != old);
         others.for_each(|at| world.hold(old, *at));
         world.pass(secs(5))?;
-        ensure!(world.leader(0, without[0])? != old, "nobody else leads");
+        ensure!(world.leader(0, without[0])? != old, "no leader change");
         let acked = world.events.acked(topic.as_str());
         ensure!(acked > before, "nothing new was acked");
         let end = world.now() + secs(5);
@@ -226,7 +226,7 @@ fn subscribers_of_a_deposed_leader_move_to_the_new_one() {
             let received = received();
             ensure!(
                 world.now() < end,
-                "{acked:?} was acked, {received:?} was heard"
+                "{acked:?} was acked, {received:?} was received"
             );
             world.step()?;
         }

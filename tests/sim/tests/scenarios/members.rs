@@ -107,7 +107,7 @@ fn trimmed_messages_are_reported_and_a_late_node_gets_a_snapshot() {
         pace: Duration::from_millis(10),
         ..three(10)
     };
-    let tell = |world: &mut World| {
+    let script = |world: &mut World| {
         let rule = RuleLayer {
             retain_count: Some(50),
             ..RuleLayer::default()
@@ -122,7 +122,7 @@ fn trimmed_messages_are_reported_and_a_late_node_gets_a_snapshot() {
         }
         Ok(())
     };
-    story_that(plan, tell, |report| {
+    story_that(plan, script, |report| {
         ensure!(report.gaps > 0, "nothing was trimmed\n{report}");
         Ok(())
     });

@@ -19,7 +19,7 @@ fn crowded(seed: u64) -> Plan {
     }
 }
 
-fn saw_people_go(report: &Report) -> Result<()> {
+fn ensure_departures(report: &Report) -> Result<()> {
     let counts = report.presence;
     ensure!(counts.departures >= 20 && counts.exact > 0, "{counts}");
     Ok(())
@@ -28,19 +28,19 @@ fn saw_people_go(report: &Report) -> Result<()> {
 /// C31: a new leader lists only the members that some node claims.
 #[test]
 fn a_new_leader_lists_only_claimed_members() {
-    let tell = |world: &mut World| {
+    let script = |world: &mut World| {
         world.pass(secs(5))?;
         let (old, _) = leader(world)?;
         world.kill(old);
         world.pass(secs(30))
     };
-    story_that(crowded(21), tell, saw_people_go);
+    story_that(crowded(21), script, ensure_departures);
 }
 
 /// C30: while the leader stays, the members on a node that dies or restarts remain listed.
 #[test]
 fn members_stay_listed_when_their_node_dies() {
-    let tell = |world: &mut World| {
+    let script = |world: &mut World| {
         world.pass(secs(10))?;
         let (_, [one, other]) = leader(world)?;
         world.kill(one);
@@ -50,9 +50,9 @@ fn members_stay_listed_when_their_node_dies() {
         world.stop(other);
         world.pass(secs(10))
     };
-    story_that(crowded(22), tell, |report| {
+    story_that(crowded(22), script, |report| {
         ensure!(report.presence.returns >= 20, "{}", report.presence);
-        saw_people_go(report)
+        ensure_departures(report)
     });
 }
 
@@ -63,10 +63,10 @@ fn member_lists_agree_with_the_changes_between_them() {
         member_data: 500,
         ..crowded(23)
     };
-    let tell = |world: &mut World| world.pass(secs(60));
-    story_that(plan, tell, |report| {
+    let script = |world: &mut World| world.pass(secs(60));
+    story_that(plan, script, |report| {
         ensure!(report.presence.lists >= 8, "{}", report.presence);
-        saw_people_go(report)
+        ensure_departures(report)
     });
 }
 
@@ -74,12 +74,12 @@ fn member_lists_agree_with_the_changes_between_them() {
 /// when it returns.
 #[test]
 fn members_of_an_isolated_node_are_listed_again_when_it_returns() {
-    let tell = |world: &mut World| {
+    let script = |world: &mut World| {
         world.pass(secs(5))?;
         let (leader, [lone, other]) = leader(world)?;
         world.cut(lone, leader);
         world.cut(lone, other);
         world.pass(secs(25))
     };
-    story_that(crowded(24), tell, saw_people_go);
+    story_that(crowded(24), script, ensure_departures);
 }

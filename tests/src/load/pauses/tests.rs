@@ -51,7 +51,7 @@ fn window(from: u64, to: u64, touched: &[u32]) -> Window {
 }
 
 #[test]
-fn a_draft_sent_again_waits_since_its_first_sending() {
+fn a_retried_draft_waits_since_its_first_attempt() {
     let lines = [sent(10, 1, "a"), sent(400, 2, "a"), acked(500, 2)];
     let pauses = pauses(&lines, &[window(100, 600, &[0])], 1);
     assert_eq!(pauses[0].shards[&0], Duration::from_millis(490));

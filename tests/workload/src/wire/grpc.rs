@@ -96,7 +96,7 @@ impl Subscription {
                 *cursor = Some(text);
             }
         };
-        match response.event.context("an event of no kind")? {
+        match response.event.context("an event without a kind")? {
             Event::Subscribed(subscribed) => {
                 note(subscribed.cursor.clone());
                 waiting.push_back(Seen::Attached(attached(&subscribed)?));
@@ -169,7 +169,7 @@ fn attached(subscribed: &pb::Subscribed) -> Result<Attached> {
 }
 
 fn seen(item: pb::Item) -> Result<Seen> {
-    Ok(match item.item.context("an item of no kind")? {
+    Ok(match item.item.context("an item without a kind")? {
         pb::item::Item::Message(message) => Seen::Message(Message {
             topic: message.topic,
             position: position(message.position)?,

@@ -64,7 +64,7 @@ pub struct Gap {
 pub fn text(value: &Value, member: &str) -> Result<String> {
     let found = value[member].as_str();
     Ok(found
-        .with_context(|| format!("`{member}` is no text in {value}"))?
+        .with_context(|| format!("`{member}` is not a string in {value}"))?
         .to_owned())
 }
 

@@ -73,7 +73,7 @@ impl Ws {
             match self.socket.next().await {
                 Some(Ok(Message::Text(text))) => {
                     let frame = serde_json::from_str(text.as_str());
-                    return Ok(WsEvent::Frame(frame.context("a frame that is no JSON")?));
+                    return Ok(WsEvent::Frame(frame.context("a frame that is not JSON")?));
                 }
                 Some(Ok(Message::Ping(_))) => return Ok(WsEvent::Ping),
                 Some(Ok(Message::Close(Some(frame)))) => {
