@@ -84,7 +84,7 @@ impl Target {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answered {
     pub status: u16,
-    /// Whether a node sent the response, judging by its request id header.
+    /// Whether a node sent the response, according to its request id header.
     pub ours: bool,
     /// The `Server` or `Via` header of a proxy.
     pub proxy: Option<String>,

@@ -60,7 +60,7 @@ export function bell(nodes) {
     waiting?.lost(code ?? (xhr.status === 0 ? "cut" : "not_ready"));
   });
 
-  // What is on the page counts, whoever put it there.
+  // Count every entry on the page, regardless of what added it.
   new MutationObserver((changes) => {
     const added = changes.flatMap((change) => [...change.addedNodes]);
     const found = added.filter((node) => node.nodeType === Node.ELEMENT_NODE && node.matches("article, aside"));

@@ -1,4 +1,4 @@
-// The table beside the stories: what each transport costs, as measured on this page.
+// The table next to the stories: what each transport costs, as measured on this page.
 
 import { bytes, delay, put } from "./say.js";
 

@@ -1,5 +1,5 @@
 // Who is in the chat: the visitor, who joins on the chat's socket, and three made-up people, each with a client of the
-// library on a node of her own. Whoever loses her node is on another one in time, so she never leaves the list.
+// library on a separate node. A client that loses its node reconnects in time, so its member stays listed.
 
 import { connect } from "/v1/client/index.js";
 import { foldMembers, join } from "/v1/client/presence.js";
