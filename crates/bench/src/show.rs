@@ -71,7 +71,7 @@ impl Outcome {
             ("out of order", Verdict::PublisherOrder),
         ];
         let words = counts.map(|(word, verdict)| format!("{} {word}", self.report.count(verdict)));
-        writeln!(f, "{:<14} {}", "judged", words.join(", "))?;
+        writeln!(f, "{:<14} {}", "verified", words.join(", "))?;
         for verdict in OnlineChecker::DETECTED {
             let Some(witness) = self.report.first.get(&verdict) else {
                 continue;

@@ -156,7 +156,7 @@ impl fmt::Display for PresenceCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} visits: {} lists, {} changes and {} query responses checked, {} of them to the exact count; {} departures, {} returns within the grace",
+            "{} joins: {} lists, {} changes and {} query responses checked, {} of them to the exact count; {} departures, {} returns within the grace",
             self.visits,
             self.lists,
             self.changes,
@@ -219,7 +219,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "{} sendings: {} acked durable, {} refused, {} unknown; {} sessions got {} messages and {} gaps; {} faults; {} final dumps; {} declared losses",
+            "{} publish attempts: {} acked durable, {} refused, {} unknown; {} sessions got {} messages and {} gaps; {} faults; {} final dumps; {} declared losses",
             self.sendings,
             self.acked_durable,
             self.refused,
