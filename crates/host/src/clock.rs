@@ -82,26 +82,42 @@ impl Clock for RealClock {
 
 /// The system clock, sped up by a constant factor. It shortens the waits of tests that run in real
 /// time.
+///
+/// It stands still while the test's thread is stalled, because a short stall on a busy machine
+/// would otherwise exceed every timeout.
 #[cfg(any(test, feature = "testing"))]
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct FastClock {
     real: RealClock,
     speed: u32,
+    /// The real time of the last reading, and the value that it returned.
+    last: std::sync::Arc<parking_lot::Mutex<(Duration, Duration)>>,
 }
 
 #[cfg(any(test, feature = "testing"))]
 impl FastClock {
+    /// The most real time that counts between two readings. Timers read the clock twice as often.
+    const MAX_STEP: Duration = Duration::from_millis(10);
+
     /// Creates a clock that advances `speed` seconds in each real second.
     pub fn new(speed: u32) -> Self {
-        let real = RealClock::new();
-        Self { real, speed }
+        Self {
+            real: RealClock::new(),
+            speed,
+            last: std::sync::Arc::default(),
+        }
     }
 }
 
 #[cfg(any(test, feature = "testing"))]
 impl Clock for FastClock {
     fn now(&self) -> Duration {
-        self.real.now() * self.speed
+        let mut last = self.last.lock();
+        let real = self.real.now();
+        let step = real.saturating_sub(last.0).min(Self::MAX_STEP);
+        let now = last.1 + step * self.speed;
+        *last = (real, now);
+        now
     }
 
     fn wall_ms(&self) -> u64 {
@@ -109,6 +125,18 @@ impl Clock for FastClock {
     }
 
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
-        self.real.sleep_until(at / self.speed.max(1))
+        let clock = self.clone();
+        Box::pin(async move {
+            // Like Tokio's timers, an expired one must yield sometimes.
+            tokio::task::coop::consume_budget().await;
+            loop {
+                let left = at.saturating_sub(clock.now());
+                if left.is_zero() {
+                    return;
+                }
+                let step = (left / clock.speed.max(1)).min(Self::MAX_STEP / 2);
+                clock.real.sleep(step).await;
+            }
+        })
     }
 }
