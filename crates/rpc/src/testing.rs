@@ -9,7 +9,7 @@ use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId
 use fanfare_core::position::Position;
 use fanfare_core::testing::node;
 use fanfare_core::view::{Addresses, NodeState, StoreState, View};
-use fanfare_host::{Listener as _, TcpListener};
+use fanfare_host::{Connector as _, Listener as _, TcpConnector, TcpListener};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
@@ -54,7 +54,12 @@ pub(crate) async fn serve(routes: Routes) -> Served {
 
 /// Returns an address on which nothing listens.
 pub(crate) async fn nowhere() -> String {
-    silent().await.1
+    let (listener, address) = silent().await;
+    // The end that closes first stays in `TIME_WAIT`, so no other test gets this port.
+    let client = TcpConnector.connect(&address).await.unwrap();
+    drop(listener.accept().await.unwrap());
+    drop(client);
+    address
 }
 
 pub(crate) fn identity(node: u64) -> Identity {

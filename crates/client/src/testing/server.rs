@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fanfare_host::{Listener as _, Stream, TcpListener};
+use fanfare_host::{Connector as _, Listener as _, Stream, TcpConnector, TcpListener};
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -46,7 +46,12 @@ impl Server {
 /// Returns a URL at which nothing listens.
 pub(crate) async fn nowhere() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
+    let address = listener.local_addr().unwrap().to_string();
+    // The end that closes first stays in `TIME_WAIT`, so no other test gets this port.
+    let client = TcpConnector.connect(&address).await.unwrap();
+    drop(listener.accept().await.unwrap());
+    drop(client);
+    format!("http://{address}")
 }
 
 /// Returns the endpoints of a node that is down.
