@@ -364,7 +364,13 @@ fn envelope(to: u64) -> Envelope {
     }
 }
 
+/// Returns a pair whose calls do not time out on a busy machine.
 async fn pair() -> Pair {
+    pair_with_timeout(Duration::from_secs(30)).await
+}
+
+/// Returns a pair with this timeout for short requests, and twice as much for long ones.
+async fn pair_with_timeout(short_timeout: Duration) -> Pair {
     let script = Arc::new(Script::default());
     let callee = local_state(2, view(&[(1, nowhere().await), (2, nowhere().await)]));
     let served = serve(peer_routes(services(&script, &callee))).await;
@@ -377,8 +383,8 @@ async fn pair() -> Pair {
         ]),
     );
     let settings = ClientSettings {
-        short_timeout: Duration::from_millis(300),
-        long_timeout: Duration::from_millis(600),
+        short_timeout,
+        long_timeout: short_timeout * 2,
         ..Default::default()
     };
     let clients = clients(&caller, Arc::new(TcpConnector), settings);

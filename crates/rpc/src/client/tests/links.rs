@@ -118,7 +118,7 @@ async fn reads_return_one_result_per_request() {
 
 #[tokio::test]
 async fn a_call_to_a_hung_node_times_out_at_the_deadline() {
-    let pair = pair().await;
+    let pair = pair_with_timeout(Duration::from_millis(300)).await;
     let peer = pair.peer(2);
     let request = resume_request("news", Since::Latest);
     let responses = peer.resume_from(ShardId(99), vec![request], 50).await;
@@ -148,7 +148,7 @@ async fn the_local_peer_needs_no_connection_and_removed_nodes_have_no_peer() {
 #[tokio::test]
 async fn a_link_that_a_node_never_opens_ends_and_no_draft_was_taken() {
     let (_listener, address) = silent().await;
-    let pair = pair().await;
+    let pair = pair_with_timeout(Duration::from_millis(300)).await;
     let there = view(&[(1, nowhere().await), (2, address)]);
     pair.caller.view.send(Arc::new(there)).unwrap();
     let peer = pair.peer(2);
