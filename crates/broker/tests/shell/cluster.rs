@@ -12,7 +12,7 @@ use fanfare_core::view::Replica;
 use fanfare_host::{Disk as _, Open, RealDisk};
 
 use crate::clients::{Edge, Publisher, draft, first_page, keyed, not_placed, refused};
-use crate::world::{N1, SHARD, World, eventually};
+use crate::world::{N1, SHARD, World, eventually, retry_transfer};
 
 /// Publishes with a key, trying each node until the message is acknowledged.
 async fn publish_until_acked(world: &World, topic: &str, text: &str) -> Position {
@@ -239,10 +239,10 @@ async fn a_stream_keeps_its_order_over_handovers() {
         for _ in 0..4 {
             let old = world.leader().await;
             let successor = (1..=3).find(|node| *node != old.0).unwrap();
-            world.nodes[&old]
-                .broker
-                .transfer(SHARD, ReplicaId(successor));
-            world.leader_among(&[NodeId(successor)]).await;
+            let broker = &world.nodes[&old].broker;
+            let transfer = || broker.transfer(SHARD, ReplicaId(successor));
+            transfer();
+            retry_transfer(transfer, world.leader_among(&[NodeId(successor)])).await;
         }
         moved.store(true, Ordering::Relaxed);
     };

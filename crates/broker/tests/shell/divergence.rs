@@ -30,6 +30,11 @@ async fn cluster(nodes: u64) -> (World, Vec<NodeId>) {
     let (leader, _) = world.first_message().await;
     let mut all: Vec<NodeId> = world.nodes.keys().copied().collect();
     all.sort_by_key(|node| *node != leader);
+    // A follower is corrupted at its next entry, which must not be one before the message.
+    eventually("every replica has the message", || {
+        all.iter().all(|node| !world.dump(*node).topics.is_empty())
+    })
+    .await;
     (world, all)
 }
 

@@ -46,6 +46,11 @@ async fn a_leader_without_a_majority_places_nothing() {
 async fn a_leader_places_nothing_during_a_handover_and_continues_if_that_fails() {
     let (world, leader, _edge) = world_with_a_topic().await;
     let (successor, replica) = next_node(leader);
+    eventually("the successor has responded", || {
+        let behind = world.status(leader).unwrap().group.behind;
+        behind.contains(&(replica, 0))
+    })
+    .await;
     // The successor responded recently, so the handover starts. But it lacks an entry, and is never
     // asked to lead.
     let mut alice = world.publisher(leader);

@@ -9,7 +9,7 @@ use fanfare_core::testing::node;
 use fanfare_core::view::NodeState;
 
 use crate::clients::{Edge, draft, keyed};
-use crate::world::{SHARD, World, eventually, next_node};
+use crate::world::{SHARD, World, eventually, next_node, retry_transfer};
 
 fn term(world: &World, node: NodeId) -> Term {
     world.nodes[&node].broker.status()[0].group.role.term
@@ -32,8 +32,9 @@ async fn publishers_and_edges_of_the_old_leader_learn_the_new_one_and_its_term()
     let before = term(&world, old);
     let mut edge = Edge::of(world.peer(old));
     let attached = edge.attach("news", None).await;
-    assert!(world.nodes[&old].broker.transfer(SHARD, replica));
-    let (id, why) = edge.ended().await;
+    let transfer = || world.nodes[&old].broker.transfer(SHARD, replica);
+    assert!(transfer());
+    let (id, why) = retry_transfer(transfer, edge.ended()).await;
     assert_eq!(id, attached.id);
     let Ended::NotLeader(to) = why else {
         panic!("redirected for another reason: {why:?}");
@@ -79,8 +80,10 @@ async fn a_transfer_request_for_an_old_term_has_no_effect() {
     let lead = term(&world, old);
     let (new, replica) = next_node(old);
     assert!(!world.nodes[&new].broker.transfer_in(SHARD, lead, replica));
-    assert!(world.nodes[&old].broker.transfer_in(SHARD, lead, replica));
-    assert_eq!(world.leader_among(&[new]).await, new);
+    let transfer = || world.nodes[&old].broker.transfer_in(SHARD, lead, replica);
+    assert!(transfer());
+    let leader = retry_transfer(transfer, world.leader_among(&[new])).await;
+    assert_eq!(leader, new);
     let (_, third) = next_node(new);
     assert!(!world.nodes[&new].broker.transfer_in(SHARD, lead, third));
 }

@@ -46,6 +46,21 @@ pub(crate) async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -
     done.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
 }
 
+/// Awaits the `outcome` of a transfer, and repeats its `request` meanwhile. A leader abandons a
+/// handover that a slow disk delays, and does not try again by itself.
+pub(crate) async fn retry_transfer<T>(
+    request: impl Fn() -> bool,
+    outcome: impl Future<Output = T>,
+) -> T {
+    let mut outcome = std::pin::pin!(outcome);
+    loop {
+        if let Ok(done) = tokio::time::timeout(Duration::from_secs(1), &mut outcome).await {
+            return done;
+        }
+        request();
+    }
+}
+
 /// The network between all nodes.
 #[derive(Default)]
 pub(crate) struct Net {
@@ -187,6 +202,11 @@ impl World {
         }
         world.place(nodes);
         world.leader().await;
+        // A majority can elect a leader before the last replica has started.
+        eventually("every replica runs", || {
+            world.nodes.keys().all(|node| world.status(*node).is_some())
+        })
+        .await;
         world
     }
 
