@@ -125,6 +125,10 @@ async fn a_node_that_rejoins_under_its_old_name_is_not_treated_as_a_copy() {
     let node = stop(&mut nodes, "n3").await.node;
     let remove = Command::RemoveNode { node };
     apply(&nodes[0].1, &remove).await;
+    // A seed that has not applied the removal would tell the new node that it has lost its data.
+    for (_, handle) in &nodes {
+        until(handle, |view| view.nodes[&node].state == NodeState::Gone).await;
+    }
     world.wipe("n3");
     let rejoined = world.boot("n3");
     let handle = rejoined.join().await;
