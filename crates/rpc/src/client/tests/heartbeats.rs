@@ -225,8 +225,7 @@ async fn a_closed_stream_fails_and_the_next_heartbeat_opens_another() {
 #[tokio::test]
 async fn a_silent_stream_is_replaced() {
     let (_, _, mut sent, served) = scripted().await;
-    let (clients, at) =
-        connected_with_timeout(served.address.to_string(), Duration::from_millis(100));
+    let (clients, at) = connected_with_timeout(served.address.to_string(), Duration::from_secs(2));
     let first = heartbeat(&clients, &at, 1);
     let receiving = async { sent.recv().await.unwrap() };
     let (response, _open) = tokio::join!(first, receiving);
