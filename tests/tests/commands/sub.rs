@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::Path;
+use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
@@ -16,6 +17,8 @@ use crate::support::{Running, TIMEOUT, contains, fanfare, piped, succeeds};
 const MAX_REPEATED: u64 = 256;
 /// Printed by each run before it is killed: more than one write of the cursor.
 const MESSAGES_PER_RUN: u64 = 1_000;
+/// Published for each run on top of those, so that messages still flow when it is killed.
+const EXTRA_PER_RUN: u64 = 200;
 const KILLS: u64 = 6;
 
 #[test]
@@ -95,17 +98,18 @@ fn a_killed_subscriber_misses_nothing_and_repeats_little() -> Result<()> {
             "--retain-bytes=64000000",
         ];
         succeeds(node, &kept).await?;
-        let last = MESSAGES_PER_RUN * (KILLS + 1);
-        let numbers = dir.path().join("numbers");
-        let lines: String = (1..=last).map(|n| format!("{n}\n")).collect();
-        fs::write(&numbers, lines)?;
+        let acks = dir.path().join("acks");
         let mut publish = fanfare(node, &["pub", "flow", "-", "--rate=1000"])?;
-        publish.stdin(File::open(&numbers)?);
-        let publish = Running::start(&mut publish)?;
-        let published = tokio::spawn(publish.output());
+        publish.stdin(Stdio::piped()).stdout(File::create(&acks)?);
+        let mut publish = Running::start(&mut publish)?;
 
-        let mut had = 0;
+        let (mut had, mut last) = (0, 0_u64);
         for kill in 0..=KILLS {
+            // Feed each run separately, so that a late kill leaves enough for the next run.
+            while last < had + MESSAGES_PER_RUN + EXTRA_PER_RUN {
+                last += 1;
+                publish.feed(&last.to_string()).await?;
+            }
             let wanted = (kill == KILLS).then_some(last);
             let offsets = run(node, dir.path(), &format!("run{kill}"), wanted).await?;
             let first = *offsets.first().context("nothing")?;
@@ -122,7 +126,8 @@ fn a_killed_subscriber_misses_nothing_and_repeats_little() -> Result<()> {
             had = first + offsets.len() as u64 - 1;
         }
         ensure!(had == last, "{had} of {last}");
-        let positions = published.await??.done()?.stdout.lines().count();
+        publish.output().await?.done()?;
+        let positions = fs::read_to_string(&acks)?.lines().count();
         ensure!(positions as u64 == last, "positions are missing");
         Ok(())
     })
