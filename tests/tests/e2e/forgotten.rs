@@ -17,6 +17,12 @@ async fn next(session: &mut Session) -> Result<(String, u64)> {
 #[test]
 fn a_reader_of_a_forgotten_topic_gets_a_correct_result_and_later_messages() -> Result<()> {
     Cluster::run(3, async |cluster| {
+        // A stall can exceed the short ages, so they apply only until the topics are forgotten.
+        for transport in TRANSPORTS {
+            cluster
+                .publish(0, &format!("user.{transport}"), 1..=3)
+                .await?;
+        }
         let second = Some(prost_types::Duration {
             seconds: 1,
             nanos: 0,
@@ -28,11 +34,6 @@ fn a_reader_of_a_forgotten_topic_gets_a_correct_result_and_later_messages() -> R
             ..pb::Rules::default()
         };
         cluster.put_rule("user.>", rules).await?;
-        for transport in TRANSPORTS {
-            cluster
-                .publish(0, &format!("user.{transport}"), 1..=3)
-                .await?;
-        }
         let mut stays = subscribe(Transport::Ws, cluster.node(1), "user.ws", "latest").await?;
         next_attached(&mut stays).await?;
         until("the topics are forgotten", TIMEOUT, || async {
@@ -43,6 +44,14 @@ fn a_reader_of_a_forgotten_topic_gets_a_correct_result_and_later_messages() -> R
             Ok(())
         })
         .await?;
+        let rules = pb::Rules {
+            retain_age: Some(prost_types::Duration {
+                seconds: 3_600,
+                nanos: 0,
+            }),
+            ..pb::Rules::default()
+        };
+        cluster.put_rule("user.>", rules).await?;
         for transport in TRANSPORTS {
             let topic = format!("user.{transport}");
             let from = cluster.position(&topic, 1).await?;
