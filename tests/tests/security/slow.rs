@@ -93,6 +93,8 @@ fn s54_a_silent_connection_is_closed_unless_it_is_http2() -> Result<()> {
                 Ok(())
             });
             try_join_all(silent).await?;
+            // A slot is released after its socket is closed.
+            wait_for_metric(cluster.ops(0), "fanfare_connections", 1.0).await?;
         }
         let ping = *b"is there";
         patient.write_all(&frame(PING, 0, 0, &ping)).await?;
