@@ -55,7 +55,12 @@ fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> R
         http::publish(&cluster.nodes[0].node.edge, "news", "hello").await?;
         let at = cluster.add_prepared("n4", |node| use_certificate(node, &certificates, "n4"))?;
         cluster.nodes[at].ready().await?;
-        ensure!(known(&cluster.nodes[0]).await?.len() == 4);
+        until("n4 in the view of n1", TIMEOUT, || async {
+            let names = known(&cluster.nodes[0]).await?;
+            ensure!(names.len() == 4, "{names:?}");
+            Ok(())
+        })
+        .await?;
         // A certificate from another CA is rejected, even if it names this cluster.
         let foreign_certificates = Certificates::make(&dir.join("strangers"), &["n5", "n6"])?;
         let at = cluster.add_prepared("n5", |node| {
