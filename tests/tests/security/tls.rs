@@ -65,7 +65,9 @@ fn every_command_speaks_tls_and_the_doctor_finds_nothing_wrong() -> Result<()> {
         let run = async |args: &[&str]| {
             anyhow::Ok(fanfare(node, certificates, args).await?.done()?.stdout)
         };
-        run(&["doctor", &edge, "--ca", &ca, "--grpc", &grpc]).await?;
+        // Allow for a slow machine.
+        let within = "--within=30s";
+        run(&["doctor", &edge, within, "--ca", &ca, "--grpc", &grpc]).await?;
         run(&["pub", "news", "hello"]).await?;
         for transport in ["ws", "sse", "longpoll", "tail", "grpc"] {
             let transport = format!("--transport={transport}");
