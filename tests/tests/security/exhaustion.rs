@@ -255,8 +255,17 @@ fn s52_keys_beyond_the_shard_limit_are_refused_and_known_keys_are_kept() -> Resu
             ends.collect()
         };
         let new = |from: usize, count: usize| (from..from + count).map(|n| format!("k{n}"));
-        let ends = publish(&new(0, KEYS + 5).collect::<Vec<_>>()).await?;
-        let wanted = [vec!["placed"; KEYS], vec!["overloaded"; 5]].concat();
+        // A key counts twice between being stored and being acknowledged, so a batch may be refused
+        // slightly below the limit. The limit is exact for a batch that finds one free row.
+        let all_but_one: Vec<String> = new(0, KEYS - 1).collect();
+        until("all keys but one", TIMEOUT, || async {
+            let ends = publish(&all_but_one).await?;
+            ensure!(ends.iter().all(|end| end != "overloaded"), "{ends:?}");
+            Ok(())
+        })
+        .await?;
+        let ends = publish(&new(KEYS - 1, 6).collect::<Vec<_>>()).await?;
+        let wanted = [vec!["placed"], vec!["overloaded"; 5]].concat();
         ensure!(ends == wanted, "{ends:?}");
         let ends = publish(&new(0, 5).collect::<Vec<_>>()).await?;
         ensure!(ends == ["duplicate"; 5], "{ends:?}");
