@@ -2,6 +2,7 @@
 // An app on the fake node that counts what the hooks send.
 
 import { StrictMode, useState } from "react";
+import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 import { connect } from "fanfare-client";
 import { FanfareProvider, useFold, usePublish, useStatus, useTopic } from "fanfare-client/react";
@@ -43,7 +44,7 @@ function Total() {
 
 function App() {
   const [page, setPage] = useState("chat.1");
-  window.go = setPage;
+  window.go = (next) => flushSync(() => setPage(next));
   return <><i>{useStatus().state}</i>{page && <Chat topic={page} />}<Total /></>;
 }
 

@@ -37,10 +37,16 @@ test("mounting twice, sharing a topic and moving on subscribe once", async () =>
   assert.deepEqual([await shown(), await page.locator("output").textContent()], [["sent", "published"], "published"]);
   await frames();
 
-  // Away and back within a second.
-  await page.evaluate(() => go(null));
-  await page.waitForFunction(() => !document.querySelector("ul"));
-  await page.evaluate(() => go("chat.1"));
+  // Away and back within a second. This timer is set before those that unsubscribe, so it fires first even after a stall.
+  const wasAway = await page.evaluate(async () => {
+    const moment = new Promise((done) => setTimeout(done, 50));
+    go(null);
+    await moment;
+    const isAway = !document.querySelector("ul");
+    go("chat.1");
+    return isAway;
+  });
+  assert.ok(wasAway);
   await page.locator("li").first().waitFor();
   await settled();
   assert.deepEqual([await shown(), await frames()], [["sent", "published"], ""]);
