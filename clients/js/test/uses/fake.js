@@ -24,7 +24,13 @@ window.talk = async (fake, frames) => {
     const id = index + 1;
     socket.send(JSON.stringify({ ...frame, id }).replaceAll("EPOCH", epoch));
     await until((one) => one.id === id);
-    // An answer of items, if there is one, comes before that of a ping.
+    // A real node reads history in the background, so a pong may overtake it.
+    const response = heard.find((one) => one.id === id);
+    if (response.type === "subscribed" && response.answer !== "latest" && response.from !== response.head) {
+      const reachesHead = ({ position, to }) => (position ?? to) === response.head;
+      await until((one, at) => at > heard.indexOf(response) && one.items?.some(reachesHead));
+    }
+    // The ping gives unexpected frames time to arrive.
     socket.send(JSON.stringify({ type: "ping", id: id + 1000 }));
     await until((one) => one.id === id + 1000);
     epoch ||= heard.find(({ position }) => position)?.position.split("-")[0] ?? "";

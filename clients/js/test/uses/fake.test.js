@@ -22,8 +22,9 @@ test("both give the same answers, refusals and items", async () => {
       publish({ data: "two", key: "a" }),
       publish({ data: { n: 2 }, event: "score", tags: { lang: "en" } }),
       publish({ data_base64: "AAE=" }),
-      publish({ data: "four", expect: "EPOCH-9" }),
       publish({ data: "four", expect: "EPOCH-3", ack: "none" }),
+      // This is refused only after the message above has been stored, which the subscriptions below rely on.
+      publish({ data: "four", expect: "EPOCH-9" }),
       publish({ data: 1, colour: "red" }),
       publish({ data: 1, event: "open" }),
       publish({ data: 1, tags: { A: "x" } }),
