@@ -45,11 +45,15 @@ const publish = (...rooms) => Promise.all(rooms.map((room) => backend.publish(ro
 async function revokeAll() {
   const headers = { Authorization: `Bearer ${admin}`, "Content-Type": "application/json" };
   for (let first = 0; first < USERS.length; first += 25) {
-    await Promise.all(USERS.slice(first, first + 25).map(async (subject) => {
+    await Promise.all(USERS.slice(first, first + 25).map((subject) => until(`the revocation of ${subject}`, async () => {
       const body = JSON.stringify({ subject, topics: ["project"] });
       const response = await fetch(`${cluster.edges[0]}/v1/revoke`, { method: "POST", headers, body, signal: AbortSignal.timeout(60_000) });
-      assert.equal(response.status, 200, await response.text());
-    }));
+      const text = await response.text();
+      // During an election a node responds with 503 or 504, and the request has to be repeated.
+      if ([503, 504].includes(response.status)) return false;
+      assert.equal(response.status, 200, text);
+      return true;
+    })));
     await publish("lobby", "team");
   }
 }
