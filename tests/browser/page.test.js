@@ -161,9 +161,9 @@ test("whoever loses her node stays in the list of who is here, on another node",
   await until("a join", async () => (await fetch(`${cluster.edges[0]}/v1/poll?join=demo.chat&member=%3Ci%3Ecem&stay=0`)).ok);
   await page.locator("#here li", { hasText: "<i>cem" }).waitFor();
   await person("<i>cem").waitFor({ state: "detached" });
-  // The visitors of earlier tests have left meanwhile.
+  // The visitors of earlier tests leave, too, but up to 20 s later if a node fails meanwhile.
+  await until("4 here", async () => (await page.locator("#here-count").textContent()) === "4 here");
   assert.deepEqual((await page.evaluate(() => window.gone)).filter((name) => !name.startsWith("visitor")), ["<i>cem"]);
-  assert.equal(await page.locator("#here-count").textContent(), "4 here");
   assert.deepEqual(errors, []);
   await context.close();
 });
