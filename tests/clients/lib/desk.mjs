@@ -163,7 +163,8 @@ case "$1" in dev) shift; exec ${binary} dev --port-offset ${offset} "$@" ;; *) e
       const file = join(this.work, basename(request.url));
       response.writeHead(200, { "Content-Type": "text/html; charset=utf-8" }).end(readFileSync(file));
     });
-    return new Promise((resolve) => this.server.listen(this.own, "127.0.0.1", resolve));
+    // The page's own server, which was still starting, may have taken the port meanwhile. It then serves the page.
+    return new Promise((resolve) => this.server.once("error", resolve).listen(this.own, "127.0.0.1", resolve));
   }
 
   kill() {
