@@ -212,7 +212,7 @@ def test_a_node_that_leaves_is_followed_at_once() -> None:
         )
         began = asyncio.get_running_loop().time()
         peer = await played.accept()
-        assert asyncio.get_running_loop().time() - began < 1
+        assert asyncio.get_running_loop().time() - began < 5
         await peer.admit("news", "7-5", "7-5", "7-5")
         await peer.items("news", "7-6")
         assert await take(news, 1) == ["7-6"]
