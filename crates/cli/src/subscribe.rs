@@ -11,6 +11,7 @@ use fanfare_client::{
     SubscribeOptions, Subscriber, TopicEnd, Transport,
 };
 use fanfare_core::gap::Since;
+use fanfare_core::limit::MAX_TOPICS;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Offset, Position};
 use fanfare_server::config::Edge;
@@ -21,9 +22,6 @@ use crate::cursor_file::CursorFile;
 use crate::failure::{Failure, or_usage_error};
 use crate::port::Port;
 use crate::{connection, output, table};
-
-/// The maximum value of `edge.max_topics`.
-const MAX_TOPICS: usize = 1_000;
 
 pub fn run(args: Subscribe) -> Result<(), Failure> {
     let endpoints = connection::endpoints(&args.connection)?;
@@ -93,7 +91,9 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
         topics.push(topic);
     }
     if topics.len() > MAX_TOPICS {
-        return wrong("TOPIC: at most 1000 topics; split them across several commands");
+        return wrong(&format!(
+            "TOPIC: at most {MAX_TOPICS} topics; split them across several commands"
+        ));
     }
     let transports = args.transport.iter().map(|name| name.parse());
     let transports: Vec<Transport> =
