@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-use crate::port::free_address;
+use crate::port::{ensure_free, free_address};
 use crate::process;
 use crate::wait;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
@@ -34,6 +34,8 @@ const LIMIT: Duration = Duration::from_secs(120);
 const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long to wait for one node's view before trying the next node.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a start waits for the ports and the data directory of the node's previous run.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The configuration of a test cluster.
 #[derive(Clone, Debug, Default)]
@@ -108,6 +110,8 @@ pub struct Cluster {
     inner: Arc<dev::Cluster>,
     nodes: Vec<Node>,
     ops: Vec<String>,
+    addresses: Vec<Addresses>,
+    founders: usize,
     dir: tempfile::TempDir,
     /// A token that grants everything, if the nodes have a secret.
     operator: Option<String>,
@@ -121,13 +125,12 @@ impl Cluster {
 
     /// Like `run`, with a custom configuration.
     pub fn run_with(setup: Setup, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
-        let founders = setup.nodes;
         let cluster = Self::start(setup)?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
         runtime.block_on(async {
-            cluster.led(founders).await?;
+            cluster.led().await?;
             wait::within("the story", TEST_TIMEOUT, story(&cluster)).await?
         })
     }
@@ -183,14 +186,16 @@ impl Cluster {
             inner,
             nodes: addresses.iter().map(node).collect(),
             ops: addresses.iter().map(|a| a.ops.to_string()).collect(),
+            addresses,
+            founders: setup.nodes,
             dir,
             operator,
         })
     }
 
     /// Waits until every node knows a leader for every shard, which is where tests start.
-    async fn led(&self, founders: usize) -> Result<()> {
-        for at in 0..founders {
+    async fn led(&self) -> Result<()> {
+        for at in 0..self.founders {
             wait::until("leaders of all shards", LIMIT, || async {
                 let shards = self.view_of(at).await?.shards;
                 let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
@@ -293,14 +298,19 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sets rules and waits until every node knows them.
+    /// Sets rules and waits until every founding node knows them.
     pub async fn put_rule(&self, pattern: &str, rules: pb::Rules) -> Result<()> {
         let request = pb::PutRuleRequest {
             pattern: pattern.to_owned(),
             rules: Some(rules),
         };
-        self.topics().await?.put_rule(request).await?;
-        for at in 0..self.nodes.len() {
+        // A slow metadata leader leaves the outcome unknown, and the request is idempotent.
+        wait::until("the rule to be set", LIMIT, || async {
+            self.topics().await?.put_rule(request.clone()).await?;
+            anyhow::Ok(())
+        })
+        .await?;
+        for at in 0..self.founders {
             wait::until("the rule on every node", LIMIT, || async {
                 let mut admin = self.topic_admin(at).await?;
                 let known = admin.list_rules(pb::ListRulesRequest {}).await?;
@@ -431,8 +441,28 @@ impl Cluster {
 
     /// Applies an action to a node.
     pub async fn act(&self, at: usize, act: Act) -> Result<()> {
+        if act == Act::Start {
+            let released = || async { self.ensure_released(at) };
+            // After a timeout, the start itself reports what is in use.
+            drop(wait::until("the previous run to end", RELEASE_TIMEOUT, released).await);
+        }
         let inner = self.inner.clone();
         tokio::task::spawn_blocking(move || inner.act(at, act)).await?
+    }
+
+    /// Fails while a node's ports or data directory are in use. They can outlast a kill, in a
+    /// stalled thread or in a process that another test is spawning.
+    fn ensure_released(&self, at: usize) -> Result<()> {
+        let own = self.addresses[at];
+        for address in [own.edge, own.grpc, own.peer, own.ops] {
+            ensure_free(address)?;
+        }
+        if let Ok(lock) = std::fs::File::open(self.data(at).join("lock")) {
+            lock.try_lock()?;
+            // Closing the file would not unlock it while a new process holds a copy.
+            lock.unlock()?;
+        }
+        Ok(())
     }
 
     /// Applies an action to all nodes concurrently.

@@ -1,9 +1,10 @@
 //! Allocates ports for test nodes that are unique across all concurrent test processes.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 
 use anyhow::{Context as _, Result};
 use parking_lot::Mutex;
+use tokio::net::TcpSocket;
 
 /// The range lies below the ephemeral ports, so that no outgoing connection takes one.
 const FIRST: u16 = 10_000;
@@ -30,6 +31,14 @@ fn claim() -> Result<Block> {
     free.context("no block of free ports")
 }
 
+/// Fails if a node could not listen on this address. The probe does not listen, because a process
+/// that another thread is spawning holds a copy of it until `exec`, and would keep the port in use.
+pub(crate) fn ensure_free(address: SocketAddr) -> Result<()> {
+    let probe = TcpSocket::new_v4()?;
+    probe.set_reuseaddr(true)?;
+    Ok(probe.bind(address)?)
+}
+
 /// Returns a free port that no other call in any running test process returns.
 pub fn free_port() -> Result<u16> {
     static BLOCKS: Mutex<Vec<Block>> = Mutex::new(Vec::new());
@@ -39,7 +48,7 @@ pub fn free_port() -> Result<u16> {
             while block.given < BLOCK - 1 {
                 block.given += 1;
                 let port = block.first + block.given;
-                if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+                if ensure_free(SocketAddr::from(([127, 0, 0, 1], port))).is_ok() {
                     return Ok(port);
                 }
             }
