@@ -82,11 +82,7 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
     };
     Cluster::run_with(setup, async |cluster| {
         cluster.publish(0, DURABLE, 1..=5).await?;
-        let rule = pb::PutRuleRequest {
-            pattern: "cursors.*".to_owned(),
-            rules: Some(ephemeral()),
-        };
-        cluster.topic_admin(0).await?.put_rule(rule).await?;
+        cluster.put_rule("cursors.*", ephemeral()).await?;
         cluster.publish(0, EPHEMERAL, 1..=2).await?;
         let durable = cluster.position(DURABLE, 3).await?;
         let cursor = read(cluster, EPHEMERAL, 2).await?;
@@ -167,6 +163,9 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
                 let near = shard.replicas.iter().filter(|r| r.behind.is_some()).count();
                 ensure!(shard.replicas.len() == 3, "shard {id}: {shard:?}");
                 ensure!(near == 3 && shard.leader.is_some(), "shard {id}: {shard:?}");
+                // A learner reports its lag too, but does not help to survive the kill below.
+                let all_vote = shard.replicas.iter().all(|r| r.votes == Some(true));
+                ensure!(all_vote, "shard {id}: {shard:?}");
             }
             Ok(())
         })
