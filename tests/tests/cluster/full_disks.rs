@@ -13,6 +13,9 @@ use super::disks::{SHARDS, count_in_log, wait_for_full_nodes, with_faults};
 use crate::support::{TIMEOUT, contains, expect_status, post_text, publish_keyed};
 
 const TOPIC: &str = "news";
+/// The size of an acked message. The allowance of a full disk, a quarter of its free space, is too
+/// small for four of them.
+const MESSAGE_BYTES: usize = 512;
 
 /// Three nodes, all shards led by the first, and the faults of their disks.
 fn story(tell: impl AsyncFnOnce(&Cluster, &[Faults]) -> Result<()>) -> Result<()> {
@@ -52,8 +55,9 @@ fn has(data: &Path, text: &str) -> Result<bool> {
 
 /// Publishes through a node; what is acked is on two disks by then.
 async fn acked(cluster: &Cluster, at: usize, body: &str) -> Result<()> {
+    let padded = format!("{body:-<MESSAGE_BYTES$}");
     until("an ack", TIMEOUT, || async {
-        let response = publish(cluster, at, body).await?;
+        let response = publish(cluster, at, &padded).await?;
         ensure!(response.status.is_success(), "{body}: {}", response.text());
         Ok(())
     })
@@ -96,17 +100,12 @@ fn a_follower_with_a_full_disk_is_bypassed_and_catches_up_with_free_space() -> R
         }
         fill(cluster, &[&faults[2]], true, 1).await?;
         // The full follower stores the entries in flight, and nothing after them.
-        let mut n = 3;
-        let missing = loop {
-            let body = say(n);
-            n += 1;
-            acked(cluster, 0, &body).await?;
-            if !has(&cluster.data(2), &body)? {
-                break body;
-            }
-            ensure!(n < 100, "the full disk accepts everything");
-        };
-        for n in n..n + 5 {
+        for n in 3..7 {
+            acked(cluster, 0, &say(n)).await?;
+        }
+        let missing = say(7);
+        acked(cluster, 0, &missing).await?;
+        for n in 8..13 {
             let at = usize::try_from(n % 3)?;
             acked(cluster, at, &say(n)).await?;
         }
