@@ -59,11 +59,12 @@ async fn remove(ring: &Ring<'_>, stay: bool) -> Result<()> {
 /// The only node without a replica of the shard: it will get the leaver's.
 fn successor_of(view: &View, shard: ShardId) -> Result<usize> {
     let row = view.shard(shard).context("no such shard")?;
+    let has_moved = row.replica_on(node_at(view, LEAVER)?).is_none();
     for at in 1..NODES {
         let node = node_at(view, at)?;
         // Once it is placed, the new replica has the highest id.
         let newest = row.replicas.iter().max_by_key(|replica| replica.id);
-        let is_placed = !row.leaving.is_empty() && newest.is_some_and(|r| r.node == node);
+        let is_placed = has_moved && newest.is_some_and(|r| r.node == node);
         if is_placed || row.replica_on(node).is_none() {
             return Ok(at);
         }

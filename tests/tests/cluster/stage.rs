@@ -85,7 +85,9 @@ impl BarrierControl {
 
     /// Releases the paused node, and pauses the next node that reaches `next`.
     pub fn release_until(&self, next: Option<Armed>) {
-        *self.armed.lock() = next;
+        // The lock is held so that a node that reaches `next` right now is not released too.
+        let mut armed = self.armed.lock();
+        *armed = next;
         self.stop.send_replace(None);
     }
 
