@@ -126,7 +126,12 @@ fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
         let drain = pb::DrainNodeRequest {
             node: "n1".to_owned(),
         };
-        cluster.admin(1).await?.drain_node(drain).await?;
+        // It is rejected during an election, and a slow metadata leader leaves its outcome unknown.
+        wait::until("the drain to be accepted", TIMEOUT, || async {
+            cluster.admin(1).await?.drain_node(drain.clone()).await?;
+            anyhow::Ok(())
+        })
+        .await?;
         until(cluster, 1, "the drain", |view| {
             let led = view.shards.iter().filter(|s| s.leader == Some(first));
             let led = led.count();

@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::operator::{CommandOutput, fanfare};
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wait::until;
+use fanfare_tests::wire::grpc::{self, pb};
 
 use crate::support::{TIMEOUT, contains, in_temp_dir, with_processes};
 
@@ -49,10 +50,13 @@ fn commands_show_the_other_nodes_while_one_hangs() -> Result<()> {
             "topic delete news",
         ] {
             let args: Vec<&str> = command.split(' ').collect();
-            // Retry a change whose outcome is unknown, as its error message advises.
+            // Retry a change whose outcome is unknown, as its error message advises. The metadata
+            // may also still be electing its leader.
             until(command, TIMEOUT, || async {
                 let output = run_command(&args, nodes).await?;
-                let again = output.stderr.contains("outcome_unknown");
+                let again = ["outcome_unknown", "no_quorum"]
+                    .iter()
+                    .any(|code| output.stderr.contains(code));
                 ensure!(!again, "{output}");
                 Ok::<_, anyhow::Error>(output)
             })
@@ -100,9 +104,16 @@ fn a_healthy_cluster_survives_the_loss_of_any_node() -> Result<()> {
 fn a_stopped_node_that_does_not_return_is_reported_as_silent() -> Result<()> {
     with_processes(async |cluster| {
         wait_until_healthy(&cluster.nodes).await?;
-        for stopped in [2, 1] {
-            cluster.nodes[stopped].stop(TIMEOUT).await?;
-        }
+        cluster.nodes[2].stop(TIMEOUT).await?;
+        until("n2 to know that n3 has stopped", TIMEOUT, || async {
+            let view = grpc::view(&cluster.nodes[1].node.grpc).await?;
+            let n3 = view.nodes.iter().find(|node| node.name == "n3");
+            let state = n3.map(pb::Node::state);
+            ensure!(state == Some(pb::NodeState::Draining), "{n3:?}");
+            Ok(())
+        })
+        .await?;
+        cluster.nodes[1].stop(TIMEOUT).await?;
         // The second node to stop recorded that the first had not come back.
         let log = std::fs::read_to_string(cluster.nodes[1].log())?;
         ensure!(log.contains("start n3 first"), "{log}");

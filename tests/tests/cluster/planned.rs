@@ -204,6 +204,8 @@ fn leaderships_return_to_their_preferred_nodes_one_by_one_once_the_cluster_is_st
         }
         // With four shards, no node is the preferred leader of more than two.
         wait::until("leaderships on all nodes", TIMEOUT, || async {
+            // A node that one slow sync has marked as slow gets no shards until it syncs again.
+            cluster.publish(0, "news", 1..=1).await?;
             let mut led = [0; 3];
             for shard in 0..4 {
                 led[cluster.leader_of_shard(shard).await?] += 1;

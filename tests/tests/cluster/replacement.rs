@@ -3,6 +3,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::operator::fanfare;
+use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc;
 use fanfare_tests::wire::http;
 
@@ -66,10 +67,14 @@ fn a_lost_node_is_replaced_and_its_name_used_again() -> Result<()> {
         // The same machine, with its empty disk: from now on it is another node.
         cluster.nodes[1].start()?;
         cluster.nodes[1].ready().await?;
-        let now = grpc::view(&others[0]).await?;
-        let alive = now.nodes.iter().filter(|node| node.name == "n2");
-        let ids: Vec<u64> = alive.map(|node| node.id).collect();
-        ensure!(ids.len() == 2 && ids[1] > successor, "{:?}", now.nodes);
+        until("n1 to know the new n2", TIMEOUT, || async {
+            let now = grpc::view(&others[0]).await?;
+            let alive = now.nodes.iter().filter(|node| node.name == "n2");
+            let ids: Vec<u64> = alive.map(|node| node.id).collect();
+            ensure!(ids.len() == 2 && ids[1] > successor, "{:?}", now.nodes);
+            Ok(())
+        })
+        .await?;
         let edge = cluster.nodes[new].node.edge.clone();
         let kept = http::get(&edge, "/v1/poll?topic=kept&from=earliest&limit=100").await?;
         ensure!(kept.text().contains("20"), "{}", kept.text());
