@@ -25,7 +25,9 @@ impl Traffic {
     pub async fn start(plan: &Plan, nodes: &[Node]) -> Result<Self> {
         let (count, bytes) = (plan.retain_count, plan.retain_bytes);
         let class = pb::Class::Unspecified;
-        grpc::retain(&nodes[0].grpc, "load.>", class, count, bytes).await?;
+        // A slow metadata leader leaves the outcome unknown, and the request is idempotent.
+        let set_rule = || grpc::retain(&nodes[0].grpc, "load.>", class, count, bytes);
+        wait::until("the retention rule", Duration::from_secs(60), set_rule).await?;
         let [length, settle] = [plan.seconds, plan.settle].map(Duration::from_secs);
         let mut clients = Clients::new(Machine::real(), nodes, length, settle);
         for n in 0..plan.streams.min(plan.topics) {

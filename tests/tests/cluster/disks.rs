@@ -230,9 +230,9 @@ fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
         let shard = cluster.shard_of("rot").await?;
         // One node is down and misses the following messages.
         cluster.kill(2).await?;
-        for _ in 0..3 {
+        for key in ["a", "b", "c"] {
             until("a majority of two", TIMEOUT, || async {
-                let response = post_text(&cluster.node(0).edge, "topic=rot", body).await?;
+                let response = publish_keyed(&cluster.node(0).edge, "rot", key, body).await?;
                 expect_status(&response, 200)
             })
             .await?;
