@@ -16,6 +16,8 @@ use fanfare_protocol::secret::Secret;
 use fanfare_rpc::public::{Caller, Gate, Presence, Purpose, Reply};
 use futures_util::FutureExt as _;
 
+use crate::middleware::guard::{self, Requester};
+
 /// Implements `Publisher`, `Subscriber`, `History` and `Presence` of `fanfare.v1`.
 #[derive(Clone)]
 pub struct GrpcApi {
@@ -55,16 +57,23 @@ impl GrpcApi {
     }
 
     async fn authenticate(&self, caller: &Caller) -> Result<Principal, Refusal> {
-        let credential = credential(caller)?;
+        let (client, credential) = (self.admit(caller)?, credential(caller)?);
         let credential = credential.as_ref().map(Secret::expose);
-        self.edge.authenticate(credential, client(caller)).await
+        self.edge.authenticate(credential, client).await
     }
 
     /// Authenticates a caller without waiting for a missing signing key.
     fn authenticate_now(&self, caller: &Caller) -> Result<Principal, Refusal> {
-        let credential = credential(caller)?;
+        let (client, credential) = (self.admit(caller)?, credential(caller)?);
         let credential = credential.as_ref().map(Secret::expose);
-        self.edge.access().authenticate(credential, client(caller))
+        self.edge.access().authenticate(credential, client)
+    }
+
+    /// Passes a caller through the same guard as an HTTP request.
+    fn admit(&self, caller: &Caller) -> Result<Client, Refusal> {
+        let client = client(caller);
+        guard::admit(&self.edge, Requester::New(&client))?;
+        Ok(client)
     }
 
     /// Runs a call, and counts it if it is refused.

@@ -1,8 +1,8 @@
 //! Decides whether a request may reach its handler.
 //!
 //! A check that depends only on the bytes of the request belongs in [`run`]. A check whose result
-//! can change between two identical requests belongs in [`admit`], which the poll shortcuts call
-//! too.
+//! can change between two identical requests belongs in [`admit`], which the poll shortcuts and
+//! the gRPC services call too.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(crate) enum Requester<'a> {
     Repeating(&'a Principal),
 }
 
-/// Admits one request, whether it came through the router or through a poll shortcut.
+/// Admits one request, whether it came through the router, a poll shortcut or gRPC.
 pub(crate) fn admit(edge: &Edge, requester: Requester<'_>) -> Result<(), Refusal> {
     let client = match requester {
         Requester::New(client) => client,
