@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use fanfare_core::name::escape_segment;
+
 use crate::error::Error;
 
 /// Escapes an id so that it is exactly one segment of a topic, the same way that nodes fill in `{sub}`. Without this,
@@ -19,12 +21,5 @@ pub fn segment(id: impl Display) -> Result<String, Error> {
     if id.is_empty() {
         return Err(Error::invalid("id", "must not be empty"));
     }
-    let mut escaped = String::with_capacity(id.len());
-    for byte in id.bytes() {
-        match byte.is_ascii_graphic() && !b".*>%".contains(&byte) {
-            true => escaped.push(char::from(byte)),
-            false => escaped.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    Ok(escaped)
+    Ok(escape_segment(&id))
 }

@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::id::ShardId;
@@ -233,6 +234,12 @@ impl FromStr for TopicPattern {
         }
         Ok(Self(raw.into()))
     }
+}
+
+/// Escapes text so that it is one topic segment, and differs from that of every other text.
+pub fn escape_segment(text: &str) -> String {
+    const RESERVED: &AsciiSet = &CONTROLS.add(b' ').add(b'.').add(b'*').add(b'>').add(b'%');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fanfare_core::credential::check_subject;
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::limit::MAX_DATA_DEPTH;
-use fanfare_core::name::TopicPattern;
+use fanfare_core::name::{TopicPattern, escape_segment};
 use fanfare_core::presence::MemberData;
 use fanfare_host::escape_controls;
 use jsonwebtoken::{EncodingKey, Header, encode};
@@ -54,7 +54,7 @@ pub struct Templates {
 impl Templates {
     /// Returns the grants for a subject.
     fn of(&self, subject: &str) -> Result<Grants, BadToken> {
-        let escaped = escaped(subject);
+        let escaped = escape_segment(subject);
         let fill = |templates: &[String]| {
             let filled = templates.iter().map(|one| one.replace(SUBJECT, &escaped));
             let read = filled.map(|one| one.parse::<TopicPattern>());
@@ -80,19 +80,6 @@ impl Templates {
 /// Returns true if `text` is a valid topic pattern once `{sub}` is replaced.
 pub fn is_template(text: &str) -> bool {
     text.replace(SUBJECT, "x").parse::<TopicPattern>().is_ok()
-}
-
-/// Escapes a subject so that it is one topic segment, and differs from that of every other subject.
-fn escaped(subject: &str) -> String {
-    let mut out = String::with_capacity(subject.len());
-    for byte in subject.bytes() {
-        match byte {
-            b'.' | b'*' | b'>' | b'%' => out.push_str(&format!("%{byte:02X}")),
-            b'!'..=b'~' => out.push(char::from(byte)),
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
 }
 
 fn wrong(why: impl Into<String>) -> BadToken {
