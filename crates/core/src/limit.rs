@@ -1,5 +1,7 @@
 //! Limits on what clients may send, which the edge enforces and the protocol's parsers apply.
 
+use std::time::Duration;
+
 /// The default maximum of bytes in a payload.
 pub const PAYLOAD: usize = 64 << 10;
 /// The default maximum of topics in a session or poll.
@@ -19,3 +21,5 @@ pub const MAX_TOPICS: usize = 1_000;
 /// The deepest nesting in a member's data. The data is embedded in member lists, which every
 /// client's JSON parser must be able to read.
 pub const MAX_DATA_DEPTH: usize = 32;
+/// The interval between heartbeats for a client that requests none.
+pub const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(15);

@@ -109,7 +109,7 @@ impl ReadQuery {
     /// Default of `limit`.
     pub const LIMIT: usize = 100;
     /// Default of `heartbeat`.
-    pub const HEARTBEAT: Duration = Duration::from_secs(15);
+    pub const HEARTBEAT: Duration = fanfare_core::limit::DEFAULT_HEARTBEAT;
 
     /// Returns the default start of a poll: the last 20 messages for a short one, and the latest
     /// for a long one.

@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use fanfare_client::probe::{Flow, Shut, Waited};
+use fanfare_core::limit::DEFAULT_HEARTBEAT;
 
 use super::advice::Fault;
 use super::report::{Section, shown};
 use super::streams::CheckContext;
 
-/// The heartbeat interval that clients request by default.
-const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(15);
 /// The longest heartbeat interval that a node accepts.
 const MAX_HEARTBEAT: Duration = Duration::from_secs(55);
 /// The long poll duration that is documented as safe behind proxies.

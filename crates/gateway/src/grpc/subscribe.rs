@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::gap::Gap;
+use fanfare_core::limit::DEFAULT_HEARTBEAT;
 use fanfare_core::link::Run;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
@@ -29,7 +30,6 @@ use super::GrpcApi;
 const MAX_QUEUED: usize = 4;
 /// The capacity of the channel to the call.
 const CHANNEL_CAPACITY: usize = 4;
-const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(15);
 /// How long a client has to receive `disconnect`.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
