@@ -59,7 +59,7 @@ pub struct Setup {
     /// The disk faults of each node. The test keeps clones to control them.
     pub faults: Vec<Faults>,
     /// The task and actor fail points of each node.
-    pub trials: Vec<FailPoints>,
+    pub fail_points: Vec<FailPoints>,
     /// Token keys and permissions. By default there is no key.
     pub auth: Auth,
     /// Whether anonymous callers are restricted to the grants in `auth.anonymous`.
@@ -167,8 +167,12 @@ impl Cluster {
             times: setup.times,
             shard_keys: setup.shard_keys,
             barriers: setup.barriers,
-            faults: setup.faults,
-            trials: setup.trials,
+            faults: setup
+                .faults
+                .into_iter()
+                .map(|faults| Arc::new(faults) as _)
+                .collect(),
+            fail_points: setup.fail_points,
             auth: setup.auth,
             closed: setup.closed,
             edge: setup.edge,

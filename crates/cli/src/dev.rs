@@ -62,7 +62,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         shard_keys: None,
         faults: Vec::new(),
         barriers: Vec::new(),
-        trials: Vec::new(),
+        fail_points: Vec::new(),
         auth: configure::auth_or_dev(None)?.0,
         closed: false,
         edge: Edge {

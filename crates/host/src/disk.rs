@@ -13,9 +13,27 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::Operation;
 #[cfg(unix)]
 pub use real::RealDisk;
+
+/// The kinds of disk call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Operation {
+    /// Creating a file.
+    Create,
+    Read,
+    Write,
+    /// Syncing a file's contents.
+    Sync,
+    Rename,
+    Remove,
+    SyncDir,
+}
+
+/// Puts another disk in front of a node's disk, so that a test can inject faults.
+pub trait DiskLayer: std::fmt::Debug + Send + Sync {
+    fn wrap(&self, disk: Arc<dyn Disk>) -> Arc<dyn Disk>;
+}
 
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

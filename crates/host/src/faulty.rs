@@ -9,21 +9,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::{DirLock, Disk, File, HeldDir, Open, Space};
-
-/// The kinds of disk call that can be counted and failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Operation {
-    /// Creating a file.
-    Create,
-    Read,
-    Write,
-    /// Syncing a file's contents.
-    Sync,
-    Rename,
-    Remove,
-    SyncDir,
-}
+use crate::{DirLock, Disk, DiskLayer, File, HeldDir, Open, Operation, Space};
 
 /// The call counts and planned faults of a [`FaultyDisk`]. Clones control the same disk.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +30,12 @@ struct Plan {
     slow: BTreeMap<Operation, Duration>,
     failures: BTreeMap<(Operation, u64), io::ErrorKind>,
     space: Option<Space>,
+}
+
+impl DiskLayer for Faults {
+    fn wrap(&self, disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
+        Arc::new(FaultyDisk::new(disk, self.clone()))
+    }
 }
 
 impl Faults {

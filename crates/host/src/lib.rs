@@ -7,6 +7,7 @@ mod clock;
 mod count;
 mod disk;
 mod escape;
+#[cfg(any(test, feature = "testing"))]
 mod faulty;
 #[cfg(all(unix, any(test, feature = "testing")))]
 pub mod golden;
@@ -33,11 +34,12 @@ pub use count::{Counter, Gauge, Histogram, HistogramSnapshot};
 #[cfg(unix)]
 pub use disk::RealDisk;
 pub use disk::{
-    DirLock, Disk, File, HeldDir, Open, Space, as_blocking_thread, begin, create_replacing,
-    may_block, read_file, replace_file, run_blocking, run_blocking_for,
+    DirLock, Disk, DiskLayer, File, HeldDir, Open, Operation, Space, as_blocking_thread, begin,
+    create_replacing, may_block, read_file, replace_file, run_blocking, run_blocking_for,
 };
 pub use escape::escape_controls;
-pub use faulty::{Faults, FaultyDisk, Operation, StallGuard};
+#[cfg(any(test, feature = "testing"))]
+pub use faulty::{Faults, FaultyDisk, StallGuard};
 #[cfg(any(test, feature = "testing"))]
 pub use journal::JournalDisk;
 pub use log_throttle::LogThrottle;

@@ -37,7 +37,7 @@ struct FailureInjector {
 }
 
 impl FailureInjector {
-    fn trials(self: &Arc<Self>) -> FailPoints {
+    fn fail_points(self: &Arc<Self>) -> FailPoints {
         let injector = Arc::clone(self);
         FailPoints::new(move |at| {
             let part = (at.file(), at.line());
@@ -133,7 +133,7 @@ fn every_shard_survives_the_failure_of_any_node_component() -> Result<()> {
     let injector = Arc::new(FailureInjector::default());
     let setup = Setup {
         shards: SHARDS,
-        trials: (0..3).map(|_| injector.trials()).collect(),
+        fail_points: (0..3).map(|_| injector.fail_points()).collect(),
         ..Setup::of(3)
     };
     Cluster::run_with(setup, async |cluster| {

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_cluster::ClusterHandle;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::view::{Command, Outcome};
-use fanfare_host::{Disk, Faults, FaultyDisk, RealDisk, VolatileDisk};
+use fanfare_host::{Disk, DiskLayer, RealDisk, VolatileDisk};
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Runtime;
 
@@ -26,7 +26,7 @@ pub(super) struct Host {
     config: Config,
     mode: Mode,
     workers: usize,
-    faults: Option<Faults>,
+    faults: Option<Arc<dyn DiskLayer>>,
     running: Option<Running>,
 }
 
@@ -57,7 +57,12 @@ impl Gate {
 }
 
 impl Host {
-    pub(super) fn new(config: Config, mode: Mode, workers: usize, faults: Option<Faults>) -> Self {
+    pub(super) fn new(
+        config: Config,
+        mode: Mode,
+        workers: usize,
+        faults: Option<Arc<dyn DiskLayer>>,
+    ) -> Self {
         Self {
             config,
             mode,
@@ -82,7 +87,7 @@ impl Host {
         let mode = self.mode.clone();
         let config = self.config.clone();
         let below: Arc<dyn Disk> = match &self.faults {
-            Some(faults) => Arc::new(FaultyDisk::new(Arc::new(disk.clone()), faults.clone())),
+            Some(faults) => faults.wrap(Arc::new(disk.clone())),
             None => Arc::new(disk.clone()),
         };
         let started = runtime.block_on(async move {

@@ -17,7 +17,7 @@ use anyhow::{Context as _, Result, bail};
 pub use fanfare_cluster::Times;
 use fanfare_consensus::barrier::Barriers;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_host::{Disk as _, FailPoints, Faults, Open, RealDisk};
+use fanfare_host::{Disk as _, DiskLayer, FailPoints, Open, RealDisk};
 use parking_lot::Mutex;
 
 use crate::config::{self, Auth, Config, Edge};
@@ -104,9 +104,9 @@ pub struct Plan {
     /// For each node, the points at which tests pause a membership change. May be empty.
     pub barriers: Vec<Barriers>,
     /// For each node, the disk faults that tests inject. May be empty.
-    pub faults: Vec<Faults>,
+    pub faults: Vec<Arc<dyn DiskLayer>>,
     /// For each node, the task and actor failures that tests inject. May be empty.
-    pub trials: Vec<FailPoints>,
+    pub fail_points: Vec<FailPoints>,
     /// Token keys and default permissions.
     pub auth: Auth,
     /// Whether callers without a credential are restricted to `auth.anonymous`.
@@ -194,7 +194,7 @@ impl Cluster {
                         log_cache: None,
                         shard_keys: plan.shard_keys,
                         barriers: plan.barriers.get(at).cloned().unwrap_or_default(),
-                        trials: plan.trials.get(at).cloned().unwrap_or_default(),
+                        fail_points: plan.fail_points.get(at).cloned().unwrap_or_default(),
                     },
                     plan.workers,
                     plan.faults.get(at).cloned(),

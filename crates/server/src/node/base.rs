@@ -44,7 +44,9 @@ impl NodeContext {
             health: Health::new(metrics.remarks.clone()),
             metrics,
             fatal,
-            tracker: Tasks::new(mode.trials.clone(), move |why| fail(&ends, failed(why))),
+            tracker: Tasks::new(mode.fail_points.clone(), move |why| {
+                fail(&ends, failed(why))
+            }),
             connections: TaskTracker::new(),
             close: CancellationToken::new(),
             stop: CancellationToken::new(),

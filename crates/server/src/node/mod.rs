@@ -65,7 +65,7 @@ pub struct Mode {
     /// Points at which tests pause a membership change.
     pub barriers: Barriers,
     /// Points at which tests make tasks and actors fail.
-    pub trials: FailPoints,
+    pub fail_points: FailPoints,
 }
 
 /// The reason why a node has to stop.

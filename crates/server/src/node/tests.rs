@@ -117,7 +117,7 @@ async fn get(listener: &str, path: &str) -> String {
 async fn stopped_at(step: u32, disk: &MemDisk) -> bool {
     let (steps, mut taken) = watch::channel(0_u32);
     // No failure is injected. The hook only counts the steps of startup.
-    let trials = FailPoints::new(move |at| {
+    let fail_points = FailPoints::new(move |at| {
         if at.file().ends_with("node/mod.rs") {
             steps.send_modify(|steps| *steps += 1);
         }
@@ -125,7 +125,7 @@ async fn stopped_at(step: u32, disk: &MemDisk) -> bool {
     });
     let mode = Mode {
         init: Some(2),
-        trials,
+        fail_points,
         ..Mode::default()
     };
     let process = start(disk, &[], mode).await;
