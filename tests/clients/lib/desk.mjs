@@ -164,7 +164,10 @@ case "$1" in dev) shift; exec ${binary} dev --port-offset ${offset} "$@" ;; *) e
       response.writeHead(200, { "Content-Type": "text/html; charset=utf-8" }).end(readFileSync(file));
     });
     // The page's own server, which was still starting, may have taken the port meanwhile. It then serves the page.
-    return new Promise((resolve) => this.server.once("error", resolve).listen(this.own, "127.0.0.1", resolve));
+    return new Promise((resolve, reject) => {
+      this.server.once("error", (error) => (error.code === "EADDRINUSE" ? resolve() : reject(error)));
+      this.server.listen(this.own, "127.0.0.1", resolve);
+    });
   }
 
   kill() {

@@ -11,20 +11,18 @@ use fanfare_tests::wire::http;
 use serde_json::Value;
 
 const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/stored");
+const BASELINE: &str = include_str!("../../../.ci/baseline");
 
 #[tokio::test]
 async fn data_stored_by_earlier_releases_is_readable() -> Result<()> {
-    let mut releases = 0;
-    for entry in fs::read_dir(STORED)? {
-        let expected = entry?.path();
-        if expected.extension().is_some_and(|ending| ending == "json") {
-            let packed = expected.with_extension("tar.gz");
-            let opened = opens(&packed, &fs::read(&expected)?).await;
-            opened.with_context(|| packed.display().to_string())?;
-            releases += 1;
-        }
+    for line in BASELINE.lines() {
+        let release = line.split(' ').next().context("a release")?;
+        let expected = Path::new(STORED).join(format!("{release}.json"));
+        let recorded = fs::read(&expected);
+        let recorded = recorded.with_context(|| format!("record {release} with .ci/stored"))?;
+        let opened = opens(&expected.with_extension("tar.gz"), &recorded).await;
+        opened.with_context(|| release.to_owned())?;
     }
-    ensure!(releases >= 2, "{releases} releases in {STORED}");
     Ok(())
 }
 
