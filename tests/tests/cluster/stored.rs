@@ -15,13 +15,17 @@ const BASELINE: &str = include_str!("../../../.ci/baseline");
 
 #[tokio::test]
 async fn data_stored_by_earlier_releases_is_readable() -> Result<()> {
-    for line in BASELINE.lines() {
-        let release = line.split(' ').next().context("a release")?;
-        let expected = Path::new(STORED).join(format!("{release}.json"));
-        let recorded = fs::read(&expected);
-        let recorded = recorded.with_context(|| format!("record {release} with .ci/stored"))?;
-        let opened = opens(&expected.with_extension("tar.gz"), &recorded).await;
-        opened.with_context(|| release.to_owned())?;
+    for release in BASELINE.lines().filter_map(|line| line.split(' ').next()) {
+        let recorded = Path::new(STORED).join(format!("{release}.json")).exists();
+        ensure!(recorded, "record the data of {release} with .ci/stored");
+    }
+    for entry in fs::read_dir(STORED)? {
+        let expected = entry?.path();
+        if expected.extension().is_some_and(|ending| ending == "json") {
+            let packed = expected.with_extension("tar.gz");
+            let opened = opens(&packed, &fs::read(&expected)?).await;
+            opened.with_context(|| packed.display().to_string())?;
+        }
     }
     Ok(())
 }
