@@ -64,8 +64,9 @@ fn rerun_alone() {
     let test = thread::current();
     let test = test.name().expect("a test has a thread of its name");
     let own = env::current_exe().expect("this program has a path");
+    // With more threads the test harness waits with a timeout, which spins on the simulated clock.
     let ran = Command::new(own)
-        .args([test, "--exact", "--nocapture"])
+        .args([test, "--exact", "--nocapture", "--test-threads=1"])
         .env(CHILD, "1")
         .output()
         .expect("this program can be started");
