@@ -19,8 +19,8 @@ use crate::session::{Session, Sink, Status};
 
 /// Connections being opened at the same time.
 const PARALLEL: usize = 128;
-/// How long a run may make no progress before it fails.
-pub const STALL: Duration = Duration::from_secs(3);
+/// How long a run may make no progress before it fails. This exceeds fanfare's publish timeout.
+pub const STALL: Duration = Duration::from_secs(8);
 
 /// A connection of a subscriber or a publisher.
 pub struct Conn {
@@ -126,7 +126,7 @@ impl Engine {
             if done > last {
                 (last, progress) = (done, Instant::now());
             }
-            if progress.elapsed() > 5 * STALL {
+            if progress.elapsed() > 2 * STALL {
                 return Err(io::Error::other(format!(
                     "{done} of {count} connections are ready"
                 )));

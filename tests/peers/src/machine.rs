@@ -20,14 +20,14 @@ pub fn pin(cpu: usize) -> io::Result<()> {
     Ok(sched_setaffinity(None, &set)?)
 }
 
-/// CPU time, user and system, and resident memory of a process and its descendants.
+/// CPU time, user and system, and resident memory of some processes and their descendants.
 #[derive(Default)]
 pub struct Usage {
     pub cpu_s: f64,
     pub kib: f64,
 }
 
-pub fn usage(pid: u32) -> Usage {
+pub fn usage(pids: &[u32]) -> Usage {
     // Process, parent and ticks. Children that were reaped count through cutime and cstime.
     let mut all = Vec::new();
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -49,7 +49,7 @@ pub fn usage(pid: u32) -> Usage {
             fields[11..15].iter().sum::<u64>(),
         ));
     }
-    let mut tree = vec![pid];
+    let mut tree = pids.to_vec();
     let mut at = 0;
     while let Some(&parent) = tree.get(at) {
         tree.extend(

@@ -7,6 +7,8 @@ mod grpc;
 mod http;
 mod machine;
 mod meter;
+mod open_loop;
+mod protobuf;
 mod publishing;
 mod raw_server;
 mod scenarios;
@@ -18,25 +20,32 @@ use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::process::ExitCode;
 use std::str::FromStr;
+use std::time::Duration;
 
 use drivers::{PUBLISHERS, SUBSCRIBERS};
 use publishing::Pace;
 use scenarios::{Run, Scenario};
 
-const USAGE: &str = "usage: fanfare-peers SCENARIO --subscribe NAME:PORT --publish NAME:PORT --pid PID [--OPTION VALUE]...
+const USAGE: &str = "usage: fanfare-peers SCENARIO --subscribe NAME:PORT --publish NAME:PORT --pid PID,... [--OPTION VALUE]...
        fanfare-peers raw-server --port PORT
 
-Measures the server with that PID (on CPU 0) from CPU 1, and prints the results as a line of JSON.
+Measures the server with these processes (on CPU 0) from CPU 1, and prints the results as a line of JSON.
 
 scenarios:
   fanout   messages to all subscribers, by --window or --rate: CPU time of the server per delivery
   poll     short polls in a closed loop, with nothing new: CPU time of the server per response
   resume   all subscribers disconnect, miss --msgs messages and resume: seconds to catch up
   idle     subscribers without messages: memory of the server per subscriber
+  accept   subscribers connect: CPU time of the server per subscriber
+  overload --rate messages per second for --secs, whether or not they are acknowledged: acks per
+           second, and refusals by code (needs --publish fanfare-grpc)
+  failover the same, but --kill gets SIGKILL after a second: the longest wait of each topic for an ack
 options (default):
   --subs (1000)  --topics (1)  --pubs (1)  --msgs (1000)
   --window (32)  messages in flight
   --rate         messages per second, instead of --window
+  --secs         how long to publish, instead of --msgs
+  --kill         which of the processes in --pid to kill
   --cpus (0,1)   the CPUs of the server and of this process";
 
 /// The command-line options that have not been consumed yet.
@@ -105,6 +114,9 @@ fn read(scenario: &str, mut options: Options) -> Result<(Scenario, Run), String>
         "poll" => scenarios::poll,
         "resume" => scenarios::resume,
         "idle" => scenarios::idle,
+        "accept" => scenarios::accept,
+        "overload" => open_loop::overload,
+        "failover" => open_loop::failover,
         _ => return Err(format!("there is no scenario {scenario:?}")),
     };
     let window = options.maybe("window")?.unwrap_or(32);
@@ -112,15 +124,19 @@ fn read(scenario: &str, mut options: Options) -> Result<(Scenario, Run), String>
     let cpus = cpus
         .split_once(',')
         .and_then(|(server, own)| Some((server.parse().ok()?, own.parse().ok()?)));
+    let pids: String = options.get("pid")?;
+    let pids: Result<Vec<u32>, _> = pids.split(',').map(str::parse).collect();
     let run = Run {
         subscribe: options.driver("subscribe", SUBSCRIBERS)?,
         publish: options.driver("publish", PUBLISHERS)?,
-        pid: options.get("pid")?,
+        pids: pids.map_err(|_| "--pid takes numbers, separated by commas")?,
+        kill: options.maybe("kill")?,
         cpus: cpus.ok_or("--cpus takes two numbers: 0,1")?,
         subs: options.maybe("subs")?.unwrap_or(1000),
         topics: options.maybe("topics")?.unwrap_or(1),
         pubs: options.maybe("pubs")?.unwrap_or(1),
         msgs: options.maybe("msgs")?.unwrap_or(1000),
+        duration: options.maybe("secs")?.map(Duration::from_secs),
         pace: options
             .maybe("rate")?
             .map_or(Pace::Window(window), Pace::Rate),
@@ -128,6 +144,9 @@ fn read(scenario: &str, mut options: Options) -> Result<(Scenario, Run), String>
     options.done()?;
     if run.pubs == 0 || run.topics == 0 || run.subs < run.topics {
         return Err("a run has a publisher, a topic, and a subscriber for each topic".into());
+    }
+    if run.kill.is_some_and(|pid| !run.pids.contains(&pid)) {
+        return Err("--kill takes one of the processes in --pid".into());
     }
     Ok((measure, run))
 }

@@ -1,5 +1,7 @@
 //! Message accounting: payload stamps, latency, and what each subscriber has received.
 
+use std::collections::BTreeMap;
+
 use hdrhistogram::Histogram;
 use rustix::time::{ClockId, clock_gettime};
 
@@ -58,6 +60,8 @@ pub struct Meter {
     pub delivered: u64,
     /// Polls that returned no new messages.
     pub empty: u64,
+    /// The number of refused publishes, by error code.
+    pub refused: BTreeMap<String, u64>,
     /// The first error, which ends the run.
     pub failure: Option<String>,
 }
@@ -68,6 +72,7 @@ impl Default for Meter {
             latency: Histogram::new_with_max(u64::MAX, 2).expect("the bounds are valid"),
             delivered: 0,
             empty: 0,
+            refused: BTreeMap::new(),
             failure: None,
         }
     }

@@ -48,15 +48,16 @@ impl Publishing {
         })
     }
 
-    /// Publishes one message, stamped with the time `time`, if some connection may take it.
-    fn publish(&mut self, engine: &mut Engine, time: u64) -> bool {
-        let publishers = engine.conns[..self.conns].iter_mut();
-        let conn = publishers
-            .min_by_key(|conn| conn.status.unacked)
+    /// Publishes one message, stamped with the time `time`, if some connection may take it. Returns
+    /// the indices of the connection and the topic.
+    pub fn publish(&mut self, engine: &mut Engine, time: u64) -> Option<(usize, usize)> {
+        let publishers = engine.conns[..self.conns].iter_mut().enumerate();
+        let (index, conn) = publishers
+            .min_by_key(|(_, conn)| conn.status.unacked)
             .expect("there is a publisher");
         let pipeline = conn.session.pipeline();
         if conn.status.unacked >= pipeline {
-            return false;
+            return None;
         }
         let topic = (self.published % self.topics.len() as u64) as usize;
         write_stamp(&mut self.payload, self.numbers[topic], time);
@@ -65,20 +66,39 @@ impl Publishing {
         conn.session
             .publish(&self.topics[topic], &self.payload, &mut conn.out);
         conn.status.unacked += usize::from(pipeline != usize::MAX);
-        true
+        Some((index, topic))
+    }
+
+    /// Writes the pending publishes, and returns how many have no response yet.
+    pub fn flush(&self, engine: &mut Engine) -> usize {
+        (0..self.conns).for_each(|conn| engine.flush(conn));
+        let publishers = engine.conns[..self.conns].iter();
+        publishers.map(|conn| conn.status.unacked).sum()
     }
 
     /// Publishes `count` messages at `pace` and waits until every subscriber has had them. Fails if
-    /// nothing moves any more.
+    /// a publish is refused, or if nothing moves any more.
     pub fn run(&mut self, engine: &mut Engine, count: u64, pace: Pace) -> io::Result<()> {
+        self.run_until(engine, count, Duration::MAX, pace)
+    }
+
+    /// Like [`Self::run`], but publishes no more messages once `limit` has passed.
+    pub fn run_until(
+        &mut self,
+        engine: &mut Engine,
+        mut count: u64,
+        limit: Duration,
+        pace: Pace,
+    ) -> io::Result<()> {
         let (start, first, base) = (now_ns(), self.published, engine.meter.delivered);
-        let expected = if matches!(pace, Pace::Acks) {
-            0
-        } else {
-            count * self.copies
-        };
         let (mut last, mut moved) = ((0, 0, 0), Instant::now());
         loop {
+            if let Some(code) = engine.meter.refused.keys().next() {
+                return Err(io::Error::other(format!("a publish was refused: {code}")));
+            }
+            if Duration::from_nanos(now_ns() - start) >= limit {
+                count = self.published - first;
+            }
             let mut wait = Duration::from_millis(20);
             let delivered = engine.meter.delivered - base;
             while self.published - first < count {
@@ -95,16 +115,15 @@ impl Publishing {
                         due
                     }
                 };
-                if !self.publish(engine, time) {
+                if self.publish(engine, time).is_none() {
                     break;
                 }
             }
-            (0..self.conns).for_each(|conn| engine.flush(conn));
-            let unacked: usize = engine.conns[..self.conns]
-                .iter()
-                .map(|conn| conn.status.unacked)
-                .sum();
-            let sent = self.published - first;
+            let (unacked, sent) = (self.flush(engine), self.published - first);
+            let expected = match pace {
+                Pace::Acks => 0,
+                Pace::Window(_) | Pace::Rate(_) => sent * self.copies,
+            };
             if sent == count && unacked == 0 && delivered >= expected {
                 return Ok(());
             }

@@ -13,18 +13,22 @@ use crate::publishing::{Pace, Publishing};
 pub struct Run {
     pub subscribe: (Subscriber, SocketAddrV4),
     pub publish: (Publisher, SocketAddrV4),
-    /// The server's process, whose tree is accounted.
-    pub pid: u32,
+    /// The server's processes, whose trees are accounted.
+    pub pids: Vec<u32>,
+    /// The process that a failover kills.
+    pub kill: Option<u32>,
     /// The CPUs of the server and of this process.
     pub cpus: (usize, usize),
     pub subs: usize,
     pub topics: usize,
     pub pubs: usize,
     pub msgs: u64,
+    /// How long to publish. If set, it replaces `msgs`.
+    pub duration: Option<Duration>,
     pub pace: Pace,
 }
 
-pub type Measured = io::Result<Vec<(&'static str, f64)>>;
+pub type Measured = io::Result<Vec<(String, f64)>>;
 pub type Scenario = fn(&Run) -> Measured;
 
 const SETTLE: Duration = Duration::from_secs(1);
@@ -32,7 +36,7 @@ const SETTLE: Duration = Duration::from_secs(1);
 const POLLING: Duration = Duration::from_secs(4);
 
 /// CPU times at one moment.
-struct Mark {
+pub struct Mark {
     yardstick: f64,
     server: f64,
     own: f64,
@@ -40,27 +44,27 @@ struct Mark {
 }
 
 impl Mark {
-    fn now(run: &Run) -> io::Result<Self> {
+    pub fn now(run: &Run) -> io::Result<Self> {
         let yardstick = yardstick(run.cpus.0, run.cpus.1)?;
         Ok(Self {
             yardstick,
-            server: usage(run.pid).cpu_s,
+            server: usage(&run.pids).cpu_s,
             own: own_cpu_s(),
             machine: machine_s(),
         })
     }
 
     /// Reports the cost of `count` deliveries or responses since this mark.
-    fn report(&self, run: &Run, count: u64) -> Measured {
-        let (server, own) = (usage(run.pid).cpu_s - self.server, own_cpu_s() - self.own);
+    pub fn report(&self, run: &Run, count: u64) -> Measured {
+        let (server, own) = (usage(&run.pids).cpu_s - self.server, own_cpu_s() - self.own);
         let machine = machine_s();
         let (busy, all) = (machine.0 - self.machine.0, machine.1 - self.machine.1);
         let after = yardstick(run.cpus.0, run.cpus.1)?;
         Ok(vec![
-            ("cpu_us", server / count as f64 * 1e6),
-            ("yardstick_us", (self.yardstick + after) / 2.0),
+            ("cpu_us".into(), server / count as f64 * 1e6),
+            ("yardstick_us".into(), (self.yardstick + after) / 2.0),
             (
-                "other_share",
+                "other_share".into(),
                 (busy - server - own).max(0.0) / all.max(0.01),
             ),
         ])
@@ -76,21 +80,42 @@ fn subscribe(engine: &mut Engine, run: &Run, topics: &[String]) -> io::Result<()
     engine.settle(SETTLE)
 }
 
-/// Messages to subscribers of one topic or of many; long polls too.
-pub fn fanout(run: &Run) -> Measured {
+/// Connects all clients and publishes to every topic, so that no measurement includes the creation
+/// of a topic.
+pub fn warm_up(run: &Run) -> io::Result<(Engine, Publishing)> {
     let mut engine = Engine::new()?;
     let mut publishing = Publishing::open(&mut engine, run)?;
     subscribe(&mut engine, run, &publishing.topics)?;
-    publishing.run(&mut engine, run.topics.max(20) as u64, run.pace)?;
+    let pace = match run.pace {
+        // At a low rate, reaching every topic would take longer than the measurement.
+        Pace::Rate(_) if run.topics > 1 => Pace::Window(64),
+        pace => pace,
+    };
+    publishing.run(&mut engine, run.topics.max(20) as u64, pace)?;
     engine.settle(SETTLE / 4)?;
-    let before = engine.meter.delivered;
     engine.meter.latency.reset();
+    Ok((engine, publishing))
+}
+
+/// Messages to subscribers of one topic or of many; long polls too.
+pub fn fanout(run: &Run) -> Measured {
+    let (mut engine, mut publishing) = warm_up(run)?;
+    let before = engine.meter.delivered;
     let mark = Mark::now(run)?;
-    publishing.run(&mut engine, run.msgs, run.pace)?;
-    let mut measured = mark.report(run, engine.meter.delivered - before)?;
+    let began = Instant::now();
+    match run.duration {
+        Some(limit) => publishing.run_until(&mut engine, u64::MAX, limit, run.pace)?,
+        None => publishing.run(&mut engine, run.msgs, run.pace)?,
+    }
+    let (secs, delivered) = (
+        began.elapsed().as_secs_f64(),
+        engine.meter.delivered - before,
+    );
+    let mut measured = mark.report(run, delivered)?;
+    measured.push(("per_s".into(), delivered as f64 / secs));
     let quantile_us = |share| engine.meter.latency.value_at_quantile(share) as f64 / 1e3;
-    measured.push(("p50_us", quantile_us(0.5)));
-    measured.push(("p99_us", quantile_us(0.99)));
+    measured.push(("p50_us".into(), quantile_us(0.5)));
+    measured.push(("p99_us".into(), quantile_us(0.99)));
     Ok(measured)
 }
 
@@ -98,13 +123,23 @@ pub fn fanout(run: &Run) -> Measured {
 pub fn idle(run: &Run) -> Measured {
     let mut engine = Engine::new()?;
     let publishing = Publishing::open(&mut engine, run)?;
-    let before = usage(run.pid).kib;
+    let before = usage(&run.pids).kib;
     subscribe(&mut engine, run, &publishing.topics)?;
     engine.settle(SETTLE)?;
     Ok(vec![(
-        "kib",
-        (usage(run.pid).kib - before) / run.subs as f64,
+        "kib".into(),
+        (usage(&run.pids).kib - before) / run.subs as f64,
     )])
+}
+
+/// Measures the server's CPU time to accept a connection and subscribe it.
+pub fn accept(run: &Run) -> Measured {
+    let mut engine = Engine::new()?;
+    let publishing = Publishing::open(&mut engine, run)?;
+    let mark = Mark::now(run)?;
+    // This also waits a moment, so work that the server does after its response is included.
+    subscribe(&mut engine, run, &publishing.topics)?;
+    mark.report(run, run.subs as u64)
 }
 
 /// Measures empty polls, with each client polling again immediately.
@@ -173,6 +208,6 @@ pub fn resume(run: &Run) -> Measured {
         )));
     }
     let mut measured = mark.report(run, expected)?;
-    measured.push(("secs", secs));
+    measured.push(("secs".into(), secs));
     Ok(measured)
 }

@@ -37,6 +37,9 @@ pub struct Status {
     pub ready: bool,
     /// Publishes without an acknowledgement yet.
     pub unacked: usize,
+    /// The number and arrival time of each acknowledgement, if the protocol numbers them. The
+    /// first publish of a connection has the number 1.
+    pub receipts: Vec<(usize, u64)>,
     pub tally: Tally,
 }
 
@@ -74,6 +77,19 @@ impl Sink<'_> {
     /// Reports an acknowledged publish.
     pub fn ack(&mut self) {
         self.status.unacked = self.status.unacked.saturating_sub(1);
+    }
+
+    /// Reports that the publish with this number was acknowledged.
+    pub fn receipt(&mut self, number: usize) {
+        self.status.receipts.push((number, self.now));
+        self.ack();
+    }
+
+    /// Reports that a publish was refused with this error code.
+    pub fn refusal(&mut self, code: &[u8]) {
+        let code = String::from_utf8_lossy(code).to_lowercase();
+        *self.meter.refused.entry(code).or_default() += 1;
+        self.ack();
     }
 
     /// Reports a server error. The run fails with the first one.

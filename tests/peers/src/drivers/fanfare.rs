@@ -3,6 +3,7 @@
 
 use crate::grpc::Grpc;
 use crate::http;
+use crate::protobuf::{self, Value, field, varint};
 use crate::session::{Session, Sink};
 use crate::websocket::{TEXT, WebSocket};
 
@@ -58,30 +59,27 @@ struct Drafts {
     draft: Vec<u8>,
 }
 
-/// Appends a Protobuf varint: seven bits per byte, least significant first.
-fn varint(out: &mut Vec<u8>, mut number: usize) {
-    while number > 127 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
-/// Appends a Protobuf field of bytes.
-fn field(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
-    out.push(number << 3 | 2);
-    varint(out, bytes.len());
-    out.extend_from_slice(bytes);
+/// Returns the reason in the `ErrorInfo` of a `google.rpc.Status`.
+fn error_code(status: &[u8]) -> Option<&[u8]> {
+    let is_error_info =
+        |any: &&[u8]| protobuf::bytes(any, 1).any(|url| url.ends_with(b".ErrorInfo"));
+    let detail = protobuf::bytes(status, 3).find(is_error_info)?;
+    let info = protobuf::bytes(detail, 2).next()?;
+    protobuf::bytes(info, 1).next()
 }
 
 impl Session for Drafts {
-    /// `buf` is one response: the id, then the receipt (field 2) or an error.
+    /// `buf` is one response: the id (field 1), and the receipt (field 2) or an error (field 3).
     fn feed(&mut self, buf: &[u8], _out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize {
-        let id = buf.iter().skip(1).take_while(|&&byte| byte > 127).count() + 2;
-        if buf.get(id) != Some(&(2 << 3 | 2)) {
-            sink.fail(buf);
+        let mut fields = protobuf::fields(buf);
+        match (fields.next(), fields.next()) {
+            (Some((1, Value::Number(id))), Some((2, _))) => sink.receipt(id),
+            (_, Some((3, Value::Bytes(status)))) => match error_code(status) {
+                Some(code) => sink.refusal(code),
+                None => sink.fail(buf),
+            },
+            _ => sink.fail(buf),
         }
-        sink.ack();
         buf.len()
     }
 
@@ -97,7 +95,7 @@ impl Session for Drafts {
     }
 
     fn pipeline(&self) -> usize {
-        64 // the server's read-ahead limit
+        1024 // the server's read-ahead limit
     }
 }
 
@@ -111,4 +109,39 @@ pub fn poll(topic: &str, wait: &str, resume: Option<&str>) -> Box<dyn Session> {
             "GET {url} HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: {tag}\r\n\r\n"
         ))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::session::Collect;
+
+    fn message(fields: &[(u8, &[u8])]) -> Vec<u8> {
+        let mut out = Vec::new();
+        for (number, bytes) in fields {
+            field(&mut out, *number, bytes);
+        }
+        out
+    }
+
+    #[test]
+    fn receipts_keep_their_ids_and_refusals_are_counted_by_code() {
+        let retry = message(&[(1, b"type.googleapis.com/google.rpc.RetryInfo")]);
+        let info = message(&[
+            (1, b"type.googleapis.com/google.rpc.ErrorInfo"),
+            (2, &message(&[(1, b"OVERLOADED"), (2, b"fanfare")])),
+        ]);
+        let status = message(&[(2, b"no room"), (3, &retry), (3, &info)]);
+        let mut collect = Collect::default();
+        collect.status.unacked = 2;
+        for (id, result) in [(300, (2, &b""[..])), (301, (3, &status[..]))] {
+            let mut response = vec![1 << 3];
+            varint(&mut response, id);
+            response.extend(message(&[result]));
+            collect.drip(&mut Drafts::default(), &response, response.len());
+        }
+        assert_eq!(collect.status.receipts, [(300, 9)]);
+        assert_eq!(collect.meter.refused, [("overloaded".into(), 1)].into());
+        assert_eq!((collect.status.unacked, collect.meter.failure), (0, None));
+    }
 }

@@ -45,6 +45,10 @@ pub const SUBSCRIBERS: &[(&str, Subscriber)] = &[
     ("nats-js", |topic, resume| {
         nats::subscriber(Via::JetStream, topic, resume)
     }),
+    // The stream in `servers/nats-stream.json` republishes what it has stored to these subjects.
+    ("nats-republished", |topic, _| {
+        nats::subscriber(Via::Tcp, &format!("out.{topic}"), None)
+    }),
     ("redis", |topic, _| redis::subscriber(topic)),
     ("raw", |topic, _| nchan::websocket(topic)),
 ];

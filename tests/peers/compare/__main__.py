@@ -1,0 +1,150 @@
+"""Compares fanfare with other push servers. Each runs alone on one CPU, and tests/peers measures it from another.
+
+  .ci/peers                  measures all scenarios, and updates the tables of docs/figures.md
+  .ci/peers cluster          the same for three nodes, and for the one-node figures in the table of ratios
+  .ci/peers poll-64          the same for one scenario
+  .ci/peers cluster-throughput --print --repetitions 1 --column fanfare --column JetStream
+                             a quick look, which changes no file
+  .ci/peers --guard          runs the tool's tests and a few scenarios; exits with 1 if fanfare exceeds a limit
+
+Needs two CPUs, a quiet machine, and Debian's packages of the other servers, which are installed if possible.
+Three nodes of NATS need version 2.10 or later.
+
+environment:
+  FANFARE_BIN  the binary to measure (default: a release build is made)
+  NATS_SERVER  the binary of NATS (default: nats-server on PATH)
+  TMPDIR       where the servers keep their data; it should be on a disk"""
+
+import argparse
+import json
+import os
+import resource
+import signal
+import subprocess
+import sys
+
+from . import cluster, guard, single, tables
+from .figures import RATIOS
+from .processes import FAILURES, NATS_HELP, ROOT, TOOL, Cell, Result, Results, Setup, build, find_program, nats_version
+
+TITLES = ({name: each[0] for name, each in single.SCENARIOS.items()}
+          | {name: each.title for name, each in cluster.SCENARIOS.items()})
+LISTING = "\n".join(["scenarios:", *(f"  {name:26}{title}" for name, title in TITLES.items())])
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog=".ci/peers", description=__doc__, epilog=LISTING,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("names", nargs="*", metavar="NAME", help="a scenario, or a part of the names of several")
+    parser.add_argument("--repetitions", type=int, default=3, metavar="N", help="runs of each cell (default: 3)")
+    parser.add_argument("--print", action="store_true", help="only print the tables")
+    parser.add_argument("--column", action="append", metavar="NAME",
+                        choices=list(dict.fromkeys([*single.COLUMNS, *cluster.COLUMNS])),
+                        help="measure only this column of the tables; can be repeated, and implies --print")
+    parser.add_argument("--guard", action="store_true", help="check the limits, and write nothing")
+    args = parser.parse_args()
+    if args.repetitions < 1:
+        parser.error("--repetitions must be at least 1")
+    if args.guard and (args.names or args.column):
+        parser.error("--guard has its own scenarios and columns")
+    return args
+
+
+def cells_of(scenario: str) -> list[Cell]:
+    if scenario in single.SCENARIOS:
+        return [(scenario, column) for column in single.SCENARIOS[scenario][2]]
+    return [(scenario, column) for column in cluster.SCENARIOS[scenario].columns]
+
+
+def choose(names: list[str], columns: list[str] | None) -> list[Cell]:
+    cells = []
+    for word in names or TITLES:
+        found = [word] if word in TITLES else [name for name in TITLES if word in name]
+        if not found:
+            raise SystemExit(f"peers: no scenario is named `{word}`\n{LISTING}")
+        cells += [cell for name in found for cell in cells_of(name)]
+    if "cluster" in names:
+        cells += [cell for ratio in RATIOS for cell in ratio.cells()]
+    if (cluster.OVERLOAD, cluster.FANFARE) in cells:
+        cells.append((cluster.THROUGHPUT, cluster.FANFARE))
+    cells = [cell for cell in dict.fromkeys(cells) if not columns or cell[1] in columns]
+    if not cells:
+        raise SystemExit("peers: these scenarios have none of these columns")
+    return cells
+
+
+def install(packages: str) -> bool:
+    return not packages or subprocess.run([ROOT / ".ci/install", *packages.split()]).returncode == 0
+
+
+def available(cells: list[Cell], nats: str | None) -> list[Cell]:
+    """Installs the other servers, and leaves out the one-node cells of those that cannot be installed."""
+    if any(name in cluster.SCENARIOS and column in cluster.NATS_COLUMNS for name, column in cells):
+        if not nats:
+            install("nats-server")
+        version = nats_version(nats or "nats-server")
+        if version < (2, 10):
+            found = f"is version {'.'.join(map(str, version))}" if version else "is missing or does not run"
+            raise SystemExit(f"peers: {nats or 'nats-server'} {found}, and `sync_interval` needs 2.10. {NATS_HELP}")
+    packages = {kind: server.packages for kind, server in single.SERVERS.items()}
+    packages["nats"] = "" if nats else "nats-server"
+    kinds = {cell: single.kind_of(cell) for cell in cells if cell[0] in single.SCENARIOS}
+    missing = {kind for kind in set(kinds.values()) if not install(packages[kind])}
+    return [cell for cell in cells if kinds.get(cell) not in missing]
+
+
+def measure_all(setup: Setup, cells: list[Cell], repetitions: int) -> Results:
+    """Measures the cells in turns, so that a temporary disturbance does not affect all runs of one cell."""
+    results: Results = {}
+
+    def record(cell: Cell, outcome: Result | str) -> None:
+        if not isinstance(outcome, str):
+            results.setdefault(cell, []).append(outcome)
+        summary = f"FAILED: {outcome}" if isinstance(outcome, str) else json.dumps(outcome)
+        print(f"peers: {cell[0]}: {cell[1]}: {summary}", file=sys.stderr, flush=True)
+
+    for repetition in range(repetitions):
+        for column in cluster.COLUMNS:
+            scenarios = [name for name in cluster.SCENARIOS if (name, column) in cells]
+            for name, outcome in cluster.measure(setup, column, scenarios, repetition):
+                record((name, column), outcome)
+        for cell in (cell for cell in cells if cell[0] in single.SCENARIOS):
+            try:
+                record(cell, single.measure(setup, cell))
+            except FAILURES as why:
+                record(cell, str(why))
+    return results
+
+
+def main() -> None:
+    args = parse_arguments()
+    chosen = guard.CELLS if args.guard else choose(args.names, args.column)
+    cpus = sorted(os.sched_getaffinity(0))
+    if len(cpus) < 2:
+        raise SystemExit("peers: needs two CPUs")
+    # Exiting by an exception stops the servers, too.
+    for each in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(each, lambda *_: sys.exit(1))
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+    # `.ci/install` looks for commands, and so finds Nchan's module, too.
+    os.environ["PATH"] += ":/usr/sbin:/usr/lib/nginx/modules"
+    fanfare, nats = find_program("FANFARE_BIN"), find_program("NATS_SERVER")
+    cells = available(chosen, nats)
+    if args.guard:
+        subprocess.run(["cargo", "test", "--quiet", "--locked"], cwd=TOOL, check=True, stdout=sys.stderr)
+    setup = Setup(fanfare=fanfare or build(ROOT, "fanfare", "-p", "fanfare-cli"), tool=build(TOOL, "fanfare-peers"),
+                  nats=nats or "nats-server", server_cpu=cpus[0], client_cpu=cpus[1])
+    results = measure_all(setup, cells, args.repetitions)
+    if args.guard:
+        sys.exit(0 if guard.within_limits(cells, results) else 1)
+    tables.show(results)
+    if not (args.print or args.column):
+        # A row of which a ratio needed only some cells must not replace the complete one.
+        complete = {name for name in TITLES if set(cells_of(name)) <= set(chosen)}
+        tables.write(setup, results, complete, args.repetitions)
+    if failed := [" ".join(cell) for cell in cells if len(results.get(cell, [])) < args.repetitions]:
+        raise SystemExit(f"peers: some or all runs failed: {'; '.join(failed)}")
+
+
+main()

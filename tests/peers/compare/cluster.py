@@ -1,0 +1,117 @@
+"""The scenarios in which each server runs as three nodes."""
+
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from functools import partial
+from typing import NamedTuple
+
+from .nodes import Cluster, elections, start_fanfare, start_jetstream
+from .processes import FAILURES, Result, Setup, run_tool
+
+FANFARE, MANY_SHARDS, FEW_SHARDS = "fanfare", "fanfare, 64 shards", "fanfare, 3 shards"
+JETSTREAM, JETSTREAM_SYNC = "JetStream", "JetStream, always syncing"
+COLUMNS: dict[str, Callable[[ExitStack, Setup], Cluster]] = {
+    FANFARE: start_fanfare,
+    MANY_SHARDS: partial(start_fanfare, shards=64),
+    FEW_SHARDS: partial(start_fanfare, shards=3),
+    JETSTREAM: start_jetstream,
+    JETSTREAM_SYNC: partial(start_jetstream, sync=True),
+}
+NATS_COLUMNS = (JETSTREAM, JETSTREAM_SYNC)
+SETTLE = 1  # seconds between the elections of a new cluster and its first clients
+OVERLOAD_ROUNDS = 5
+NEW_BEST = 1.2  # A smaller gain in throughput may be noise.
+
+
+class Scenario(NamedTuple):
+    title: str
+    arguments: str
+    columns: tuple[str, ...] = (FANFARE,)
+    subscriber: str = "fanfare-ws"
+    # Whether it must not run on a cluster that earlier scenarios have used.
+    new_cluster: bool = False
+
+
+THROUGHPUT, OVERLOAD, FAILOVER = "cluster-throughput", "cluster-overload", "cluster-failover"
+TOPICS = "fanout --subs 1000 --topics 1000 --pubs 16"
+# Scenarios run in this order, so that light loads do not pay for the snapshots of heavy ones.
+SCENARIOS = {
+    "cluster-rate-200": Scenario("200 messages a second: CPU per message; p50, p99", f"{TOPICS} --rate 200 --msgs 1000",
+                                 (FANFARE, JETSTREAM, JETSTREAM_SYNC)),
+    "cluster-rate-1000": Scenario("1,000 messages a second: CPU per message; p50, p99",
+                                  f"{TOPICS} --rate 1000 --msgs 4000", (FANFARE, JETSTREAM)),
+    "cluster-poll": Scenario("a short poll with nothing new: CPU per response", "poll --subs 64",
+                             subscriber="fanfare-poll"),
+    "cluster-longpoll": Scenario("1,000 long polls, 20 messages a second: CPU per response; p50, p99",
+                                 "fanout --rate 20 --msgs 60", subscriber="fanfare-longpoll"),
+    THROUGHPUT: Scenario("messages a second, 512 in flight", f"{TOPICS} --window 512 --secs 5", tuple(COLUMNS),
+                         new_cluster=True),
+    # A stream holds only 1,024 publishes without a response, so an open loop needs many streams. The load outlasts
+    # the publish timeout of 5 s, so that a queue that only grows shows as refusals.
+    OVERLOAD: Scenario("offered twice the best throughput: acks a second",
+                       "overload --subs 1000 --topics 1000 --pubs 64 --secs 6"),
+    # With fewer topics, each gets a message every 0.1 s, which is the resolution of the result.
+    FAILOVER: Scenario("write pause after `kill -9` of a leader, p99",
+                       "failover --subs 100 --topics 100 --pubs 16 --rate 1000 --secs 4", new_cluster=True),
+}
+
+
+def measure(setup: Setup, column: str, scenarios: list[str], repetition: int) -> Iterator[tuple[str, Result | str]]:
+    """Runs the scenarios on the column's clusters, and yields the result of each, or why it failed."""
+    best = None
+    with ExitStack() as stack:
+        cluster = None
+        for name in (name for name in SCENARIOS if name in scenarios):
+            try:
+                if cluster is None or SCENARIOS[name].new_cluster:
+                    stack.close()
+                    cluster = COLUMNS[column](stack, setup)
+                    cluster.leaders()
+                    time.sleep(SETTLE)
+                load = client(setup, cluster, column, name, repetition)
+                result = overload(cluster, load, best) if name == OVERLOAD else load("")
+            except FAILURES as why:
+                cluster = None
+                yield name, str(why)
+                continue
+            if name == THROUGHPUT:
+                best = result["per_s"]
+            yield name, result
+
+
+def client(setup: Setup, cluster: Cluster, column: str, name: str, repetition: int) -> Callable[[str], Result]:
+    """Returns a function that runs the scenario's load, with further arguments for the tool."""
+    scenario = SCENARIOS[name]
+    pids = [node.pid for node in cluster.nodes]
+    busiest = Counter(cluster.leaders()).most_common(1)[0][0]
+    # Clients on a leader's node save a hop. They use that node in every third repetition, instead of by chance.
+    choices = len(pids) - 1 if name == FAILOVER else len(pids)
+    node = cluster.nodes[(busiest + 1 + repetition % choices) % len(pids)]
+    subscriber, publisher = (
+        ("nats-republished", "nats-js") if column in NATS_COLUMNS else (scenario.subscriber, "fanfare-grpc")
+    )
+    arguments = (f"{scenario.arguments} --subscribe {subscriber}:{node.subscribe_port} "
+                 f"--publish {publisher}:{node.publish_port}")
+    if name == FAILOVER:
+        arguments += f" --kill {pids[busiest]}"
+    return lambda more: run_tool(setup, f"{arguments} {more}", pids)
+
+
+def overload(cluster: Cluster, load: Callable[[str], Result], best: float | None) -> Result:
+    """Offers twice the best throughput.
+
+    Long queues make larger batches, so this load can itself reach a higher throughput than any before. It is then
+    repeated at twice that."""
+    if best is None:
+        raise RuntimeError(f"needs the result of {THROUGHPUT}")
+    before = elections(cluster)
+    for _ in range(OVERLOAD_ROUNDS):
+        result = load(f"--rate {2 * best}")
+        if result["per_s"] <= NEW_BEST * best:
+            cluster.leaders()
+            return result | {"best_per_s": best, "of_best": result["per_s"] / best,
+                             "leaders_lost": elections(cluster) - before}
+        best = result["per_s"]
+    raise RuntimeError(f"throughput still grows with the load, at {best:.0f} messages a second")

@@ -1,0 +1,132 @@
+"""Turns the results of several runs into the figures of the tables."""
+
+import statistics
+from collections import Counter
+from collections.abc import Callable
+from operator import itemgetter
+from typing import NamedTuple
+
+from .cluster import FAILOVER, FANFARE, FEW_SHARDS, JETSTREAM, JETSTREAM_SYNC, MANY_SHARDS, OVERLOAD, THROUGHPUT
+from .processes import Cell, Result, Results
+
+
+def cpu(result: Result) -> float:
+    """The CPU time of a delivery, as a multiple of one bare `send`."""
+    return result["cpu_us"] / result["yardstick_us"]
+
+
+def cost(result: Result) -> float:
+    """Seconds, KiB, or else CPU time."""
+    return result.get("secs") or result.get("kib") or cpu(result)
+
+
+def unit(result: Result) -> str:
+    return " s" if "secs" in result else " KiB" if "kib" in result else ""
+
+
+def rounded(value: float) -> str:
+    return f"{value:,.0f}" if value >= 100 else f"{value:.2g}" if value < 9.95 else f"{value:.3g}"
+
+
+def median(runs: list[Result], field: str) -> float:
+    return statistics.median(run[field] for run in runs)
+
+
+def latencies(runs: list[Result]) -> str:
+    return ", ".join(rounded(median(runs, field) / 1000) for field in ("p50_us", "p99_us")) + " ms"
+
+
+def single_cell(scenario: str, runs: list[Result]) -> str:
+    shown = rounded(statistics.median(map(cost, runs)))
+    if scenario.startswith(("rate", "longpoll")):
+        shown += f"; {latencies(runs)}"
+    if scenario.startswith("resume"):
+        shown = f"{rounded(statistics.median(map(cpu, runs)))}; {shown}"
+    return shown + unit(runs[0])
+
+
+def cluster_cell(scenario: str, runs: list[Result]) -> str:
+    if scenario == THROUGHPUT:
+        return rounded(median(runs, "per_s"))
+    if scenario == FAILOVER:
+        return f"{rounded(median(runs, 'pause_s'))} s"
+    if scenario == OVERLOAD:
+        offered = 2 * median(runs, "best_per_s")
+        return f"{rounded(median(runs, 'per_s'))} of {rounded(offered)}; {overload_outcomes(runs)}"
+    shown = f"{rounded(median(runs, 'cpu_us'))} µs"
+    return f"{shown}; {latencies(runs)}" if "p50_us" in runs[0] else shown
+
+
+def overload_outcomes(runs: list[Result]) -> str:
+    """Sums up all runs, because a median would hide a run that lost a leader."""
+    totals: Counter[str] = Counter()
+    for run in runs:
+        totals.update({field: round(value) for field, value in run.items()})
+
+    def share(field: str) -> str:
+        return f"{rounded(100 * totals[field] / totals['offered'])} %"
+
+    refused = [f"{share(field)} `{field.removeprefix('refused_')}`"
+               for field in sorted(totals) if field.startswith("refused_")]
+    parts = [f"refused: {', '.join(refused) or 'none'}"]
+    if totals["unsent"]:
+        parts.append(f"not sent: {share('unsent')}")
+    return "; ".join([*parts, f"leaders lost: {totals['leaders_lost'] or 'none'}"])
+
+
+class Ratio(NamedTuple):
+    """A row of the summary: the median of one cell, divided by that of another if there is one."""
+
+    title: str
+    value: Callable[[Result], float]
+    cell: Cell
+    base: Cell | None = None
+    at_least: float | None = None
+    at_most: float | None = None
+
+    def cells(self) -> list[Cell]:
+        return [self.cell, self.base] if self.base else [self.cell]
+
+    def of(self, results: Results) -> float | None:
+        if not all(cell in results for cell in self.cells()):
+            return None
+        medians = [statistics.median(map(self.value, results[cell])) for cell in self.cells()]
+        return medians[0] / medians[1] if self.base else medians[0]
+
+    def target(self, value: float) -> str:
+        if self.at_least is not None:
+            return f"at least {self.at_least:g}" + ("" if value >= self.at_least else ": missed")
+        if self.at_most is not None:
+            return f"at most {self.at_most:g}" + ("" if value <= self.at_most else ": missed")
+        return "–"
+
+
+def versus(scenario: str, column: str) -> tuple[Cell, Cell]:
+    return (scenario, FANFARE), (scenario, column)
+
+
+RATIOS = [
+    Ratio("messages a second, relative to JetStream", itemgetter("per_s"), *versus(THROUGHPUT, JETSTREAM),
+          at_least=0.6),
+    Ratio("messages a second, relative to JetStream always syncing", itemgetter("per_s"),
+          *versus(THROUGHPUT, JETSTREAM_SYNC)),
+    Ratio("messages a second with 64 shards, relative to 3 shards", itemgetter("per_s"), (THROUGHPUT, MANY_SHARDS),
+          (THROUGHPUT, FEW_SHARDS), at_least=0.5),
+    Ratio("CPU per message at 200 a second, relative to JetStream always syncing", itemgetter("cpu_us"),
+          *versus("cluster-rate-200", JETSTREAM_SYNC), at_most=1),
+    Ratio("p50 at 1,000 a second, relative to JetStream", itemgetter("p50_us"), *versus("cluster-rate-1000", JETSTREAM),
+          at_most=10),
+    Ratio("write pause after `kill -9` of a leader, p99, in seconds", itemgetter("pause_s"), (FAILOVER, FANFARE),
+          at_most=1),
+    Ratio("acks a second at twice the best throughput, relative to the best", itemgetter("of_best"),
+          (OVERLOAD, FANFARE), at_least=0.9),
+    Ratio("CPU per short poll, relative to one Nchan", cpu, ("cluster-poll", FANFARE), ("poll-64", "Nchan")),
+    Ratio("CPU per long poll, relative to one Nchan", cpu, ("cluster-longpoll", FANFARE), ("longpoll-1000", "Nchan")),
+    Ratio("one node: CPU per HTTP publish in memory, relative to Nchan", cpu, *versus("topics-1000-http", "Nchan"),
+          at_most=1.3),
+    Ratio("one node: CPU to accept and subscribe a WebSocket, relative to Nchan", cpu, *versus("accept-10000", "Nchan"),
+          at_most=1.5),
+    Ratio("one node: CPU per message to 1,000 topics in memory, relative to NATS", cpu,
+          *versus("topics-1000", "NATS, WebSocket")),
+    Ratio("one node: CPU per long poll, relative to Nchan", cpu, *versus("longpoll-1000", "Nchan")),
+]

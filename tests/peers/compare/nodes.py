@@ -1,0 +1,124 @@
+"""Starts three nodes of fanfare or of NATS JetStream, all on one CPU."""
+
+import http.client
+import json
+import re
+import socket
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, closing
+from typing import Any, NamedTuple, TypeVar
+
+from .processes import TOOL, Setup, free_ports, run, server, temporary_directory, write_config
+
+NAMES = ("n0", "n1", "n2")
+ELECTION_TIMEOUT = 60  # seconds
+T = TypeVar("T")
+
+
+class Node(NamedTuple):
+    pid: int
+    subscribe_port: int
+    publish_port: int
+    ops_port: int | None = None
+
+
+class Cluster(NamedTuple):
+    nodes: list[Node]
+    # Waits until every shard, or the stream, has a leader, and returns the index of each leader's node.
+    leaders: Callable[[], list[int]]
+
+
+def wait_for(what: str, attempt: Callable[[], T | None]) -> T:
+    deadline = time.monotonic() + ELECTION_TIMEOUT
+    while (result := attempt()) is None:
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"timed out waiting for {what}")
+        time.sleep(0.2)
+    return result
+
+
+def start_fanfare(stack: ExitStack, setup: Setup, shards: int | None = None) -> Cluster:
+    """Starts a cluster with default settings. It stops when the stack is closed."""
+    ports = free_ports(4 * len(NAMES))
+    edge, grpc, peer, ops = (ports[at::4] for at in range(4))
+    seeds = ",".join(f"127.0.0.1:{port}" for port in peer)
+    nodes = []
+    for at, name in enumerate(NAMES):
+        directory = temporary_directory(stack)
+        command = [setup.fanfare, "serve", "--insecure-open", "--cluster", "peers", "--name", name,
+                   "--data", str(directory / "data"), "--seeds", seeds]
+        for flag, port in (("--edge", edge), ("--grpc", grpc), ("--peer", peer), ("--ops", ops)):
+            command += [flag, f"127.0.0.1:{port[at]}"]
+        pid = stack.enter_context(server(setup, command, directory, [peer[at], ops[at]]))
+        nodes.append(Node(pid, edge[at], grpc[at], ops[at]))
+
+    wait = ("--wait", f"{ELECTION_TIMEOUT}s")
+    size = ("--shards", str(shards)) if shards else ()
+    run(setup.fanfare, "cluster", "init", *size, *wait, "--ops", f"http://127.0.0.1:{ops[0]}")
+    for each in ops:
+        run(setup.fanfare, "health", *wait, "--ops", f"http://127.0.0.1:{each}")
+
+    def leaders() -> list[int] | None:
+        status = json.loads(run(setup.fanfare, "cluster", "status", "--json", "--grpc", f"http://127.0.0.1:{grpc[0]}"))
+        if any(shard["leader"] is None for shard in status["shards"]):
+            return None
+        index = {node["id"]: NAMES.index(node["name"]) for node in status["nodes"]}
+        return [index[shard["leader"]] for shard in status["shards"]]
+
+    return Cluster(nodes, lambda: wait_for("a leader of every shard", leaders))
+
+
+def elections(cluster: Cluster) -> int:
+    """Returns how often a group of a fanfare cluster has lost its leader and elected one.
+
+    Comparing leaders would also count the transfers by which a new cluster balances them."""
+    total = 0
+    for node in cluster.nodes:
+        with closing(http.client.HTTPConnection("127.0.0.1", node.ops_port, timeout=10)) as connection:
+            connection.request("GET", "/metrics")
+            found = re.search(rb"^fanfare_elections_total (\d+)", connection.getresponse().read(), re.MULTILINE)
+        if not found:
+            raise RuntimeError("a node has no metric fanfare_elections_total")
+        total += int(found[1])
+    return total
+
+
+def start_jetstream(stack: ExitStack, setup: Setup, sync: bool = False) -> Cluster:
+    """Starts a cluster with one stream of three replicas. It stops when the stack is closed."""
+    ports = free_ports(2 * len(NAMES))
+    client, route = ports[0::2], ports[1::2]
+    routes = ", ".join(f"nats://127.0.0.1:{port}" for port in route)
+    nodes = []
+    for at, name in enumerate(NAMES):
+        directory = temporary_directory(stack)
+        config = write_config("nats-cluster.conf", directory, {
+            "name": name, "dir": str(directory), "port": str(client[at]), "port2": str(route[at]),
+            "routes": routes, "sync": "sync_interval: always" if sync else "",
+        })
+        pid = stack.enter_context(server(setup, [setup.nats, "-c", str(config)], directory, [client[at]]))
+        nodes.append(Node(pid, client[at], client[at]))
+
+    stream = (TOOL / "servers/nats-stream.json").read_text()
+
+    def leaders() -> list[int] | None:
+        # Creating a stream is idempotent, and the response names its leader.
+        response = nats_request(client[0], "$JS.API.STREAM.CREATE.BENCH", stream)
+        leader = response.get("cluster", {}).get("leader")
+        return [NAMES.index(leader)] if leader else None
+
+    return Cluster(nodes, lambda: wait_for("a leader of the JetStream stream", leaders))
+
+
+def nats_request(port: int, subject: str, body: str) -> dict[str, Any]:
+    """Returns the response, or an empty one if none arrives, as happens while JetStream has no leader."""
+    with socket.create_connection(("127.0.0.1", port), 1) as connection, connection.makefile("rb") as lines:
+        request = f'CONNECT {{"verbose":false}}\r\nSUB reply 1\r\nPUB {subject} reply {len(body)}\r\n{body}\r\n'
+        connection.sendall(request.encode())
+        try:
+            for line in lines:
+                if line.startswith(b"MSG "):
+                    return dict(json.loads(lines.read(int(line.split()[-1]))))
+        except TimeoutError:
+            pass
+    return {}

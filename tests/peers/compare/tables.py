@@ -1,0 +1,98 @@
+"""Formats the tables, and updates them in docs/figures.md."""
+
+import os
+import platform
+import re
+import subprocess
+import sys
+from collections.abc import Callable
+from typing import NamedTuple
+
+from . import cluster, single
+from .figures import RATIOS, cluster_cell, rounded, single_cell
+from .processes import ROOT, Result, Results, Setup, nats_version
+
+PAGE = ROOT / "docs/figures.md"
+MAX_OTHER_WORK = 0.1  # of the CPU time
+
+
+class Table(NamedTuple):
+    marker: str  # The table is between <!-- MARKER:begin --> and <!-- MARKER:end -->.
+    columns: list[str]
+    titles: list[str]  # of all rows, measured or not
+    rows: dict[str, list[str]]  # the cells of the measured rows, by title
+
+    def lines(self, old_lines: list[str]) -> list[str]:
+        """Returns the table as Markdown. A row that was not measured is kept if it is among the old lines."""
+        rows = {line.removeprefix("| ").split(" | ")[0]: line for line in old_lines}
+        rows |= {title: markdown_row([title, *cells]) for title, cells in self.rows.items()}
+        header = [markdown_row(["", *self.columns]), "|---" * (len(self.columns) + 1) + "|"]
+        return header + [rows[title] for title in self.titles if title in rows]
+
+
+def markdown_row(cells: list[str]) -> str:
+    return f"| {' | '.join(cells)} |"
+
+
+def scenario_table(marker: str, titles: dict[str, str], columns: list[str], results: Results,
+                   text: Callable[[str, list[Result]], str]) -> Table:
+    rows = {}
+    for name, title in titles.items():
+        cells = [results.get((name, column), []) for column in columns]
+        if not any(cells):
+            continue
+        shares = [run["other_share"] for runs in cells for run in runs if "other_share" in run]
+        other_work = f"{max(shares):.0%}" if shares else "–"
+        rows[title] = [*(text(name, runs) if runs else "–" for runs in cells), other_work]
+    return Table(marker, [*columns, "other work"], list(titles.values()), rows)
+
+
+def tables(results: Results, scenarios: set[str]) -> list[Table]:
+    """Returns the rows of these scenarios, and every ratio for which there are results."""
+    chosen = {cell: runs for cell, runs in results.items() if cell[0] in scenarios}
+    ratios = {ratio.title: [f"{value:.2f}" if value < 10 else rounded(value), ratio.target(value)]
+              for ratio in RATIOS if (value := ratio.of(results)) is not None}
+    return [
+        scenario_table("peers", {name: each[0] for name, each in single.SCENARIOS.items()}, single.COLUMNS, chosen,
+                       single_cell),
+        scenario_table("cluster", {name: each.title for name, each in cluster.SCENARIOS.items()},
+                       list(cluster.COLUMNS), chosen, cluster_cell),
+        Table("ratios", ["measured", "target"], [ratio.title for ratio in RATIOS], ratios),
+    ]
+
+
+def show(results: Results) -> None:
+    for table in tables(results, {scenario for scenario, _ in results}):
+        if table.rows:
+            print("\n".join(["", *table.lines([])]), flush=True)
+    busy = {scenario for (scenario, _), runs in results.items()
+            if any(run.get("other_share", 0) > MAX_OTHER_WORK for run in runs)}
+    if busy:
+        print(f"\npeers: other work took over {MAX_OTHER_WORK:.0%} of the CPU time. Repeat these on a quiet machine: "
+              + " ".join(sorted(busy)), file=sys.stderr)
+
+
+def package_version(package: str) -> str:
+    dpkg_query = subprocess.run(["dpkg-query", "-W", "-f", "${Version}", package], capture_output=True, text=True)
+    found = re.match(r"(?:\d+:)?([\d.]+)", dpkg_query.stdout)
+    return found[1] if found else "–"
+
+
+def write(setup: Setup, results: Results, scenarios: set[str], repetitions: int) -> None:
+    """Replaces the rows of these scenarios and the measured ratios in the page, and keeps the other rows."""
+    nats = f"NATS {'.'.join(map(str, nats_version(setup.nats))) or '–'}"
+    nchan = f"Nchan {package_version('libnginx-mod-nchan')}"
+    versions = {"peers": f"{nchan}, {nats}, Redis {package_version('redis-server')}", "cluster": nats,
+                "ratios": f"{nchan}, {nats}"}
+    runs = f"medians of {repetitions} runs" if repetitions > 1 else "one run"
+    page = PAGE.read_text()
+    for table in tables(results, scenarios):
+        if table.rows:
+            before, begin, rest = page.partition(f"<!-- {table.marker}:begin -->")
+            old, end, after = rest.partition(f"<!-- {table.marker}:end -->")
+            if not end:
+                raise SystemExit(f"peers: {PAGE} lacks the comments {table.marker}:begin and {table.marker}:end")
+            about = f"{os.cpu_count()} CPUs ({platform.machine()}); {versions[table.marker]}; {runs}."
+            page = "\n".join([before + begin, about, "", *table.lines(old.splitlines()), end + after])
+    PAGE.write_text(page)
+    print(f"peers: written to {PAGE}", file=sys.stderr)
