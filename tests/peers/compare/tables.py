@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from . import cluster, single
 from .figures import RATIOS, cluster_cell, rounded, single_cell
-from .processes import ROOT, Result, Results, Setup, nats_version
+from .processes import ROOT, Cell, Result, Results, Setup, nats_version
 
 PAGE = ROOT / "docs/figures.md"
 MAX_OTHER_WORK = 0.1  # of the CPU time
@@ -21,6 +21,7 @@ class Table(NamedTuple):
     columns: list[str]
     titles: list[str]  # of all rows, measured or not
     rows: dict[str, list[str]]  # the cells of the measured rows, by title
+    sources: list[Cell]  # what was measured for those rows
 
     def lines(self, old_lines: list[str]) -> list[str]:
         """Returns the table as Markdown. A row that was not measured is kept if it is among the old lines."""
@@ -44,7 +45,8 @@ def scenario_table(marker: str, titles: dict[str, str], columns: list[str], resu
         shares = [run["other_share"] for runs in cells for run in runs if "other_share" in run]
         other_work = f"{max(shares):.0%}" if shares else "–"
         rows[title] = [*(text(name, runs) if runs else "–" for runs in cells), other_work]
-    return Table(marker, [*columns, "other work"], list(titles.values()), rows)
+    return Table(marker, [*columns, "other work"], list(titles.values()), rows,
+                 [cell for cell in results if cell[0] in titles])
 
 
 def tables(results: Results, scenarios: set[str]) -> list[Table]:
@@ -57,7 +59,8 @@ def tables(results: Results, scenarios: set[str]) -> list[Table]:
                        single_cell),
         scenario_table("cluster", {name: each.title for name, each in cluster.SCENARIOS.items()},
                        list(cluster.COLUMNS), chosen, cluster_cell),
-        Table("ratios", ["measured", "target"], [ratio.title for ratio in RATIOS], ratios),
+        Table("ratios", ["measured", "target"], [ratio.title for ratio in RATIOS], ratios,
+              [cell for ratio in RATIOS if ratio.title in ratios for cell in ratio.cells()]),
     ]
 
 
@@ -78,12 +81,21 @@ def package_version(package: str) -> str:
     return found[1] if found else "–"
 
 
+def measured_versions(setup: Setup, cells: list[Cell]) -> dict[str, str]:
+    """Returns the versions of the other servers that these cells use."""
+    versions = {}
+    for _, column in cells:
+        if column == "Nchan":
+            versions["Nchan"] = package_version("libnginx-mod-nchan")
+        elif column == "Redis":
+            versions["Redis"] = package_version("redis-server")
+        elif column.startswith(("NATS", "JetStream")):
+            versions["NATS"] = ".".join(map(str, nats_version(setup.nats)))
+    return versions
+
+
 def write(setup: Setup, results: Results, scenarios: set[str], repetitions: int) -> None:
     """Replaces the rows of these scenarios and the measured ratios in the page, and keeps the other rows."""
-    nats = f"NATS {'.'.join(map(str, nats_version(setup.nats))) or '–'}"
-    nchan = f"Nchan {package_version('libnginx-mod-nchan')}"
-    versions = {"peers": f"{nchan}, {nats}, Redis {package_version('redis-server')}", "cluster": nats,
-                "ratios": f"{nchan}, {nats}"}
     runs = f"medians of {repetitions} runs" if repetitions > 1 else "one run"
     page = PAGE.read_text()
     for table in tables(results, scenarios):
@@ -92,7 +104,11 @@ def write(setup: Setup, results: Results, scenarios: set[str], repetitions: int)
             old, end, after = rest.partition(f"<!-- {table.marker}:end -->")
             if not end:
                 raise SystemExit(f"peers: {PAGE} lacks the comments {table.marker}:begin and {table.marker}:end")
-            about = f"{os.cpu_count()} CPUs ({platform.machine()}); {versions[table.marker]}; {runs}."
+            # The rows that are kept may be of servers that did not run this time.
+            versions = dict(re.findall(r"(Nchan|NATS|Redis) (\d[\d.]*)[,;]", old))
+            versions |= measured_versions(setup, table.sources)
+            servers = ", ".join(f"{name} {version}" for name, version in sorted(versions.items()))
+            about = "; ".join(filter(None, [f"{os.cpu_count()} CPUs ({platform.machine()})", servers, runs])) + "."
             page = "\n".join([before + begin, about, "", *table.lines(old.splitlines()), end + after])
     PAGE.write_text(page)
     print(f"peers: written to {PAGE}", file=sys.stderr)
