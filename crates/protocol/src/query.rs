@@ -139,7 +139,7 @@ impl ReadQuery {
             } else if name == "from" {
                 from.push(read_since(&value)?);
             } else if name == "join" && route != ReadRoute::Ws {
-                joins.push(value);
+                joins.push(value.into_owned());
             } else if route.parameters().any(|known| *known == name) {
                 given.put(name, value)?;
             } else if route == ReadRoute::Sse && extra::is_last_event_id(&name) {
@@ -177,7 +177,7 @@ impl ReadQuery {
         route: ReadRoute,
         topics: Vec<TopicName>,
         from: Vec<Since>,
-        given: &SingleParameters,
+        given: &SingleParameters<'_>,
         accept: Option<&str>,
     ) -> Result<Self, Refusal> {
         let one = topics.len() == 1;
@@ -290,17 +290,20 @@ impl PublishQuery {
     }
 }
 
-fn timeout(given: &SingleParameters) -> Result<Duration, Refusal> {
+fn timeout(given: &SingleParameters<'_>) -> Result<Duration, Refusal> {
     let seconds = given.seconds("timeout", 1, 30)?;
     Ok(seconds.map_or(PublishQuery::TIMEOUT, Duration::from_secs))
 }
 
 /// The parameters that may appear only once.
 #[derive(Default)]
-struct SingleParameters(Vec<(String, String)>);
+struct SingleParameters<'a>(Vec<Pair<'a>>);
 
-impl SingleParameters {
-    fn put(&mut self, name: String, value: String) -> Result<(), Refusal> {
+/// A decoded name and value.
+type Pair<'a> = (Cow<'a, str>, Cow<'a, str>);
+
+impl<'a> SingleParameters<'a> {
+    fn put(&mut self, name: Cow<'a, str>, value: Cow<'a, str>) -> Result<(), Refusal> {
         if self.get(&name).is_some() {
             return Err(refused(&name, "this parameter is given twice"));
         }
@@ -402,14 +405,14 @@ pub(crate) fn read_since(text: &str) -> Result<Since, Refusal> {
 
 /// Returns the decoded pairs of a query in order, without those that third parties add. `+` is a
 /// space, as in a form.
-fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String), Refusal>> {
+fn pairs(query: &str) -> impl Iterator<Item = Result<Pair<'_>, Refusal>> {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     pairs.filter_map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let Some(name) = decode(name) else {
             return Some(Err(refused(&clip(name), "not a valid parameter name")));
         };
-        if extra::is_extra(&name, value) {
+        if !READ.contains(&&*name) && extra::is_extra(&name, value) {
             return None;
         }
         Some(match decode(value) {
@@ -420,7 +423,10 @@ fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String), Refusal>>
 }
 
 /// Decodes `%XX` and `+`. Returns `None` if `text` is not percent-encoded UTF-8.
-pub(crate) fn decode(text: &str) -> Option<String> {
+pub(crate) fn decode(text: &str) -> Option<Cow<'_, str>> {
+    if !text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
+        return Some(Cow::Borrowed(text));
+    }
     // `percent_decode_str` passes a malformed escape through, but the protocol refuses it.
     let is_hex = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     let mut escapes = text.split('%').skip(1);
@@ -431,7 +437,8 @@ pub(crate) fn decode(text: &str) -> Option<String> {
         true => Cow::Owned(text.replace('+', " ")),
         false => Cow::Borrowed(text),
     };
-    Some(percent_decode_str(&text).decode_utf8().ok()?.into_owned())
+    let decoded = percent_decode_str(&text).decode_utf8().ok()?;
+    Some(Cow::Owned(decoded.into_owned()))
 }
 
 /// Appends `text` with everything but letters, digits, `-`, `.`, `_` and `~` percent-encoded.

@@ -71,8 +71,8 @@ impl EncodedRun {
         for message in messages {
             let begin = out.len();
             let position = message.position;
-            let own = format
-                .one_topic
+            // A WebSocket has the cursor in the frame, and not in each item.
+            let own = (format.one_topic && format.carrier != Carrier::Ws)
                 .then(|| Cursor::text_of_one(topic_hash, position));
             let own = own.as_deref();
             match format.carrier {
@@ -274,7 +274,8 @@ fn frame_len(spans: &[Span], room: usize) -> usize {
 
 /// Returns the bytes after the items of a frame.
 fn frame_end(cursor: Option<&str>) -> Vec<u8> {
-    let mut end = vec![b']'];
+    let mut end = Vec::with_capacity(FRAME_ROOM + cursor.map_or(0, str::len));
+    end.push(b']');
     if let Some(cursor) = cursor {
         put_name(&mut end, "cursor");
         put_string(&mut end, cursor);

@@ -45,9 +45,9 @@ pub fn put_length(out: &mut Vec<u8>, masked: u8, len: u64) {
 pub fn put_text_with(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let begin = out.len();
     write(out);
-    let mut header = Vec::with_capacity(10);
-    put_text_header(&mut header, out.len() - begin);
-    out.splice(begin..begin, header);
+    let len = out.len() - begin;
+    put_text_header(out, len);
+    out[begin..].rotate_right(header_len(len));
 }
 
 /// Appends a Ping without payload.

@@ -7,9 +7,7 @@ use fanfare_core::rule::Class;
 
 use super::item::Malformed;
 use super::members::{InvalidMember, Members};
-use super::write::{
-    put_enum_field_if, put_name, put_number, put_string_field, put_unescaped_field_if,
-};
+use super::write::{put_enum_field_if, put_name, put_number, put_position, put_string_field};
 use crate::spelling::Named;
 
 /// An ack as a client received it.
@@ -36,7 +34,9 @@ impl Acked {
     /// Appends its members to an object. Ack `none` has neither position nor `duplicate`.
     pub(super) fn put_members(&self, out: &mut Vec<u8>) {
         put_string_field(out, "topic", self.topic.as_str());
-        put_unescaped_field_if(out, "position", self.position);
+        if let Some(position) = self.position {
+            put_position(out, "position", position);
+        }
         put_enum_field_if(out, "class", self.class.as_ref());
         put_string_field(out, "reached", self.reached.as_str());
         if self.position.is_some() {

@@ -12,8 +12,9 @@ use fanfare_core::position::Position;
 use super::charset::utf8;
 use super::members::{InvalidMember, Members, read_string};
 use super::write::{
-    is_json, put_base64, put_begin, put_minified, put_name, put_number, put_string_field,
-    put_string_field_if, put_time, put_unescaped_field, read_base64, replace_lone_surrogates,
+    is_json, put_base64, put_begin, put_minified, put_name, put_number, put_position,
+    put_string_field, put_string_field_if, put_time, put_unescaped_field, read_base64,
+    replace_lone_surrogates,
 };
 use crate::spelling::Spelled;
 
@@ -36,7 +37,7 @@ pub(crate) fn put_message(
     } = &**meta;
     out.extend_from_slice(b"{\"type\":\"message\"");
     put_string_field(out, "topic", topic.as_str());
-    put_unescaped_field(out, "position", position);
+    put_position(out, "position", *position);
     put_name(out, "time");
     out.push(b'"');
     put_time(out, *wall_ms);
@@ -68,6 +69,12 @@ pub(super) fn put_tags(out: &mut Vec<u8>, tags: &Tags) {
 
 /// Appends `data` or `data_base64`. A payload that does not match its content type is base64.
 fn put_payload(out: &mut Vec<u8>, content_type: &ContentType, payload: &[u8]) {
+    // The default type of text is common, and needs no parsing.
+    if content_type.as_str() == ContentType::TEXT
+        && let Ok(text) = std::str::from_utf8(payload)
+    {
+        return put_string_field(out, "data", text);
+    }
     if content_type.is_json() && is_json(payload) {
         put_name(out, "data");
         let begin = out.len();

@@ -14,8 +14,8 @@ use super::item::{Malformed, Received};
 use super::members::{InvalidMember, Members};
 use super::problem::Problem;
 use super::write::{
-    put_begin, put_enum_field_if, put_list, put_name, put_number, put_number_if, put_string,
-    put_string_field, put_string_field_if, put_unescaped_field, put_unescaped_field_if,
+    put_begin, put_enum_field_if, put_integer, put_list, put_name, put_number_if, put_position,
+    put_string, put_string_field, put_string_field_if, put_unescaped_field_if,
 };
 use crate::spelling::{AnswerKind, Named};
 
@@ -128,7 +128,7 @@ impl Subscribed {
         put_string_field(out, "class", self.class.as_str());
         put_string_field(out, "answer", self.answer.as_str());
         put_unescaped_field_if(out, "from", self.from);
-        put_unescaped_field(out, "head", self.head);
+        put_position(out, "head", self.head);
     }
 
     /// Reads those members, and the cursor if there is one.
@@ -228,14 +228,14 @@ impl ServerFrame {
                 put_begin(out, "welcome", welcome.id);
                 put_string_field(out, "session", &welcome.session);
                 put_string_field(out, "node", &welcome.node);
-                put_number(out, "heartbeat_ms", welcome.heartbeat_ms);
+                put_integer(out, "heartbeat_ms", welcome.heartbeat_ms);
                 put_number_if(out, "expires_in_ms", welcome.expires_in_ms);
                 put_name(out, "limits");
                 out.push(b'{');
-                put_number(out, "max_topics", welcome.limits.max_topics);
-                put_number(out, "max_frame", welcome.limits.max_frame);
-                put_number(out, "max_payload", welcome.limits.max_payload);
-                put_number(out, "in_flight", welcome.limits.in_flight);
+                put_integer(out, "max_topics", welcome.limits.max_topics);
+                put_integer(out, "max_frame", welcome.limits.max_frame);
+                put_integer(out, "max_payload", welcome.limits.max_payload);
+                put_integer(out, "in_flight", welcome.limits.in_flight);
                 out.push(b'}');
                 let put = |out: &mut Vec<u8>, feature: &String| put_string(out, feature);
                 put_list(out, "features", &welcome.features, put);

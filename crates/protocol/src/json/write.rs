@@ -6,6 +6,7 @@ use std::io::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use fanfare_core::position::Position;
 use jiff::Timestamp;
 use jiff::fmt::temporal::DateTimePrinter;
 use serde_json::value::RawValue;
@@ -28,10 +29,9 @@ pub(crate) fn put_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     let bytes = text.as_bytes();
     let mut done = 0;
-    for (at, &byte) in bytes.iter().enumerate() {
-        if byte >= 0x20 && byte != b'"' && byte != b'\\' {
-            continue;
-        }
+    while let Some(plain) = first_to_escape(&bytes[done..]) {
+        let at = done + plain;
+        let byte = bytes[at];
         out.extend_from_slice(&bytes[done..at]);
         done = at + 1;
         match byte {
@@ -50,7 +50,22 @@ pub(crate) fn put_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
 }
 
+/// Returns the offset of the first byte that a JSON string must escape.
+fn first_to_escape(bytes: &[u8]) -> Option<usize> {
+    const BLOCK: usize = 16;
+    let must_escape = |byte: &u8| (*byte < 0x20) | (*byte == b'"') | (*byte == b'\\');
+    // A block is tested without branches, so that the compiler can use vector instructions.
+    let is_plain = |block: &&[u8; BLOCK]| {
+        !block
+            .iter()
+            .fold(false, |any, byte| any | must_escape(byte))
+    };
+    let plain = bytes.as_chunks().0.iter().take_while(is_plain).count() * BLOCK;
+    Some(plain + bytes[plain..].iter().position(must_escape)?)
+}
+
 /// Appends `,"name":`, or `"name":` at the start of an object.
+#[inline]
 pub(crate) fn put_name(out: &mut Vec<u8>, name: &str) {
     if out.last() != Some(&b'{') {
         out.push(b',');
@@ -61,6 +76,7 @@ pub(crate) fn put_name(out: &mut Vec<u8>, name: &str) {
 }
 
 /// Appends a member whose value is a string.
+#[inline]
 pub(crate) fn put_string_field(out: &mut Vec<u8>, name: &str, text: &str) {
     put_name(out, name);
     put_string(out, text);
@@ -95,6 +111,33 @@ pub(super) fn put_enum_field_if<T: Spelled>(
     word: Option<&Named<T>>,
 ) {
     put_string_field_if(out, name, word.map(Named::as_str));
+}
+
+/// Appends a member whose value is a position.
+pub(crate) fn put_position(out: &mut Vec<u8>, name: &str, position: Position) {
+    put_name(out, name);
+    out.push(b'"');
+    put_decimal(out, position.epoch.0);
+    out.push(b'-');
+    put_decimal(out, position.offset.0);
+    out.push(b'"');
+}
+
+/// Like [`put_number`] for a `u64`, but without the cost of `Display`.
+pub(crate) fn put_integer(out: &mut Vec<u8>, name: &str, value: u64) {
+    put_name(out, name);
+    put_decimal(out, value);
+}
+
+fn put_decimal(out: &mut Vec<u8>, mut value: u64) {
+    let begin = out.len();
+    loop {
+        out.push(b'0' + (value % 10) as u8);
+        value /= 10;
+        if value == 0 {
+            return out[begin..].reverse();
+        }
+    }
 }
 
 /// Appends a member whose value is a number or a boolean.
@@ -311,6 +354,20 @@ mod tests {
         fn strings_are_valid_json(text in "\\PC*|[\\x00-\\x7f]*") {
             let json = shown(|out| put_string(out, &text));
             prop_assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
+        }
+
+        #[test]
+        fn an_escape_is_found_at_any_offset(before in "[ -!#-Zé]{0,70}", escape in "[\\x00-\\x1f\"\\\\]") {
+            let text = format!("{before}{escape}{before}");
+            prop_assert_eq!(first_to_escape(text.as_bytes()), Some(before.len()));
+            prop_assert_eq!(first_to_escape(before.as_bytes()), None);
+        }
+
+        #[test]
+        fn integers_and_positions_are_written_as_displayed(epoch: u64, offset in 0..1_000_u64) {
+            let at = Position::new(epoch, offset);
+            prop_assert_eq!(shown(|out| put_position(out, "at", at)), shown(|out| put_unescaped_field(out, "at", at)));
+            prop_assert_eq!(shown(|out| put_integer(out, "n", epoch)), shown(|out| put_number(out, "n", epoch)));
         }
 
         #[test]

@@ -60,7 +60,7 @@ pub(super) fn is_extra(name: &str, value: &str) -> bool {
 pub(super) fn optional(query: &str, name: &str) -> Option<String> {
     let mut pairs = query.split('&');
     let value = pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
-    super::decode(value)
+    super::decode(value).map(Into::into)
 }
 
 /// Returns true for any spelling of `lastEventId`.

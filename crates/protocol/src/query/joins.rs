@@ -34,7 +34,7 @@ pub struct UrlJoins {
 impl UrlJoins {
     pub(super) fn read(
         topics: &[String],
-        given: &SingleParameters,
+        given: &SingleParameters<'_>,
         query: &str,
     ) -> Result<Self, Refusal> {
         if topics.is_empty() {

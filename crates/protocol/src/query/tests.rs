@@ -320,7 +320,7 @@ proptest! {
     fn encoded_text_is_decoded(text in "\\PC{0,40}") {
         let encoded = shown(|out| put_encoded(out, &text));
         prop_assert!(encoded.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._~%".contains(&b)));
-        prop_assert_eq!(decode(&encoded), Some(text));
+        prop_assert_eq!(decode(&encoded), Some(text.into()));
     }
 
     #[test]
