@@ -198,6 +198,9 @@ impl DeliveryLink {
                     () = self.wake_writer.notified() => {}
                     () = clock.sleep_until(digest_at) => {}
                 }
+                // Tokio runs a woken task next. Without this, each message would pass through the
+                // link and the relay alone, although other publishers are ready.
+                tokio::task::yield_now().await;
             }
             for message in messages {
                 let sent = tokio::select! { biased;

@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use futures_util::future::{BoxFuture, FutureExt as _, poll_fn};
@@ -150,17 +151,42 @@ pub trait Connector: Send + Sync + 'static {
 }
 
 /// A TCP socket. Dropping the last holder closes it.
-struct TcpSocket(tokio::net::TcpStream);
+struct TcpSocket {
+    stream: tokio::net::TcpStream,
+    /// True until the first read of an accepted connection. A busy node usually finds the request
+    /// already there, so that read does not wait for Tokio to learn that the socket is readable.
+    is_unread: AtomicBool,
+    /// True until the first write, which does not wait for Tokio either.
+    is_unwritten: AtomicBool,
+}
+
+impl TcpSocket {
+    fn stream(stream: tokio::net::TcpStream, is_accepted: bool) -> Stream {
+        Stream::new(Arc::new(Self {
+            stream,
+            is_unread: AtomicBool::new(is_accepted),
+            is_unwritten: AtomicBool::new(true),
+        }))
+    }
+
+    fn recv(&self, buf: &mut [u8]) -> io::Result<usize> {
+        Ok(rustix::net::recv(&self.stream, buf, RecvFlags::empty())?.1)
+    }
+}
 
 impl Socket for TcpSocket {
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.poll_read_ready(cx)
+        match self.is_unread.load(Ordering::Relaxed) {
+            true => Poll::Ready(Ok(())),
+            false => self.stream.poll_read_ready(cx),
+        }
     }
 
     fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
         let mut part = None;
-        let read = self.0.try_io(Interest::READABLE, || {
-            let (_, count) = rustix::net::recv(&self.0, &mut *buf, RecvFlags::empty())?;
+        let read = self.stream.try_io(Interest::READABLE, || {
+            self.is_unread.store(false, Ordering::Relaxed);
+            let count = self.recv(buf)?;
             if count == 0 || count == buf.len() {
                 return Ok(count);
             }
@@ -169,33 +195,37 @@ impl Socket for TcpSocket {
             part = Some(count);
             Err(io::ErrorKind::WouldBlock.into())
         });
+        if self.is_unread.load(Ordering::Relaxed) {
+            // The readiness flag is untouched, so Tokio still reports whatever this read leaves.
+            self.is_unread.store(false, Ordering::Relaxed);
+            return self.recv(buf);
+        }
         part.map_or(read, Ok)
     }
 
     fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.poll_write_ready(cx)
+        self.stream.poll_write_ready(cx)
     }
 
     fn try_write(&self, buf: &[u8]) -> io::Result<usize> {
-        self.0.try_write(buf)
+        if self.is_unwritten.load(Ordering::Relaxed) {
+            self.is_unwritten.store(false, Ordering::Relaxed);
+            return socket2::SockRef::from(&self.stream).send(buf);
+        }
+        self.stream.try_write(buf)
     }
 
     fn try_write_vectored(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        self.0.try_write_vectored(bufs)
+        self.stream.try_write_vectored(bufs)
     }
 
     fn local_addr(&self) -> Option<SocketAddr> {
-        self.0.local_addr().ok()
+        self.stream.local_addr().ok()
     }
 
     fn shutdown_write(&self) -> io::Result<()> {
-        rustix::net::shutdown(&self.0, rustix::net::Shutdown::Write).map_err(io::Error::from)
+        rustix::net::shutdown(&self.stream, rustix::net::Shutdown::Write).map_err(io::Error::from)
     }
-}
-
-fn tcp(stream: tokio::net::TcpStream) -> io::Result<Stream> {
-    stream.set_nodelay(true)?;
-    Ok(Stream::new(Arc::new(TcpSocket(stream))))
 }
 
 /// The length of the accept queue, which the kernel may cap (`net.core.somaxconn`). When a node or
@@ -253,6 +283,8 @@ fn listen(address: SocketAddr) -> io::Result<tokio::net::TcpListener> {
     };
     // Without this, a restarted node could not bind until its old connections leave `TIME_WAIT`.
     socket.set_reuseaddr(true)?;
+    // On Linux, accepted connections inherit this, which saves a system call for each.
+    socket.set_nodelay(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
@@ -261,7 +293,9 @@ impl Listener for TcpListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, SocketAddr)>> {
         async {
             let (stream, from) = self.0.accept().await?;
-            Ok((tcp(stream)?, from))
+            #[cfg(not(target_os = "linux"))]
+            stream.set_nodelay(true)?;
+            Ok((TcpSocket::stream(stream, true), from))
         }
         .boxed()
     }
@@ -282,7 +316,12 @@ impl Connector for TcpConnector {
     )]
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Stream>> {
         let address = address.to_owned();
-        async move { tcp(tokio::net::TcpStream::connect(address).await?) }.boxed()
+        async move {
+            let stream = tokio::net::TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
+            Ok(TcpSocket::stream(stream, false))
+        }
+        .boxed()
     }
 }
 
@@ -313,6 +352,29 @@ mod tests {
         Ok(())
     }
 
+    #[tokio::test]
+    async fn a_first_read_that_is_early_or_partial_loses_nothing() -> io::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?.to_string();
+        for is_early in [true, false] {
+            let mut client = TcpConnector.connect(&address).await?;
+            if !is_early {
+                client.write_all(b"ping").await?;
+            }
+            let (mut server, _) = listener.accept().await?;
+            let mut read = [0; 4];
+            if is_early {
+                let nothing = server.socket().try_read(&mut read).unwrap_err();
+                assert_eq!(nothing.kind(), io::ErrorKind::WouldBlock);
+                client.write_all(b"ping").await?;
+            }
+            server.read_exact(&mut read[..1]).await?;
+            server.read_exact(&mut read[1..]).await?;
+            assert_eq!(&read, b"ping");
+        }
+        Ok(())
+    }
+
     /// When a node restarts, all its clients connect before it accepts the first one.
     #[cfg(target_os = "linux")]
     #[tokio::test]
@@ -336,7 +398,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn a_connection_inherits_the_timeout_of_its_listener() -> io::Result<()> {
+    async fn a_connection_inherits_the_options_of_its_listener() -> io::Result<()> {
         let time = std::time::Duration::from_secs(70);
         let listener = TcpListener::bind("127.0.0.1:0")
             .await?
@@ -347,6 +409,7 @@ mod tests {
         let (accepted, _) = accepted?;
         let own = socket2::SockRef::from(&accepted).tcp_user_timeout()?;
         assert_eq!(own, Some(time));
+        assert!(accepted.nodelay()?);
         Ok(())
     }
 

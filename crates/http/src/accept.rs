@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_host::{Listener, LogThrottle, Stream};
-use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture};
 use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
@@ -64,17 +64,18 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
         };
         let connection = Arc::new(Connection::new(from, &context, limits.drain_bodies));
         let warnings = Arc::clone(&warnings);
-        let served = serve::<S, P>(name, stream, service.clone(), limits, connection, warnings);
-        let (tracker, abort) = (context.tracker.clone(), context.abort.clone());
-        context.tracker.spawn(async move {
-            if let Some(takeover) = served.await {
-                // Move the connection to a new task, so that this much larger one can be freed.
-                tracker.spawn(async move {
-                    let _permit = permit;
-                    abort.run_until_cancelled_owned(takeover).await;
-                });
-            }
-        });
+        // Boxed, so that a connection frees this large future when its socket is taken over.
+        let served = Box::pin(serve::<S, P>(
+            name,
+            stream,
+            service.clone(),
+            limits,
+            connection,
+            warnings,
+        ));
+        let whole = served.then(OptionFuture::from);
+        let whole = context.abort.clone().run_until_cancelled_owned(whole);
+        context.tracker.spawn(whole.map(move |_| drop(permit)));
     }
     drop(listener);
     tokio::select! { biased;
@@ -86,59 +87,65 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
 
 /// Serves a connection until it closes. If a response takes over the socket, returns the future
 /// that runs the connection from then on.
-fn serve<S: HttpService, P: PollShortcut>(
+async fn serve<S: HttpService, P: PollShortcut>(
     name: &'static str,
     stream: Stream,
     service: S,
     limits: Limits,
     connection: Arc<Connection>,
     warnings: Arc<LogThrottle>,
-) -> impl Future<Output = Option<BoxFuture<'static, ()>>> + Send + use<S, P> {
+) -> Option<BoxFuture<'static, ()>> {
     let from = connection.from;
     let header_timeout = connection.header_timeout(limits.header_timeout);
-    let context = Arc::clone(&connection.context);
-    let abort = context.abort.clone();
-    let requests = async move {
-        let buffered = if limits.fast_path {
-            let idle_timeout = limits.idle_timeout;
-            match http1::serve::<S, P>(stream.clone(), &service, &connection, idle_timeout).await {
-                Outcome::Disconnected => return None,
-                Outcome::Close => {
-                    close(stream, &context).await;
-                    return None;
-                }
-                Outcome::Linger => {
-                    linger(stream, &context).await;
-                    return None;
-                }
-                Outcome::UseHyper(buffered) => buffered,
-                Outcome::TakenOver(takeover) => {
-                    let then_close = async move {
-                        takeover.await;
-                        close(stream, &context).await;
-                    };
-                    return Some(then_close.boxed());
-                }
-            }
-        } else {
-            Bytes::new()
-        };
-        // This future is large and most connections never need it, so it is boxed.
-        Box::pin(hyper_server::serve(
-            name, &stream, buffered, service, limits, connection, warnings,
-        ))
-        .await;
-        None
-    };
-    async move {
-        tokio::select! { biased;
-            () = abort.cancelled() => debug!(listener = name, %from, "connection closed"),
-            // Polled before the timeout, because a request may be waiting unread in the socket.
-            takeover = requests => return takeover,
-            () = header_timeout => debug!(listener = name, %from, "connection closed: no request arrived"),
+    tokio::select! { biased;
+        // Polled before the timeout, because a request may be waiting unread in the socket.
+        takeover = serve_requests::<S, P>(name, stream, service, limits, connection, warnings) => takeover,
+        () = header_timeout => {
+            debug!(listener = name, %from, "connection closed: no request arrived");
+            None
         }
-        None
     }
+}
+
+async fn serve_requests<S: HttpService, P: PollShortcut>(
+    name: &'static str,
+    stream: Stream,
+    mut service: S,
+    limits: Limits,
+    connection: Arc<Connection>,
+    warnings: Arc<LogThrottle>,
+) -> Option<BoxFuture<'static, ()>> {
+    let context = Arc::clone(&connection.context);
+    let buffered = if limits.fast_path {
+        let idle_timeout = limits.idle_timeout;
+        match http1::serve::<S, P>(stream.clone(), &mut service, &connection, idle_timeout).await {
+            Outcome::Disconnected => return None,
+            Outcome::Close => {
+                close(stream, &context).await;
+                return None;
+            }
+            Outcome::Linger => {
+                linger(stream, &context).await;
+                return None;
+            }
+            Outcome::UseHyper(buffered) => buffered,
+            Outcome::TakenOver(takeover) => {
+                let then_close = async move {
+                    takeover.await;
+                    close(stream, &context).await;
+                };
+                return Some(then_close.boxed());
+            }
+        }
+    } else {
+        Bytes::new()
+    };
+    // This future is large and most connections never need it, so it is boxed.
+    Box::pin(hyper_server::serve(
+        name, &stream, buffered, service, limits, connection, warnings,
+    ))
+    .await;
+    None
 }
 
 #[cfg(test)]

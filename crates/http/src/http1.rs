@@ -21,6 +21,7 @@ use axum::extract::ConnectInfo;
 use bytes::Bytes;
 use fanfare_host::{Socket, Stream};
 use futures_util::future::BoxFuture;
+use http::Method;
 use tokio::io::AsyncWriteExt as _;
 use tower::ServiceExt as _;
 
@@ -50,7 +51,7 @@ pub(crate) enum Outcome {
 /// Serves simple requests until another kind arrives or the connection is idle for `idle_timeout`.
 pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
     mut stream: Stream,
-    service: &S,
+    service: &mut S,
     connection: &Connection,
     idle_timeout: Duration,
 ) -> Outcome {
@@ -98,6 +99,7 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
                     return Outcome::UseHyper(input);
                 };
                 connection.on_request();
+                let is_post = request.method() == Method::POST;
                 let extensions = request.extensions_mut();
                 extensions.insert(ConnectInfo(connection.from));
                 if let Some(certificate) = socket.shown() {
@@ -105,10 +107,19 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
                 }
                 let takeover = SocketTakeover::new(stream.clone());
                 extensions.insert(takeover.clone());
+                let mut has_waited = false;
                 let Ok(response) = tokio::select! { biased;
-                    response = service.clone().oneshot(request) => response,
-                    () = disconnected(&*socket, &mut early) => return Outcome::Disconnected,
+                    response = (&mut *service).oneshot(request) => response,
+                    () = async {
+                        has_waited = true;
+                        disconnected(&*socket, &mut early).await;
+                    } => return Outcome::Disconnected,
                 };
+                if is_post && !has_waited {
+                    // The other requests that are ready go first, so that their responses are
+                    // written in a row. A write costs much less if its reader is still awake.
+                    tokio::task::yield_now().await;
+                }
                 if let Some(handler) = takeover.take_handler() {
                     let head = response::takeover_head(&response, context.clock.wall_ms());
                     return Outcome::TakenOver(handler(Handover { head, early }));

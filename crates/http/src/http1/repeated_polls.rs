@@ -59,9 +59,10 @@ impl<P: PollShortcut> RepeatedPolls<P> {
 
     /// Caches the bytes of a written response, if the shortcut expects the same request again.
     pub(super) fn cache(&mut self, request: Bytes, response: Option<Vec<u8>>) {
-        if let (Some(shortcut), Some(response)) = (&self.shortcut, response)
+        if let (Some(shortcut), Some(mut response)) = (&self.shortcut, response)
             && matches!(shortcut.next_poll(), NextPoll::Identical)
         {
+            response.shrink_to_fit();
             self.expected = CachedPollResponse::new(request, response, P::REQUEST_ID_HEADER)
                 .map(Expected::Identical);
         }

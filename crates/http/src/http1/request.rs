@@ -1,5 +1,7 @@
 //! Parses the requests that the fast path can serve, and declines all others.
 
+use std::mem::MaybeUninit;
+
 use axum::body::Body;
 use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, TE, TRAILER, TRANSFER_ENCODING, UPGRADE};
@@ -7,14 +9,18 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
 
 /// Maximum number of headers in a request on the fast path.
 const MAX_HEADERS: usize = 64;
+/// The headers that only hyper handles.
+static UNSUPPORTED: [HeaderName; 4] = [TRANSFER_ENCODING, EXPECT, TE, TRAILER];
 
 /// Returns the request if `input` is exactly one simple request.
 ///
 /// hyper uses the same parser, so the two paths cannot disagree about where a request ends.
 pub(super) fn parse(input: &Bytes) -> Option<Request<Body>> {
-    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
-    let mut parsed = httparse::Request::new(&mut headers);
-    let Ok(httparse::Status::Complete(head)) = parsed.parse(input) else {
+    let mut headers = [const { MaybeUninit::uninit() }; MAX_HEADERS];
+    let mut parsed = httparse::Request::new(&mut []);
+    let Ok(httparse::Status::Complete(head)) =
+        parsed.parse_with_uninit_headers(input, &mut headers)
+    else {
         return None;
     };
     let method = match parsed.method? {
@@ -36,7 +42,7 @@ pub(super) fn parse(input: &Bytes) -> Option<Request<Body>> {
             let invalid = length.is_some() || !digits.bytes().all(|byte| byte.is_ascii_digit());
             length = Some(digits.parse::<usize>().ok().filter(|_| !invalid)?);
         }
-        if [TRANSFER_ENCODING, EXPECT, TE, TRAILER].contains(&name)
+        if UNSUPPORTED.contains(&name)
             || (name == CONNECTION && !is_simple_connection(header.value))
             || (name == UPGRADE && !header.value.eq_ignore_ascii_case(b"websocket"))
         {

@@ -1,6 +1,7 @@
 //! Writes HTTP/1.1 responses the way hyper does, except that a body of unknown size is always
 //! chunked, even if the service has set `Content-Length`.
 
+use std::cell::RefCell;
 use std::io::{self, Write as _};
 use std::time::{Duration, SystemTime};
 
@@ -15,6 +16,8 @@ use tokio::io::AsyncWriteExt as _;
 
 /// A response up to this size is copied into one buffer, so that it takes a single write.
 const MAX_COPIED_BYTES: usize = 16 << 10;
+/// Enough for a head and a short body, or for a handshake and a session's first frames.
+const HEAD_CAPACITY: usize = 1 << 10;
 
 /// How the client finds the end of a response body.
 enum Framing {
@@ -96,7 +99,7 @@ fn head(
     now_ms: u64,
     is_last: bool,
 ) -> Vec<u8> {
-    let mut out = Vec::with_capacity(512);
+    let mut out = Vec::with_capacity(HEAD_CAPACITY);
     let mut put = |parts: &[&[u8]]| parts.iter().for_each(|part| out.extend_from_slice(part));
     let reason = status.canonical_reason().unwrap_or("");
     put(&[
@@ -125,13 +128,33 @@ fn head(
         put(&[b"connection: close\r\n"]);
     }
     if !headers.contains_key(DATE) {
-        put(&[b"date: ", http_date(now_ms).as_bytes(), b"\r\n"]);
+        with_date(now_ms, |date| put(&[b"date: ", date.as_bytes(), b"\r\n"]));
     }
     put(&[b"\r\n"]);
     out
 }
 
+/// Calls `put` with the `Date` header for a time, which each thread formats once a second.
+fn with_date(now_ms: u64, put: impl FnOnce(&str)) {
+    thread_local! {
+        static LAST: RefCell<(Option<u64>, String)> = const { RefCell::new((None, String::new())) };
+    }
+    LAST.with_borrow_mut(|(second, date)| {
+        if second.replace(now_ms / 1_000) != Some(now_ms / 1_000) {
+            *date = http_date(now_ms);
+        }
+        put(date);
+    });
+}
+
 /// Formats a Unix time in milliseconds for the `Date` header.
 pub(super) fn http_date(now_ms: u64) -> String {
     httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + Duration::from_millis(now_ms))
+}
+
+#[test]
+fn the_cached_date_follows_the_clock_in_both_directions() {
+    for now_ms in [0, 999, 1_000, 86_400_000, 1_000] {
+        with_date(now_ms, |date| assert_eq!(date, http_date(now_ms)));
+    }
 }
