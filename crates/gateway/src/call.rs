@@ -1,9 +1,7 @@
 //! The request as a handler receives it, and where credentials may appear in it.
 
-use std::mem::take;
 use std::sync::Arc;
 
-use axum::extract::FromRequestParts;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
@@ -12,14 +10,12 @@ use fanfare_protocol::header::{bearer, cookie_token};
 use fanfare_protocol::secret::Secret;
 use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
-use http::{Extensions, HeaderMap, Method, StatusCode, Uri};
+use http::{Extensions, HeaderMap, Method, Uri};
 
 use crate::Gateway;
 use crate::middleware::context::RequestContext;
 
 /// A request that has passed the middleware, without its body.
-///
-/// This extractor takes the headers and extensions, so no other extractor of those may follow it.
 pub(crate) struct Call {
     pub(crate) context: Arc<RequestContext>,
     pub(crate) client: Client,
@@ -29,26 +25,18 @@ pub(crate) struct Call {
     uri: Uri,
 }
 
-impl FromRequestParts<()> for Call {
-    /// Returned only for a handler that was mounted without the middleware.
-    type Rejection = StatusCode;
-
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, StatusCode> {
-        let mut extensions = take(&mut parts.extensions);
-        let admitted = extensions.remove().zip(extensions.remove());
-        let (context, client) = admitted.ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
-        Ok(Self {
+impl Call {
+    pub(crate) fn new(context: Arc<RequestContext>, client: Client, parts: Parts) -> Self {
+        Self {
             context,
             client,
-            method: parts.method.clone(),
-            headers: take(&mut parts.headers),
-            extensions,
-            uri: parts.uri.clone(),
-        })
+            method: parts.method,
+            headers: parts.headers,
+            extensions: parts.extensions,
+            uri: parts.uri,
+        }
     }
-}
 
-impl Call {
     pub(crate) fn gateway(&self) -> &Gateway {
         &self.context.gateway
     }
@@ -94,8 +82,8 @@ impl Call {
     /// Returns the token in the cookie. Browsers add cookies to the requests of any page, so the
     /// cookie counts only in a GET from a trusted origin.
     fn cookie(&self) -> Result<Option<Secret>, Refusal> {
-        let is_trusted = self.context.origin.trusted(&self.headers);
-        if self.method != Method::GET || !is_trusted || !self.edge().access().reads_cookies() {
+        let may_have_one = self.method == Method::GET && self.edge().access().reads_cookies();
+        if !may_have_one || !self.context.origin.trusted(&self.headers) {
             return Ok(None);
         }
         let cookies = self.headers.get_all(header::COOKIE).iter();
@@ -109,7 +97,9 @@ impl Call {
 
     /// Returns a header's value, and refuses the request if the header is repeated.
     pub(crate) fn single_header(&self, name: &'static str) -> Result<Option<&[u8]>, Refusal> {
-        let mut values = self.headers.get_all(name).iter();
+        // A request has few headers, so a scan is faster than parsing and hashing the name.
+        let named = |(key, _): &(&HeaderName, _)| key.as_str().eq_ignore_ascii_case(name);
+        let mut values = self.headers.iter().filter(named).map(|(_, value)| value);
         match (values.next(), values.next()) {
             (_, Some(_)) => {
                 let why = "this header is given twice";

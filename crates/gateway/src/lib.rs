@@ -1,6 +1,6 @@
 //! The protocols that clients speak, as adapters on top of [`fanfare_edge`].
 //!
-//! [`Gateway`] serves HTTP: each protocol contributes an axum router, and every route passes through
+//! [`Gateway`] serves HTTP: each protocol contributes its routes, and every route passes through
 //! the same middleware. [`GrpcApi`] implements the public gRPC services.
 
 mod call;
@@ -10,6 +10,7 @@ mod middleware;
 mod problem;
 mod queue;
 mod route;
+mod router;
 mod v1;
 
 #[cfg(test)]
@@ -18,6 +19,7 @@ mod testing;
 mod tests;
 
 pub use grpc::GrpcApi;
+pub use router::HttpRouter;
 pub use v1::PollShortcut;
 
 use std::sync::{Arc, OnceLock};
@@ -29,6 +31,7 @@ use fanfare_protocol::limit::Limits;
 
 use config::{GatewayConfig, GatewayDeps};
 use middleware::origin::RejectedOriginLog;
+use router::Routes;
 
 /// The HTTP API of a node. Clones share the same gateway.
 ///
@@ -75,10 +78,10 @@ impl Gateway {
     }
 
     /// Returns the router for every path of the client listener.
-    pub fn router(&self) -> Router {
-        middleware::fallback(self)
-            .merge(v1::router(self))
-            .with_state(())
+    pub fn router(&self) -> HttpRouter {
+        let mut routes = Routes::default();
+        v1::add_routes(&mut routes);
+        HttpRouter::new(self.clone(), routes)
     }
 
     /// Adds the host check, CORS and the common response headers to additional pages, such as those

@@ -2,9 +2,7 @@
 //!
 //! 1. `context` assigns the request id, classifies the origin and adds the common response headers.
 //! 2. `readiness` asks clients to retry while the node is starting.
-//! 3. `guard` checks the host, method, origin and rate limit, and renders the handler's errors.
-//!
-//! They share one axum layer, because each layer boxes a future and clones a service per request.
+//! 3. `guard` checks the host, method, origin and rate limit.
 
 pub(crate) mod context;
 pub(crate) mod guard;
@@ -12,42 +10,34 @@ mod host;
 pub(crate) mod origin;
 mod readiness;
 
-use std::sync::Arc;
+use std::ops::ControlFlow;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::handler::Handler;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
-use axum::routing::any;
+use fanfare_edge::auth::Client;
 
 use crate::Gateway;
 use crate::route::Route;
 use context::RequestContext;
 
-/// Returns a router that serves one path behind the middleware.
-pub(crate) fn mount<T: 'static>(
-    gateway: &Gateway,
-    path: &str,
-    route: Route,
-    handler: impl Handler<T, ()>,
-) -> Router {
-    // The guard handles methods, because axum's responses to OPTIONS, HEAD and unsupported methods
-    // differ from those of the protocol.
-    let router = Router::new().route(path, any(handler));
-    with_layer(router, gateway, route)
+/// Returns the client of a request that may reach its handler, or else the response.
+pub(crate) fn check(
+    context: &RequestContext,
+    route: &Route,
+    request: &Request,
+) -> ControlFlow<Response, Client> {
+    match readiness::check(context, route, request) {
+        Some(response) => ControlFlow::Break(response),
+        None => guard::run(context, route, request),
+    }
 }
 
-// Not generic, so that the layer is compiled once and not for each handler.
-fn with_layer(router: Router, gateway: &Gateway, route: Route) -> Router {
-    let state = (gateway.clone(), Arc::new(route));
-    router.route_layer(from_fn_with_state(state, route_layer))
-}
-
-/// Returns a router that responds to all unknown paths.
-pub(crate) fn fallback(gateway: &Gateway) -> Router {
-    let layer = from_fn_with_state(gateway.clone(), fallback_layer);
-    Router::new().fallback(guard::not_found).layer(layer)
+/// Responds to a request for an unknown path.
+pub(crate) fn no_route(context: &RequestContext, request: &Request) -> Response {
+    readiness::check(context, &guard::unknown_route(), request)
+        .unwrap_or_else(|| guard::not_found(context, request))
 }
 
 /// Applies the middleware for pages that are not part of any protocol.
@@ -55,35 +45,8 @@ pub(crate) fn pages(gateway: &Gateway, pages: Router) -> Router {
     pages.layer(from_fn_with_state(gateway.clone(), page_layer))
 }
 
-async fn route_layer(
-    State((gateway, route)): State<(Gateway, Arc<Route>)>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let context = RequestContext::attach(gateway, &mut request);
-    let response = match readiness::check(&context, &route, &request) {
-        Some(response) => response,
-        None => guard::run(&context, &route, request, next).await,
-    };
-    context.finish(response)
-}
-
-async fn fallback_layer(
-    State(gateway): State<Gateway>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let context = RequestContext::attach(gateway, &mut request);
-    let not_ready = readiness::check(&context, &guard::unknown_route(), &request);
-    let response = match not_ready {
-        Some(response) => response,
-        None => next.run(request).await,
-    };
-    context.finish(response)
-}
-
-async fn page_layer(State(gateway): State<Gateway>, mut request: Request, next: Next) -> Response {
-    let context = RequestContext::attach(gateway, &mut request);
+async fn page_layer(State(gateway): State<Gateway>, request: Request, next: Next) -> Response {
+    let context = RequestContext::of(gateway, &request);
     let response = match guard::check_page(&context, &request) {
         Some(response) => response,
         None => next.run(request).await,

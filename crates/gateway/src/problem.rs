@@ -10,7 +10,7 @@ use bytes::Bytes;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Rng;
 use fanfare_protocol::json::problem;
-use http::{HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body::Frame;
 
 /// What an error response needs to identify its request and to link to its explanation.
@@ -25,11 +25,21 @@ pub(crate) struct RequestId {
 impl RequestId {
     /// Generates a random id.
     pub(crate) fn new(rng: &dyn Rng, base_path: &str) -> Self {
+        let id = rng.next_u64();
+        let digit = |at: u32| char::from(b"0123456789abcdef"[(id >> (4 * at) & 15) as usize]);
         Self {
-            text: format!("{:016x}", rng.next_u64()),
+            text: (0..16).rev().map(digit).collect(),
             base: base_path.to_owned(),
         }
     }
+}
+
+/// Returns a response with room for the common headers, so that adding them does not allocate.
+pub(crate) fn response(status: StatusCode, body: Body) -> Response {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = HeaderMap::with_capacity(12);
+    response
 }
 
 /// Returns the response for a refusal.

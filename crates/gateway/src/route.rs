@@ -1,9 +1,9 @@
 //! What the middleware needs to know about a route.
 
 use axum::extract::Request;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use fanfare_core::receipt::Refusal;
-use http::{HeaderValue, Method, StatusCode, Uri};
+use http::{HeaderValue, Method, Uri};
 
 use crate::Gateway;
 use crate::problem::{RequestId, problem};
@@ -57,7 +57,8 @@ impl Route {
     }
 
     pub(crate) fn allows(&self, method: &Method) -> bool {
-        self.allow.split(", ").any(|name| name == method.as_str())
+        let mut names = self.allow.as_bytes().split(|byte| *byte == b',');
+        names.any(|name| name.trim_ascii_start() == method.as_str().as_bytes())
     }
 }
 
@@ -79,20 +80,11 @@ impl FailedRequest<'_> {
     }
 }
 
-/// The error of a handler. The guard layer replaces its response with [`Route::render_error`].
-#[derive(Clone)]
+/// The error of a handler. The router renders it with [`Route::render_error`].
 pub(crate) struct Rejection(pub(crate) Refusal);
 
 impl From<Refusal> for Rejection {
     fn from(refusal: Refusal) -> Self {
         Self(refusal)
-    }
-}
-
-impl IntoResponse for Rejection {
-    fn into_response(self) -> Response {
-        let mut response = StatusCode::INTERNAL_SERVER_ERROR.into_response();
-        response.extensions_mut().insert(self);
-        response
     }
 }

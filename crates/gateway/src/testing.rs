@@ -8,7 +8,6 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use fanfare_core::code::Code;
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::Refusal;
@@ -18,7 +17,7 @@ use parking_lot::Mutex;
 
 pub(crate) use self::http::{HttpResponse, NEWS, batch, call, post};
 use crate::config::{GatewayConfig, GatewayDeps, Hosts};
-use crate::{Gateway, GrpcApi};
+use crate::{Gateway, GrpcApi, HttpRouter};
 pub(crate) use wait_budget::WaitBudget;
 
 /// Returns a gateway that has not started yet.
@@ -56,7 +55,7 @@ pub(crate) struct Fixture {
     inner: fanfare_edge::testing::Fixture,
     pub(crate) gateway: Gateway,
     pub(crate) readiness: Arc<Mutex<Result<(), Reason>>>,
-    pub(crate) router: Router,
+    pub(crate) router: HttpRouter,
     pub(crate) grpc: GrpcApi,
     pub(crate) wait_budget: Arc<WaitBudget>,
 }

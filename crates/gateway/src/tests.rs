@@ -11,6 +11,7 @@ mod grpc;
 mod guards;
 mod many;
 mod names;
+mod opening;
 mod outside;
 mod payloads;
 mod places;

@@ -1,4 +1,5 @@
-//! Version 1 of fanfare's own protocol. To add a route, write its module and list it in [`router`].
+//! Version 1 of fanfare's own protocol. To add a route, write its module and list it in
+//! [`add_routes`].
 
 mod batch;
 mod encode;
@@ -16,25 +17,19 @@ mod sse;
 mod stream;
 mod ws;
 
-use axum::Router;
-
-use crate::Gateway;
+use crate::router::Routes;
 pub use poll::PollShortcut;
 
-pub(crate) fn router(gateway: &Gateway) -> Router {
-    let routers = [
-        batch::router,
-        members::router,
-        ndjson::router,
-        pages::router,
-        poll::router,
-        publish::router,
-        ready::router,
-        revoke::router,
-        scripts::router,
-        sse::router,
-        ws::router,
-    ];
-    let routers = routers.into_iter().map(|router| router(gateway));
-    routers.fold(Router::new(), Router::merge)
+pub(crate) fn add_routes(routes: &mut Routes) {
+    batch::add_routes(routes);
+    members::add_routes(routes);
+    ndjson::add_routes(routes);
+    pages::add_routes(routes);
+    poll::add_routes(routes);
+    publish::add_routes(routes);
+    ready::add_routes(routes);
+    revoke::add_routes(routes);
+    scripts::add_routes(routes);
+    sse::add_routes(routes);
+    ws::add_routes(routes);
 }

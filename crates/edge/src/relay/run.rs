@@ -2,6 +2,7 @@
 //! it, and is then shared by all sessions.
 
 use std::any::{Any, TypeId};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use fanfare_core::link::Run;
@@ -29,6 +30,8 @@ pub struct EdgeRun {
     run: Run,
     /// An append-only list, so that reading needs no lock and unused formats need no memory.
     encodings: NextSlot,
+    /// True if the topic had only one reader, until that has used the run.
+    has_one_reader: AtomicBool,
 }
 
 type NextSlot = OnceLock<Box<Slot<dyn Any + Send + Sync>>>;
@@ -48,7 +51,22 @@ impl EdgeRun {
             topic,
             run,
             encodings: OnceLock::new(),
+            has_one_reader: AtomicBool::new(false),
         }
+    }
+
+    /// Records whether the topic has only one reader.
+    pub(super) fn with_one_reader(mut self, has_one_reader: bool) -> Self {
+        *self.has_one_reader.get_mut() = has_one_reader;
+        self
+    }
+
+    /// Returns true if the caller is likely to be the run's only user, and should therefore not
+    /// cache its encoding. This is true at most once.
+    pub fn take_sole_use(&self) -> bool {
+        // Reading first keeps the sessions of a large audience from writing to shared memory.
+        self.has_one_reader.load(Ordering::Relaxed)
+            && self.has_one_reader.swap(false, Ordering::Relaxed)
     }
 
     /// Returns the messages.
@@ -100,6 +118,20 @@ mod tests {
         fn encode(self, topic: &TopicName, _: &Run) -> String {
             format!("{}{topic}", self.0)
         }
+    }
+
+    #[test]
+    fn only_the_first_use_by_a_single_reader_is_a_sole_use() {
+        let run = |has_one_reader| {
+            let run = Run {
+                after: Position::NONE,
+                messages: Vec::new(),
+            };
+            EdgeRun::new("news".parse().unwrap(), run).with_one_reader(has_one_reader)
+        };
+        assert!(!run(false).take_sole_use());
+        let run = run(true);
+        assert_eq!([run.take_sole_use(), run.take_sole_use()], [true, false]);
     }
 
     #[test]

@@ -210,7 +210,8 @@ impl RunStorage for Relay {
     type Run = Arc<EdgeRun>;
 
     fn keep(&self, _: Span, run: Run) -> (Arc<EdgeRun>, u64) {
-        let run = EdgeRun::new(self.topic.clone(), run);
+        let has_one_reader = self.leases.load(Ordering::Relaxed) == 1;
+        let run = EdgeRun::new(self.topic.clone(), run).with_one_reader(has_one_reader);
         let bytes = run.cost();
         (Arc::new(run), bytes)
     }

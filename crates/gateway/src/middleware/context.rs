@@ -1,7 +1,5 @@
 //! Assigns each request its id, and adds the headers that every response has.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
 use axum::response::Response;
 use fanfare_core::code::Code;
@@ -22,12 +20,10 @@ pub(crate) struct RequestContext {
 }
 
 impl RequestContext {
-    /// Creates the context of a request, and adds it to the request's extensions.
-    pub(super) fn attach(gateway: Gateway, request: &mut Request) -> Arc<Self> {
+    /// Creates the context of a request.
+    pub(crate) fn of(gateway: Gateway, request: &Request) -> Self {
         let origin = Origin::of(request, &gateway.config().origins);
-        let context = Arc::new(Self::new(gateway, origin));
-        request.extensions_mut().insert(context.clone());
-        context
+        Self::new(gateway, origin)
     }
 
     /// Counts a request and assigns its id.
@@ -62,11 +58,11 @@ impl RequestContext {
         }
         headers.insert(
             header::X_CONTENT_TYPE_OPTIONS,
-            HeaderValue::from_static("nosniff"),
+            const { HeaderValue::from_static("nosniff") },
         );
         headers.insert(
             header::REFERRER_POLICY,
-            HeaderValue::from_static("no-referrer"),
+            const { HeaderValue::from_static("no-referrer") },
         );
         let origins = &self.gateway.config().origins;
         self.origin.add_cors_headers(&mut response, origins);

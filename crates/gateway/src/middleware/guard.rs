@@ -5,11 +5,9 @@
 //! the gRPC services call too.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::ops::ControlFlow;
 
-use axum::Extension;
 use axum::extract::{ConnectInfo, Request};
-use axum::middleware::Next;
 use axum::response::Response;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
@@ -22,7 +20,7 @@ use super::context::RequestContext;
 use super::host::wrong_host;
 use super::origin::Origin;
 use crate::problem::problem;
-use crate::route::{FailedRequest, Rejection, Route};
+use crate::route::{FailedRequest, Route};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
@@ -49,42 +47,31 @@ pub(crate) fn admit(edge: &Edge, requester: Requester<'_>) -> Result<(), Refusal
     edge.limiter().admit(edge.deps().clock.now(), client)
 }
 
-/// Runs the handler if the request passes every check, and renders its errors.
-pub(super) async fn run(
+/// Returns the client of a request that passes every check, or else the response.
+pub(super) fn run(
     context: &RequestContext,
     route: &Route,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let checked = check_source(context, route, &request);
-    if let Some(response) = checked.or_else(|| check_use(context, route, &request)) {
-        return response;
+    request: &Request,
+) -> ControlFlow<Response, Client> {
+    let checked = check_source(context, route, request);
+    if let Some(response) = checked.or_else(|| check_use(context, route, request)) {
+        return ControlFlow::Break(response);
     }
-    let uri = request.uri().clone();
-    let accept = request.headers().get(header::ACCEPT).cloned();
-    let render = |refusal| {
-        let failed = FailedRequest {
-            gateway: &context.gateway,
-            id: &context.id,
-            uri: &uri,
-            accept: accept.as_ref(),
-        };
-        (route.render_error)(&failed, &refusal)
-    };
     let edge = context.gateway.edge();
-    let client = client_of(edge, &request);
+    let client = client_of(edge, request);
     if route.rate_limited
         && let Err(refusal) = admit(edge, Requester::New(&client))
     {
         edge.deps().metrics.requests_refused.inc();
-        return render(refusal);
+        let failed = FailedRequest {
+            gateway: &context.gateway,
+            id: &context.id,
+            uri: request.uri(),
+            accept: request.headers().get(header::ACCEPT),
+        };
+        return ControlFlow::Break((route.render_error)(&failed, &refusal));
     }
-    request.extensions_mut().insert(client);
-    let mut response = next.run(request).await;
-    match response.extensions_mut().remove() {
-        Some(Rejection(refusal)) => render(refusal),
-        None => response,
-    }
+    ControlFlow::Continue(client)
 }
 
 /// Returns the policy for paths that have no route.
@@ -92,13 +79,10 @@ pub(super) fn unknown_route() -> Route {
     Route::allowing("OPTIONS")
 }
 
-pub(super) async fn not_found(
-    Extension(context): Extension<Arc<RequestContext>>,
-    request: Request,
-) -> Response {
-    check_source(&context, &unknown_route(), &request).unwrap_or_else(|| {
+pub(super) fn not_found(context: &RequestContext, request: &Request) -> Response {
+    check_source(context, &unknown_route(), request).unwrap_or_else(|| {
         let refusal = Refusal::new(Code::NoRoute, "there is nothing at this path");
-        refuse(&context, &request, refusal)
+        refuse(context, request, refusal)
     })
 }
 

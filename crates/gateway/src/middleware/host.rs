@@ -1,5 +1,6 @@
 //! Checks the `Host` of a request, to prevent DNS rebinding.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 
 use fanfare_core::code::Code;
@@ -33,10 +34,13 @@ fn host_allowed<B>(request: &Request<B>, hosts: &Hosts) -> bool {
     match host(request) {
         None => unnamed && request.uri().authority().is_none(),
         Some(authority) => {
-            let host = authority.host().to_ascii_lowercase();
+            let mut host = Cow::Borrowed(authority.host());
+            if host.bytes().any(|byte| byte.is_ascii_uppercase()) {
+                host.to_mut().make_ascii_lowercase();
+            }
             // A fully qualified name may end with a dot.
             let host = host.strip_suffix('.').unwrap_or(&host);
-            host == "localhost" || address(host).is_some() || is_listed(listed, host)
+            host == "localhost" || is_listed(listed, host) || address(host).is_some()
         }
     }
 }

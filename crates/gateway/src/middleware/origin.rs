@@ -57,7 +57,7 @@ impl Origin {
     /// Returns true if the request's cookies may be used. Browsers add them to the requests of any
     /// page.
     pub(crate) fn trusted(&self, headers: &HeaderMap) -> bool {
-        let site = headers.get(HeaderName::from_static("sec-fetch-site"));
+        let site = headers.get(const { HeaderName::from_static("sec-fetch-site") });
         match self {
             Self::Absent => site.is_none_or(|site| site != "cross-site"),
             Self::Allowed(_) => true,
@@ -77,7 +77,7 @@ impl Origin {
         let headers = response.headers_mut();
         let varies = |value: &HeaderValue| value.to_str().is_ok_and(|v| v.contains("Origin"));
         if !headers.get_all(header::VARY).iter().any(varies) {
-            headers.append(header::VARY, HeaderValue::from_static("Origin"));
+            headers.append(header::VARY, const { HeaderValue::from_static("Origin") });
         }
         self.put(headers);
     }

@@ -1,11 +1,12 @@
 //! Sends HTTP requests to a fixture's router, without a socket.
 
-use axum::Router;
 use axum::body::Body;
 use fanfare_host::Stream;
+use fanfare_http::HttpService;
 use fanfare_protocol::poll::PollBody;
 use http::{HeaderMap, Response, request};
 use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
@@ -34,7 +35,7 @@ pub(crate) struct HttpResponse {
 
 /// Passes a request for the host `edge.example` to a router.
 pub(crate) async fn call(
-    router: &Router,
+    router: &impl HttpService,
     request: request::Builder,
     body: impl Into<Body>,
 ) -> Response<Body> {
@@ -87,7 +88,8 @@ impl Fixture {
     /// Opens an HTTP connection to the router, which buffers `room` bytes in each direction.
     pub(crate) fn connect(&self, room: usize) -> Stream {
         let (client, server) = pipe(room);
-        let service = TowerToHyperService::new(self.router.clone());
+        let with_body = |request: http::Request<Incoming>| request.map(Body::new);
+        let service = TowerToHyperService::new(self.router.clone().map_request(with_body));
         self.deps.tracker.spawn(async move {
             let connection = auto::Builder::new(TokioExecutor::new());
             connection

@@ -169,6 +169,21 @@ async fn requests_are_rate_limited_per_address() {
 }
 
 #[tokio::test]
+async fn a_head_response_has_the_length_of_the_body_that_it_omits() {
+    let fixture = Fixture::start().await;
+    for path in ["/", "/nowhere", "/v1/poll?topic=no*such"] {
+        let get = fixture.send(Request::get(path), "").await;
+        let head = fixture.send(Request::head(path), "").await;
+        assert_eq!(
+            (head.status, head.body.as_str()),
+            (get.status, ""),
+            "{path}"
+        );
+        assert_eq!(head.header("content-length"), get.body.len().to_string());
+    }
+}
+
+#[tokio::test]
 async fn extra_pages_are_guarded_and_get_the_common_response_headers() {
     let fixture = Fixture::with(Config::list_host).await;
     let page = axum::Router::new().route("/", axum::routing::get(async || "hi"));

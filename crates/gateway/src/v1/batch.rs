@@ -8,7 +8,6 @@ mod lines;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
@@ -28,11 +27,10 @@ use http_body_util::BodyExt as _;
 use tokio::sync::mpsc;
 
 use super::publish::{content_length, reject_encoding, route, with_outcome};
-use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
 use crate::problem::RequestId;
 use crate::route::Rejection;
+use crate::router::Routes;
 use lines::Lines;
 
 const NDJSON: &str = "application/x-ndjson";
@@ -48,8 +46,8 @@ const WRITE_BYTES: usize = 16 << 10;
 /// A submitted message, or the reason why its line was refused.
 type Line = Result<Published, Refusal>;
 
-pub(super) fn router(gateway: &Gateway) -> Router {
-    mount(gateway, "/v1/publish/batch", route(), publish)
+pub(super) fn add_routes(routes: &mut Routes) {
+    routes.add("/v1/publish/batch", route(), publish);
 }
 
 async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {

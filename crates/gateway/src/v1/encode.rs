@@ -1,5 +1,7 @@
 //! Encodes the edge's runs and events for WebSocket, SSE and NDJSON.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use fanfare_core::level;
 use fanfare_core::link::Run;
@@ -42,7 +44,7 @@ pub(super) fn shared<'a>(
     target: &Target<'_>,
     carrier: Carrier,
     chunked: bool,
-) -> &'a EncodedRun {
+) -> Cow<'a, EncodedRun> {
     let format = Format {
         carrier,
         one_topic: target.single_topic,
@@ -53,12 +55,17 @@ pub(super) fn shared<'a>(
         // The rule does not affect these formats, so it must not cause a second encoding.
         Carrier::Ws | Carrier::Sse | Carrier::Tail => Html::Escape,
     };
-    run.encoded(RunEncoder { format, html })
+    let encoder = RunEncoder { format, html };
+    match run.take_sole_use() {
+        // Caching would nearly double the memory of the tail, for a topic such as a user's own.
+        true => Cow::Owned(encoder.encode(target.topic, run.run())),
+        false => Cow::Borrowed(run.encoded(encoder)),
+    }
 }
 
 /// Encodes an event for a carrier.
 pub(super) fn event(event: Event, carrier: Carrier) -> Bytes {
-    let mut out = Vec::new();
+    let mut out = Vec::with_capacity(256);
     carrier.put(&mut out, &frame(event));
     out.into()
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::Router;
 use axum::response::{IntoResponse as _, Response};
 use fanfare_core::receipt::Refusal;
 use fanfare_protocol::html;
@@ -11,18 +10,17 @@ use fanfare_protocol::query::{BodyFormat, MembersQuery};
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 
 use super::htmx::{self, Poller};
-use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
 use crate::problem::problem;
 use crate::route::{FailedRequest, Rejection, Route};
+use crate::router::Routes;
 
-pub(super) fn router(gateway: &Gateway) -> Router {
+pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route {
         render_error,
         ..Route::get()
     };
-    mount(gateway, "/v1/members", route, list)
+    routes.add("/v1/members", route, |call, _| list(call));
 }
 
 async fn list(call: Call) -> Result<Response, Rejection> {

@@ -1,19 +1,17 @@
 //! `GET /v1/tail`: a stream with one line of JSON for each item.
 
-use axum::Router;
 use axum::response::Response;
 use fanfare_protocol::ndjson;
 use fanfare_protocol::query::ReadRoute;
 use fanfare_protocol::run::Carrier;
 
 use super::{read, stream};
-use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
 use crate::route::{Rejection, Route};
+use crate::router::Routes;
 
-pub(super) fn router(gateway: &Gateway) -> Router {
-    mount(gateway, "/v1/tail", Route::stream(), subscribe)
+pub(super) fn add_routes(routes: &mut Routes) {
+    routes.add("/v1/tail", Route::stream(), |call, _| subscribe(call));
 }
 
 async fn subscribe(call: Call) -> Result<Response, Rejection> {

@@ -2,24 +2,22 @@
 
 use std::net::SocketAddr;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::response::{IntoResponse as _, Response};
 use fanfare_core::code::Code;
 use http::header::{self, HeaderName, HeaderValue};
 
-use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
 use crate::problem::problem;
 use crate::route::{Rejection, Route};
+use crate::router::Routes;
 
 /// The client's address as this node sees it, which shows the client whether a proxy is in between.
 const SEEN_FROM: HeaderName = HeaderName::from_static("fanfare-seen-from");
 pub(super) const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
-pub(super) fn router(gateway: &Gateway) -> Router {
+pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route {
         public: true,
         // Load balancers probe this path, so it must fail while the node cannot serve clients.
@@ -28,7 +26,7 @@ pub(super) fn router(gateway: &Gateway) -> Router {
         })),
         ..Route::get()
     };
-    let mut router = mount(gateway, "/", route, home);
+    routes.add("/", route, |call, _| home(call));
     for &code in Code::ALL {
         let route = Route {
             public: true,
@@ -36,11 +34,8 @@ pub(super) fn router(gateway: &Gateway) -> Router {
             ..Route::get()
         };
         let path = format!("/v1/errors/{code}");
-        router = router.merge(mount(gateway, &path, route, move |call| {
-            error_page(call, code)
-        }));
+        routes.add(&path, route, move |call, _| error_page(call, code));
     }
-    router
 }
 
 async fn home(call: Call) -> Result<Response, Rejection> {

@@ -7,7 +7,6 @@ mod shortcut;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::response::Response;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
@@ -19,22 +18,23 @@ use http::header::IF_NONE_MATCH;
 
 use super::htmx::{self, Poller};
 use super::read;
-use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
 use crate::problem::problem;
 use crate::route::{FailedRequest, Rejection, Route};
+use crate::router::Routes;
 use cache::ResponseCache;
 use response::respond;
 pub use shortcut::PollShortcut;
 
-pub(super) fn router(gateway: &Gateway) -> Router {
+pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route {
         render_error,
         ..Route::get()
     };
     let cache = Arc::new(ResponseCache::default());
-    mount(gateway, "/v1/poll", route, move |call| poll(call, cache))
+    routes.add("/v1/poll", route, move |call, _| {
+        poll(call, Arc::clone(&cache))
+    });
 }
 
 async fn poll(call: Call, cache: Arc<ResponseCache>) -> Result<Response, Rejection> {

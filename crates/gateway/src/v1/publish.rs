@@ -1,31 +1,29 @@
 //! `POST /v1/publish`: publishes the request body as one message.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::grant::Act;
-use fanfare_core::message::{ContentType, Draft};
+use fanfare_core::message::{Content, Meta};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::publish::{BytePermit, PublishStream};
 use fanfare_protocol::header::{KEY, KEY_AGE};
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::draft::{self, DraftHeaders};
 use fanfare_protocol::query::PublishQuery;
-use http::{HeaderMap, StatusCode, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 
-use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
-use crate::problem::{problem, with_status};
+use crate::problem::{problem, response, with_status};
 use crate::route::{Rejection, Route};
+use crate::router::Routes;
 
-pub(super) fn router(gateway: &Gateway) -> Router {
-    mount(gateway, "/v1/publish", route(), publish)
+pub(super) fn add_routes(routes: &mut Routes) {
+    routes.add("/v1/publish", route(), publish);
 }
 
 /// Returns the policy of the routes that publish. Their errors always state an outcome.
@@ -59,7 +57,8 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     let payload = tokio::select! {
         biased;
         payload = collect(body, limits.payload, &stream, &mut room) => payload?,
-        () = edge.deps().clock.sleep(edge.config().publish.body_timeout) => {
+        // The block delays setting the timer until the body has to be awaited.
+        () = async { edge.deps().clock.sleep(edge.config().publish.body_timeout).await } => {
             return Ok(StatusCode::REQUEST_TIMEOUT.into_response());
         }
     };
@@ -77,10 +76,14 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
 /// Returns an upper bound on a message's cost without its payload.
 fn head_cost(query: &PublishQuery) -> u64 {
     const KEY_AND_TYPE: u64 = 256;
-    let mut empty = Draft::new(query.topic.clone(), ContentType::default(), Bytes::new());
-    let meta = Arc::make_mut(&mut empty.content.meta);
-    (meta.event, meta.tags) = (query.event.clone(), query.tags.clone());
-    empty.cost() + KEY_AND_TYPE
+    static PLAIN: LazyLock<Arc<Meta>> = LazyLock::new(Arc::default);
+    let mut meta = Arc::clone(&PLAIN);
+    if query.event.is_some() || !query.tags.is_empty() {
+        let meta = Arc::make_mut(&mut meta);
+        (meta.event, meta.tags) = (query.event.clone(), query.tags.clone());
+    }
+    let payload = Bytes::new();
+    Content { payload, meta }.cost() + query.topic.as_str().len() as u64 + KEY_AND_TYPE
 }
 
 /// Reads the whole body, or returns `None` if it was cut off.
@@ -132,11 +135,17 @@ fn acked(receipt: Receipt) -> Response {
     let mut body = Vec::with_capacity(160);
     Acked::from(receipt).put(&mut body);
     body.push(b'\n');
-    let headers = [
-        (header::CONTENT_TYPE, "application/json"),
-        (header::CACHE_CONTROL, "no-store"),
-    ];
-    (status, headers, body).into_response()
+    let mut response = response(status, body.into());
+    let headers = response.headers_mut();
+    headers.insert(
+        header::CONTENT_TYPE,
+        const { HeaderValue::from_static("application/json") },
+    );
+    headers.insert(
+        header::CACHE_CONTROL,
+        const { HeaderValue::from_static("no-store") },
+    );
+    response
 }
 
 /// Marks a refusal that has no outcome yet as `not_placed`.

@@ -4,17 +4,16 @@
 
 use std::future::ready;
 
-use axum::Router;
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
 
 use super::pages::{PLAIN_TEXT, text};
 use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
 use crate::route::Route;
+use crate::router::Routes;
 
-pub(super) fn router(gateway: &Gateway) -> Router {
+pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route {
         public: true,
         // A refused health check would take the node away from all clients.
@@ -22,8 +21,8 @@ pub(super) fn router(gateway: &Gateway) -> Router {
         while_starting: Some(Box::new(|gateway, _, _| respond(gateway))),
         ..Route::get()
     };
-    let handler = |call: Call| ready(respond(call.gateway()));
-    mount(gateway, "/v1/ready", route, handler)
+    let handler = |call: Call, _| ready(Ok(respond(call.gateway())));
+    routes.add("/v1/ready", route, handler);
 }
 
 /// Returns 200 if clients should be sent to this node, or else 503 with the reason.

@@ -1,6 +1,5 @@
 //! `POST /v1/revoke`: an administrator invalidates all tokens that a subject has now.
 
-use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use fanfare_core::code::Code;
@@ -13,16 +12,15 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::publish::reject_encoding;
-use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
 use crate::route::{Rejection, Route};
+use crate::router::Routes;
 
 /// The largest body, in bytes. A subject and a full list of the longest patterns fit into it.
 const MAX_BODY: usize = 64 << 10;
 
-pub(super) fn router(gateway: &Gateway) -> Router {
-    mount(gateway, "/v1/revoke", Route::post(), revoke)
+pub(super) fn add_routes(routes: &mut Routes) {
+    routes.add("/v1/revoke", Route::post(), revoke);
 }
 
 async fn revoke(call: Call, body: Body) -> Result<Response, Rejection> {

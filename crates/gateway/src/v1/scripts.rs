@@ -2,18 +2,16 @@
 
 use std::future::ready;
 
-use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use fanfare_protocol::poll::etag_matches;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, StatusCode};
 
-use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
 use crate::middleware::origin::Public;
 use crate::route::Route;
+use crate::router::Routes;
 
 /// All source files, as the build script has found them.
 static SCRIPTS: &[Script] = include!(concat!(env!("OUT_DIR"), "/scripts.rs"));
@@ -27,23 +25,19 @@ struct Script {
     text: &'static str,
 }
 
-pub(super) fn router(gateway: &Gateway) -> Router {
-    let routers = SCRIPTS.iter().map(|script| {
+pub(super) fn add_routes(routes: &mut Routes) {
+    for script in SCRIPTS {
         let route = Route {
             public: true,
             // A page cannot retry anything before it has loaded the client.
-            while_starting: Some(Box::new(|_, _, request| script.respond(request.headers()))),
+            while_starting: Some(Box::new(move |_, _, request| {
+                script.respond(request.headers())
+            })),
             ..Route::get()
         };
-        let handler = |call: Call| ready(script.respond(&call.headers));
-        mount(
-            gateway,
-            &format!("/v1/client/{}", script.name),
-            route,
-            handler,
-        )
-    });
-    routers.fold(Router::new(), Router::merge)
+        let handler = move |call: Call, _| ready(Ok(script.respond(&call.headers)));
+        routes.add(&format!("/v1/client/{}", script.name), route, handler);
+    }
 }
 
 impl Script {

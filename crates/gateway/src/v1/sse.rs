@@ -1,6 +1,5 @@
 //! `GET /v1/sse`: server-sent events.
 
-use axum::Router;
 use axum::response::Response;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::session::Event;
@@ -9,18 +8,17 @@ use fanfare_protocol::run::Carrier;
 use fanfare_protocol::sse;
 
 use super::{encode, read, stream};
-use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
 use crate::problem::problem;
 use crate::route::{FailedRequest, Rejection, Route};
+use crate::router::Routes;
 
-pub(super) fn router(gateway: &Gateway) -> Router {
+pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route {
         render_error,
         ..Route::stream()
     };
-    mount(gateway, "/v1/sse", route, subscribe)
+    routes.add("/v1/sse", route, |call, _| subscribe(call));
 }
 
 async fn subscribe(call: Call) -> Result<Response, Rejection> {

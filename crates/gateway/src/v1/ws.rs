@@ -3,11 +3,12 @@
 mod connection;
 mod decode;
 mod filter;
+mod opening;
 mod pace;
 mod wire;
 
-use axum::Router;
-use axum::response::{IntoResponse as _, Response};
+use axum::body::Body;
+use axum::response::Response;
 use base64::Engine as _;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
@@ -23,26 +24,24 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
-use tokio::io::AsyncWriteExt as _;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
 use super::read;
-use crate::Gateway;
 use crate::call::Call;
-use crate::middleware::mount;
-use crate::problem::problem;
+use crate::problem::{problem, response};
 use crate::route::{FailedRequest, Rejection, Route};
+use crate::router::Routes;
 use connection::{Accepted, Connection};
 
 /// The version of the WebSocket protocol.
 const VERSION: &str = "13";
 
-pub(super) fn router(gateway: &Gateway) -> Router {
+pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route {
         render_error,
         ..Route::stream()
     };
-    mount(gateway, "/v1/ws", route, upgrade)
+    routes.add("/v1/ws", route, |call, _| upgrade(call));
 }
 
 async fn upgrade(mut call: Call) -> Result<Response, Rejection> {
@@ -51,16 +50,16 @@ async fn upgrade(mut call: Call) -> Result<Response, Rejection> {
     let request = read::parse(&call, ReadRoute::Ws).await;
     let principal = request.as_ref().ok().map(|(_, principal)| principal);
     let subject = principal.and_then(|principal| principal.rights.subject.as_ref());
-    let accepted = Accepted {
+    let accepted = Box::new(Accepted {
         gateway: call.gateway().clone(),
         admission: call.edge().admit(&call.client, subject)?,
         request,
-    };
+    });
     let (accept, confirmed) = handshake(&call.headers)?;
     if let Some(takeover) = call.extensions.remove::<SocketTakeover>() {
         let stream = takeover.stream().clone();
         takeover.take_over(Box::new(move |handover| {
-            Box::pin(run(open_taken_over(accepted, stream, handover)))
+            Box::pin(run(Connection::open(accepted, stream, handover)))
         }));
     } else {
         let upgrade = call.extensions.remove::<OnUpgrade>();
@@ -69,7 +68,7 @@ async fn upgrade(mut call: Call) -> Result<Response, Rejection> {
         let tracker = call.edge().deps().tracker.without_panic_handler();
         tracker.spawn(run(open_upgraded(accepted, upgrade)));
     }
-    let mut response = StatusCode::SWITCHING_PROTOCOLS.into_response();
+    let mut response = response(StatusCode::SWITCHING_PROTOCOLS, Body::empty());
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
@@ -96,18 +95,8 @@ fn run(
     }
 }
 
-/// Writes the handshake response to the socket, and opens the connection.
-async fn open_taken_over(
-    accepted: Accepted,
-    mut stream: Stream,
-    Handover { head, early }: Handover,
-) -> Option<Box<Connection>> {
-    stream.write_all(&head).await.ok()?;
-    Connection::open(accepted, stream, early).await
-}
-
 /// Waits for hyper to complete the upgrade, and opens the connection.
-async fn open_upgraded(accepted: Accepted, upgrade: OnUpgrade) -> Option<Box<Connection>> {
+async fn open_upgraded(accepted: Box<Accepted>, upgrade: OnUpgrade) -> Option<Box<Connection>> {
     let upgraded = upgrade.await.ok()?;
     let Ok(auto::upgrade::Parts { io, read_buf, .. }) =
         auto::upgrade::downcast::<TokioIo<Stream>>(upgraded)
@@ -118,7 +107,9 @@ async fn open_upgraded(accepted: Accepted, upgrade: OnUpgrade) -> Option<Box<Con
     // The bytes are copied, or else hyper's whole buffer would live as long as the session.
     let early = read_buf.to_vec();
     drop(read_buf);
-    Connection::open(accepted, io.into_inner(), early).await
+    // hyper has already written the head.
+    let head = Vec::new();
+    Connection::open(accepted, io.into_inner(), Handover { head, early }).await
 }
 
 /// Returns the response to a refused handshake, which states the supported version (RFC 6455,
@@ -141,8 +132,8 @@ fn handshake(headers: &HeaderMap) -> Result<(HeaderValue, bool), Refusal> {
             .iter()
             .filter_map(|value| value.to_str().ok());
         values
-            .flat_map(|value| value.split(','))
-            .any(|part| part.trim().eq_ignore_ascii_case(token))
+            .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
+            .any(|part| part.trim_ascii().eq_ignore_ascii_case(token.as_bytes()))
     };
     let wrong = |detail: &str| Refusal::new(Code::ProtocolError, detail);
     if !has(CONNECTION, "upgrade") || !has(UPGRADE, "websocket") {

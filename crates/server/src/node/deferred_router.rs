@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::Router;
-use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
+use fanfare_gateway::HttpRouter;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::SetOnce;
 use tower::Service;
 
@@ -20,10 +21,30 @@ struct Interim {
     condition: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
+/// The router that a port has from the start.
+#[derive(Clone)]
+pub(crate) enum Startup {
+    Axum(Router),
+    /// The gateway has its own readiness check, so only `fanfare dev` replaces it, to add pages.
+    Gateway(HttpRouter),
+}
+
+impl From<Router> for Startup {
+    fn from(router: Router) -> Self {
+        Self::Axum(router)
+    }
+}
+
+impl From<HttpRouter> for Startup {
+    fn from(router: HttpRouter) -> Self {
+        Self::Gateway(router)
+    }
+}
+
 /// Sends requests to a startup router until the real one is set. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct DeferredRouter {
-    early: Router,
+    early: Startup,
     interim: Arc<SetOnce<Interim>>,
     services: Arc<SetOnce<Router>>,
 }
@@ -31,10 +52,10 @@ pub(crate) struct DeferredRouter {
 impl DeferredRouter {
     /// Builds the startup router with `early`, which receives the cell for the real router and may
     /// wait for it.
-    pub(crate) fn new(early: impl FnOnce(Arc<SetOnce<Router>>) -> Router) -> Self {
+    pub(crate) fn new<S: Into<Startup>>(early: impl FnOnce(Arc<SetOnce<Router>>) -> S) -> Self {
         let services = Arc::new(SetOnce::new());
         Self {
-            early: early(Arc::clone(&services)),
+            early: early(Arc::clone(&services)).into(),
             interim: Arc::default(),
             services,
         }
@@ -65,10 +86,10 @@ impl DeferredRouter {
 impl Service<Request> for DeferredRouter {
     type Response = Response;
     type Error = Infallible;
-    type Future = <Router as Service<Request<Body>>>::Future;
+    type Future = BoxFuture<'static, Result<Response, Infallible>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        // An axum router is always ready.
+        // A router is always ready.
         Poll::Ready(Ok(()))
     }
 
@@ -78,8 +99,11 @@ impl Service<Request> for DeferredRouter {
             let applies = request.uri().path().starts_with(interim.path) && (interim.condition)();
             applies.then_some(&interim.services)
         };
-        let services = self.services.get().or_else(interim);
-        let mut router = services.unwrap_or(&self.early).clone();
-        router.call(request)
+        match (self.services.get().or_else(interim), &self.early) {
+            (Some(router), _) | (None, Startup::Axum(router)) => {
+                router.clone().call(request).boxed()
+            }
+            (None, Startup::Gateway(router)) => router.respond(request),
+        }
     }
 }

@@ -16,15 +16,15 @@ use fanfare_core::receipt::Refusal;
 use fanfare_edge::auth::Principal;
 use fanfare_edge::config::SessionLimits;
 use fanfare_edge::limits::Admission;
-use fanfare_edge::session::{BadCommand, Event, Mode, Pumped, Session, SessionHandle};
+use fanfare_edge::session::{BadCommand, Pumped, Session, SessionHandle};
 use fanfare_host::{Clock, Stream, within};
+use fanfare_http::Handover;
 use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame};
 use fanfare_protocol::query::ReadQuery;
-use fanfare_protocol::run::Carrier;
 use fanfare_protocol::ws::put_close;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::{SinkExt as _, StreamExt as _};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
@@ -33,37 +33,15 @@ use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 use super::decode;
 use super::filter::FrameSizeFilter;
+use super::opening::{CLOSE_TIMEOUT, open_session, shut_down};
 use super::pace::{Pace, PaceVerdict};
 use super::wire::WsWire;
 use crate::Gateway;
-use crate::v1::{encode, read};
 
-/// How long the client has to receive `disconnect` and to close its side.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a connection that has ended waits for its last publishes to be submitted.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size of a connection's read buffer.
 const READ_BUFFER: usize = 512;
-
-/// Sends the reason why no session was opened, and closes the connection.
-async fn refuse(clock: &dyn Clock, mut stream: Stream, why: Refusal) {
-    let out = encode::event(Event::Disconnect { why, cursor: None }, Carrier::Ws);
-    let event = async {
-        stream.write_all(&out).await?;
-        shut_down(&mut stream).await
-    };
-    // An error only means that the client is gone.
-    within(clock, CLOSE_TIMEOUT, event).await;
-}
-
-/// Shuts down the write side and reads until the client does the same. Closing with unread data
-/// would reset the connection, and could discard what was sent.
-async fn shut_down(stream: &mut Stream) -> io::Result<()> {
-    stream.shutdown().await?;
-    let mut rest = [0; 256];
-    while stream.read(&mut rest).await? > 0 {}
-    Ok(())
-}
 
 /// A handshake that has been accepted.
 pub(super) struct Accepted {
@@ -88,15 +66,15 @@ pub(super) struct Connection {
 impl Connection {
     /// Opens the session of an upgraded connection. Returns `None` if the client was refused.
     pub(super) async fn open(
-        accepted: Accepted,
+        accepted: Box<Accepted>,
         stream: Stream,
-        early: Vec<u8>,
+        Handover { head, early }: Handover,
     ) -> Option<Box<Self>> {
         let Accepted {
             gateway,
             admission,
             request,
-        } = accepted;
+        } = *accepted;
         let (edge, limits) = (gateway.edge(), gateway.limits());
         let clock = edge.deps().clock.clone();
         // Without topics in the URL, the first frame is a `hello` from a client that may be anyone.
@@ -104,21 +82,7 @@ impl Connection {
             Ok((query, _)) if !query.topics.is_empty() => limits.frame,
             Ok(_) | Err(_) => limits.frame.min(SessionLimits::head_bytes(limits.topics)),
         };
-        let wire = WsWire::new(stream.socket().clone());
-        let subscribed = match request {
-            Ok((query, principal)) => {
-                let request = read::subscribe_request("ws", Mode::Interactive(admission), query);
-                edge.subscribe(principal, request, wire).await
-            }
-            Err(refusal) => Err(refusal),
-        };
-        let session = match subscribed {
-            Ok(session) => session,
-            Err(refusal) => {
-                refuse(&*clock, stream, refusal).await;
-                return None;
-            }
-        };
+        let session = open_session(edge, admission, request, &stream, head).await?;
         let mut filter = FrameSizeFilter::new(limits.frame).first(first);
         let mut begun = Vec::new();
         filter.push(&early, &mut begun);
@@ -154,7 +118,7 @@ impl Connection {
         let clock = self.gateway.edge().deps().clock.clone();
         let stop = self.gateway.edge().deps().stop.clone();
         let handle = self.session.handle().clone();
-        let mut permit = None;
+        let mut permit = self.gate.clone().try_acquire_owned().ok();
         // Set once `disconnect` has been queued, to limit how long the client has to read it.
         let mut closing: Option<BoxFuture<'static, ()>> = None;
         let mut reading = true;

@@ -20,16 +20,34 @@ const CONGESTED_BYTES: usize = 128 << 10;
 
 pub(super) struct WsWire {
     out: SocketQueue,
+    /// The first bytes of the connection, while they wait to share one write with what follows
+    /// `welcome`.
+    held: Option<Vec<u8>>,
 }
 
 impl WsWire {
-    pub(super) fn new(socket: Arc<dyn Socket>) -> Self {
+    /// Creates a wire that starts with `head`. It holds that and `welcome` back until anything else
+    /// is sent, or until [`release`](Self::release) is called.
+    pub(super) fn new(socket: Arc<dyn Socket>, head: Vec<u8>) -> Self {
         let out = SocketQueue::new(socket);
-        Self { out }
+        let held = Some(head);
+        Self { out, held }
+    }
+
+    pub(super) fn is_holding(&self) -> bool {
+        self.held.is_some()
+    }
+
+    /// Queues the bytes that were held back.
+    pub(super) fn release(&mut self) {
+        if let Some(held) = self.held.take() {
+            self.out.queue.push(held.into());
+        }
     }
 
     /// Queues whole frames.
     pub(super) fn push(&mut self, frames: Bytes) {
+        self.release();
         self.out.queue.push(frames);
     }
 
@@ -69,7 +87,14 @@ impl Wire for WsWire {
     }
 
     fn send(&mut self, event: Event) {
-        self.push(encode::event(event, Carrier::Ws));
+        let Some(held) = &mut self.held else {
+            return self.push(encode::event(event, Carrier::Ws));
+        };
+        let is_welcome = matches!(event, Event::Welcome(_));
+        Carrier::Ws.put(held, &encode::frame(event));
+        if !is_welcome {
+            self.release();
+        }
     }
 
     fn flush(&mut self) -> (bool, Flush) {
