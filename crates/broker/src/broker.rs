@@ -17,6 +17,7 @@ use crate::directory::Directory;
 use crate::messages;
 use crate::metrics::Metrics;
 use crate::options::BrokerDeps;
+use crate::rounds::Rounds;
 use crate::service::Service;
 use crate::shards::{self, ShardSupervisor, ShardsRef};
 use crate::shared::Shared;
@@ -89,12 +90,14 @@ impl Broker {
         let deps = Arc::new(deps);
         let shared = Arc::new(Shared {
             directory: Arc::new(Directory::new(Arc::clone(&deps))),
+            rounds: Arc::new(Rounds::new(Arc::clone(&deps.groups.clock))),
             deps,
             stop: CancellationToken::new(),
             links: CancellationToken::new(),
             presence_links: Default::default(),
             claimants: 1.into(),
         });
+        shared.spawn(Arc::clone(&shared.rounds).run());
         let args = Arc::clone(&shared);
         let spawned = ractor::Actor::spawn(None, ShardSupervisor, args).await;
         let (supervisor, running) = spawned.map_err(BuildError::Supervisor)?;

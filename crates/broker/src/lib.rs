@@ -22,6 +22,7 @@ mod options;
 mod pending;
 mod presence_link;
 mod publish;
+mod rounds;
 mod served;
 mod service;
 mod shard;

@@ -13,6 +13,7 @@ use ractor::{ActorId, ActorRef};
 
 use crate::pending::Pending;
 use crate::publish::Work;
+use crate::rounds::Turn;
 
 pub(crate) type ShardRef = ActorRef<Msg>;
 
@@ -22,6 +23,8 @@ pub(crate) enum Msg {
     Ask(Pending),
     /// A draft that the topic's actor could not accept.
     Returned(Box<Work>),
+    /// The turn that the actor has asked for, in which it proposes its batches.
+    Turn(Turn),
     /// The result of a batch.
     Settled(BatchId, BatchResult),
     Detach(LinkId, Vec<(TopicName, AttachId)>),

@@ -12,9 +12,7 @@ mod proposing;
 use std::sync::Arc;
 
 use fanfare_consensus::ProposeError;
-use fanfare_core::leader::{
-    BatchEnd, Decision, Drafts, Handover, NextBatch, Response, Ticket as _,
-};
+use fanfare_core::leader::{BatchEnd, Decision, Drafts, Handover, Response, Ticket as _};
 use fanfare_core::link::Verdict;
 use fanfare_core::shard::Outcome;
 use fanfare_host::Tasks;
@@ -25,10 +23,11 @@ use crate::leadership::Leadership;
 use crate::messages::{BatchResult, Msg, ShardRef};
 use crate::pending::Pending;
 use crate::publish::{Ticket, Work};
+use crate::rounds::{Rounds, Turn};
 use crate::watched::WatchedTopics;
 use active_topics::ActiveTopics;
 use maintenance::Maintenance;
-use proposing::propose_in_order;
+use proposing::{ReadyBatch, propose_in_order};
 
 /// Returns a spawner for tasks that the actor depends on. If one panics, the actor fails and is
 /// restarted.
@@ -41,8 +40,10 @@ pub(crate) struct State {
     lead: Arc<Leadership>,
     tasks: Tasks,
     drafts: Drafts<Ticket>,
-    /// Receives each batch with the running time at which it was closed.
-    proposer: mpsc::Sender<(NextBatch, u64)>,
+    proposer: mpsc::Sender<ReadyBatch>,
+    rounds: Arc<Rounds>,
+    /// Whether the actor has asked for a turn and not received it yet.
+    awaits_turn: bool,
     topics: ActiveTopics,
     maintenance: Maintenance,
     /// Drafts that topic actors returned because this node no longer leads. They are answered when
@@ -59,12 +60,12 @@ pub(crate) struct ShardActor;
 impl Actor for ShardActor {
     type Msg = Msg;
     type State = State;
-    type Arguments = Arc<Leadership>;
+    type Arguments = (Arc<Leadership>, Arc<Rounds>);
 
     async fn pre_start(
         &self,
         me: ShardRef,
-        lead: Arc<Leadership>,
+        (lead, rounds): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let tasks = essential_tasks(&me, lead.deps.tasks());
         let wake = me.clone();
@@ -86,6 +87,8 @@ impl Actor for ShardActor {
             lead,
             tasks,
             proposer,
+            rounds,
+            awaits_turn: false,
             maintenance: Maintenance::default(),
             returned: Vec::new(),
             handover: Handover::default(),
@@ -110,6 +113,7 @@ impl Actor for ShardActor {
         match msg {
             Msg::Ask(request) => state.on_request(request, &me).await,
             Msg::Returned(work) => state.on_returned(*work, &me).await,
+            Msg::Turn(turn) => state.propose(turn),
             Msg::Settled(id, result) => {
                 state.drafts.record_end(id, to_batch_end(result));
                 state.on_settled(&me).await;
@@ -183,7 +187,7 @@ impl State {
         };
         match decision {
             Some(decision) => self.execute(decision, me).await,
-            None => self.propose(),
+            None => self.request_turn(me),
         }
     }
 
@@ -214,8 +218,17 @@ impl State {
         }
     }
 
-    /// Proposes all batches that are ready.
-    fn propose(&mut self) {
+    fn request_turn(&mut self, me: &ShardRef) {
+        if !self.awaits_turn && self.drafts.may_propose() {
+            self.awaits_turn = true;
+            self.rounds.request(me);
+        }
+    }
+
+    /// Proposes all batches that are ready. The turn lasts until the first has ended.
+    fn propose(&mut self, turn: Turn) {
+        self.awaits_turn = false;
+        let mut turn = Some(turn);
         let (now, wall) = (self.lead.clock.now(), self.lead.clock.wall_ms());
         let mut refused = Vec::new();
         while let Some(next) = self.drafts.next_batch(now, wall, &mut refused) {
@@ -223,8 +236,12 @@ impl State {
             let metrics = &self.lead.deps.metrics;
             metrics.batches.inc();
             metrics.batched_drafts.add(drafts as u64);
-            let running_ms = self.lead.running_ms();
-            if self.proposer.try_send((next, running_ms)).is_err() {
+            let batch = ReadyBatch {
+                next,
+                running_ms: self.lead.running_ms(),
+                turn: turn.take(),
+            };
+            if self.proposer.try_send(batch).is_err() {
                 // The proposer ends with the node's tasks. A batch that it never received is not in
                 // the log.
                 self.drafts.record_end(id, BatchEnd::NotLeader);
@@ -251,7 +268,7 @@ impl State {
                 self.execute(decision, me).await;
             }
         }
-        self.propose();
+        self.request_turn(me);
         self.advance_handover(me);
     }
 
@@ -265,7 +282,7 @@ impl State {
         self.readmit(me).await;
         self.maintenance.on_tick();
         self.maintain(me);
-        self.propose();
+        self.request_turn(me);
     }
 
     async fn on_maintenance_done(&mut self, done: Result<Outcome, ProposeError>, me: &ShardRef) {
@@ -294,7 +311,8 @@ impl State {
         let pending = match msg {
             Msg::Ask(pending) => pending,
             Msg::Returned(work) => Pending::Publish(work),
-            Msg::Settled(..)
+            Msg::Turn(_)
+            | Msg::Settled(..)
             | Msg::Detach(..)
             | Msg::Changes
             | Msg::Tick

@@ -362,7 +362,7 @@ impl State {
             local.replica,
             Arc::clone(&shared.deps),
         ));
-        let args = Arc::clone(&lead);
+        let args = (Arc::clone(&lead), Arc::clone(&shared.rounds));
         let spawned = Actor::spawn_linked(None, ShardActor, args, me.get_cell()).await;
         let (actor, ended) = match spawned {
             Ok(spawned) => spawned,

@@ -10,11 +10,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::directory::Directory;
 use crate::options::BrokerDeps;
+use crate::rounds::Rounds;
 
 /// The shared state of one broker.
 pub(crate) struct Shared {
     pub(crate) deps: Arc<BrokerDeps>,
     pub(crate) directory: Arc<Directory>,
+    pub(crate) rounds: Arc<Rounds>,
     /// Cancelled at shutdown, to stop the watch and tick tasks and the readers of publish links.
     pub(crate) stop: CancellationToken,
     /// Cancelled once all leaderships have ended, to close the delivery and presence links.

@@ -8,6 +8,7 @@ mod acked;
 pub mod barrier;
 mod context;
 mod dirs;
+mod failover;
 mod format;
 #[cfg(test)]
 mod golden_tests;

@@ -2,9 +2,6 @@
 //!
 //! - A replica's ticks follow its `Timer`, and are postponed after a process pause.
 //! - A panic in any of a replica's tasks marks the replica as broken.
-//!
-//! The tasks that `Raft::run` spawns use `sleep_until` only for ticks, so no other wait is
-//! affected.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -15,12 +12,16 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::future::FutureExt as _;
-use openraft::{AsyncRuntime, OptionalSend};
+use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioRuntime};
 use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::pace::Timer;
+
+/// Besides the ticks, one task that `Raft::run` spawns uses `sleep_until`: it waits for at most this
+/// long before it reports a completed write. That wait must not be extended to the next tick.
+const WRITE_REPORT_DELAY: Duration = Duration::from_micros(1);
 
 tokio::task_local! {
     static TIMER: Arc<Timer>;
@@ -135,6 +136,9 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep_until(deadline: TokioInstant) -> PacedSleep {
+        if deadline <= TokioInstant::now() + WRITE_REPORT_DELAY {
+            return PacedSleep::new(TokioRuntime::sleep_until(deadline), None);
+        }
         let paced = TIMER.try_with(|timer| (timer.next(deadline), timer.pause_grace()));
         let (deadline, pause_grace) = paced.unwrap_or((deadline, None));
         PacedSleep::new(TokioRuntime::sleep_until(deadline), pause_grace)
@@ -182,7 +186,6 @@ impl AsyncRuntime for Runtime {
 #[cfg(test)]
 mod tests {
     use fanfare_core::id::ReplicaId;
-    use openraft::Instant as _;
 
     use super::*;
     use crate::pace::Pace;
@@ -203,6 +206,17 @@ mod tests {
         assert_eq!(other.await.unwrap(), requested);
         let later = paced.await.unwrap().duration_since(requested);
         assert_eq!(later, Duration::from_millis(170));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_report_of_a_completed_write_does_not_wait_for_a_tick() {
+        let timer = Timer::new(Pace::default(), ReplicaId(1), Duration::from_millis(150));
+        let wanted = TokioInstant::now() + WRITE_REPORT_DELAY;
+        timer.next(wanted + Duration::from_millis(30));
+        let ask = move || async move { Runtime::sleep_until(wanted).sleep.deadline() };
+        let broken = CancellationToken::new();
+        let deadline = with_timer(Arc::new(timer), broken, || Runtime::spawn(ask()));
+        assert_eq!(deadline.await.unwrap(), ask().await);
     }
 
     #[tokio::test(start_paused = true)]

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use crate::failover::Failover;
 use crate::machine::Raft;
 use crate::raft_types::Types;
 use crate::snapshot::Receiver;
@@ -158,6 +159,7 @@ pub(crate) struct RaftHandler<M: StateMachine> {
     /// group may use the reserve.
     pub(crate) needs_room: bool,
     pub(crate) receiver: Receiver<M>,
+    pub(crate) failover: Failover<M>,
     pub(crate) replica: ReplicaId,
     /// The term of the leader that last asked this replica to take over.
     pub(crate) handed_over_in: AtomicU64,
@@ -183,6 +185,7 @@ impl<M: StateMachine> RaftHandler<M> {
     ) -> Result<AppendEntriesRequest<Types<M>>, TransportError> {
         let bytes = body.len();
         let request = format::read_append_request::<M>(body, self.codec.as_ref())?;
+        self.failover.on_append();
         if self.needs_room && !request.entries.is_empty() && !self.log.takes(bytes) {
             return Err(TransportError::Unreachable(
                 "the log has no room".to_owned(),
@@ -233,13 +236,18 @@ impl<M: StateMachine> RaftHandler<M> {
                 Ok(format::append_response(&response))
             }
             Kind::Vote => {
-                let request = format::read_vote_request::<M>(body)?;
+                let mut request = format::read_vote_request::<M>(body)?;
+                // This flag makes openraft ignore the lease of the old leader.
+                request.leadership_transfer |= self.failover.is_orphan();
                 let response = self.raft.vote(request).await.map_err(stopped)?;
                 Ok(format::vote_response(&response))
             }
             Kind::PreVote => {
                 let request = format::read_vote_request::<M>(body)?;
-                let response = self.raft.pre_vote(request).await.map_err(stopped)?;
+                let response = match self.failover.pre_vote(&request) {
+                    Some(response) => response,
+                    None => self.raft.pre_vote(request).await.map_err(stopped)?,
+                };
                 Ok(format::vote_response(&response))
             }
             Kind::Transfer => {
@@ -290,7 +298,10 @@ impl<M: StateMachine> ReplicaHandler for RaftHandler<M> {
         bodies: mpsc::Receiver<Bytes>,
         responses: Responses,
     ) -> BoxFuture<'static, ()> {
-        Box::pin(self.pipeline(bodies, responses))
+        Box::pin(async move {
+            Arc::clone(&self).pipeline(bodies, responses).await;
+            self.failover.check_leader();
+        })
     }
 
     fn serve_snapshot(

@@ -55,6 +55,18 @@ pub trait Transport: Send + Sync + 'static {
         self.call(Call { route, kind, body })
     }
 
+    /// Sends a small append. A transport may batch it with those of other groups for the same node,
+    /// as it does heartbeats, but must not let it delay a heartbeat. A route has at most one in
+    /// flight, and the caller drops the future on timeout.
+    fn append(
+        &self,
+        route: Route,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        let kind = Kind::Append;
+        self.call(Call { route, kind, body })
+    }
+
     /// Opens a pipeline of appends on `route`, and returns the responses in request order.
     ///
     /// The receiving node passes it to
@@ -104,6 +116,9 @@ pub enum TransportError {
     NotHere,
     #[error("no connection: {0}")]
     Unreachable(String),
+    /// The node's host refused the connection, as it does once the node's process has exited.
+    #[error("no connection: {0}")]
+    Refused(String),
     #[error("no answer in time")]
     Timeout,
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use xxhash_rust::xxh3::{Xxh3, xxh3_128};
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::gap::TrimmedBy;
 use crate::message::{Content, Message};
@@ -27,11 +27,11 @@ pub fn payload_hash(payload: &[u8]) -> u128 {
 /// Returns the chain after `offset`: the xxh3-128 of the previous chain, the offset and the payload
 /// hash, each big endian. The chain before offset 1 is 0. Part of the stored format.
 pub fn chain_step(before: u128, offset: Offset, payload: u128) -> u128 {
-    let mut hash = Xxh3::new();
-    hash.update(&before.to_be_bytes());
-    hash.update(&offset.0.to_be_bytes());
-    hash.update(&payload.to_be_bytes());
-    hash.digest128()
+    let mut input = [0; 40];
+    input[..16].copy_from_slice(&before.to_be_bytes());
+    input[16..24].copy_from_slice(&offset.0.to_be_bytes());
+    input[24..].copy_from_slice(&payload.to_be_bytes());
+    xxh3_128(&input)
 }
 
 /// A retained message.
@@ -289,7 +289,9 @@ impl History {
         wall_ms: u64,
         time_ms: u64,
     ) -> Arc<Message> {
-        let near = self.records(self.len().saturating_sub(META_LOOKBACK));
+        // The newest records are the most likely to match, and to be in the CPU's cache.
+        let places = (0..self.len()).rev().take(META_LOOKBACK);
+        let near = places.filter_map(|place| self.retained.as_ref()?.records.get(place));
         let same = near
             .map(|record| &record.message.content.meta)
             .find(|meta| meta.is_same(&content.meta));

@@ -4,9 +4,9 @@
 //! The model test calls the same code.
 //!
 //! - **A draft** enters through [`Drafts::admit`]. If its topic is durable, it is queued, batched
-//!   by [`Drafts::next_batch`], and acknowledged by [`Drafts::next_responses`] once the batch is
-//!   applied. If its topic is ephemeral, it goes through [`ActiveTopics::access`] to
-//!   [`Feed::publish`] and is acknowledged at once.
+//!   by [`Drafts::next_batch`] when the node's [`Scheduler`] starts a round, and acknowledged by
+//!   [`Drafts::next_responses`] once the batch is applied. If its topic is ephemeral, it goes
+//!   through [`ActiveTopics::access`] to [`Feed::publish`] and is acknowledged at once.
 //! - **A listener** goes through [`ActiveTopics::access`] to [`Feed::attach`]. After each applied
 //!   entry, [`Feed::offer_new_messages`] offers it the new messages. [`ListenerTimeout`] detaches
 //!   it from a leader that has lost its majority.
@@ -26,6 +26,7 @@ mod handover;
 mod listener_timeout;
 mod maintenance;
 pub mod refusals;
+mod scheduler;
 mod waiting;
 mod work;
 
@@ -35,5 +36,6 @@ pub use feed::{Feed, FeedUpdate, Unused};
 pub use handover::{Finished, Handover, MAX_BEHIND};
 pub use listener_timeout::ListenerTimeout;
 pub use maintenance::{Due, Maintenance, Streams, Wanted};
+pub use scheduler::{Next, RoundId, Scheduler};
 pub use waiting::{Request, Waiting};
 pub use work::{Decision, Response, Standing, Ticket, Work, verdict};

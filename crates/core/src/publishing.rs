@@ -18,10 +18,13 @@ use crate::link::{PublishReply, PublishRequest, Verdict};
 use crate::message::{Ack, Draft};
 use crate::receipt::{Receipt, Refusal};
 
+mod backlog;
+mod bursts;
 mod lane;
 mod leaders;
 mod resend;
 
+use bursts::Bursts;
 use lane::{Lane, LeaderState, PendingDraft, Shard};
 
 /// Identifies a draft. Tickets increase with each call of [`Publishing::submit`].
@@ -57,6 +60,7 @@ pub struct Publishing {
     deadlines: BTreeSet<(Duration, Ticket, ShardId, StreamId)>,
     /// Timers for shards, which end a backoff or check for an unresponsive leader.
     timers: BTreeSet<(Duration, ShardId)>,
+    bursts: Bursts,
     next_ticket: u64,
     next_seq: u64,
     effects: Vec<Effect>,
@@ -80,7 +84,7 @@ impl Publishing {
     ///
     /// The draft gets its result no later than the first [`tick`](Self::tick) at or after
     /// `deadline`. If `in_order` is set, it is refused when the previous draft of its topic is
-    /// refused for a temporary reason.
+    /// refused for a temporary reason. It is refused at once if its shard is overloaded.
     pub fn submit(
         &mut self,
         now: Duration,
@@ -108,8 +112,15 @@ impl Publishing {
                 in_order,
             },
         );
+        row.backlog.add();
         self.deadlines.insert((deadline, ticket, shard, stream));
-        self.mark_ready(shard, stream);
+        match self.admit(now, ticket, shard, stream) {
+            Ok(()) => {
+                self.hold_if_busy(shard, ticket);
+                self.mark_ready(shard, stream);
+            }
+            Err(refusal) => self.finish(ticket, shard, stream, |_| Err(refusal)),
+        }
         ticket
     }
 
@@ -141,15 +152,16 @@ impl Publishing {
             {
                 continue;
             }
-            if row.outstanding.sent >= Self::WINDOW {
-                lane.queued = true;
-                row.held.push_back(stream);
-                continue;
-            }
             let Some((&ticket, pending)) = lane.pending_drafts.range_mut(lane.cursor..).next()
             else {
                 continue;
             };
+            let awaits_burst = row.held_from.is_some_and(|from| ticket >= from);
+            if awaits_burst || row.outstanding.sent >= Self::WINDOW {
+                lane.queued = true;
+                row.held.push_back(stream);
+                continue;
+            }
             if pending.deadline <= now {
                 self.expire(ticket, shard, stream);
                 continue;
@@ -222,6 +234,9 @@ impl Publishing {
             }
             Verdict::Placed(receipt) => {
                 row.failures = if current { 0 } else { row.failures };
+                if let Some(pending) = lane.pending_drafts.get(&ticket) {
+                    row.backlog.on_ack(now, pending.submitted);
+                }
                 let result = self.check_receipt_order(shard, stream, ticket, receipt);
                 self.finish(ticket, shard, stream, |_| result);
             }
@@ -263,7 +278,8 @@ impl Publishing {
         }
     }
 
-    /// Expires the drafts and fires the shard timers that are due at `now`.
+    /// Expires the drafts and fires the shard timers that are due at `now`, and starts the next
+    /// burst if it is due. Call this after other inputs, before taking requests.
     pub fn tick(&mut self, now: Duration) {
         while let Some(&(at, ticket, shard, stream)) = self.deadlines.first() {
             if at > now {
@@ -278,13 +294,17 @@ impl Publishing {
             self.timers.pop_first();
             self.on_shard_timer(now, shard);
         }
+        self.start_burst_if_due(now);
     }
 
     /// Returns when [`tick`](Self::tick) next has work to do.
     pub fn next_wake(&self) -> Option<Duration> {
         let deadline = self.deadlines.first().map(|first| first.0);
         let check_at = self.timers.first().map(|first| first.0);
-        deadline.into_iter().chain(check_at).min()
+        [deadline, check_at, self.bursts.next_wake()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Fails all drafts: with `draining` if they cannot have been proposed, and otherwise with an
@@ -319,7 +339,7 @@ impl Publishing {
         self.effects.drain(..)
     }
 
-    /// Makes lanes that were blocked by the shard's window ready again, as many as now fit.
+    /// Makes the shard's held lanes ready again, as many as fit into its window.
     fn release(&mut self, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
         let LeaderState::Known(node) = row.leader_state else {
@@ -394,10 +414,12 @@ impl Publishing {
         let Some(pending) = lane.pending_drafts.remove(&ticket) else {
             return;
         };
+        row.backlog.remove();
         self.deadlines
             .remove(&(pending.deadline, ticket, shard, stream));
         if let Some(seq) = pending.seq {
             self.sent.remove(&seq);
+            self.bursts.on_finished(seq);
             lane.sent -= 1;
             row.outstanding.settle_one();
         }
@@ -419,7 +441,9 @@ impl Publishing {
         } else {
             self.mark_ready(shard, stream);
         }
-        self.release(shard);
+        if !self.awaits_burst(shard) {
+            self.release(shard);
+        }
     }
 }
 

@@ -29,6 +29,15 @@ pub struct RaftCall {
     pub bulk: bool,
 }
 
+/// A kind of call that is batched with those of other replicas. Each kind has its own stream, so
+/// that appends never delay heartbeats.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Batched {
+    Heartbeat,
+    /// An append of at most 32 KiB.
+    Append,
+}
+
 /// Handles incoming Raft calls. Its futures are cancelled only when the caller disconnects.
 pub trait RaftHandler: Send + Sync + 'static {
     /// Handles a call from node `sender`.
@@ -64,6 +73,9 @@ pub enum RaftError {
     /// The connection could not be made, or broke.
     #[error("no connection: {0}")]
     Unreachable(String),
+    /// The other host refused the connection.
+    #[error("no connection: {0}")]
+    Refused(String),
     #[error("no answer in time")]
     Timeout,
     /// The called replica failed.

@@ -9,7 +9,7 @@ use fanfare_consensus::{Call, GroupId, Kind, RaftServer, Route, Transport, Trans
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_host::Tasks;
 use fanfare_rpc::client::{At, PeerClients};
-use fanfare_rpc::raft::{RaftCall, RaftError, RaftHandler, RaftRoute};
+use fanfare_rpc::raft::{Batched, RaftCall, RaftError, RaftHandler, RaftRoute};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc;
 
@@ -59,11 +59,15 @@ impl Transport for RaftTransport {
         route: Route,
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let pending = self.find(route.to).map(|at| {
-            self.clients
-                .raft_heartbeat(&at, to_rpc(route, Kind::Append), body, CALL_TIMEOUT)
-        });
-        async move { pending?.await.map_err(from_rpc) }.boxed()
+        self.batched(Batched::Heartbeat, route, body)
+    }
+
+    fn append(
+        &self,
+        route: Route,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        self.batched(Batched::Append, route, body)
     }
 
     fn appends(
@@ -84,6 +88,20 @@ impl Transport for RaftTransport {
 }
 
 impl RaftTransport {
+    fn batched(
+        &self,
+        kind: Batched,
+        route: Route,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        let pending = self.find(route.to).map(|at| {
+            let route = to_rpc(route, Kind::Append);
+            self.clients
+                .raft_batched(kind, &at, route, body, CALL_TIMEOUT)
+        });
+        async move { pending?.await.map_err(from_rpc) }.boxed()
+    }
+
     fn pipeline(
         &self,
         route: Route,
@@ -224,6 +242,7 @@ fn from_rpc(error: RaftError) -> TransportError {
     match error {
         RaftError::NotHere => TransportError::NotHere,
         RaftError::Timeout => TransportError::Timeout,
+        RaftError::Refused(why) => TransportError::Refused(why),
         other @ (RaftError::UnknownNode
         | RaftError::Misdirected(_)
         | RaftError::Unreachable(_)
@@ -236,7 +255,7 @@ fn to_error(error: TransportError) -> RaftError {
         TransportError::NotHere => RaftError::NotHere,
         TransportError::Timeout => RaftError::Timeout,
         TransportError::NoAddress(_) => RaftError::UnknownNode,
-        TransportError::Unreachable(why) => RaftError::Failed(why),
+        TransportError::Unreachable(why) | TransportError::Refused(why) => RaftError::Failed(why),
     }
 }
 

@@ -12,12 +12,22 @@ use tokio::sync::mpsc;
 
 use super::{BatchResult, Msg, ShardRef};
 use crate::leadership::Leadership;
+use crate::rounds::Turn;
+
+/// A batch that the actor has closed.
+pub(super) struct ReadyBatch {
+    pub(super) next: NextBatch,
+    /// The running time at which it was closed.
+    pub(super) running_ms: u64,
+    /// The turn that ends with this batch.
+    pub(super) turn: Option<Turn>,
+}
 
 /// Submits batches in order, so that the drafts of a stream are appended in order (C3). Their
 /// outcomes are awaited concurrently.
 pub(super) async fn propose_in_order(
     lead: Arc<Leadership>,
-    mut next: mpsc::Receiver<(NextBatch, u64)>,
+    mut batches: mpsc::Receiver<ReadyBatch>,
     shard: ShardRef,
     tasks: Tasks,
 ) {
@@ -30,7 +40,12 @@ pub(super) async fn propose_in_order(
         // A stopped actor has already answered its drafts.
         shard.cast(Msg::Settled(id, outcome)).ok();
     };
-    while let Some((next, running_ms)) = next.recv().await {
+    while let Some(ReadyBatch {
+        next,
+        running_ms,
+        turn,
+    }) = batches.recv().await
+    {
         let (id, within, shard) = (next.id, next.within, shard.clone());
         // The lease may have been renewed by now, but a queued batch must not overtake one that was
         // refused.
@@ -60,6 +75,7 @@ pub(super) async fn propose_in_order(
                 tasks.spawn(async move {
                     let outcome = proposal.outcome(within).await;
                     settled(&quorum_lost, &shard, id, outcome);
+                    drop(turn);
                 });
             }
             Err(error) => settled(&quorum_lost, &shard, id, Err(error)),

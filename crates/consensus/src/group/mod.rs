@@ -20,6 +20,7 @@ use openraft::SnapshotPolicy;
 use tokio_util::sync::CancellationToken;
 
 use crate::acked::Acked;
+use crate::failover::Failover;
 use crate::lost::{LostReplicas, is_bad_data};
 use crate::machine::{Machine, Raft, blocking};
 use crate::network::{Network, RetentionFloor};
@@ -40,7 +41,8 @@ pub struct GroupConfig {
     pub group: GroupId,
     pub replica: ReplicaId,
     /// The minimum interval between a leader's heartbeats, and also their timeout. The actual
-    /// interval is a third longer, because all leaders on a node send theirs on a shared tick.
+    /// interval is a third longer, because all leaders on a node send theirs on a shared tick. A
+    /// follower that has acknowledged an append within this time gets none.
     pub heartbeat: Duration,
     /// An election starts between `election_min` and `election_max` after the last heartbeat.
     pub election_min: Duration,
@@ -94,6 +96,8 @@ impl GroupConfig {
         let config = openraft::Config {
             cluster_name: "fanfare".to_owned(),
             heartbeat_interval: millis(self.heartbeat),
+            // An acknowledged append makes the next heartbeat unnecessary.
+            heartbeat_min_interval: Some(millis(self.heartbeat)),
             election_timeout_min: millis(self.election_min),
             election_timeout_max: millis(self.election_max),
             quorum_loss_probe_interval: Some(millis(self.quorum_loss_probe)),
@@ -242,7 +246,9 @@ impl<M: StateMachine> Group<M> {
             .map_err(|error| StartError::Stored(error.to_string()))?;
         let own = (group, replica);
         let receiver = Receiver::new(raft.clone(), snapshots.clone(), log.clone(), own);
+        let (wire, clock) = (Arc::clone(&deps.wire), Arc::clone(&deps.clock));
         let handler = Arc::new(RaftHandler {
+            failover: Failover::new(raft.clone(), log.clone(), wire, clock, own),
             raft: raft.clone(),
             codec,
             log: log.clone(),
@@ -259,6 +265,11 @@ impl<M: StateMachine> Group<M> {
         let broken = CancellationToken::new();
         runtime::with_timer(Arc::clone(&timer), broken.clone(), || raft.run());
         let role = watch::follow(&raft, timer, broken, &deps.tasks);
+        let follower = Arc::clone(&handler);
+        deps.tasks.spawn(async move {
+            let watching = follower.failover.run();
+            follower.gone.run_until_cancelled(watching).await;
+        });
         Ok(Self(Arc::new(Running {
             raft,
             config,

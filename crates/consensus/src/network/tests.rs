@@ -1,36 +1,57 @@
-//! Tests which responses the append pipeline passes on to openraft.
+//! Tests how the append pipeline sends requests, and which responses it passes on to openraft.
 
 use fanfare_host::MemDisk;
 use futures_util::FutureExt as _;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
 
+use super::pipeline::{MAX_BATCHED_BYTES, WINDOW};
 use super::*;
-use crate::raft_types::CommittedLeaderId;
+use crate::raft_types::{CommittedLeaderId, Encoded};
 use crate::snapshot::Transfers;
 use crate::testing::{Counter, GROUP, ManualClock, open_snapshots};
 
+type Request = AppendEntriesRequest<Types<Counter>>;
 type Response = Result<Bytes, TransportError>;
 
 /// A transport on which the test plays the peer replica.
 #[derive(Default)]
 struct ScriptedPeer {
     ends: Mutex<Option<(mpsc::Receiver<Bytes>, mpsc::Sender<Response>)>>,
+    calls: Mutex<Vec<oneshot::Sender<Response>>>,
+}
+
+fn success() -> Response {
+    Ok(format::append_response::<Counter>(
+        &AppendEntriesResponse::Success,
+    ))
 }
 
 impl ScriptedPeer {
-    fn respond_to_next(&self) {
+    /// Returns the number of requests without a response: as calls, and on the stream.
+    fn waiting(&self) -> (usize, usize) {
+        let streamed = self.ends.lock().as_ref().unwrap().0.len();
+        (self.calls.lock().len(), streamed)
+    }
+
+    fn respond_to_call(&self) {
+        self.calls.lock().remove(0).send(success()).unwrap();
+    }
+
+    fn respond_on_stream(&self) {
         let mut ends = self.ends.lock();
         let (bodies, responses) = ends.as_mut().unwrap();
         bodies.try_recv().expect("a request has left");
-        let success = format::append_response::<Counter>(&AppendEntriesResponse::Success);
-        responses.try_send(Ok(success)).unwrap();
+        responses.try_send(success()).unwrap();
     }
 }
 
 impl Transport for ScriptedPeer {
     fn call(&self, _: Call) -> BoxFuture<'static, Response> {
-        Box::pin(std::future::pending())
+        let (respond, response) = oneshot::channel();
+        self.calls.lock().push(respond);
+        Box::pin(async { response.await.unwrap() })
     }
 
     fn appends(&self, _: Route, bodies: mpsc::Receiver<Bytes>) -> mpsc::Receiver<Response> {
@@ -45,10 +66,14 @@ fn id(index: u64) -> LogId {
     LogId { leader_id, index }
 }
 
-fn request(previous: u64, entry: Option<u64>) -> AppendEntriesRequest<Types<Counter>> {
-    let entry = entry.map(|index| openraft::Entry {
+/// Returns an append of `entry` with a payload of `bytes`, or a commit notification.
+fn request(previous: u64, entry: Option<(u64, usize)>) -> Request {
+    let entry = entry.map(|(index, bytes)| openraft::Entry {
         log_id: id(index),
-        payload: EntryPayload::Blank,
+        payload: EntryPayload::Normal(Encoded {
+            bytes: vec![0; bytes].into(),
+            command: None,
+        }),
     });
     AppendEntriesRequest {
         vote: Vote::new(7, 1),
@@ -58,8 +83,43 @@ fn request(previous: u64, entry: Option<u64>) -> AppendEntriesRequest<Types<Coun
     }
 }
 
-#[tokio::test]
-async fn an_old_response_is_not_matched_to_a_new_request() {
+/// A pipeline whose first append, of entry 41, has been acknowledged.
+struct Leader<'p> {
+    requests: mpsc::Sender<Request>,
+    responses: Responses<'p, Counter>,
+}
+
+impl<'p> Leader<'p> {
+    async fn start(peer: &'p mut Peer, wire: &ScriptedPeer) -> Self {
+        let (requests, mut input) = mpsc::channel(WINDOW);
+        let input = stream::poll_fn(move |context| input.poll_recv(context));
+        let option = RPCOption::new(Duration::from_secs(1));
+        let responses = peer.stream_append(input, option).await.unwrap();
+        let mut leader = Self {
+            requests,
+            responses,
+        };
+        // A commit notification that follows closely does not delay the append's response.
+        leader.send(request(40, Some((41, 1))));
+        leader.send(request(41, None));
+        wire.respond_on_stream();
+        assert_eq!(leader.acknowledged(), Some(41));
+        leader
+    }
+
+    fn send(&mut self, request: Request) {
+        self.requests.try_send(request).unwrap();
+        assert_eq!(self.acknowledged(), None);
+    }
+
+    /// Returns the last entry of the next response that openraft receives, if one is ready.
+    fn acknowledged(&mut self) -> Option<u64> {
+        let response = self.responses.next().now_or_never()??;
+        Some(response.unwrap().unwrap().unwrap().index)
+    }
+}
+
+fn scripted_peer() -> (Peer, Arc<ScriptedPeer>, Arc<ManualClock>) {
     let wire = Arc::new(ScriptedPeer::default());
     let clock = Arc::new(ManualClock::default());
     let network = Network {
@@ -76,33 +136,69 @@ async fn an_old_response_is_not_matched_to_a_new_request() {
         acked: Acked::default(),
         kept: RetentionFloor::default(),
     };
-    let (requests, mut input) = mpsc::channel(WINDOW);
-    let input = stream::poll_fn(move |context| input.poll_recv(context));
-    let mut peer = network.peer(2, false);
-    let option = RPCOption::new(Duration::from_secs(1));
-    let mut responses = peer.stream_append(input, option).await.unwrap();
-    let mut passed_on = || {
-        responses
-            .next()
-            .now_or_never()
-            .flatten()
-            .map(Result::unwrap)
-    };
+    (network.peer(2, false), wire, clock)
+}
 
-    // A commit notification that follows closely does not delay the append's response.
-    requests.try_send(request(40, Some(41))).unwrap();
-    requests.try_send(request(41, None)).unwrap();
-    assert_eq!(passed_on(), None);
-    wire.respond_to_next();
-    assert_eq!(passed_on(), Some(Ok(Some(id(41)))));
-
-    requests.try_send(request(41, Some(42))).unwrap();
-    assert_eq!(passed_on(), None);
+#[tokio::test]
+async fn an_old_response_is_not_matched_to_a_new_request() {
+    let (mut peer, wire, clock) = scripted_peer();
+    let mut leader = Leader::start(&mut peer, &wire).await;
+    leader.send(request(41, Some((42, MAX_BATCHED_BYTES))));
     clock.pass(Duration::from_secs(3));
-    requests.try_send(request(42, None)).unwrap();
-    assert_eq!(passed_on(), None);
-    wire.respond_to_next();
-    assert_eq!(passed_on(), None, "it may follow another leader by now");
-    wire.respond_to_next();
-    assert_eq!(passed_on(), Some(Ok(Some(id(42)))));
+    leader.send(request(42, None));
+    wire.respond_on_stream();
+    assert_eq!(
+        leader.acknowledged(),
+        None,
+        "it may follow another leader by now"
+    );
+    wire.respond_on_stream();
+    assert_eq!(leader.acknowledged(), Some(42));
+}
+
+#[tokio::test]
+async fn batched_and_streamed_appends_never_overtake_each_other() {
+    let (mut peer, wire, _) = scripted_peer();
+    let mut leader = Leader::start(&mut peer, &wire).await;
+    leader.send(request(41, Some((42, 1))));
+    leader.send(request(42, Some((43, MAX_BATCHED_BYTES))));
+    leader.send(request(43, Some((44, 1))));
+    assert_eq!(
+        wire.waiting(),
+        (1, 0),
+        "the others wait for the batched append"
+    );
+    wire.respond_to_call();
+    assert_eq!(leader.acknowledged(), Some(42));
+    assert_eq!(leader.acknowledged(), None);
+    assert_eq!(
+        wire.waiting(),
+        (0, 2),
+        "a small append follows a large one on the stream"
+    );
+}
+
+#[tokio::test]
+async fn a_commit_notification_is_sent_alone_only_if_no_append_follows() {
+    let (mut peer, wire, clock) = scripted_peer();
+    let mut leader = Leader::start(&mut peer, &wire).await;
+    assert_eq!(wire.waiting(), (0, 0));
+    clock.pass(Duration::from_secs(1));
+    assert_eq!(leader.acknowledged(), None);
+    assert_eq!(wire.waiting(), (1, 0));
+}
+
+#[tokio::test]
+async fn a_batched_append_without_a_response_times_out() {
+    let (mut peer, wire, clock) = scripted_peer();
+    let mut leader = Leader::start(&mut peer, &wire).await;
+    leader.send(request(41, Some((42, 1))));
+    clock.pass(Duration::from_secs(9));
+    assert_eq!(leader.acknowledged(), None);
+    clock.pass(Duration::from_secs(1));
+    let response = leader.responses.next().now_or_never();
+    assert!(matches!(
+        response,
+        Some(Some(Err(RPCError::Unreachable(_))))
+    ));
 }

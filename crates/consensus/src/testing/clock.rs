@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use fanfare_host::{Clock, RealClock};
@@ -44,9 +45,10 @@ impl Clock for TestClock {
     }
 }
 
-/// A clock that only advances when [`pass`](Self::pass) is called, and whose timers never fire.
+/// A clock that only advances when [`pass`](Self::pass) is called. Its timers wake no task, so
+/// a test polls them.
 #[derive(Default)]
-pub(crate) struct ManualClock(AtomicU64);
+pub(crate) struct ManualClock(Arc<AtomicU64>);
 
 impl ManualClock {
     pub(crate) fn pass(&self, time: Duration) {
@@ -64,7 +66,11 @@ impl Clock for ManualClock {
         0
     }
 
-    fn sleep_until(&self, _at: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(std::future::pending())
+    fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
+        let clock = Self(Arc::clone(&self.0));
+        Box::pin(std::future::poll_fn(move |_| match clock.now() >= at {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        }))
     }
 }

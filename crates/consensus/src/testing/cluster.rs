@@ -3,23 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Index, RangeInclusive};
 use std::path::Path;
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
-use fanfare_host::{Disk, Faults, FaultyDisk, JournalDisk, MemDisk, Open, Tasks, VolatileDisk};
-use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
+use fanfare_host::{Disk, Faults, FaultyDisk, JournalDisk, MemDisk, Open, VolatileDisk};
 use tokio::sync::mpsc;
 
+use super::network::TestNetwork;
 use super::power::Power;
 use super::{Counter, DIR, Numbers, TestClock, bytes_of, options};
 use crate::{
-    Call, Group, GroupConfig, GroupDeps, GroupId, Kind, Pace, RaftServer, Role, Route, Store,
-    StoreOptions, Transport, TransportError,
+    Group, GroupConfig, GroupDeps, GroupId, Pace, RaftServer, Role, Route, Store, StoreOptions,
 };
 
 /// A timeout that is longer than any step of a test.
@@ -40,140 +37,6 @@ async fn poll_until(mut is: impl FnMut() -> bool) -> bool {
 /// Waits until `is` returns true, and fails the test after [`WAIT`].
 pub(crate) async fn soon(what: &str, is: impl FnMut() -> bool) {
     assert!(poll_until(is).await, "{what} did not happen");
-}
-
-/// An in-memory network that connects the nodes' servers and can isolate replicas.
-#[derive(Clone, Default)]
-pub(crate) struct TestNetwork {
-    servers: Arc<Mutex<BTreeMap<ReplicaId, RaftServer>>>,
-    cut: Arc<Mutex<BTreeSet<ReplicaId>>>,
-    /// Whether appends and heartbeats are dropped. Votes still get through.
-    mute: Arc<AtomicBool>,
-    tasks: Tasks,
-    /// The number of append streams opened so far.
-    streams: Arc<AtomicU64>,
-    /// The number of appends sent over those streams.
-    appends: Arc<AtomicU64>,
-    /// A hook that modifies snapshot messages in transit.
-    pieces: Arc<Mutex<Option<SnapshotFilter>>>,
-}
-
-/// Modifies a snapshot message, or returns `None` to break the connection.
-type SnapshotFilter = Box<dyn FnMut(Bytes) -> Option<Bytes> + Send>;
-
-impl TestNetwork {
-    fn raft(&self, route: Route) -> Result<RaftServer, TransportError> {
-        let cut = self.cut.lock();
-        if cut.contains(&route.from) || cut.contains(&route.to) {
-            return Err(TransportError::Unreachable("cut".to_owned()));
-        }
-        self.servers
-            .lock()
-            .get(&route.to)
-            .cloned()
-            .ok_or(TransportError::NoAddress(route.to))
-    }
-
-    fn entries(&self, kind: Kind) -> Result<(), TransportError> {
-        match kind == Kind::Append && self.mute.load(Ordering::SeqCst) {
-            true => Err(TransportError::Unreachable("mute".to_owned())),
-            false => Ok(()),
-        }
-    }
-
-    async fn carry(self, call: Call) -> Result<Bytes, TransportError> {
-        let route = call.route;
-        self.entries(call.kind)?;
-        let response = self.raft(route)?.serve(call).await?;
-        self.raft(route)?;
-        Ok(response)
-    }
-}
-
-impl Transport for TestNetwork {
-    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        Box::pin(self.clone().carry(call))
-    }
-
-    fn snapshot(
-        &self,
-        route: Route,
-        mut bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
-        let (responses, to_caller) = mpsc::channel(8);
-        let (to_raft, raft_bodies) = mpsc::channel(1);
-        let network = self.clone();
-        self.tasks.spawn(async move {
-            let server = match network.raft(route) {
-                Ok(server) => server,
-                Err(error) => return drop(responses.send(Err(error)).await),
-            };
-            let carry = async {
-                while let Some(body) = bodies.recv().await {
-                    let body = match &mut *network.pieces.lock() {
-                        Some(change) => change(body),
-                        None => Some(body),
-                    };
-                    let Some(body) = body.filter(|_| network.raft(route).is_ok()) else {
-                        break;
-                    };
-                    if to_raft.send(body).await.is_err() {
-                        break;
-                    }
-                }
-                drop(to_raft);
-            };
-            tokio::join!(server.serve_snapshot(route, raft_bodies, responses), carry);
-        });
-        to_caller
-    }
-
-    fn appends(
-        &self,
-        route: Route,
-        mut bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
-        self.streams.fetch_add(1, Ordering::Relaxed);
-        let (responses, to_caller) = mpsc::channel(1);
-        let (to_raft, raft_bodies) = mpsc::channel(1);
-        let (raft_responses, mut from_raft) = mpsc::channel(1);
-        let network = self.clone();
-        self.tasks.spawn(async move {
-            let server = match network.entries(Kind::Append).and_then(|()| network.raft(route)) {
-                Ok(server) => server,
-                Err(error) => return drop(responses.send(Err(error)).await),
-            };
-            let mut to_raft = Some(to_raft);
-            let mut serving = pin!(server.serve_appends(route, raft_bodies, raft_responses));
-            let mut served = false;
-            loop {
-                tokio::select! {
-                    biased;
-                    response = from_raft.recv() => match response {
-                        Some(response) if network.raft(route).is_ok() => {
-                            if responses.send(response).await.is_err() {
-                                return;
-                            }
-                        }
-                        _ => return,
-                    },
-                    () = &mut serving, if !served => served = true,
-                    body = bodies.recv(), if to_raft.is_some() => match (body, &to_raft) {
-                        (Some(body), Some(to))
-                            if network.raft(route).is_ok() && network.entries(Kind::Append).is_ok() =>
-                        {
-                            network.appends.fetch_add(1, Ordering::Relaxed);
-                            if to.send(body).await.is_err() {
-                                return;
-                            }
-                        }
-                        _ => to_raft = None,
-                    },
-                }
-            }
-        });
-        to_caller
-    }
 }
 
 /// One node with its replica.
@@ -371,6 +234,32 @@ impl Cluster {
         self.stop(id).await;
     }
 
+    /// Stops a replica as if its process had exited, so that connections to it are refused.
+    pub(crate) async fn exit(&mut self, id: ReplicaId) {
+        for other in self.members.keys() {
+            self.refuse_between(id, *other);
+        }
+        self.stop(id).await;
+    }
+
+    pub(crate) fn refuse_between(&self, one: ReplicaId, other: ReplicaId) {
+        let mut refused = self.network.refused.lock();
+        refused.extend([(one, other), (other, one)]);
+    }
+
+    /// Lets `to` see a stream of appends from `from` end.
+    pub(crate) async fn end_stream(&self, from: ReplicaId, to: ReplicaId) {
+        let (bodies, responses) = (mpsc::channel(1).1, mpsc::channel(1).0);
+        let group = GROUP;
+        let route = Route { group, from, to };
+        self.raft(to).serve_appends(route, bodies, responses).await;
+    }
+
+    /// Returns the number of pre-votes that got a response so far.
+    pub(crate) fn pre_votes(&self) -> u64 {
+        self.network.pre_votes.load(Ordering::Relaxed)
+    }
+
     /// Cuts a replica's power, starts it again, and waits until it has recovered `numbers`.
     pub(crate) async fn recovers_from_crash(&mut self, id: ReplicaId, numbers: &[u64]) {
         self.kill(id).await;
@@ -456,7 +345,7 @@ impl Cluster {
         self.network.streams.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of appends sent over streams so far.
+    /// Returns the number of appends sent so far.
     pub(crate) fn appends(&self) -> u64 {
         self.network.appends.load(Ordering::Relaxed)
     }

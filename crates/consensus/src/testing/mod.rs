@@ -5,13 +5,15 @@ mod clock;
 mod cluster;
 mod counter;
 mod disk;
+mod network;
 mod power;
 
 pub(crate) use cases::{power_cut_outcomes, setting};
 pub(crate) use clock::{ManualClock, TestClock};
-pub(crate) use cluster::{Cluster, GROUP, TestNetwork, WAIT, soon};
+pub(crate) use cluster::{Cluster, GROUP, WAIT, soon};
 pub(crate) use counter::{Counter, Numbers, PANIC};
 pub(crate) use disk::{
     DIR, LOG, WRITES, append, at, bytes_of, commit, damaged, files_below, log_options, never,
     open_log, open_snapshots, open_store, options, put_file, sized_entry,
 };
+pub(crate) use network::TestNetwork;

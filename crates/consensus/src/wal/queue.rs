@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -115,7 +116,7 @@ impl Queue {
 
     /// Queues a job. If the log is closed or poisoned, returns an error and also completes the job
     /// with it.
-    pub(super) fn push(&self, job: Job) -> io::Result<()> {
+    pub(super) fn push(self: &Arc<Self>, job: Job) -> io::Result<()> {
         let mut waiting = self.waiting.lock();
         let error = || match &waiting.poison {
             Some((kind, text)) => Some(io::Error::new(*kind, text.clone())),
@@ -133,7 +134,7 @@ impl Queue {
         drop(waiting);
         match &self.wake_task {
             Some(task) => task.notify_one(),
-            None if must_wake => drop(self.wake.notify_one()),
+            None if must_wake => WakeOnDrop(Arc::clone(self)).after_ready_tasks(),
             None => {}
         }
         Ok(())
@@ -206,6 +207,28 @@ impl Queue {
         waiting.poison = Some((why.kind(), why.to_string()));
         waiting.urgent_jobs = 0;
         waiting.jobs.drain(..).collect()
+    }
+}
+
+/// Wakes the writer's thread when it is dropped, so that no wakeup is lost with a runtime.
+struct WakeOnDrop(Arc<Queue>);
+
+impl WakeOnDrop {
+    /// Lets the tasks that are ready run first. They include the other replicas of a proposal round,
+    /// whose jobs would otherwise have to wait for a second sync.
+    fn after_ready_tasks(self) {
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move {
+                tokio::task::yield_now().await;
+                drop(self);
+            });
+        }
+    }
+}
+
+impl Drop for WakeOnDrop {
+    fn drop(&mut self) {
+        self.0.wake.notify_one();
     }
 }
 

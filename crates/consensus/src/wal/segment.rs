@@ -18,7 +18,9 @@ pub(super) const BODY: u64 = 64;
 
 const MAGIC: &[u8; 8] = b"FANFWAL\0";
 const FORMAT: u32 = 1;
-const FILL: usize = 1 << 20;
+/// The size of each write that fills a segment with zeros. Linux caches a write as one unit, all of
+/// which it examines at every later sync of a few bytes in it.
+const FILL: usize = 64 << 10;
 /// The size of a segment header.
 const HEAD: usize = 36;
 

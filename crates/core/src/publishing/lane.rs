@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::backlog::Backlog;
 use super::{Publishing, StreamId, Ticket};
 use crate::holds::Holds;
 use crate::id::{NodeId, ShardId, Term};
@@ -25,9 +26,12 @@ pub(super) struct Shard {
     pub(super) failures: u32,
     pub(super) check_at: Option<Duration>,
     pub(super) outstanding: Outstanding,
+    pub(super) backlog: Backlog,
     pub(super) lanes: BTreeMap<StreamId, Lane>,
-    /// The lanes that wait for room in the window of unanswered drafts.
+    /// The lanes that wait for room in the window of unanswered drafts, or for a burst.
     pub(super) held: VecDeque<StreamId>,
+    /// The first draft that waits for the shard's next burst.
+    pub(super) held_from: Option<Ticket>,
 }
 
 impl Shard {
@@ -121,6 +125,8 @@ pub(super) struct Lane {
     pub(super) resent_high: BTreeMap<TopicName, Position>,
     /// True if the stream is closed. The lane is removed with its last draft.
     pub(super) closed: bool,
+    /// True once a draft has been refused because of the shard's backlog.
+    pub(super) was_overloaded: bool,
     pub(super) pending_drafts: BTreeMap<Ticket, PendingDraft>,
     /// The topics whose drafts are blocked by an earlier refusal.
     pub(super) holds: Holds<TopicName>,

@@ -159,6 +159,7 @@ impl World {
                 self.submitted.push(ticket);
             }
             Step::Pump(id) => {
+                self.publishing.tick(self.now);
                 let requests = take_all(&mut self.publishing, self.now, NodeId(id));
                 self.nodes.entry(id).or_default().inbox.extend(requests);
             }
@@ -227,8 +228,14 @@ impl World {
 
 proptest! {
     #[test]
-    fn order_is_kept_and_every_result_is_correct(steps in prop::collection::vec(step(), 1..200)) {
+    fn order_is_kept_and_every_result_is_correct(
+        steps in prop::collection::vec(step(), 1..200),
+        in_bursts in any::<bool>(),
+    ) {
         let mut world = World { leader: 1, ..World::default() };
+        if in_bursts {
+            world.publishing.bursts.busy = 2;
+        }
         let mut lanes: BTreeMap<(u64, usize), Vec<u64>> = BTreeMap::new();
         // The drafts of the ordered stream that must not overtake their predecessor.
         let mut ordered = Vec::new();

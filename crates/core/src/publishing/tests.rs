@@ -345,6 +345,7 @@ fn an_unresponsive_shard_leaves_link_capacity_for_others() {
     for shard in [hung, well] {
         publishing.leader(ms(0), shard, Some(redirect(Some(A), 1)));
     }
+    publishing.tick(ms(0));
     let sent = take_all(&mut publishing, ms(0), A);
     let of = |shard| sent.iter().filter(|request| request.shard == shard).count();
     assert_eq!((of(hung), of(well)), (Publishing::WINDOW, 1));

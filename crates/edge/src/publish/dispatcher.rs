@@ -11,6 +11,7 @@ use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::publishing::{Effect, Publishing, StreamId, Ticket};
 use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_core::rule::{Class, RuleLayer};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
@@ -199,6 +200,9 @@ impl Dispatcher {
                 let topic = draft.topic.clone();
                 let publishing = &mut self.publishing;
                 let ticket = publishing.submit(now, stream, shard, *draft, deadline, in_order);
+                if publishing.awaits_burst(shard) && self.is_ephemeral(&topic) {
+                    self.publishing.expedite(shard);
+                }
                 self.deps.metrics.drafts.inc();
                 let waiter = Waiter {
                     since: now,
@@ -238,6 +242,11 @@ impl Dispatcher {
                 self.publishing.leader(now, shard, leader);
             }
         }
+    }
+
+    fn is_ephemeral(&self, topic: &TopicName) -> bool {
+        let view = self.deps.view.borrow();
+        view.rules.resolve(topic, &RuleLayer::default()).class == Class::Ephemeral
     }
 
     /// Performs the effects of `Publishing` until there are no more.

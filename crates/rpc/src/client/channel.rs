@@ -8,8 +8,8 @@ use fanfare_host::{Connector, Stream, Tasks};
 use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint};
 
+use super::batch_queue::BatchQueue;
 use super::failure::NotConnected;
-use super::heartbeat_queue::Heartbeats;
 use super::lane::Lane;
 
 /// The timeouts of connections to other nodes.
@@ -25,7 +25,8 @@ pub struct ClientSettings {
     /// The timeout for short requests: a leader lookup, a resume (in addition to its own wait),
     /// opening a link, and any response to heartbeats. Default: 2 s.
     pub short_timeout: Duration,
-    /// The timeout for a history page, a topic change or an adoption. Default: 10 s.
+    /// The timeout for a history page, a topic change, an adoption, and any response to
+    /// batched appends. Default: 10 s.
     pub long_timeout: Duration,
 }
 
@@ -66,8 +67,9 @@ pub(crate) struct Lanes {
     pub(crate) links: Lane,
     /// History pages and snapshots.
     pub(crate) bulk: Lane,
-    /// Heartbeats, which use the `raft` connection.
-    pub(crate) heartbeats: Heartbeats,
+    /// The batched calls, which use the `raft` connection.
+    pub(crate) heartbeats: BatchQueue,
+    pub(crate) appends: BatchQueue,
 }
 
 impl Dialer {
@@ -77,7 +79,8 @@ impl Dialer {
             raft: self.lane(address)?,
             links: self.lane(address)?,
             bulk: self.lane(address)?,
-            heartbeats: Heartbeats::default(),
+            heartbeats: BatchQueue::default(),
+            appends: BatchQueue::default(),
         })
     }
 
@@ -118,8 +121,8 @@ impl Dialer {
             async move {
                 match tokio::time::timeout(timeout, connecting).await {
                     Ok(Ok(stream)) => Ok::<TokioIo<Stream>, NotConnected>(TokioIo::new(stream)),
-                    Ok(Err(error)) => Err(NotConnected(error.to_string())),
-                    Err(_) => Err(NotConnected("the connection timed out".to_owned())),
+                    Ok(Err(error)) => Err(error.into()),
+                    Err(_) => Err(NotConnected::Failed("the connection timed out".to_owned())),
                 }
             }
         });

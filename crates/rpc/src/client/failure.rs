@@ -1,11 +1,12 @@
 //! Errors and timeouts of calls to other nodes.
 
+use std::io;
 use std::time::Duration;
 
 use crate::convert::Malformed;
 use crate::identity::Misdirected;
 
-/// The reason why a call got no response. With the first three variants, it definitely had no
+/// The reason why a call got no response. With the first four variants, it definitely had no
 /// effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Failure {
@@ -15,6 +16,9 @@ pub(crate) enum Failure {
     Misdirected(Misdirected),
     #[error("not sent: {0}")]
     NotSent(String),
+    /// The other host refused the connection.
+    #[error("not sent: {0}")]
+    Refused(String),
     /// The call was sent and may have taken effect.
     #[error("no answer: {0}")]
     NoAnswer(String),
@@ -33,6 +37,7 @@ impl From<tonic::Status> for Failure {
             return Self::Timeout;
         }
         match not_connected(&status) {
+            Some(why) if status.message().starts_with(REFUSED) => Self::Refused(why.to_owned()),
             Some(why) => Self::NotSent(why.to_owned()),
             None => Self::NoAnswer(format!("{}: {}", status.code(), status.message())),
         }
@@ -50,7 +55,7 @@ impl Failure {
     /// Returns whether the call definitely had no effect.
     pub(crate) fn is_definite(&self) -> bool {
         match self {
-            Self::NoIdentity | Self::Misdirected(_) | Self::NotSent(_) => true,
+            Self::NoIdentity | Self::Misdirected(_) | Self::NotSent(_) | Self::Refused(_) => true,
             Self::NoAnswer(_) | Self::Timeout => false,
         }
     }
@@ -71,16 +76,29 @@ pub(crate) async fn await_response<T>(
 /// A failure to connect, which means that the request was not sent. tonic keeps only the text of an
 /// error, so this one is recognized by its prefix.
 #[derive(Debug, thiserror::Error)]
-#[error("{NOT_CONNECTED}{0}")]
-pub(super) struct NotConnected(pub(super) String);
+pub(super) enum NotConnected {
+    #[error("{REFUSED}{0}")]
+    Refused(String),
+    #[error("{NOT_CONNECTED}{0}")]
+    Failed(String),
+}
 
 const NOT_CONNECTED: &str = "not connected: ";
+const REFUSED: &str = "not accepted: ";
+
+impl From<io::Error> for NotConnected {
+    fn from(error: io::Error) -> Self {
+        match error.kind() == io::ErrorKind::ConnectionRefused {
+            true => Self::Refused(error.to_string()),
+            false => Self::Failed(error.to_string()),
+        }
+    }
+}
 
 /// Returns the reason if a call failed because no connection could be made.
 pub(crate) fn not_connected(status: &tonic::Status) -> Option<&str> {
     let unavailable = status.code() == tonic::Code::Unavailable && status.details().is_empty();
-    status
-        .message()
-        .strip_prefix(NOT_CONNECTED)
-        .filter(|_| unavailable)
+    let after = |prefix| status.message().strip_prefix(prefix);
+    let why = after(NOT_CONNECTED).or_else(|| after(REFUSED));
+    why.filter(|_| unavailable)
 }

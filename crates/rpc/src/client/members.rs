@@ -123,7 +123,7 @@ fn request<T>(body: T, within: Duration) -> tonic::Request<T> {
 impl From<Failure> for CallError {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::NotSent(why) => Self::Unreachable(why),
+            Failure::NotSent(why) | Failure::Refused(why) => Self::Unreachable(why),
             Failure::Misdirected(refused) => Self::NotForMe {
                 cluster: Some(refused.cluster),
                 node: Some(refused.node),

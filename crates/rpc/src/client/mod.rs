@@ -2,11 +2,11 @@
 //! client for the public services.
 
 mod admin;
+mod batch_queue;
+mod batched;
 mod channel;
 mod failure;
 mod generations;
-mod heartbeat_queue;
-mod heartbeats;
 mod lane;
 mod link;
 mod members;

@@ -10,7 +10,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::convert::raft::response_from_pb;
 use crate::pb::peer as pb;
-use crate::raft::{RaftCall, RaftError, RaftRoute};
+use crate::raft::{Batched, RaftCall, RaftError, RaftRoute};
 
 use super::failure::{Failure, await_response};
 use super::generations::At;
@@ -26,6 +26,7 @@ impl From<Failure> for RaftError {
             Failure::NoIdentity => Self::UnknownNode,
             Failure::Misdirected(refused) => Self::Misdirected(refused),
             Failure::NotSent(why) | Failure::NoAnswer(why) => Self::Unreachable(why),
+            Failure::Refused(why) => Self::Refused(why),
             Failure::Timeout => Self::Timeout,
         }
     }
@@ -50,12 +51,13 @@ impl PeerClients {
         .boxed()
     }
 
-    /// Sends a heartbeat to replica `route.to` on node `at`, batched with those of other replicas.
+    /// Sends a small call to replica `route.to` on node `at`, batched with those of other replicas.
     ///
     /// Drop the future to cancel it. `within` applies only if the other node does not support
     /// batching.
-    pub fn raft_heartbeat(
+    pub fn raft_batched(
         &self,
+        kind: Batched,
         at: &At,
         route: RaftRoute,
         body: Bytes,
@@ -64,7 +66,7 @@ impl PeerClients {
         let (remote, clients, at) = (self.remote_at(at), self.clone(), at.clone());
         async move {
             let remote = remote.ok_or(RaftError::UnknownNode)?;
-            match remote.heartbeat((route, body.clone()).into()).await {
+            match remote.batched(kind, (route, body.clone()).into()).await {
                 Some(response) => response,
                 None => {
                     let bulk = false;

@@ -1,9 +1,9 @@
 //! The gRPC services for the peer listener and the public listener. The `server` crate accepts the
 //! connections.
 
+mod batched;
 mod call;
 mod cluster;
-mod heartbeats;
 mod members;
 mod peer;
 mod publisher;
@@ -43,7 +43,7 @@ pub struct PeerServices {
     pub members: Arc<dyn Members>,
     /// The tracker for the links' tasks.
     pub tasks: TaskTracker,
-    /// Closes the heartbeat streams, which never end by themselves.
+    /// Closes the streams of batched Raft calls, which never end by themselves.
     pub close: CancellationToken,
 }
 

@@ -17,8 +17,8 @@ use crate::pb::peer as pb;
 use crate::pb::peer::raft_server::Raft;
 use crate::raft::{RaftHandler, RaftRoute};
 
+use super::batched::{BatchStream, Caller, MAX_BUFFERED_MESSAGES};
 use super::call::Rpc;
-use super::heartbeats::{Caller, HeartbeatStream, MAX_BUFFERED_MESSAGES};
 
 /// The capacity of a pipeline's request and response queues.
 const PIPELINE: usize = 8;
@@ -95,7 +95,7 @@ impl Raft for RaftService {
         caller.check().map_err(|refused| *refused)?;
         let (responses, out) = mpsc::channel(MAX_BUFFERED_MESSAGES);
         let (stream, incoming) = (
-            HeartbeatStream::new(self.service.clone(), caller),
+            BatchStream::new(self.service.clone(), caller),
             call.into_inner(),
         );
         let closed = self.close.clone().cancelled_owned();

@@ -51,6 +51,25 @@ fn a_leader_whose_traffic_is_dropped_is_replaced() {
     });
 }
 
+/// The followers of a killed leader see its connections close, and do not wait for its lease to end.
+#[test]
+fn a_killed_leader_is_replaced_before_its_lease_ends() {
+    story(three(24), |world| {
+        for _ in 0..3 {
+            let (old, others) = leader(world)?;
+            world.kill(old);
+            world.pass(world.plan.election)?;
+            let nodes = others.iter().filter_map(|at| world.places[*at].inspector());
+            let mut replicas = nodes.flat_map(|node| node.replicas());
+            let is_led = replicas.any(|replica| replica.shard == ShardId(0) && replica.leads);
+            ensure!(is_led, "shard 0 has no leader yet");
+            world.revive(old);
+            world.pass(secs(5))?;
+        }
+        Ok(())
+    });
+}
+
 /// F2: two leaders die one after the other, each with entries that no other node has.
 #[test]
 fn entries_that_only_dead_leaders_had_are_discarded() {

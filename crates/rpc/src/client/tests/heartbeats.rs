@@ -87,7 +87,8 @@ fn heartbeat(
     at: &At,
     replica: u64,
 ) -> BoxFuture<'static, Result<Bytes, RaftError>> {
-    clients.raft_heartbeat(
+    clients.raft_batched(
+        crate::raft::Batched::Heartbeat,
         at,
         route(replica),
         Bytes::from(vec![replica as u8]),
@@ -124,7 +125,10 @@ async fn assert_next_gets_response(clients: &PeerClients, at: &At, sent: &mut Se
 
 #[track_caller]
 fn assert_unreachable(result: &Result<Bytes, RaftError>) {
-    let unreachable = matches!(result, Err(RaftError::Unreachable(_)));
+    let unreachable = matches!(
+        result,
+        Err(RaftError::Unreachable(_) | RaftError::Refused(_))
+    );
     assert!(unreachable, "{result:?}");
 }
 

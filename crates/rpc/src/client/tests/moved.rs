@@ -47,12 +47,21 @@ async fn every_lane_dials_again_after_another_node_has_responded() {
     let reached = |result: Result<Bytes, RaftError>| {
         !matches!(
             result,
-            Err(RaftError::Misdirected(_) | RaftError::Unreachable(_) | RaftError::Timeout)
+            Err(RaftError::Misdirected(_)
+                | RaftError::Unreachable(_)
+                | RaftError::Refused(_)
+                | RaftError::Timeout)
         )
     };
     let links = async || peer.leader(ShardId(7)).await.leader == Some(NodeId(7));
     let heartbeat = async || {
-        let sent = clients.raft_heartbeat(&at, route(6), Bytes::from("beat"), within);
+        let sent = clients.raft_batched(
+            crate::raft::Batched::Heartbeat,
+            &at,
+            route(6),
+            Bytes::from("beat"),
+            within,
+        );
         reached(sent.await)
     };
     let bulk = async || {

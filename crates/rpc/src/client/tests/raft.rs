@@ -95,10 +95,7 @@ async fn raft_calls_succeed_are_refused_or_time_out() {
     let hangs = call_with(&pair, 2, 98, false, Duration::from_millis(100)).await;
     assert_eq!(hangs, Err(RaftError::Timeout));
     let unknown = call(&pair, 3, 7).await;
-    assert!(
-        matches!(unknown, Err(RaftError::Unreachable(_))),
-        "{unknown:?}"
-    );
+    assert!(matches!(unknown, Err(RaftError::Refused(_))), "{unknown:?}");
 }
 
 #[tokio::test]

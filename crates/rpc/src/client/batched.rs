@@ -1,5 +1,5 @@
-//! Sends the Raft heartbeats of all local replicas to another node over one stream. Heartbeats that
-//! are ready at the same time share a message.
+//! Sends small Raft calls of all local replicas to another node over one stream. Calls that are ready
+//! at the same time share a message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,43 +13,52 @@ use tonic::{Request, Streaming};
 use crate::convert::raft::response_from_pb;
 use crate::pb::peer as pb;
 use crate::pb::peer::raft_client::RaftClient;
-use crate::raft::RaftError;
+use crate::raft::{Batched, RaftError};
 
+use super::batch_queue::{BatchQueue, BatchedResult, QueuedCall};
 use super::failure::Failure;
-use super::heartbeat_queue::{HeartbeatResult, Heartbeats, QueuedHeartbeat};
 use super::lane::Connection;
 use super::remote::Remote;
 
-/// The maximum number of queued heartbeats. Further ones fail as if they had been lost.
+/// The maximum number of queued calls. Further ones fail as if they had been lost.
 const MAX_QUEUED: usize = 2_048;
-/// The maximum number of unanswered heartbeats, including those that their callers have abandoned.
+/// The maximum number of unanswered calls, including those that their callers have abandoned.
 /// Further ones fail.
 const MAX_PENDING: usize = 4_096;
-/// The maximum number of heartbeats per message.
+/// The maximum number of calls per message. At 32 KiB each, they fit into `MAX_MESSAGE`.
 const MAX_BATCH: usize = 512;
 /// The maximum number of messages buffered for the connection.
 const MAX_BUFFERED_MESSAGES: usize = 2;
-/// The maximum number of yields to other tasks, so that their heartbeats can join the batch.
+/// The maximum number of yields to other tasks, so that their calls can join the batch.
 const MAX_YIELDS: usize = 4;
 
 impl Remote {
-    /// Sends a heartbeat and waits for the response. Returns `None`, without sending it, if the
-    /// other node does not support batched heartbeats.
-    pub(super) async fn heartbeat(&self, call: pb::RaftCall) -> HeartbeatResult {
-        let Heartbeats(inner) = &self.lanes.heartbeats;
+    /// Sends a call and waits for the response. Returns `None`, without sending it, if the
+    /// other node does not support batched calls.
+    pub(super) async fn batched(&self, kind: Batched, call: pb::RaftCall) -> BatchedResult {
+        let (BatchQueue(inner), _) = self.queue_of(kind);
         if inner.unsupported.load(Ordering::Acquire) {
             return None;
         }
         let (answer, receiver) = oneshot::channel();
-        if let Err(error) = self.enqueue(QueuedHeartbeat { call, answer }) {
+        if let Err(error) = self.enqueue(kind, QueuedCall { call, answer }) {
             return Some(Err(error));
         }
         receiver.await.unwrap_or_else(|_| Some(Err(ended())))
     }
 
-    /// Queues a heartbeat for the task that owns the stream, and starts that task if necessary.
-    fn enqueue(&self, waiting: QueuedHeartbeat) -> Result<(), RaftError> {
-        let Heartbeats(inner) = &self.lanes.heartbeats;
+    /// Returns the queue for calls of `kind`, and how long its stream may be silent.
+    fn queue_of(&self, kind: Batched) -> (&BatchQueue, Duration) {
+        let settings = &self.dialer.settings;
+        match kind {
+            Batched::Heartbeat => (&self.lanes.heartbeats, settings.short_timeout),
+            Batched::Append => (&self.lanes.appends, settings.long_timeout),
+        }
+    }
+
+    /// Queues a call for the task that owns the stream, and starts that task if necessary.
+    fn enqueue(&self, kind: Batched, waiting: QueuedCall) -> Result<(), RaftError> {
+        let (BatchQueue(inner), timeout) = self.queue_of(kind);
         let mut queue = inner.queue.lock();
         let waiting = match queue.as_ref().map(mpsc::Sender::try_reserve) {
             Some(Ok(permit)) => {
@@ -70,7 +79,7 @@ impl Remote {
             frames,
             pending: BTreeMap::new(),
             number: 0,
-            timeout: self.dialer.settings.short_timeout,
+            timeout,
         };
         // Do not capture `self`, which would keep the queue open.
         let (client, inner) = (self.raft(false), Arc::downgrade(inner));
@@ -88,16 +97,16 @@ impl Remote {
 
 /// The state of the task that owns one stream.
 struct Task {
-    queue: mpsc::Receiver<QueuedHeartbeat>,
+    queue: mpsc::Receiver<QueuedCall>,
     frames: mpsc::Sender<pb::RaftCalls>,
-    pending: BTreeMap<u64, oneshot::Sender<HeartbeatResult>>,
+    pending: BTreeMap<u64, oneshot::Sender<BatchedResult>>,
     number: u64,
     /// How long the other node may stay silent while a response is outstanding.
     timeout: Duration,
 }
 
 impl Task {
-    /// Runs until the stream ends or all senders are gone, then fails the remaining heartbeats.
+    /// Runs until the stream ends or all senders are gone, then fails the remaining calls.
     async fn run(
         mut self,
         mut client: RaftClient<Connection>,
@@ -105,7 +114,7 @@ impl Task {
         mark_unsupported: impl FnOnce(),
     ) {
         let opening = tokio::time::timeout(self.timeout, client.heartbeats(request));
-        let response: HeartbeatResult = match opening.await {
+        let response: BatchedResult = match opening.await {
             Ok(Ok(opened)) => Some(Err(self.exchange(opened.into_inner()).await)),
             Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
                 mark_unsupported();
@@ -124,7 +133,7 @@ impl Task {
     }
 
     /// Sends batches and delivers responses until the stream ends or all senders are gone. Returns
-    /// the error for the remaining heartbeats.
+    /// the error for the remaining calls.
     async fn exchange(&mut self, mut responses: Streaming<pb::RaftAnswers>) -> RaftError {
         let frames = self.frames.clone();
         let mut next = Vec::with_capacity(MAX_BATCH);
@@ -167,8 +176,8 @@ impl Task {
         }
     }
 
-    /// Yields to other tasks that are about to send, and adds their heartbeats to the batch.
-    async fn gather(&mut self, next: &mut Vec<QueuedHeartbeat>) {
+    /// Yields to other tasks that are about to send, and adds their calls to the batch.
+    async fn gather(&mut self, next: &mut Vec<QueuedCall>) {
         for _ in 0..MAX_YIELDS {
             let known = next.len();
             tokio::task::yield_now().await;
@@ -186,7 +195,7 @@ impl Task {
     /// Assigns the call a number. Returns `None` if its caller has gone or too many are in flight.
     fn register_call(
         &mut self,
-        QueuedHeartbeat { call, answer }: QueuedHeartbeat,
+        QueuedCall { call, answer }: QueuedCall,
     ) -> Option<pb::raft_calls::Numbered> {
         if answer.is_closed() {
             return None;
@@ -215,14 +224,14 @@ impl Task {
 }
 
 /// Delivers a response, unless the caller has gone.
-fn respond(waiting: oneshot::Sender<HeartbeatResult>, response: HeartbeatResult) {
+fn respond(waiting: oneshot::Sender<BatchedResult>, response: BatchedResult) {
     drop(waiting.send(response));
 }
 
 fn ended() -> RaftError {
-    RaftError::Unreachable("the stream of heartbeats ended".to_owned())
+    RaftError::Unreachable("the stream of calls ended".to_owned())
 }
 
 fn too_many() -> RaftError {
-    RaftError::Unreachable("too many heartbeats are pending".to_owned())
+    RaftError::Unreachable("too many calls are pending".to_owned())
 }

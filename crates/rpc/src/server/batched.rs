@@ -1,4 +1,4 @@
-//! Serves batched Raft heartbeats. Each is handled by its replica, and responses that are ready at
+//! Serves batched Raft calls. Each is handled by its replica, and responses that are ready at
 //! the same time share a message. No response waits for another.
 
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ use crate::raft::{RaftError, RaftHandler, RaftRoute};
 
 /// The maximum number of response messages buffered for the connection.
 pub(super) const MAX_BUFFERED_MESSAGES: usize = 2;
-/// The maximum number of heartbeats in progress plus unsent responses. At the limit, reading
+/// The maximum number of calls in progress plus unsent responses. At the limit, reading
 /// pauses.
 const MAX_IN_PROGRESS: usize = 4_096;
 /// The maximum number of yields to other tasks, so that their responses can join the batch.
@@ -41,18 +41,18 @@ impl Caller {
     }
 }
 
-/// The heartbeat stream from one node.
-pub(super) struct HeartbeatStream {
+/// The call stream from one node.
+pub(super) struct BatchStream {
     service: Arc<dyn RaftHandler>,
     caller: Caller,
     in_progress: FuturesUnordered<BoxFuture<'static, Completed>>,
-    /// The routes with a heartbeat in progress. A second one is refused, so each replica gets its
-    /// heartbeats in order, and a stalled replica occupies only one slot.
+    /// The routes with a call in progress. A second one is refused, so each replica gets its
+    /// calls in order, and a stalled replica occupies only one slot.
     busy: BTreeSet<RaftRoute>,
     ready: Vec<pb::raft_answers::Numbered>,
 }
 
-impl HeartbeatStream {
+impl BatchStream {
     pub(super) fn new(service: Arc<dyn RaftHandler>, caller: Caller) -> Self {
         Self {
             service,
@@ -108,7 +108,7 @@ impl HeartbeatStream {
                 }
             };
             if !self.busy.insert(route) {
-                let text = "the previous heartbeat is still pending";
+                let text = "the previous call is still pending";
                 self.respond(number, Err(RaftError::Failed(text.to_owned())));
                 continue;
             }

@@ -1,0 +1,303 @@
+//! Sends a leader's appends to one replica, and returns the responses in order.
+//!
+//! An append is sent in one of two ways. A small one is a call that the transport batches with those of
+//! other groups, and the next append waits for its response. The others use a stream of their own,
+//! on which several can be in flight. The two ways are never in use at the same time, so appends
+//! arrive in order.
+
+use std::collections::VecDeque;
+use std::future::pending;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{Stream, StreamExt as _};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use tokio::sync::mpsc;
+
+use super::{Peer, Rpc, unreachable};
+use crate::failover::MIN_SILENCE;
+use crate::raft_types::{LogId, Types};
+use crate::{GroupId, StateMachine, TransportError, format};
+
+/// The maximum number of appends in flight to one replica. Each is at most about 4 MiB, so this
+/// also bounds the bytes.
+pub(super) const WINDOW: usize = 8;
+/// The maximum size of a batched append. A larger one would delay those of other groups.
+pub(super) const MAX_BATCHED_BYTES: usize = 32 << 10;
+/// How long a commit notification waits for an append to carry it. With default timeouts, a
+/// heartbeat carries it sooner. Until a follower has applied an entry, reads of it go to the leader.
+const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(500);
+/// The maximum error in the time at which openraft believes that a request was sent.
+const MAX_SEND_TIME_ERROR: Duration = Duration::from_millis(50);
+const _: () = assert!(MAX_SEND_TIME_ERROR.as_millis() < MIN_SILENCE.as_millis());
+
+type Response = Result<Bytes, TransportError>;
+
+/// An append that is waiting for its response.
+pub(super) struct InFlight {
+    /// The leader's term.
+    pub(super) term: u64,
+    pub(super) previous: Option<LogId>,
+    pub(super) last: Option<LogId>,
+    until: Duration,
+    /// Whether its response is hidden from openraft: see [`Pipeline::outdate`].
+    outdated: bool,
+}
+
+impl InFlight {
+    pub(super) fn new<M: StateMachine>(
+        request: &AppendEntriesRequest<Types<M>>,
+        until: Duration,
+    ) -> Self {
+        let last = request.entries.last().map(|entry| entry.log_id);
+        Self {
+            term: request.vote.leader_id.term,
+            previous: request.prev_log_id,
+            last: last.or(request.prev_log_id),
+            until,
+            outdated: false,
+        }
+    }
+}
+
+/// The appends to one replica.
+pub(super) struct Pipeline<'p, M: StateMachine, S> {
+    peer: &'p Peer,
+    /// openraft's requests, or `None` once that stream has ended.
+    input: Option<S>,
+    bodies: Option<mpsc::Sender<Bytes>>,
+    /// This is `None` until the first append, which openraft delays with a backoff after a failure.
+    /// Opening the stream earlier would reconnect to an unreachable replica in a tight loop.
+    responses: Option<mpsc::Receiver<Response>>,
+    /// The response to the batched append, if one is in flight.
+    batched: Option<BoxFuture<'static, Response>>,
+    in_flight: VecDeque<InFlight>,
+    /// A delayed commit notification, which is a request without entries, and its send deadline. A
+    /// later request supersedes it, and the response to that request counts for both.
+    commit_notice: Option<(AppendEntriesRequest<Types<M>>, Duration)>,
+    /// A timer that expires no later than any deadline. It is not moved when deadlines move away,
+    /// because setting a timer for each append costs more than waking up early.
+    timer: Option<(Duration, BoxFuture<'static, ()>)>,
+}
+
+/// An event that wakes the pipeline.
+enum Event<R> {
+    Response(Option<Response>),
+    Timer,
+    Request(Option<R>),
+}
+
+impl<'p, M: StateMachine, S> Pipeline<'p, M, S>
+where
+    S: Stream<Item = AppendEntriesRequest<Types<M>>> + Send + Unpin,
+{
+    pub(super) fn new(peer: &'p Peer, input: S) -> Self {
+        Self {
+            peer,
+            input: Some(input),
+            bodies: None,
+            responses: None,
+            batched: None,
+            in_flight: VecDeque::with_capacity(WINDOW),
+            commit_notice: None,
+            timer: None,
+        }
+    }
+
+    /// Returns the next response and whether more may follow, or `None` once every request has a
+    /// response.
+    pub(super) async fn next(&mut self) -> Rpc<M, Option<(StreamAppendResult<Types<M>>, bool)>> {
+        loop {
+            if self.in_flight.is_empty() && self.input.is_none() {
+                return Ok(None);
+            }
+            if let Some(oldest) = self.in_flight.front()
+                && !self.peer.network.kept.serves(oldest.previous)
+            {
+                let why = "the log has no room for a replica that is so far behind";
+                return Err(unreachable::<M>(why));
+            }
+            match self.next_event().await {
+                Event::Request(None) => {
+                    self.send_commit_notice()?;
+                    self.input = None;
+                    self.bodies = None;
+                }
+                Event::Request(Some(request)) => self.on_request(request)?,
+                Event::Timer => self.on_timer()?,
+                Event::Response(None) => {
+                    let ended =
+                        TransportError::Unreachable("the stream of appends ended".to_owned());
+                    return Err(unreachable::<M>(ended));
+                }
+                Event::Response(Some(Err(error))) => return Err(unreachable::<M>(error)),
+                Event::Response(Some(Ok(body))) => {
+                    self.batched = None;
+                    let outdated = self
+                        .in_flight
+                        .front()
+                        .is_some_and(|in_flight| in_flight.outdated);
+                    let response = self.handle_response(body)?;
+                    if !(outdated && matches!(response, (Ok(_), true))) {
+                        return Ok(Some(response));
+                    }
+                }
+            }
+        }
+    }
+
+    async fn next_event(&mut self) -> Event<AppendEntriesRequest<Types<M>>> {
+        self.set_timer();
+        let has_room = self.has_room();
+        tokio::select! { biased;
+            response = async {
+                match (&mut self.batched, &mut self.responses) {
+                    (Some(batched), _) => Some(batched.await),
+                    (None, Some(responses)) => responses.recv().await,
+                    (None, None) => pending().await,
+                }
+            } => Event::Response(response),
+            () = async {
+                match &mut self.timer {
+                    Some((_, timer)) => timer.await,
+                    None => pending().await,
+                }
+            } => Event::Timer,
+            request = async {
+                match &mut self.input {
+                    Some(input) => input.next().await,
+                    None => pending().await,
+                }
+            }, if has_room => Event::Request(request),
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        self.batched.is_none() && self.in_flight.len() < WINDOW
+    }
+
+    fn set_timer(&mut self) {
+        let notice = self.commit_notice.as_ref().map(|(_, at)| *at);
+        let oldest = self.in_flight.front().map(|in_flight| in_flight.until);
+        if let Some(at) = notice.into_iter().chain(oldest).min()
+            && self.timer.as_ref().is_none_or(|(set, _)| at < *set)
+        {
+            self.timer = Some((at, self.peer.network.clock.sleep_until(at)));
+        }
+    }
+
+    fn on_timer(&mut self) -> Rpc<M, ()> {
+        let Some((expired, _)) = self.timer.take() else {
+            return Ok(());
+        };
+        if self
+            .in_flight
+            .front()
+            .is_some_and(|oldest| oldest.until <= expired)
+        {
+            return Err(unreachable::<M>(TransportError::Timeout));
+        }
+        match &self.commit_notice {
+            Some((_, at)) if *at <= expired => self.send_commit_notice(),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn on_request(&mut self, request: AppendEntriesRequest<Types<M>>) -> Rpc<M, ()> {
+        let waiting = self.commit_notice.take();
+        if self.outdate(&request) || !self.may_wait(&request) {
+            return self.send(&request);
+        }
+        let now = self.peer.network.clock.now();
+        let at = waiting.map_or(now.saturating_add(COMMIT_NOTICE_DELAY), |(_, at)| at);
+        self.commit_notice = Some((request, at));
+        Ok(())
+    }
+
+    /// Hides the responses to older in-flight appends that end at the same entry as `request`.
+    /// Returns true if there are any, in which case `request` must be sent immediately.
+    ///
+    /// openraft matches a response to the latest request that ends at the same entry, and takes it
+    /// as proof that the peer still followed this leader when that request was sent. A long-delayed
+    /// response could therefore confirm a deposed leader. A difference within `MAX_SEND_TIME_ERROR`
+    /// is harmless, because a follower that has just received an append does not vote for another
+    /// leader.
+    fn outdate(&mut self, request: &AppendEntriesRequest<Types<M>>) -> bool {
+        if !request.entries.is_empty() {
+            return false;
+        }
+        let network = &self.peer.network;
+        let until = network.clock.now().saturating_add(network.append_timeout);
+        let mut any = false;
+        for in_flight in &mut self.in_flight {
+            if in_flight.last == request.prev_log_id
+                && until.saturating_sub(in_flight.until) > MAX_SEND_TIME_ERROR
+            {
+                (in_flight.outdated, any) = (true, true);
+            }
+        }
+        any
+    }
+
+    /// Returns true if `request` is a commit notification that may be delayed. The first request of
+    /// a stream is never delayed, because its response locates the peer's log. Nor are those of the
+    /// metadata group, whose commits every node waits for.
+    fn may_wait(&self, request: &AppendEntriesRequest<Types<M>>) -> bool {
+        let of_shard = self.peer.route.group != GroupId::Meta;
+        of_shard && request.entries.is_empty() && self.responses.is_some()
+    }
+
+    /// Sends the waiting commit notification. There is room for it, because there was when it
+    /// arrived, and nothing has been sent since.
+    fn send_commit_notice(&mut self) -> Rpc<M, ()> {
+        match self.commit_notice.take() {
+            Some((request, _)) => self.send(&request),
+            None => Ok(()),
+        }
+    }
+
+    fn send(&mut self, request: &AppendEntriesRequest<Types<M>>) -> Rpc<M, ()> {
+        let (network, route) = (&self.peer.network, self.peer.route);
+        let body = format::append_request(request);
+        // The first append always opens the stream, because its end tells the follower that the
+        // leader may be gone.
+        let is_batched = self.responses.is_some()
+            && self.in_flight.is_empty()
+            && body.len() <= MAX_BATCHED_BYTES;
+        let until = network.clock.now().saturating_add(network.append_timeout);
+        self.in_flight.push_back(InFlight::new(request, until));
+        if is_batched {
+            self.batched = Some(network.wire.append(route, body));
+            return Ok(());
+        }
+        if self.responses.is_none() {
+            let (bodies, from_here) = mpsc::channel(WINDOW);
+            self.responses = Some(network.wire.appends(route, from_here));
+            self.bodies = Some(bodies);
+        }
+        // The channel's capacity equals the window, so sending only fails if it is closed.
+        let sent = self.bodies.as_ref().and_then(|to| to.try_send(body).ok());
+        let closed = || TransportError::Unreachable("the stream of appends is closed".to_owned());
+        sent.ok_or_else(closed).map_err(unreachable::<M>)
+    }
+
+    fn handle_response(&mut self, body: Bytes) -> Rpc<M, (StreamAppendResult<Types<M>>, bool)> {
+        let Some(in_flight) = self.in_flight.pop_front() else {
+            return Err(unreachable::<M>("a response without a request"));
+        };
+        let response = format::read_append_response::<M>(body).map_err(unreachable::<M>)?;
+        if response.is_conflict() && in_flight.previous.is_none() {
+            return Err(unreachable::<M>("a conflict without a request"));
+        }
+        self.peer.note::<M>(&in_flight, &response)?;
+        let whole = match &response {
+            AppendEntriesResponse::PartialSuccess(last) => *last == in_flight.last,
+            AppendEntriesResponse::Success
+            | AppendEntriesResponse::Conflict
+            | AppendEntriesResponse::HigherVote(_) => true,
+        };
+        let result = response.into_stream_result(in_flight.previous, in_flight.last);
+        Ok((result, whole))
+    }
+}
