@@ -35,8 +35,8 @@ Examples:
   fanfare cluster init --ops http://127.0.0.1:9100 --shards 64
   fanfare cluster init --wait 2m    # idempotent, for scripts
 
-The number of shards cannot be changed later. Use 64 for 32 to 64 busy nodes, or 16 for a small \
-cluster.")]
+The number of shards cannot be changed later. The default suits up to 16 nodes. Use 64 for 32 to 64 \
+busy nodes; more shards cost more CPU time for each message.")]
 pub struct Init {
     /// Admin address of any node.
     #[arg(long, env = "FANFARE_OPS", default_value = super::DEFAULT_OPS_URL.as_str())]
@@ -44,7 +44,7 @@ pub struct Init {
     #[command(flatten)]
     pub trust: Trust,
     /// Number of shards, 1 to 1024.
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=1024))]
+    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub shards: u32,
     /// Retry for up to this long, such as 90s or 5m, until the node is ready. Also succeeds if the
     /// cluster already exists.
