@@ -5,6 +5,7 @@
 mod disks;
 mod leaders;
 mod members;
+mod overload;
 mod presence;
 
 use std::time::Duration;
