@@ -134,19 +134,21 @@ impl StateMachine for ShardMachine {
                     command: entry.command.clone(),
                 });
                 let entry = by_own_clock.as_ref().unwrap_or(entry);
-                let (outcome, effects) = shard.apply(place, entry);
-                let watched = self.replica.watched.read();
-                if let Some(watched) = &*watched {
-                    watched.note(at.term, &effects);
-                    // Only the leader gets here, so each deletion is counted once. Benchmark topics
-                    // are excluded, because their cleanup would hide accidental deletions.
-                    let deleted = effects
-                        .deleted
-                        .iter()
-                        .filter(|(name, _)| !name.is_of_bench());
-                    self.metrics.deleted.add(deleted.count() as u64);
-                }
-                Some(outcome)
+                Some(match &*self.replica.watched.read() {
+                    None => shard.apply_unwatched(place, entry),
+                    Some(watched) => {
+                        let (outcome, effects) = shard.apply(place, entry);
+                        watched.note(at.term, &effects);
+                        // Only the leader gets here, so each deletion is counted once. Benchmark
+                        // topics are excluded, because their cleanup would hide accidental ones.
+                        let deleted = effects
+                            .deleted
+                            .iter()
+                            .filter(|(name, _)| !name.is_of_bench());
+                        self.metrics.deleted.add(deleted.count() as u64);
+                        outcome
+                    }
+                })
             }
         };
         self.barriers.applied(self.ids.0, self.ids.1, &mut shard);

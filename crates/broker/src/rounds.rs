@@ -7,11 +7,12 @@ use fanfare_host::Clock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::messages::{Msg, ShardRef};
+/// Gives a turn to the shard that asked for it.
+type Grant = Box<dyn FnOnce(Turn) + Send>;
 
 /// The proposal rounds of the shards that this node leads.
 pub(crate) struct Rounds {
-    scheduler: Mutex<Scheduler<ShardRef>>,
+    scheduler: Mutex<Scheduler<Grant>>,
     changed: Notify,
     clock: Arc<dyn Clock>,
 }
@@ -31,9 +32,9 @@ impl Rounds {
         }
     }
 
-    /// Asks for a turn in the next round. The actor receives it as [`Msg::Turn`].
-    pub(crate) fn request(&self, actor: &ShardRef) {
-        if self.scheduler.lock().request(actor.clone()) {
+    /// Asks for a turn in the next round, which is passed to `grant`.
+    pub(crate) fn request(&self, grant: impl FnOnce(Turn) + Send + 'static) {
+        if self.scheduler.lock().request(Box::new(grant)) {
             self.changed.notify_one();
         }
     }
@@ -46,11 +47,10 @@ impl Rounds {
             tokio::task::yield_now().await;
             let next = self.scheduler.lock().next(clock.now());
             match next {
-                Next::Round(round, actors) => {
-                    for actor in actors {
+                Next::Round(round, grants) => {
+                    for grant in grants {
                         let rounds = Arc::clone(&self);
-                        // A stopped actor drops the turn.
-                        actor.cast(Msg::Turn(Turn { rounds, round })).ok();
+                        grant(Turn { rounds, round });
                     }
                     // Nobody is waiting, so the next request sends a notification.
                     self.changed.notified().await;

@@ -221,7 +221,10 @@ impl State {
     fn request_turn(&mut self, me: &ShardRef) {
         if !self.awaits_turn && self.drafts.may_propose() {
             self.awaits_turn = true;
-            self.rounds.request(me);
+            let me = me.clone();
+            // A stopped actor drops the turn.
+            self.rounds
+                .request(move |turn| drop(me.cast(Msg::Turn(turn))));
         }
     }
 

@@ -181,10 +181,10 @@ impl History {
 
     /// Returns the lowest retained position, or the one after the head if nothing is retained.
     pub fn start(&self) -> Position {
-        let first = self.first().map_or(self.next, Record::offset);
+        // Counting avoids reading the oldest message, which is rarely in the CPU's cache.
         Position {
             epoch: self.epoch,
-            offset: first,
+            offset: Offset(self.next.0 - self.len() as u64),
         }
     }
 

@@ -30,6 +30,8 @@ pub(super) struct Step {
     /// The entry's log index, or 0 below the feature level that records indexes.
     pub(super) index: u64,
     pub(super) effects: Effects,
+    /// True if nobody reads the effects, so that they need not list the new messages.
+    pub(super) is_unwatched: bool,
     /// A hash of the entry's changes to topics.
     pub(super) digest: Digest,
 }
@@ -37,8 +39,18 @@ pub(super) struct Step {
 impl Shard {
     /// Applies the entry at `at`, which must follow the last applied entry.
     pub fn apply(&mut self, at: At, entry: &Entry) -> (Outcome, Effects) {
+        self.apply_entry(at, entry, false)
+    }
+
+    /// Like [`Self::apply`], for a replica that has no use for the effects.
+    pub fn apply_unwatched(&mut self, at: At, entry: &Entry) -> Outcome {
+        self.apply_entry(at, entry, true).0
+    }
+
+    fn apply_entry(&mut self, at: At, entry: &Entry, is_unwatched: bool) -> (Outcome, Effects) {
         let mut step = Step {
             index: self.recorded_index(at),
+            is_unwatched,
             ..Step::default()
         };
         self.advance(entry.running_ms);

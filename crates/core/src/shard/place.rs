@@ -59,9 +59,10 @@ impl Shard {
         if !self.row.begun {
             return Err(DraftOutcome::Refused(Code::NotReady.into()));
         }
-        if !self.topics.contains_key(&draft.topic) {
-            self.restore_forgotten(&draft.topic);
+        if self.topics.contains_key(&draft.topic) {
+            return self.admit_known(draft);
         }
+        self.restore_forgotten(&draft.topic);
         if !self.topics.contains_key(&draft.topic) {
             self.admit_new(draft)?;
             let epoch = self.next_epoch();
@@ -155,6 +156,7 @@ impl Shard {
         let position = message.position;
         match step.effects.placed.get_mut(&draft.topic) {
             Some(run) => run.push(message),
+            None if step.is_unwatched => {}
             None => {
                 let run = vec![message];
                 step.effects.placed.insert(draft.topic.clone(), run);
