@@ -12,6 +12,11 @@
 #   docker-compose -f deploy/compose.yaml up -d
 #   curl -H "Authorization: Bearer $(FANFARE_AUTH__SECRET=$FANFARE_SECRET fanfare token issue me --subscribe '>')" 'http://127.0.0.1:8081/v1/poll?topic=news'
 #
+# To add two edge nodes (docs/edge-nodes.md), with HTTP on ports 8083 and 8084, and gRPC on 9093 and 9094:
+#
+#   export COMPOSE_PROFILES=edge
+#   docker-compose -f deploy/compose.yaml up -d
+#
 # Never publish the peer port (7070): in this setup, nodes trust everything on their network.
 # `down` keeps the data; `down -v` deletes it.
 
@@ -50,6 +55,17 @@ x-environment: &environment
   # A quarter of the memory limit. Use the same value on all nodes.
   FANFARE_HISTORY__BUDGET: ${FANFARE_HISTORY_BUDGET:-536870912}
 
+# An edge node stores nothing, so it has no volume.
+x-edge: &edge
+  <<: *node
+  profiles: [edge]
+
+x-edge-environment: &edge-environment
+  <<: *environment
+  FANFARE_ROLE: edge
+  # This overrides the directory that the image sets.
+  FANFARE_DATA: ""
+
 services:
   n1:
     <<: *node
@@ -83,6 +99,22 @@ services:
       FANFARE_GRPC__ADVERTISE: n3:9090
     ports: ["127.0.0.1:8082:8080", "127.0.0.1:9092:9090"]
     volumes: ["n3:/var/lib/fanfare"]
+
+  e1:
+    <<: *edge
+    environment:
+      <<: *edge-environment
+      FANFARE_NAME: e1
+      FANFARE_GRPC__ADVERTISE: e1:9090
+    ports: ["127.0.0.1:8083:8080", "127.0.0.1:9093:9090"]
+
+  e2:
+    <<: *edge
+    environment:
+      <<: *edge-environment
+      FANFARE_NAME: e2
+      FANFARE_GRPC__ADVERTISE: e2:9090
+    ports: ["127.0.0.1:8084:8080", "127.0.0.1:9094:9090"]
 
   # Creates the cluster. On every later `up`, it finds that the cluster exists and exits with 0. It shares n1's
   # network, because the ops endpoint listens on loopback only.

@@ -6,6 +6,8 @@
 # least three scrapes. Nodes are not scraped at the same moment, so sums across nodes use the maximum of the last two
 # minutes.
 #
+# Edge nodes belong in a job named `fanfare-edge`, because the alerts count the targets of `fanfare` as storage nodes.
+#
 # With several clusters, give the targets of each its own `cluster` label. With one cluster, the label is optional.
 #
 # There is no publish probe. FanfarePublishPaused comes closest, but sees only real publishers.
@@ -24,7 +26,7 @@ groups:
         labels: {what: syncs}
 
       - alert: FanfareNodeDown
-        expr: up{job="fanfare"} == 0 unless on (cluster) (count by (cluster) (fanfare_nodes > 0) >= max by (cluster) (fanfare_nodes)) unless on (cluster, job, instance) ALERTS{alertname="FanfareScrapedInVain", alertstate="firing"}
+        expr: up{job="fanfare"} == 0 unless on (cluster) (count by (cluster) (fanfare_nodes > 0 unless fanfare_edge_role == 1) >= max by (cluster) (fanfare_nodes)) unless on (cluster, job, instance) ALERTS{alertname="FanfareScrapedInVain", alertstate="firing"}
         for: 2m
         labels: {severity: page}
         annotations:
@@ -36,7 +38,7 @@ groups:
       # Once this fires, it continues until the node responds, even while another node is down. Only that other node
       # then triggers FanfareNodeDown.
       - alert: FanfareScrapedInVain
-        expr: up{job="fanfare"} == 0 and (up{job="fanfare"} and on (cluster) (count by (cluster) (fanfare_nodes > 0) >= max by (cluster) (fanfare_nodes)) or up{job="fanfare"} and on (cluster, job, instance) ALERTS{alertname="FanfareScrapedInVain", alertstate="firing"})
+        expr: up{job="fanfare"} == 0 and (up{job="fanfare"} and on (cluster) (count by (cluster) (fanfare_nodes > 0 unless fanfare_edge_role == 1) >= max by (cluster) (fanfare_nodes)) or up{job="fanfare"} and on (cluster, job, instance) ALERTS{alertname="FanfareScrapedInVain", alertstate="firing"})
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -54,6 +56,26 @@ groups:
           description: "Alerts and panels do not cover the missing nodes, and a shard without a leader is not detected."
           do: "Check in `fanfare cluster status` that all nodes are up, and make Prometheus scrape every one."
           section: "Adding a node"
+
+      - alert: FanfareEdgeNodeDown
+        expr: up{job="fanfare-edge"} == 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the edge node {{ $labels.instance }} does not respond"
+          description: "No data is at risk, but the other nodes must serve its clients."
+          do: "Start it again, or start another in its place. If it was stopped on purpose, take it off the scrape list."
+          section: "Health checks"
+
+      - alert: FanfareEdgeNodesRefused
+        expr: increase(fanfare_edge_nodes_refused_total[5m]) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} refuses edge nodes"
+          description: "It may have reached peer.max_edges, or two edge nodes may have the same name. A refused edge node keeps trying."
+          do: "Run `fanfare health` on an edge node that is not ready, to get the reason."
+          section: "Health checks"
 
       - alert: FanfareNodeNotReady
         expr: fanfare_ready == 0 unless fanfare_draining == 1

@@ -1327,3 +1327,73 @@ tests:
       - {series: 'fanfare_remarks{job="fanfare",instance="n2"}', values: '1x59'}
       - {series: 'fanfare_certificate_left_seconds{job="fanfare",instance="n2",port="edge"}', values: '86400x59'}
     alert_rule_test: *fanfarenoderemarks
+  - name: a running edge node does not hide a dead storage node, scraped every 15s
+    interval: 15s
+    input_series:
+      - {series: 'up{job="fanfare",instance="n1"}', values: '1x119'}
+      - {series: 'fanfare_nodes{job="fanfare",instance="n1"}', values: '3x119'}
+      - {series: 'fanfare_edge_role{job="fanfare",instance="n1"}', values: '0x119'}
+      - {series: 'up{job="fanfare",instance="n2"}', values: '1x119'}
+      - {series: 'fanfare_nodes{job="fanfare",instance="n2"}', values: '3x119'}
+      - {series: 'fanfare_edge_role{job="fanfare",instance="n2"}', values: '0x119'}
+      - {series: 'up{job="fanfare-edge",instance="e1"}', values: '1x119'}
+      - {series: 'fanfare_nodes{job="fanfare-edge",instance="e1"}', values: '3x119'}
+      - {series: 'fanfare_edge_role{job="fanfare-edge",instance="e1"}', values: '1x119'}
+      - {series: 'up{job="fanfare",instance="n3"}', values: '1x19 0x99'}
+      - {series: 'up{job="fanfare-edge",instance="e2"}', values: '1x19 0x99'}
+    alert_rule_test: &edge_node_down
+      - {eval_time: 12m, alertname: FanfareEdgeNodeDown, exp_alerts: []}
+      - eval_time: 25m
+        alertname: FanfareNodeDown
+        exp_alerts:
+          - exp_labels: {severity: page, job: fanfare, instance: n3}
+            exp_annotations:
+              summary: "n3 does not respond"
+              description: "Two of three nodes can serve everything. If a second one goes down, durable topics stop."
+              do: "Start it, if you can: `systemctl start fanfare`. If its process hangs, kill it first: `systemctl kill -s KILL fanfare`. If its machine or disk is lost, start a new node and let it take over: `fanfare cluster replace OLD NEW`. If two are lost at once, run `fanfare cluster repair` first. If `fanfare cluster status` does not list it, it was removed: take it off the scrape list, and check that all other nodes are on the list."
+              section: "A node is dead"
+      - {eval_time: 25m, alertname: FanfareScrapedInVain, exp_alerts: []}
+      - eval_time: 25m
+        alertname: FanfareEdgeNodeDown
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: fanfare-edge, instance: e2}
+            exp_annotations:
+              summary: "the edge node e2 does not respond"
+              description: "No data is at risk, but the other nodes must serve its clients."
+              do: "Start it again, or start another in its place. If it was stopped on purpose, take it off the scrape list."
+              section: "Health checks"
+  - name: a running edge node does not hide a dead storage node, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'up{job="fanfare",instance="n1"}', values: '1x29'}
+      - {series: 'fanfare_nodes{job="fanfare",instance="n1"}', values: '3x29'}
+      - {series: 'fanfare_edge_role{job="fanfare",instance="n1"}', values: '0x29'}
+      - {series: 'up{job="fanfare",instance="n2"}', values: '1x29'}
+      - {series: 'fanfare_nodes{job="fanfare",instance="n2"}', values: '3x29'}
+      - {series: 'fanfare_edge_role{job="fanfare",instance="n2"}', values: '0x29'}
+      - {series: 'up{job="fanfare-edge",instance="e1"}', values: '1x29'}
+      - {series: 'fanfare_nodes{job="fanfare-edge",instance="e1"}', values: '3x29'}
+      - {series: 'fanfare_edge_role{job="fanfare-edge",instance="e1"}', values: '1x29'}
+      - {series: 'up{job="fanfare",instance="n3"}', values: '1x4 0x24'}
+      - {series: 'up{job="fanfare-edge",instance="e2"}', values: '1x4 0x24'}
+    alert_rule_test: *edge_node_down
+  - name: edge nodes are refused for a while, scraped every 15s
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_edge_nodes_refused_total{job="fanfare",instance="n1"}', values: '0x7 3x71 3+1x79'}
+    alert_rule_test: &edge_nodes_refused
+      - {eval_time: 19m, alertname: FanfareEdgeNodesRefused, exp_alerts: []}
+      - eval_time: 37m
+        alertname: FanfareEdgeNodesRefused
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1}
+            exp_annotations:
+              summary: "n1 refuses edge nodes"
+              description: "It may have reached peer.max_edges, or two edge nodes may have the same name. A refused edge node keeps trying."
+              do: "Run `fanfare health` on an edge node that is not ready, to get the reason."
+              section: "Health checks"
+  - name: edge nodes are refused for a while, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_edge_nodes_refused_total{job="fanfare",instance="n1"}', values: '0x1 3x17 3+1x19'}
+    alert_rule_test: *edge_nodes_refused

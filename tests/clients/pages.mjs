@@ -17,6 +17,7 @@ export const ROWS = [
     "docs/security.md",
     "docs/identity-providers.md",
     "docs/deploy.md",
+    "docs/edge-nodes.md",
     "docs/disks.md",
     "docs/bench.md",
     "docs/chaos.md",

@@ -76,7 +76,7 @@ service:
 # evenly where possible. Set `ScheduleAnyway` if there are fewer machines, as in kind and minikube.
 spread: DoNotSchedule
 
-# Allow only nodes to reach the peer port. This needs a network plugin that enforces policies.
+# Allow only nodes, including edge nodes, to reach the peer port. This needs a network plugin that enforces policies.
 networkPolicy: true
 
 # Extra fields for the pod's `spec`, such as {nodeSelector: {disk: ssd}, priorityClassName: high}. Lists are appended
@@ -92,3 +92,45 @@ pod: {}
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+
+# Edge nodes serve clients and store nothing, so their number can follow the load (docs/edge-nodes.md). All values above
+# apply to them too, except `nodes`, `resources`, `storage`, `service` and `spread`.
+#
+# They share one certificate. With `tls.nodes`, add its two files to that Secret first. This command needs `ca.key` in
+# the directory:
+#   fanfare cluster cert --cluster kubernetes edge --dir certs --host 'fanfare-edge,fanfare-edge.NAMESPACE.svc'
+# With `tls.certManager`, add these two host names to the certificate instead.
+edgeNodes:
+  enabled: false
+  # The number of edge nodes if `autoscaling.enabled` is false.
+  replicas: 2
+  # A HorizontalPodAutoscaler, which needs the metrics server. It follows the target that asks for the most nodes.
+  # A target of 0 is not used.
+  autoscaling:
+    enabled: true
+    minReplicas: 2
+    maxReplicas: 20
+    # Targets in per cent of `resources.requests`. Idle connections use memory, but almost no CPU time.
+    cpu: 60
+    memory: 60
+    # The target number of sessions per node. This needs an adapter that serves `fanfare_sessions` as a pod metric.
+    sessions: 0
+    # Removing a node makes all its clients reconnect, so nodes are removed slowly.
+    behavior:
+      scaleDown:
+        stabilizationWindowSeconds: 600
+        policies: [{type: Pods, value: 1, periodSeconds: 120}]
+  # How many edge nodes maintenance may evict at once: a number, or a percentage, which is rounded up.
+  maxUnavailable: 10%
+  resources:
+    requests: {cpu: "1", memory: 1Gi}
+    limits: {memory: 1Gi}
+  # The service for clients, `fanfare-edge`. The service `fanfare` still leads to the storage nodes.
+  service:
+    type: ClusterIP
+    annotations: {}
+  # Each key replaces the same key of `settings` above. If `ipv6` is true but a pod's first address is IPv4, set
+  # `grpc.advertise: $(POD_IP):9090`.
+  settings: {}
+  # Each key replaces the same key of `pod` above, whose `topologySpreadConstraints` do not apply to edge nodes.
+  pod: {}

@@ -10,6 +10,11 @@ app.kubernetes.io/name: fanfare
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- define "fanfare.selectEdges" -}}
+{{ include "fanfare.select" . }}
+app.kubernetes.io/component: edge
+{{- end }}
+
 {{- define "fanfare.labels" -}}
 {{ include "fanfare.select" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

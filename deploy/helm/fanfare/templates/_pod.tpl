@@ -37,11 +37,19 @@ How the values `pod`, `settings` and `extraEnv` are merged with what the chart s
 {{- $domain := include "fanfare.domain" . }}
 {{- $any := ternary "[::]" "0.0.0.0" (.Values.ipv6 | default false) }}
 cluster: {{ .Values.cluster | quote }}
-data: /var/lib/fanfare
 # The first three form the cluster, and the others join them: the list stays when nodes are added.
 seeds: {{ range until (int (min 3 .Values.nodes)) }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $domain }}:7070{{ end }}
+{{- if .edge }}
+role: edge
+# This overrides the directory that the image sets.
+data: ""
+# The pods of a Deployment have no DNS names.
+grpc.advertise: "{{ ternary "[$(POD_IP)]" "$(POD_IP)" (.Values.ipv6 | default false) }}:9090"
+{{- else }}
+data: /var/lib/fanfare
 peer.listen: "{{ $any }}:7070"
 peer.advertise: "$(FANFARE_NAME).{{ $domain }}:7070"
+{{- end }}
 grpc.listen: "{{ $any }}:9090"
 edge.listen: "{{ $any }}:8080"
 ops.listen: "{{ $any }}:9100"
@@ -50,14 +58,15 @@ shutdown.grace: {{ .Values.grace }}s
 auth.secret_file: /etc/fanfare/secret/secret
 {{- end }}
 {{- if .Values.tls.nodes }}
+{{- $owner := .edge | default false | ternary "edge" "$(FANFARE_NAME)" }}
 {{- range $port := list "peer" "grpc" "edge" }}
 {{- if not (and (eq $port "edge") $.Values.tls.edge) }}
-{{ $port }}.tls.cert: /etc/fanfare/tls/{{ if $.Values.tls.certManager }}tls.crt{{ else }}$(FANFARE_NAME).pem{{ end }}
-{{ $port }}.tls.key: /etc/fanfare/tls/{{ if $.Values.tls.certManager }}tls.key{{ else }}$(FANFARE_NAME).key{{ end }}
+{{ $port }}.tls.cert: /etc/fanfare/tls/{{ if $.Values.tls.certManager }}tls.crt{{ else }}{{ $owner }}.pem{{ end }}
+{{ $port }}.tls.key: /etc/fanfare/tls/{{ if $.Values.tls.certManager }}tls.key{{ else }}{{ $owner }}.key{{ end }}
 {{- end }}
 {{- end }}
 peer.tls.ca: {{ include "fanfare.ca" . }}
-{{- else }}
+{{- else if not .edge }}
 peer.cleartext: true
 {{- end }}
 {{- if .Values.tls.edge }}
@@ -76,7 +85,9 @@ edge.tls.key: /etc/fanfare/edge/tls.key
 {{- $env := dict "FANFARE_OPS__TOKEN" (dict "valueFrom" $token) }}
 {{- if .Values.tls.nodes }}
   {{- /* Commands under `kubectl exec` read these two. */}}
-  {{- $_ := set $env "FANFARE_GRPC" (dict "value" (printf "https://$(FANFARE_NAME).%s:9090" (include "fanfare.domain" .))) }}
+  {{- $host := printf "$(FANFARE_NAME).%s" (include "fanfare.domain" .) }}
+  {{- if .edge }}{{ $host = printf "%s.%s.svc" (include "fanfare.name" .) .Release.Namespace }}{{ end }}
+  {{- $_ := set $env "FANFARE_GRPC" (dict "value" (printf "https://%s:9090" $host)) }}
   {{- $_ := set $env "FANFARE_CA" (dict "value" (include "fanfare.ca" .)) }}
 {{- end }}
 {{- range $layer := list (include "fanfare.defaults" . | fromYaml) (.Values.settings | default dict) }}
@@ -87,12 +98,19 @@ edge.tls.key: /etc/fanfare/edge/tls.key
 {{- end }}
 {{- /* A variable can only refer to those before it. */}}
 {{- $rows := list (dict "name" "FANFARE_NAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name"))) }}
+{{- if and .edge (not (include "fanfare.hasPodIP" .)) }}
+  {{- $rows = append $rows (dict "name" "POD_IP" "valueFrom" (dict "fieldRef" (dict "fieldPath" "status.podIP"))) }}
+{{- end }}
 {{- range .Values.extraEnv }}
   {{- $rows = append $rows . }}
   {{- $_ := unset $env .name }}
 {{- end }}
 {{- range $name, $row := $env }}{{ $rows = append $rows (set $row "name" $name) }}{{ end }}
 {{- toYaml $rows }}
+{{- end }}
+
+{{- define "fanfare.hasPodIP" -}}
+{{- range .Values.extraEnv }}{{ if eq .name "POD_IP" }}true{{ end }}{{ end }}
 {{- end }}
 
 {{/* The seconds over which a node closes its sessions: `grace`, or `shutdown.grace` of `settings` if that is longer. */}}

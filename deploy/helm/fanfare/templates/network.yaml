@@ -51,5 +51,9 @@ spec:
         - podSelector:
             matchLabels: {{- include "fanfare.select" . | nindent 14 }}
               app.kubernetes.io/component: node
+        {{- if (.Values.edgeNodes | default dict).enabled }}
+        - podSelector:
+            matchLabels: {{- include "fanfare.selectEdges" . | nindent 14 }}
+        {{- end }}
       ports: [{port: 7070}]
 {{- end }}
