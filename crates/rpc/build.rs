@@ -82,6 +82,7 @@ fn internal() -> Fallible {
             "fanfare/peer/v1/peer.proto",
             "fanfare/peer/v1/raft.proto",
             "fanfare/peer/v1/members.proto",
+            "fanfare/peer/v1/edges.proto",
         ],
         [ROOT],
     )?;

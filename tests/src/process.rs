@@ -119,6 +119,13 @@ impl Process {
         Self::new("n1", dir, &[], free_address()?, &["--single-node"])
     }
 
+    /// Gives an edge node another name from its next start on.
+    pub fn rename(&mut self, name: &str) {
+        self.args.retain(|arg| !arg.starts_with("--name="));
+        self.args.push(format!("--name={name}"));
+        name.clone_into(&mut self.name);
+    }
+
     /// Sets the binary for the next start. `None` selects the current one.
     pub fn runs(&mut self, binary: Option<PathBuf>) {
         self.runs = binary;
@@ -356,6 +363,27 @@ impl Processes {
         node.start()?;
         self.nodes.push(node);
         Ok(self.nodes.len() - 1)
+    }
+
+    /// Prepares an edge node with these nodes as its seeds, without starting it.
+    pub fn edge(&self, name: &str) -> Result<Process> {
+        let first = self.nodes.first().context("no node")?;
+        let seeds: Vec<String> = self.nodes.iter().map(|node| node.peer.clone()).collect();
+        let mut edge = Process::new(name, &first.dir, &seeds, String::new(), &["--role=edge"])?;
+        let is_for_storage = |arg: &str| arg.starts_with("--data=") || arg.starts_with("--peer=");
+        edge.args.retain(|arg| !is_for_storage(arg));
+        Ok(edge)
+    }
+
+    /// Starts `count` edge nodes named `e1`, `e2` and so on, and waits until they are ready.
+    pub async fn start_edges(&self, count: usize) -> Result<Vec<Process>> {
+        let edges = (1..=count).map(|n| self.edge(&format!("e{n}")));
+        let mut edges = edges.collect::<Result<Vec<_>>>()?;
+        edges.iter_mut().try_for_each(Process::start)?;
+        for edge in &edges {
+            edge.ready().await?;
+        }
+        Ok(edges)
     }
 
     /// Starts a single-node cluster.

@@ -4,6 +4,7 @@
 mod cluster;
 mod commands;
 mod e2e;
+mod edge_nodes;
 mod operations;
 mod presence;
 mod proxy;

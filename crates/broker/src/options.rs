@@ -35,6 +35,8 @@ pub struct BrokerDeps {
     pub full: watch::Receiver<BTreeSet<NodeId>>,
     /// The latest reports from other nodes about the state of their replicas.
     pub reports: watch::Receiver<Arc<Reports>>,
+    /// Returns the edge nodes that may have presence members.
+    pub edge_nodes: Arc<dyn Fn() -> BTreeSet<NodeId> + Send + Sync>,
     /// Hooks at which tests pause a replica move.
     pub barriers: Barriers,
     pub metrics: Arc<Metrics>,

@@ -49,9 +49,13 @@ impl PresenceLink {
     ) -> mpsc::Receiver<ClaimRequest> {
         let (questions, receiver) = mpsc::channel(MAX_QUEUED_QUESTIONS);
         let closed = shared.links.child_token();
-        if let Some(before) = shared.presence_links.lock().insert(node, closed.clone()) {
+        let mut links = shared.presence_links.lock();
+        // An edge node has a new ID after each start, so its entry would otherwise stay forever.
+        links.retain(|_, link| !link.is_cancelled());
+        if let Some(before) = links.insert(node, closed.clone()) {
             before.cancel();
         }
+        drop(links);
         let link = Self {
             shared: Arc::clone(shared),
             node,
@@ -85,6 +89,7 @@ impl PresenceLink {
                 () = clock.sleep_until(last_report + LEASE) => false,
             };
             if !keep_running {
+                closed.cancel();
                 return tracing::debug!(node = %self.node, "a presence link ended");
             }
         }

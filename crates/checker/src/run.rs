@@ -26,6 +26,9 @@ pub struct Run {
     /// The maximum time in ms from the start or end of a fault until shards have leaders that are
     /// in contact with all reachable nodes. It also bounds a follower's delay in a healthy cluster.
     pub relink_ms: u64,
+    /// The edge nodes, named as in the records of faults. They never lead or vote.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub edge_nodes: Vec<String>,
 }
 
 /// The minimum that a topic retains (C16).
@@ -46,6 +49,7 @@ impl Default for Run {
             rules: Vec::new(),
             lag_ms: 1_000,
             relink_ms: 5_000,
+            edge_nodes: Vec::new(),
         }
     }
 }

@@ -153,6 +153,10 @@ Three nodes on one machine:
 Start n2 and n3 in the same way, each with its own ports. Then create the cluster, once:
   fanfare cluster init --ops http://127.0.0.1:9100
 
+Add an edge node, which serves clients and has no data directory:
+  fanfare serve --role edge --insecure-open --cluster demo --name e1 --seeds $S \\
+    --edge 127.0.0.1:8090 --grpc 127.0.0.1:9095 --ops 127.0.0.1:9110
+
 Flags override environment variables (such as FANFARE_EDGE__LISTEN), which override the \
 configuration file, which overrides the defaults.")]
 pub struct Serve {
@@ -175,6 +179,9 @@ pub struct NodeFlags {
     /// Name of this node.
     #[arg(long)]
     pub name: Option<String>,
+    /// Role of this node: `storage` (the default), or `edge` to serve clients and store nothing.
+    #[arg(long, value_parser = ["storage", "edge"], hide_possible_values = true)]
+    pub role: Option<String>,
     /// Data directory of this node.
     #[arg(long)]
     pub data: Option<PathBuf>,

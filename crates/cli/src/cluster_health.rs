@@ -1,5 +1,5 @@
 //! Checks whether a cluster is healthy, meaning that every shard would survive the loss of any one
-//! node. Operators wait for this before they restart the next node.
+//! node. Operators wait for this before they restart the next node. Edge nodes do not count.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::view::{NodeState, StoreState};
 
 use crate::failure::Failure;
-use crate::node::{current_nodes, name_of, reports_draining};
+use crate::node::{name_of, reports_draining, storage_nodes};
 use crate::{connection, output};
 
 /// Interval between checks.
@@ -60,7 +60,7 @@ pub async fn wait(machine: &Machine, admin: &Admin, limit: Duration) -> Result<S
 
 /// Warns that a two-node cluster cannot lose a node, even when it is healthy.
 fn warn_if_two_nodes(overview: &Overview) {
-    if current_nodes(overview).count() == 2 {
+    if storage_nodes(overview).count() == 2 {
         output::note(
             "all nodes are healthy, but a cluster of two needs both nodes: do not stop either",
         );
@@ -70,15 +70,15 @@ fn warn_if_two_nodes(overview: &Overview) {
 /// Returns the first reason why the cluster is not healthy, if any.
 fn first_problem(survey: &Survey) -> Option<String> {
     let overview = &survey.overview;
-    if current_nodes(overview).next().is_none() {
+    if storage_nodes(overview).next().is_none() {
         return Some("the cluster has no nodes".to_owned());
     }
-    let mut nodes = current_nodes(overview);
+    let mut nodes = storage_nodes(overview);
     nodes
         .find_map(|node| node_problem(survey, node))
         .or_else(|| metadata_problem(survey))
         .or_else(|| {
-            let wanted = REPLICAS.min(current_nodes(overview).count());
+            let wanted = REPLICAS.min(storage_nodes(overview).count());
             let mut shards = overview.shards.iter().enumerate();
             shards.find_map(|(id, shard)| shard_problem(overview, id, shard, wanted))
         })
@@ -112,7 +112,7 @@ fn node_problem(survey: &Survey, node: &NodeOverview) -> Option<String> {
 fn metadata_problem(survey: &Survey) -> Option<String> {
     // Older releases do not report on the metadata group.
     let metadata = survey.metadata.as_ref()?;
-    let wanted = current_nodes(&survey.overview)
+    let wanted = storage_nodes(&survey.overview)
         .filter(|node| node.meta_voter)
         .count();
     match (metadata.leader, metadata.voters.len()) {
@@ -143,7 +143,7 @@ fn shard_problem(
     }
     for replica in &shard.replicas {
         let on = name(replica.node);
-        if !current_nodes(overview).any(|node| node.id == replica.node) {
+        if !storage_nodes(overview).any(|node| node.id == replica.node) {
             return Some(format!("shard {id} still has a replica on {on}"));
         }
         match replica.behind {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fanfare_host::{Clock, Disk as _, RealClock, RealDisk};
-use fanfare_server::config::{Auth, Hidden, Layers, Problems, Setting, Source, check_data};
+use fanfare_server::config::{Auth, Hidden, Layers, Problems, Role, Setting, Source, check_data};
 use fanfare_server::keys::{self, DEV_SECRET};
 use fanfare_server::node::Budgets;
 use fanfare_server::tls;
@@ -90,6 +90,7 @@ fn put_flags(layers: &mut Layers, flags: &NodeFlags) {
     let NodeFlags {
         cluster,
         name,
+        role,
         data,
         edge,
         grpc,
@@ -101,6 +102,7 @@ fn put_flags(layers: &mut Layers, flags: &NodeFlags) {
     let texts = [
         ("cluster", cluster.clone()),
         ("name", name.clone()),
+        ("role", role.clone()),
         ("data", data.as_ref().map(|path| path.display().to_string())),
         ("edge.listen", edge.map(|a| a.to_string())),
         ("grpc.listen", grpc.map(|a| a.to_string())),
@@ -135,13 +137,16 @@ fn check(args: &ConfigCheck) -> Result<(), Failure> {
     let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
     let resolved = layers.resolve().and_then(|config| {
         config.doubts().iter().for_each(|doubt| output::note(doubt));
-        if RealDisk.list(&config.data).map_or(true, |found| found.is_empty()) {
+        let has_data = config.role == Role::Storage;
+        if has_data && RealDisk.list(&config.data).map_or(true, |found| found.is_empty()) {
             let (data, name) = (config.data.display(), &config.name);
             output::note(&format!(
                 "`data`: {data} is empty, so a new node will start there. If {name} has run before, mount its disk first"
             ));
         }
-        check_data(&config, &RealDisk).map_err(|why| Problems(vec![why]))?;
+        if has_data {
+ check_data(&config, &RealDisk).map_err(|why| Problems(vec![why]))?;
+}
         let keys = keys::read(&config.auth, &RealDisk);
         keys.and_then(|_| tls::check(&config, &RealDisk, &clock))
             .map_err(|why| Problems(vec![why.into()]))

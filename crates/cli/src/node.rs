@@ -11,6 +11,19 @@ pub fn current_nodes(overview: &Overview) -> impl Iterator<Item = &NodeOverview>
     nodes.filter(|node| node.state != Some(NodeState::Gone))
 }
 
+/// Returns the storage nodes that have not been removed.
+pub fn storage_nodes(overview: &Overview) -> impl Iterator<Item = &NodeOverview> {
+    current_nodes(overview).filter(|node| !node.is_edge())
+}
+
+/// Returns the node's role, as in its configuration.
+pub fn role(node: &NodeOverview) -> &'static str {
+    match node.is_edge() {
+        true => "edge",
+        false => "storage",
+    }
+}
+
 /// Returns the node's name, or its ID if it has none.
 pub fn name_of(overview: &Overview, id: NodeId) -> String {
     let node = overview.nodes.iter().find(|node| node.id == id);

@@ -25,7 +25,13 @@ pub fn run(args: &Serve) -> Result<(), Failure> {
         Err(_) => configure::layers(None, true, &args.flags)?.logs(),
     };
     telemetry::init(&readable)?;
-    let config = layers?.resolve()?;
+    let layers = layers?;
+    let role = layers.value("role");
+    if args.single_node && role.is_some_and(|role| role.as_str() == Some("edge")) {
+        let why = "--single-node: an edge node stores nothing, so it cannot be a cluster by itself";
+        return Err(Failure::Usage(why.to_owned()));
+    }
+    let config = layers.resolve()?;
     runtime::raise_open_file_limit();
     runtime::run(
         &mut Builder::new_multi_thread(),
@@ -61,11 +67,15 @@ fn line(bound: &Addresses, advertised: &Addresses, [edge, ops]: [&str; 2]) -> St
         true => bound.to_owned(),
         false => format!("{bound} (advertised as {advertised})"),
     };
+    // An edge node has no peer listener.
+    let peer = match advertised.peer.is_empty() {
+        true => String::new(),
+        false => format!("  peer {}", at(&bound.peer, &advertised.peer)),
+    };
     format!(
-        "listening: edge {edge}://{}  grpc {}  peer {}  ops {ops}://{}  (pid {})",
+        "listening: edge {edge}://{}  grpc {}{peer}  ops {ops}://{}  (pid {})",
         at(&bound.edge, &advertised.edge),
         at(&bound.grpc, &advertised.grpc),
-        at(&bound.peer, &advertised.peer),
         at(&bound.ops, &advertised.ops),
         process::id()
     )

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::args::Top;
 use crate::failure::Failure;
-use crate::node::{current_nodes, name_of, state};
+use crate::node::{current_nodes, name_of, role, state};
 use crate::paint::{Painter, Style};
 use crate::table::{bytes, or_dash, sanitize, table};
 use crate::{connection, output};
@@ -81,6 +81,7 @@ async fn sample(admin: &Admin) -> Result<Sample, fanfare_client::AdminError> {
 #[derive(Debug, PartialEq)]
 struct Line {
     name: String,
+    role: &'static str,
     state: &'static str,
     leads: usize,
     lag: u64,
@@ -122,6 +123,7 @@ impl Frame {
             let led = overview.shards.iter().filter(|s| s.leader == Some(node.id));
             Line {
                 name: name_of(overview, node.id),
+                role: role(node),
                 state: state(node),
                 lag: lag(led.clone()),
                 leads: led.count(),
@@ -168,6 +170,7 @@ impl Frame {
         );
         rows.push(cells(&Line {
             name: "all".to_owned(),
+            role: "",
             state: "",
             leads,
             lag,
@@ -180,9 +183,14 @@ impl Frame {
                 lines[at + 1] = paint.style(Style::Warn, &lines[at + 1]);
             }
         }
-        let (version, nodes) = (self.version, self.lines.len());
+        let edges = self.lines.iter().filter(|line| line.role == "edge").count();
+        let (version, storage) = (self.version, self.lines.len() - edges);
+        let nodes = match edges {
+            0 => format!("{storage} nodes"),
+            _ => format!("{storage} storage and {edges} edge nodes"),
+        };
         let (led, shards) = (self.led, self.shards);
-        let head = format!("view {version}, {nodes} nodes, {led} of {shards} shards have a leader");
+        let head = format!("view {version}, {nodes}, {led} of {shards} shards have a leader");
         let head = match led == shards {
             true => head,
             false => paint.style(Style::Bad, &head),
@@ -207,7 +215,7 @@ impl Frame {
                     "history_percent": totals.history,
                 })
             });
-            json!({ "name": line.name, "state": line.state, "leads": line.leads, "lag": line.lag, "counts": totals })
+            json!({ "name": line.name, "role": line.role, "state": line.state, "leads": line.leads, "lag": line.lag, "counts": totals })
         };
         json!({
             "version": self.version,
@@ -295,13 +303,14 @@ fn took(time: Option<Duration>) -> String {
 
 fn cells(line: &Line) -> [String; 15] {
     let number = |shown: fn(Totals) -> String| or_dash(line.totals.map(shown));
+    let stored = |cell: String| or_dash((line.role != "edge").then_some(cell));
     [
         sanitize(&line.name, 24),
         line.state.to_owned(),
-        line.leads.to_string(),
-        line.lag.to_string(),
+        stored(line.leads.to_string()),
+        stored(line.lag.to_string()),
         number(|totals| totals.sessions.to_string()),
-        number(|totals| format!("{:.0}", totals.published)),
+        stored(number(|totals| format!("{:.0}", totals.published))),
         number(|totals| format!("{:.0}", totals.delivered)),
         number(|totals| format!("{:.0}", totals.requests)),
         number(|totals| format!("{:.0}", totals.gaps)),
@@ -309,8 +318,8 @@ fn cells(line: &Line) -> [String; 15] {
         number(|totals| took(totals.ack)),
         number(|totals| took(totals.delivery)),
         number(|totals| took(totals.sync)),
-        number(|totals| format!("{}%", totals.history)),
-        number(|totals| bytes(totals.log)),
+        stored(number(|totals| format!("{}%", totals.history))),
+        stored(number(|totals| bytes(totals.log))),
     ]
 }
 

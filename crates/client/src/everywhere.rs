@@ -57,8 +57,8 @@ struct Node {
 pub type NodeResult<T> = (String, Result<T, AdminError>);
 
 impl Admin {
-    /// Selects all nodes in `overview` that have not been removed. `only` narrows that to one node,
-    /// by name or id.
+    /// Selects all nodes in `overview` that have not been removed, except edge nodes that have
+    /// died. `only` narrows that to one node, by name or id.
     pub async fn everywhere(&self, overview: &Overview, only: Option<&str>) -> Everywhere {
         let mut nodes = Vec::new();
         for node in &overview.nodes {
@@ -66,7 +66,10 @@ impl Admin {
                 "" => node.id.to_string(),
                 name => name.to_owned(),
             };
-            let wanted = only.is_none_or(|only| only == name || only == node.id.to_string());
+            let wanted = match only {
+                Some(only) => only == name || only == node.id.to_string(),
+                None => node.alive || !node.is_edge(),
+            };
             if wanted && node.state != Some(NodeState::Gone) {
                 let client = self.client_of(&node.addresses.grpc).await;
                 let alive = node.alive && !self.is_unresponsive(node.id);

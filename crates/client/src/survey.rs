@@ -53,16 +53,22 @@ impl Admin {
                 survey.readiness.extend(response.readiness);
                 survey.remarks.extend(response.remarks);
                 survey.views.insert(node, response.overview.version);
+                // An edge node knows nothing about the cluster that the storage nodes do not.
+                if node.is_edge() {
+                    continue;
+                }
                 // A node that is starting or partitioned has an old view, or knows no leader.
                 let informed = |metadata: &Option<Metadata>| {
                     metadata.as_ref().is_some_and(|m| m.leader.is_some())
                 };
                 let news = (response.overview.version, informed(&response.metadata));
                 if news > (survey.overview.version, informed(&survey.metadata)) {
-                    views.push((None, std::mem::take(&mut survey.overview)));
-                    survey.overview = response.overview.clone();
+                    let before = std::mem::replace(&mut survey.overview, response.overview.clone());
+                    add_edges(&mut survey.overview, &before);
+                    views.push((None, before));
                     survey.metadata = response.metadata;
                 }
+                add_edges(&mut survey.overview, &response.overview);
                 views.push((Some(node), response.overview));
             }
         }
@@ -88,6 +94,8 @@ impl Admin {
         let here = nodes.filter(|node| node.state != Some(NodeState::Gone));
         let mut calls = FuturesUnordered::new();
         let (mut wanted, mut expected) = (Vec::new(), BTreeSet::new());
+        // Another process may have the address of an edge node that has died.
+        let here = here.filter(|node| node.alive || !node.is_edge());
         for node in here.filter(|node| queried.insert(node.id)) {
             wanted.push(node.id);
             if node.alive && !self.is_unresponsive(node.id) {
@@ -95,6 +103,9 @@ impl Admin {
             }
             calls.push(async {
                 let response = match self.client_of(&node.addresses.grpc).await {
+                    Some(client) if node.is_edge() => {
+                        client.own_survey().await.map_err(admin_error)
+                    }
                     Some(client) => client.survey().await.map_err(admin_error),
                     None => Err(AdminError::Unreachable("that is not an address".to_owned())),
                 };
@@ -155,6 +166,22 @@ fn unreachable_remark(
         AdminError::Refused(error) => format!("it refuses this program at {address}: {error}"),
     };
     known.alive.then(|| (node, vec![remark]))
+}
+
+/// Adds the running edge nodes of `other` that `overview` lacks or has as silent. A storage node
+/// that has just started, or is cut off, does not know all of them.
+fn add_edges(overview: &mut Overview, other: &Overview) {
+    let running = overview.nodes.iter().filter(|node| node.alive);
+    let known: BTreeSet<NodeId> = running.map(|node| node.id).collect();
+    let edges = other
+        .nodes
+        .iter()
+        .filter(|node| node.is_edge() && node.alive);
+    for edge in edges.filter(|edge| !known.contains(&edge.id)) {
+        let nodes = &mut overview.nodes;
+        nodes.retain(|node| node.alive || !node.is_edge() || node.name != edge.name);
+        nodes.push(edge.clone());
+    }
 }
 
 /// Fills in missing details from the other nodes' views. For each shard, the leader's view wins.

@@ -11,10 +11,15 @@ impl Shared {
         let own = (self.deps.access)();
         let differs = |other: u32| other != 0 && own != 0 && other != own;
         let names = self.names_of_same_release(|beat| differs(beat.access))?;
-        Some(format!(
-            "accepts different clients than {names}: a secret, another key of `auth`, or \
-             `insecure_open` differs. Make them the same on all nodes: key files are read \
-             again every minute, the rest needs a restart"
-        ))
+        Some(differs_from(&names))
     }
+}
+
+/// Returns the warning that this node's settings differ from those of the nodes in `names`.
+pub(crate) fn differs_from(names: &str) -> String {
+    format!(
+        "accepts different clients than {names}: a secret, another key of `auth`, or \
+         `insecure_open` differs. Make them the same on all nodes: key files are read \
+         again every minute, the rest needs a restart"
+    )
 }

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use fanfare_consensus::IdentityError;
+use fanfare_rpc::edges::EdgeHost;
 use fanfare_rpc::members::{Members, Stage};
 use futures_util::future::BoxFuture;
 
 use crate::registration::Verdict;
 use crate::shared::Shared;
 use crate::{
-    ClusterHandle, Config, Deps, StartError, alone, budget, controller, foreign_seeds, heartbeats,
-    join, keep_hint, losses, own_address, register, renew, repair,
+    ClusterHandle, Config, Deps, StartError, alone, budget, controller, edge_host, foreign_seeds,
+    heartbeats, join, keep_hint, losses, own_address, register, renew, repair,
 };
 
 /// A node's cluster membership. Clones share the same state.
@@ -35,6 +36,12 @@ impl Cluster {
     #[must_use]
     pub fn members(&self) -> Arc<dyn Members> {
         Arc::new(self.clone())
+    }
+
+    /// Returns the service for edge nodes.
+    #[must_use]
+    pub fn edge_host(&self) -> Arc<dyn EdgeHost> {
+        Arc::new(edge_host::Host(Arc::clone(&self.shared)))
     }
 
     /// Sets how many bytes of history this node may hold. The leaders of its shards trim the
@@ -124,6 +131,8 @@ impl Cluster {
         shared.run(keep_hint::follow(Arc::clone(shared)));
         shared.run(repair::follow(Arc::clone(shared), identity));
         shared.run(Arc::clone(shared).drop_older(replica));
-        Ok(ClusterHandle::new(Arc::clone(shared), identity))
+        let handle = ClusterHandle::new(Arc::clone(shared), identity);
+        shared.run(edge_host::publish_status(handle.clone()));
+        Ok(handle)
     }
 }

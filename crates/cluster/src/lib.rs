@@ -3,7 +3,8 @@
 //! sessions or messages.
 //!
 //! The controller proposes replica placements at a limited rate, and the shard leaders carry out
-//! the moves.
+//! the moves. Edge nodes are not in the metadata: `edge_member` is their membership, and `edge_host`
+//! is its other end at each storage node.
 
 mod access;
 mod admit;
@@ -16,6 +17,8 @@ mod cluster;
 mod controller;
 mod detector;
 mod duplicates;
+mod edge_host;
+mod edge_member;
 mod error;
 mod foreign_seeds;
 mod handle;
@@ -46,6 +49,7 @@ mod view_hash;
 pub use admit::AdmitError;
 pub use cluster::Cluster;
 pub use detector::Detector;
+pub use edge_member::{EdgeDeps, EdgeError, EdgeMember, EdgeSettings};
 pub use error::{HintError, InitError, ProposeFailed, StartError};
 pub use handle::ClusterHandle;
 pub use heartbeats::PeerState;

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use fanfare_consensus::{Codec, FrozenState, LogPosition, Malformed, StateMachine};
+use fanfare_core::edge_nodes::RecentChanges;
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::view::{Command, Outcome, Refusal, View};
 use fanfare_rpc::convert::stored;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::Routes;
@@ -20,6 +22,7 @@ pub struct MetaMachine {
     view: Arc<View>,
     published: watch::Sender<Arc<View>>,
     routes: Routes,
+    changes: Arc<Mutex<RecentChanges>>,
 }
 
 impl MetaMachine {
@@ -30,7 +33,13 @@ impl MetaMachine {
             view: Arc::new(View::empty()),
             published,
             routes,
+            changes: Arc::default(),
         }
+    }
+
+    /// Makes the machine record each command that changes the view in `changes`.
+    pub(crate) fn recording(self, changes: Arc<Mutex<RecentChanges>>) -> Self {
+        Self { changes, ..self }
     }
 
     /// Restarts the metadata group on `node`, and returns that node's replica in the new group.
@@ -60,6 +69,8 @@ impl StateMachine for MetaMachine {
         let before = self.view.version;
         let outcome = Arc::make_mut(&mut self.view).apply(command);
         if self.view.version != before {
+            let after = self.view.version;
+            self.changes.lock().record(before, command, after);
             self.publish();
         }
         Some(outcome)

@@ -210,7 +210,8 @@ impl Shared {
         &self,
         replica: ReplicaId,
     ) -> Result<Group<MetaMachine>, fanfare_consensus::StartError> {
-        let machine = MetaMachine::new(self.views.clone(), self.deps.routes.clone());
+        let machine = MetaMachine::new(self.views.clone(), self.deps.routes.clone())
+            .recording(Arc::clone(&self.changes));
         let config = GroupConfig {
             group: GroupId::Meta,
             replica,

@@ -47,12 +47,17 @@ pub struct Config {
     /// reports no budget.
     pub history_budget: u64,
     pub admission: Admission,
+    /// The maximum number of edge nodes that this node accepts.
+    pub max_edges: usize,
     /// The timeouts of the metadata group. The replica id is filled in once it is known.
     pub group: GroupConfig,
     pub times: Times,
 }
 
 impl Config {
+    /// The default of `max_edges`.
+    pub const MAX_EDGES: usize = 1_024;
+
     /// Returns the production defaults.
     #[must_use]
     pub fn new(name: String, addresses: Addresses, seeds: Vec<String>, level: u32) -> Self {
@@ -66,6 +71,7 @@ impl Config {
             payload_limit: 64 << 10,
             history_budget: 0,
             admission: Admission::Closed,
+            max_edges: Self::MAX_EDGES,
             group: GroupConfig::new(GroupId::Meta, ReplicaId(0)),
             times: Times::default(),
         }

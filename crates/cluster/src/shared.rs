@@ -7,9 +7,10 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use fanfare_consensus::{Group, GroupId, Identity, IdentityError};
+use fanfare_core::edge_nodes::{RecentChanges, Registry, StorageStatus};
 use fanfare_core::id::{ClusterId, Generation, NodeId, ReplicaId};
 use fanfare_core::view::View;
-use fanfare_host::Disk;
+use fanfare_host::{Counter, Disk};
 use fanfare_rpc::members::{HandOver, Heartbeat, Stage};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -81,6 +82,13 @@ pub(crate) struct Shared {
     pub(crate) duplicate_names: DuplicateNodeDetector,
     /// The renewal count that the data directory had at startup.
     pub(crate) renewed: OnceLock<Option<Renewed>>,
+    pub(crate) edges: Mutex<Registry>,
+    /// The links of edge nodes that were refused.
+    pub(crate) edges_refused: Counter,
+    /// What this node tells its edge nodes.
+    pub(crate) edge_status: watch::Sender<StorageStatus>,
+    /// The latest changes of the view, for edge nodes.
+    pub(crate) changes: Arc<Mutex<RecentChanges>>,
 }
 
 /// The hash of one version of the view, once it is computed.
@@ -96,6 +104,10 @@ impl Shared {
         let detector = Detector::new(config.times.suspect, config.times.away);
         Self {
             history_budget: watch::Sender::new(config.history_budget),
+            edges: Mutex::new(Registry::new(config.max_edges, deps.clock().now())),
+            edges_refused: Counter::default(),
+            edge_status: watch::Sender::default(),
+            changes: Arc::default(),
             config,
             deps,
             stage: watch::Sender::new(None),

@@ -1,5 +1,5 @@
 //! Identifiers of clusters, nodes, generations, shards, replicas and terms. The metadata group
-//! assigns IDs and never reuses them.
+//! assigns IDs and never reuses them. Only edge nodes choose their own.
 
 use std::fmt;
 
@@ -29,6 +29,24 @@ number! {
     ReplicaId(u64)
     /// A Raft term, which identifies a leadership.
     Term(u64)
+}
+
+impl NodeId {
+    /// The lowest ID of an edge node, and the number of such IDs. They are far above those that the
+    /// metadata group assigns, and are still exact as JSON numbers.
+    const FIRST_EDGE: u64 = 1 << 40;
+
+    /// Returns the ID of one run of an edge node, given a random number.
+    #[must_use]
+    pub fn for_edge(random: u64) -> Self {
+        Self(Self::FIRST_EDGE + random % Self::FIRST_EDGE)
+    }
+
+    /// Returns true if this is the ID of an edge node.
+    #[must_use]
+    pub fn is_edge(self) -> bool {
+        self.0 / Self::FIRST_EDGE == 1
+    }
 }
 
 macro_rules! drawn {

@@ -11,6 +11,7 @@ pub mod code;
 pub mod credential;
 pub mod cursor;
 pub mod dedup;
+pub mod edge_nodes;
 pub mod ephemeral;
 pub mod failures;
 pub mod gap;

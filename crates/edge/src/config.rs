@@ -34,6 +34,8 @@ pub struct EdgeConfig {
     pub publish: PublishLimits,
     pub sessions: SessionLimits,
     pub presence: PresenceConfig,
+    /// The name of the node, if it is an edge node and therefore not in the view.
+    pub node_name: Option<String>,
 }
 
 impl Default for EdgeConfig {
@@ -45,6 +47,7 @@ impl Default for EdgeConfig {
             publish: PublishLimits::default(),
             sessions: SessionLimits::default(),
             presence: PresenceConfig::default(),
+            node_name: None,
         }
     }
 }

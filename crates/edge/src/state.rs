@@ -45,9 +45,9 @@ impl EdgeState {
     /// Returns this node's name, or its id while the view does not contain the node.
     pub(crate) fn node_name(&self) -> String {
         let view = self.deps.view.borrow();
-        view.nodes
-            .get(&self.deps.node)
-            .map_or_else(|| self.deps.node.to_string(), |node| node.name.clone())
+        let name = view.nodes.get(&self.deps.node).map(|node| &node.name);
+        let name = name.or(self.config.node_name.as_ref()).cloned();
+        name.unwrap_or_else(|| self.deps.node.to_string())
     }
 
     /// Waits for `work`, unless the credentials expire or are revoked first, or the node stops.

@@ -175,6 +175,13 @@ fn verify_header(
         return Err(Reason::OtherGeneration);
     }
     let from = NodeId(from);
+    // Edge nodes are not in the view, and have no replicas.
+    if from.is_edge() {
+        return match check {
+            Check::Exact => Ok(from),
+            Check::Raft => Err(Reason::SenderUnknown),
+        };
+    }
     // Accept a node that joined after this view: if it leads, it is the only source of the newer
     // view. IDs are never reused, so even an old view is authoritative for all lower IDs.
     let later = matches!(check, Check::Raft) && from.0 >= view.next_node;

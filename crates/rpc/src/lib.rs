@@ -5,6 +5,7 @@ mod caller;
 pub mod client;
 mod codec;
 pub mod convert;
+pub mod edges;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 pub mod identity;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_core::code::{Advice, Code};
 use fanfare_core::cursor::Cursor;
+use fanfare_core::edge_nodes::EdgeStatus;
 use fanfare_core::gap::{Answer, Page, Since};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::message::Draft;
@@ -252,6 +253,11 @@ pub trait ClusterAdmin: KeyAdmin {
     /// Returns the cluster as this node sees it.
     fn view(&self, caller: Caller) -> Reply<ClusterStatus>;
 
+    /// Like `view`, without asking another node.
+    fn own_view(&self, caller: Caller) -> Reply<ClusterStatus> {
+        self.view(caller)
+    }
+
     /// Streams the cluster's status, now and after each change. A slow reader may skip states, but
     /// always gets the newest. A refusal ends the stream.
     fn watch_view(&self, caller: Caller) -> Reply<Statuses>;
@@ -367,6 +373,8 @@ pub struct ClusterStatus {
     pub metadata: Metadata,
     /// Problems that an operator should look at.
     pub remarks: Vec<String>,
+    /// The edge nodes, which are not in the view.
+    pub edges: Vec<EdgeStatus>,
 }
 
 /// The status of the metadata group, as one node sees it.

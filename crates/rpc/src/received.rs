@@ -200,6 +200,14 @@ pub struct NodeOverview {
     pub clock_ahead_ms: Option<i64>,
 }
 
+impl NodeOverview {
+    /// Returns true for an edge node, which serves clients and has no replicas.
+    #[must_use]
+    pub fn is_edge(&self) -> bool {
+        self.id.is_edge()
+    }
+}
+
 /// One shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardOverview {

@@ -1,15 +1,18 @@
 //! The machine resources that a node uses, including its bound listeners.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use fanfare_core::view::Addresses;
 use fanfare_host::{
-    Clock, Connector, Disk, Listener, RealClock, RealDisk, Rng, SystemRng, TcpConnector,
+    Clock, Connector, Disk, Listener, RealClock, RealDisk, Rng, Stream, SystemRng, TcpConnector,
     TcpListener,
 };
+use futures_util::future::BoxFuture;
 
-use crate::config::Config;
+use crate::config::{Config, Role};
 
 /// The machine resources that a node uses. Tests and the simulation supply their own.
 pub struct Deps {
@@ -41,6 +44,19 @@ pub struct Listeners {
     pub ops: Box<dyn Listener>,
 }
 
+/// Stands in for the peer listener of an edge node, to which no node connects.
+struct Unbound(SocketAddr);
+
+impl Listener for Unbound {
+    fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, SocketAddr)>> {
+        Box::pin(std::future::pending())
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.0)
+    }
+}
+
 /// Maximum number of unsent bytes that the kernel buffers for a client. A slow subscriber's backlog
 /// should wait in the topic's tail, where the slow-subscriber rules apply.
 const MAX_UNSENT_BYTES: u32 = 64 << 10;
@@ -59,7 +75,7 @@ impl Listeners {
 
     /// Binds TCP listeners to the configured addresses.
     pub async fn bind(config: &Config) -> Result<Self> {
-        let bind = async |what: &str, address: std::net::SocketAddr| {
+        let bind = async |what: &str, address: SocketAddr| {
             let listener = TcpListener::bind(&address.to_string()).await;
             let listener =
                 listener.with_context(|| format!("cannot listen on {address} ({what}.listen)"))?;
@@ -75,7 +91,10 @@ impl Listeners {
         Ok(Self {
             edge: public(bind("edge", config.edge.listen).await?)?,
             grpc: public(bind("grpc", config.grpc.listen).await?)?,
-            peer: Box::new(bind("peer", config.peer.listen).await?),
+            peer: match config.role {
+                Role::Storage => Box::new(bind("peer", config.peer.listen).await?),
+                Role::Edge => Box::new(Unbound(config.peer.listen)),
+            },
             ops: Box::new(bind("ops", config.ops.listen).await?),
         })
     }

@@ -11,6 +11,12 @@ const MIN_INTERNAL: u64 = 40;
 /// Maximum number of connections from other nodes, and from operators.
 const MAX_PEERS: u64 = 1_024;
 const MAX_OPERATORS: u64 = 256;
+/// The connections of one edge node: for its links, for history, and for proposals.
+const PER_EDGE: u64 = 3;
+/// From this limit on, more descriptors are reserved for edge nodes. The default of
+/// `edge.max_sessions` still fits then.
+const MANY_EDGES_FROM: u64 = 131_072;
+const MANY_EDGES: u64 = 1_024;
 
 /// The number of descriptors that each kind of connection may use, so that a flood on one port
 /// cannot starve the other ports or the disk.
@@ -22,6 +28,8 @@ pub(crate) struct DescriptorBudget {
     pub(crate) connections: usize,
     pub(crate) peers: usize,
     pub(crate) operators: usize,
+    /// The number of edge nodes whose connections fit into `peers`, next to those of storage nodes.
+    pub(crate) edges: usize,
 }
 
 impl DescriptorBudget {
@@ -33,6 +41,8 @@ impl DescriptorBudget {
 
     /// Divides `descriptors` among the kinds of connection.
     pub(crate) fn new(descriptors: u64) -> Self {
+        let more_edges = MANY_EDGES * u64::from(descriptors >= MANY_EDGES_FROM);
+        let descriptors = descriptors - more_edges * PER_EDGE;
         let reserved = MAX_RESERVED
             .min((descriptors / 4).max(MIN_RESERVED))
             .min(descriptors / 2);
@@ -45,7 +55,8 @@ impl DescriptorBudget {
         Self {
             sessions: count(descriptors - reserved),
             connections: count(descriptors.saturating_sub(peers + operators + internal)),
-            peers: count(peers),
+            peers: count(peers + more_edges * PER_EDGE),
+            edges: count(peers / (PER_EDGE + 1) + more_edges),
             operators: count(operators),
         }
     }
@@ -69,7 +80,9 @@ mod tests {
                 budget.operators,
             )
         };
-        assert_eq!(budget(1_048_576), (1_044_480, 1_046_272, 1_024, 256));
+        assert_eq!(budget(1_048_576), (1_041_408, 1_043_200, 4_096, 256));
+        let edges = |descriptors| DescriptorBudget::new(descriptors).edges;
+        assert_eq!([131_072, 16_384, 1_024].map(edges), [1_280, 256, 21]);
         assert_eq!(budget(16_384), (12_288, 14_080, 1_024, 256));
         assert_eq!(budget(1_024), (768, 859, 85, 16));
         assert_eq!(budget(256), (128, 166, 42, 8));

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use fanfare_cluster::Cluster;
+use fanfare_cluster::{Cluster, EdgeMember};
 use fanfare_core::readiness::Reason;
 use parking_lot::Mutex;
 
@@ -56,6 +56,8 @@ pub struct Health {
     state: Arc<Mutex<State>>,
     /// Set during startup. It knows which nodes this one is waiting for.
     cluster: Arc<OnceLock<Cluster>>,
+    /// Set instead of `cluster` on an edge node.
+    edge_member: Arc<OnceLock<EdgeMember>>,
     remarks: Remarks,
 }
 
@@ -70,6 +72,7 @@ impl Default for Health {
         Self {
             state: Arc::new(Mutex::new(state)),
             cluster: Arc::default(),
+            edge_member: Arc::default(),
             remarks: Remarks::default(),
         }
     }
@@ -87,7 +90,10 @@ impl Health {
     /// Returns the problems that this node has noticed and that an operator should look at.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let Some(cluster) = self.cluster.get() else {
-            return self.remarks.get(|_| true);
+            let member = self.edge_member.get();
+            let mut all = member.map(EdgeMember::remarks).unwrap_or_default();
+            all.extend(self.remarks.get(|_| true));
+            return all;
         };
         let others = cluster.others();
         // A remark about an address that no node has any longer would never be cleared, so it is
@@ -140,6 +146,11 @@ impl Health {
         self.cluster.get_or_init(|| cluster);
     }
 
+    /// Provides the membership of an edge node.
+    pub(crate) fn set_edge_member(&self, member: EdgeMember) {
+        self.edge_member.get_or_init(|| member);
+    }
+
     /// Returns advice for the operator if the node appears to belong to no cluster.
     pub(crate) fn no_cluster(&self) -> Option<String> {
         let cluster = self
@@ -175,6 +186,22 @@ impl Health {
                 | Reason::CutOff
                 | Reason::MetadataUnreachable
         );
+        if let Some(member) = self.edge_member.get().filter(|_| waits) {
+            let mut all = match why == Reason::NotAdmitted {
+                true => vec![format!(
+                    "this edge node has not joined yet: {}",
+                    member.waits_for()
+                )],
+                false => [
+                    vec![why.to_string()],
+                    member.unreachable(),
+                    member.remarks(),
+                ]
+                .concat(),
+            };
+            all.extend(self.remarks.get(|_| true));
+            return Err(all.join("; "));
+        }
         let Some(cluster) = self.cluster.get().filter(|_| waits) else {
             return Err(why.to_string());
         };

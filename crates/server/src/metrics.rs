@@ -22,9 +22,11 @@ use crate::remarks::Remarks;
 use fanfare_http::ConnectionMetrics;
 
 mod capacity;
+mod edge_nodes;
 mod rows;
 
 use capacity::CapacityGauges;
+use edge_nodes::EdgeNodeGauges;
 
 /// All metrics of a node.
 #[derive(Debug, Default)]
@@ -34,6 +36,7 @@ pub(crate) struct Metrics {
     pub(crate) store: Arc<fanfare_consensus::Metrics>,
     pub(crate) gauges: NodeGauges,
     pub(crate) capacity: CapacityGauges,
+    pub(crate) edge_nodes: EdgeNodeGauges,
     /// The duration of each process pause.
     pub(crate) pauses: Histogram,
     /// Client connections.

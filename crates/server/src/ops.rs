@@ -32,7 +32,8 @@ pub(crate) use gate::{Gate, host_is_local, is_local};
 pub(crate) struct Ops {
     pub(crate) health: Health,
     pub(crate) metrics: Exposition,
-    pub(crate) cluster: Cluster,
+    /// `None` on an edge node.
+    pub(crate) cluster: Option<Cluster>,
     /// Cancelled when the node closes its listeners, which aborts a pending `init`.
     pub(crate) close: CancellationToken,
 }
@@ -96,6 +97,10 @@ async fn init(
     remote: Option<Extension<Remote>>,
     headers: HeaderMap,
 ) -> Response {
+    let Some(cluster) = &ops.cluster else {
+        let why = "this is an edge node, which cannot create a cluster: give the address of a storage node";
+        return problem(StatusCode::BAD_REQUEST, "invalid_argument", why);
+    };
     if !(1..=1024).contains(&query.shards) {
         return problem(
             StatusCode::BAD_REQUEST,
@@ -105,7 +110,7 @@ async fn init(
     }
     let result = tokio::select! { biased;
         () = ops.close.cancelled() => Err(InitError::Stopped),
-        result = ops.cluster.init(query.shards) => result,
+        result = cluster.init(query.shards) => result,
     };
     match result {
         Ok(cluster) => {

@@ -14,11 +14,12 @@ use fanfare_host::{
     BadCertificate, Certificate, Cleartext, Clock, Connector, Credentials, Disk, Listener,
     MutualConnector, Stream, TlsAcceptor, run_blocking,
 };
+use fanfare_rpc::edges::SHARED_CERTIFICATE_NAME;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::config::{Config, PeerTls, Tls};
+use crate::config::{Config, PeerTls, Role, Tls};
 use crate::deps::Deps;
 use crate::keys::{InvalidKey, read_pem_file};
 use crate::metrics::Metrics;
@@ -124,8 +125,19 @@ fn credentials(
     if let Some(why) = expiry.warning(now).filter(|_| expiry.has_expired(now)) {
         return Err(InvalidKey::in_file(PEER, cert, why));
     }
-    let Names { cluster, node } = Names::of(&config.cluster, &config.name);
-    let credentials = Credentials::new(own, &authorities, (&cluster, &node), Arc::clone(clock));
+    let for_name = |name: &str| {
+        let Names { cluster, node } = Names::of(&config.cluster, name);
+        Credentials::new(
+            own.clone(),
+            &authorities,
+            (&cluster, &node),
+            Arc::clone(clock),
+        )
+    };
+    let credentials = for_name(&config.name).or_else(|why| match config.role {
+        Role::Edge => for_name(SHARED_CERTIFICATE_NAME).map_err(|_| why),
+        Role::Storage => Err(why),
+    });
     credentials.map_err(file_error(PEER, cert))
 }
 

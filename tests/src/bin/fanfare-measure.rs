@@ -4,8 +4,8 @@ use std::io::Write as _;
 
 use clap::Parser;
 use fanfare_tests::measure::{
-    self, AbusePlan, AckPlan, FailoverPlan, HeadersPlan, HistoryPlan, IdleClusterPlan, IdlePlan,
-    MembersPlan, PositionsPlan, ReturnsPlan, StalledPlan, TopicsPlan,
+    self, AbusePlan, AckPlan, EdgesPlan, FailoverPlan, HeadersPlan, HistoryPlan, IdleClusterPlan,
+    IdlePlan, MembersPlan, PositionsPlan, ReturnsPlan, StalledPlan, TopicsPlan,
 };
 
 /// Measure performance on this machine. Only a --release build gives meaningful figures.
@@ -30,6 +30,7 @@ enum Command {
     Positions(PositionsPlan),
     History(HistoryPlan),
     Members(MembersPlan),
+    Edges(EdgesPlan),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -49,6 +50,7 @@ fn main() -> anyhow::Result<()> {
         Command::Failover(plan) => runtime.block_on(measure::failover(&plan))?,
         Command::History(plan) => runtime.block_on(measure::history(&plan))?,
         Command::Members(plan) => runtime.block_on(measure::members(&plan))?,
+        Command::Edges(plan) => runtime.block_on(measure::edges(&plan))?,
         Command::Positions(plan) => measure::positions(&plan)?,
     };
     writeln!(std::io::stdout(), "{text}")?;

@@ -1,5 +1,6 @@
 //! The sizes, times and faults of a load run, which are also the command's flags.
 
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,6 +17,8 @@ const EXAMPLES: &str = "Examples:
     fanfare-load --seconds 60 --kill-all-at 20
   Kill a node while 300 simulated users join and leave:
     fanfare-load --seconds 90 --rate 200 --subscribers 20 --people 300 --kill-at 20 --start-at 40
+  Serve the clients through 30 edge nodes, and kill a third of them every 10 s:
+    fanfare-load --edges 30 --kill-edges-every 10 --seconds 90 --rate 200 --subscribers 120 --people 100
   Run every planned operation in turn, under load:
     fanfare-load --operations all --rate 1000 --subscribers 200
   Measure the write pauses of a rolling restart with TLS and 3,000 subscribers:
@@ -30,6 +33,13 @@ pub struct Plan {
     /// Nodes of the cluster.
     #[arg(long, default_value_t = 3)]
     pub nodes: usize,
+    /// Edge nodes, in addition. If there are any, clients connect only to them.
+    #[arg(long, default_value_t = 0, conflicts_with_all = ["operations", "watch_data"])]
+    pub edges: usize,
+    /// Kill a third of the edge nodes with -9 at this interval, and start them again at once: in
+    /// turn under the same name and under a new one.
+    #[arg(long, value_name = "SECONDS", requires = "edges")]
+    pub kill_edges_every: Option<NonZeroU64>,
     /// Shards of the cluster.
     #[arg(long, default_value_t = 16)]
     pub shards: u32,

@@ -26,7 +26,13 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     let own = tempfile::tempdir()?;
     let dir = plan.dir.clone().unwrap_or_else(|| own.path().to_owned());
     let (mut cluster, _ways) = start(plan, &dir).await?;
-    let nodes: Vec<Node> = cluster.nodes.iter().map(|n| n.node.clone()).collect();
+    let mut edges = cluster.start_edges(plan.edges).await?;
+    let serving = if edges.is_empty() {
+        &cluster.nodes
+    } else {
+        &edges
+    };
+    let nodes: Vec<Node> = serving.iter().map(|n| n.node.clone()).collect();
     let plan = &endless(plan);
     let traffic = Traffic::start(plan, &nodes).await?;
     let mut windows = Vec::new();
@@ -37,14 +43,21 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
             windows = operator.execute(list).await?;
         }
         None if plan.watch_data => data = Some(data::watch(plan, &mut cluster, &traffic).await?),
-        None => faults(plan, &mut cluster, &traffic).await?,
+        None => faults(plan, &mut cluster, &mut edges, &traffic).await?,
     }
     cluster.ready().await?;
+    for edge in &edges {
+        edge.ready().await?;
+    }
     let (mut outcome, lines) = traffic.finish().await?;
     outcome.pauses = pauses(&lines, &windows, plan.shards);
     outcome.data = data;
     if let Some(dir) = &plan.dir {
-        save(dir, &lines, &traffic::setup(plan.nodes.min(3)))?;
+        save(
+            dir,
+            &lines,
+            &traffic::setup(plan, plan.nodes.min(3), &nodes),
+        )?;
     }
     Ok(outcome)
 }
@@ -74,7 +87,12 @@ fn endless(plan: &Plan) -> Plan {
 }
 
 /// Runs the load for its duration, and kills and restarts nodes at the planned times.
-async fn faults(plan: &Plan, cluster: &mut Processes, traffic: &Traffic) -> Result<()> {
+async fn faults(
+    plan: &Plan,
+    cluster: &mut Processes,
+    edges: &mut [Process],
+    traffic: &Traffic,
+) -> Result<()> {
     let mut victim = None;
     let down = |process: &Process, over| {
         traffic.events().trouble(&process.node, Trouble::Down, over);
@@ -104,11 +122,33 @@ async fn faults(plan: &Plan, cluster: &mut Processes, traffic: &Traffic) -> Resu
                 down(node, true);
             }
         }
+        if let Some(every) = plan.kill_edges_every.filter(|every| second % *every == 0) {
+            kill_edges(edges, second / every, traffic)?;
+        }
         let (acks, messages) = (traffic.events().acks(), traffic.events().messages());
         let of = plan.seconds;
         print_progress(format!(
             "{second:>4}/{of} s   {acks} acks   {messages} messages"
         ));
+    }
+    Ok(())
+}
+
+/// Kills the third of the edge nodes whose turn it is in this round, and starts them again.
+fn kill_edges(edges: &mut [Process], round: u64, traffic: &Traffic) -> Result<()> {
+    let third = (1_u64..).zip(edges).filter(|(n, _)| n % 3 == round % 3);
+    let mut third: Vec<_> = third.collect();
+    for (_, edge) in &mut third {
+        traffic.fault("kill", &edge.name);
+        traffic.events().trouble(&edge.node, Trouble::Down, false);
+        edge.kill()?;
+    }
+    for (n, edge) in third {
+        if (n + round).is_multiple_of(2) {
+            edge.rename(&format!("e{n}-{round}"));
+        }
+        edge.start()?;
+        traffic.events().trouble(&edge.node, Trouble::Down, true);
     }
     Ok(())
 }

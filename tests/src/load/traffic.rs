@@ -102,7 +102,8 @@ impl Traffic {
         let topics: Vec<String> = (0..self.plan.topics).map(Plan::topic).collect();
         let replicas = record_replicas(self.events(), &node, &topics).await?;
         let lines = self.events().take();
-        let mut outcome = Outcome::new(&lines, verify(&lines, setup(replicas)), behind);
+        let run = setup(&self.plan, replicas, &self.endpoints().all());
+        let mut outcome = Outcome::new(&lines, verify(&lines, run), behind);
         if self.plan.people > 0 {
             outcome.unverified = outcome.report.presence.lacks();
         }
@@ -110,9 +111,13 @@ impl Traffic {
     }
 }
 
-/// Describes the cluster's configuration for the checker.
-pub(super) fn setup(replicas: usize) -> Run {
-    let run = Run::with_replicas(replicas);
+/// Describes the cluster's configuration for the checker. `serving` are the nodes that clients use.
+pub(super) fn setup(plan: &Plan, replicas: usize, serving: &[Node]) -> Run {
+    let edges = serving.iter().filter(|_| plan.edges > 0);
+    let run = Run {
+        edge_nodes: edges.map(|node| node.edge.clone()).collect(),
+        ..Run::with_replicas(replicas)
+    };
     match process::election() {
         Some(_) => users::with_slow_nodes(run),
         None => run,

@@ -13,10 +13,11 @@ use super::operation::Operation;
 use super::plan::Plan;
 use super::promises::{PublicNames, Release};
 use super::{print_progress, status};
-use crate::process::binary;
+use crate::process::{Process, binary};
 use crate::wait;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::{self, pb};
+use crate::wire::http;
 
 impl Operator<'_> {
     /// Runs all steps of the upgrade. No topic may change its epoch.
@@ -29,14 +30,21 @@ impl Operator<'_> {
             false => None,
         };
         let refusals = Refusals::of(&self.cluster.nodes[0].node).await?;
+        let mut edge = self.cluster.edge("e1")?;
         for at in 0..self.cluster.nodes.len() {
+            if at + 1 == self.cluster.nodes.len() {
+                self.start_early_edge(&mut edge, &old).await?;
+            }
             self.cluster.nodes[at].runs(None);
             self.restart_node(Operation::Upgrade, at).await?;
             if let Some(old) = &refusals {
                 self.verify_no_presence(old, at + 1).await?;
             }
         }
+        edge.ready().await?;
         let raised = self.raise().await?;
+        http::publish(&edge.node.edge, "upgraded", "through an edge node").await?;
+        edge.stop(self.limit()).await?;
         // Each shard adopts the level through its own log entry, under load.
         self.until_stable().await?;
         self.verify_presence().await?;
@@ -64,6 +72,28 @@ impl Operator<'_> {
         let end = self.epochs().await?;
         ensure!(before == end, "epochs {before:?} became {end:?}");
         Ok(())
+    }
+
+    /// Starts an edge node while one storage node still runs `old`. If that release has no edge
+    /// nodes, the edge node must say that it waits for it.
+    async fn start_early_edge(&self, edge: &mut Process, old: &Path) -> Result<()> {
+        edge.start()?;
+        let help = std::process::Command::new(old)
+            .args(["serve", "--help"])
+            .output()?;
+        if String::from_utf8_lossy(&help.stdout).contains("--role") {
+            return Ok(());
+        }
+        wait::until(
+            "the edge node to name the old node",
+            self.limit(),
+            || async {
+                let why = http::get(&edge.ops, "/readyz").await?.text();
+                ensure!(why.contains("runs an older release"), "{why}");
+                Ok(())
+            },
+        )
+        .await
     }
 
     /// Verifies that nothing of the older release is missing, and that its CLI works with these

@@ -3,6 +3,7 @@
 
 mod abuse;
 mod acks;
+mod edges;
 mod headers;
 mod history;
 mod idle;
@@ -15,6 +16,7 @@ mod testbed;
 
 pub use abuse::{AbusePlan, abuse};
 pub use acks::{AckPlan, acks};
+pub use edges::{EdgesPlan, edges};
 pub use headers::{HeadersPlan, headers};
 pub use history::{HistoryPlan, history};
 pub use idle::{IdlePlan, idle};

@@ -10,7 +10,7 @@ use fanfare_tests::wire::plain::Plain;
 
 use super::BUSY;
 use super::people::{Follower, MEMBERS, Person, Seen, TOPIC, settled};
-use crate::support::{TIMEOUT, with_processes};
+use crate::support::{TIMEOUT, succeeds, with_processes};
 
 /// The number of shards in `with_processes`.
 const SHARDS: u32 = 4;
@@ -87,6 +87,35 @@ fn a_rolling_restart_causes_no_joins_or_leaves() -> Result<()> {
             seen.gone() == ["p059"] && seen.came.is_empty() && seen.announced() <= 1,
             "{seen:?}"
         );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_new_leader_gives_the_members_of_a_killed_edge_node_their_grace_period() -> Result<()> {
+    with_processes(async |cluster| {
+        let mut edges = cluster.start_edges(2).await?;
+        let addresses: Vec<String> = edges.iter().map(|edge| edge.node.edge.clone()).collect();
+        let follower = Follower::start(&addresses[1..]).await?;
+        let _moves = Person::join(&addresses, "moves").await?;
+        let _stays = Person::join(&addresses[1..], "stays").await?;
+        let _absent = Person::join(&addresses[..1], "absent").await?;
+        follower.until_count(3).await?;
+
+        let shard = MEMBERS.parse::<TopicName>()?.shard(SHARDS);
+        let successor = &cluster.nodes[(cluster.leader_of(shard.0).await? + 1) % 3];
+        let killed = Instant::now();
+        edges[0].kill()?;
+        let transfer = ["cluster", "transfer", &shard.to_string(), &successor.name];
+        succeeds(&successor.node, &transfer).await?;
+        let seen = follower.until_count(2).await?;
+        ensure!(
+            seen.gone() == ["absent"] && seen.came.is_empty(),
+            "{seen:?}"
+        );
+        // A slow machine can only make this later.
+        let (_, left) = seen.went[0];
+        ensure!(left >= killed + Duration::from_secs(10), "{seen:?}");
         Ok(())
     })
 }

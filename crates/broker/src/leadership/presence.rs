@@ -50,7 +50,8 @@ struct State {
 
 impl Presence {
     pub(crate) fn new(term: Term, deps: &BrokerDeps, running_ms: u64) -> Self {
-        let nodes = deps.view().member_nodes().map(|node| node.id).collect();
+        let mut nodes = (deps.edge_nodes)();
+        nodes.extend(deps.view().member_nodes().map(|node| node.id));
         let state = State {
             rooms: Rooms::new(term, nodes, running_ms),
             links: BTreeMap::new(),

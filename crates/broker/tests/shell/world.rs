@@ -306,6 +306,7 @@ impl World {
             });
         };
         let deps = BrokerDeps {
+            edge_nodes: Arc::new(std::collections::BTreeSet::new),
             node,
             groups: groups.clone(),
             rng,

@@ -1,5 +1,5 @@
 //! Computes the intervals in which node faults relax the presence guarantees. The observations do
-//! not record which node is the leader, so any node may be.
+//! not record which node is the leader, so any storage node may be.
 
 use std::collections::BTreeMap;
 
@@ -79,12 +79,13 @@ impl FaultIntervals {
             let disk = self.of(Some(name), &[Disk]).map(relinked);
             node.away.iter().chain(disk).collect()
         };
-        let no_votes: Vec<Spans> = nodes.iter().map(no_vote).collect();
+        let is_storage = |(name, _): &(&String, &NodeTimes)| !run.edge_nodes.contains(name);
+        let storage = || nodes.iter().filter(is_storage);
+        let of_storage = |kinds| storage().flat_map(move |(name, _)| self.of(Some(name), kinds));
+        let no_votes: Vec<Spans> = storage().map(no_vote).collect();
         let no_votes = || no_votes.iter().flat_map(Spans::iter);
         let no_majority = overlapping(no_votes(), run.replicas.div_ceil(2).max(1));
-        let edges = self
-            .of(None, UNREACHABLE)
-            .flat_map(|span| [span.from, span.to]);
+        let edges = of_storage(UNREACHABLE).flat_map(|span| [span.from, span.to]);
         let edges = edges.map(|t| relinked(Span::new(t, t)));
         let reconnecting: Spans = edges.chain(no_majority.iter()).collect();
         Times {
@@ -92,9 +93,11 @@ impl FaultIntervals {
             relink,
             healthy: NodeTimes::default(),
             no_majority,
-            unreliable: self.of(None, &[Cut]).chain(reconnecting.iter()).collect(),
+            unreliable: of_storage(&[Cut]).chain(reconnecting.iter()).collect(),
             reconnecting,
-            troubled: no_votes().collect(),
+            troubled: no_votes()
+                .chain(nodes.values().flat_map(|node| node.away.iter()))
+                .collect(),
             skewed: self.of(None, &[Clock]).collect(),
             nodes,
         }

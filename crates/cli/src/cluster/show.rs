@@ -9,7 +9,7 @@ use fanfare_core::clocks;
 use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
-use crate::node::{name_of, reports_draining, state};
+use crate::node::{name_of, reports_draining, role, state};
 use crate::table::{age, or_dash, table};
 
 /// Returns the node's state, taking its own readiness report into account.
@@ -26,7 +26,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     let (nodes, shards) = (&overview.nodes, &overview.shards);
     let mut rows = Vec::new();
     let shown = |node: &&NodeOverview| all || node.state != Some(NodeState::Gone);
-    for node in nodes.iter().filter(shown) {
+    for node in nodes.iter().filter(shown).filter(|node| !node.is_edge()) {
         let at = &node.addresses;
         rows.push([
             node.id.to_string(),
@@ -40,6 +40,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
         ]);
     }
     let mut text = table("NODE|NAME|GEN|STATE|EDGE|GRPC|PEER|VERSION", &rows).join("\n");
+    text.push_str(&edges_text(survey));
     let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
     text.push_str("\n\n");
     for (node, why) in &survey.readiness {
@@ -53,7 +54,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     }
     for node in nodes.iter().filter(shown) {
         let name = name_of(overview, node.id);
-        if node.state == Some(NodeState::Draining) && !node.alive {
+        if node.state == Some(NodeState::Draining) && !node.alive && !node.is_edge() {
             text.push_str(&format!("{name} was stopped and has not come back\n"));
         }
         if let Some(ahead) = node
@@ -74,6 +75,30 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     ));
     text.push_str(&shards_text(overview, |_| true));
     text
+}
+
+/// Formats a table of the edge nodes after an empty line, or nothing if there are none.
+fn edges_text(survey: &Survey) -> String {
+    let row = |node: &NodeOverview| {
+        let at = &node.addresses;
+        let state = state_in(survey, node).to_owned();
+        [
+            node.name.clone(),
+            state,
+            at.edge.clone(),
+            at.grpc.clone(),
+            node.version.clone(),
+        ]
+    };
+    let edges = survey.overview.nodes.iter().filter(|node| node.is_edge());
+    let rows: Vec<_> = edges.map(row).collect();
+    match rows.is_empty() {
+        true => String::new(),
+        false => format!(
+            "\n\n{}",
+            table("EDGE NODE|STATE|EDGE|GRPC|VERSION", &rows).join("\n")
+        ),
+    }
 }
 
 /// Maximum number of nodes named for one remark. The rest are only counted.
@@ -139,6 +164,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
         json!({
             "id": node.id.0,
             "name": node.name,
+            "role": role(node),
             "generation": node.generation.0,
             "state": state_in(survey, node),
             "alive": node.alive,

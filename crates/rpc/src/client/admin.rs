@@ -188,6 +188,13 @@ impl PublicClient {
         self.decoded(self.cluster().get_view(call)).await
     }
 
+    /// Like [`survey`](Self::survey), but an edge node reports only what it knows itself. Releases
+    /// without edge nodes lack this call.
+    pub async fn own_survey(&self) -> Result<Survey, CallError> {
+        let call = self.admin_request(pb::GetViewRequest {});
+        self.decoded(self.cluster().get_own_view(call)).await
+    }
+
     /// Streams the cluster overview, now and after each change.
     pub async fn watch_overview(&self) -> Result<Overviews, CallError> {
         let call = self.request(pb::WatchViewRequest {});

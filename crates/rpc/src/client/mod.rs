@@ -3,6 +3,7 @@
 
 mod admin;
 mod channel;
+mod edges;
 mod failure;
 mod generations;
 mod heartbeat_queue;

@@ -96,6 +96,12 @@ impl PeerClients {
         self.inner.addresses.lock().clear();
     }
 
+    /// Drops the connections for membership calls, which an edge node rarely needs. Later calls
+    /// connect again.
+    pub fn close_member_connections(&self) {
+        self.inner.addresses.lock().clear();
+    }
+
     fn is_closed(&self) -> bool {
         self.inner.closed.load(Ordering::Acquire)
     }

@@ -5,6 +5,7 @@ use fanfare_core::placement::meta_voters;
 use fanfare_core::position::Epoch;
 use fanfare_core::view::{Addresses, Node, Replica, ShardRow};
 
+use super::edges::edge_overview;
 use super::id_bytes;
 use super::wire::{Wire, wire};
 use crate::pb::v1 as pb;
@@ -37,6 +38,7 @@ impl From<ClusterStatus> for pb::ClusterView {
             ahead,
             metadata,
             remarks,
+            edges,
         } = status;
         let voters = meta_voters(&view);
         let node = |row: &Node| NodeOverview {
@@ -57,7 +59,9 @@ impl From<ClusterStatus> for pb::ClusterView {
             level: row.level,
             clock_ahead_ms: ahead.get(&row.id).copied(),
         };
-        let nodes = view.nodes.values().map(node).map(Into::into).collect();
+        let storage = view.nodes.values().map(node).map(|row| (row, false));
+        let edges = edges.into_iter().map(|edge| (edge_overview(edge), true));
+        let nodes = storage.chain(edges).map(Into::into).collect();
         let unknown = ShardStatus::default();
         let statuses = shards.iter().chain(std::iter::repeat(&unknown));
         let shards = view.shards.iter().zip(statuses);

@@ -5,6 +5,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod content;
+pub(crate) mod edges;
 #[cfg(test)]
 mod golden_tests;
 mod heartbeat;

@@ -201,9 +201,13 @@ impl TryFrom<pb::PageResponse> for GrpcPage {
 
 wire! {
     Metadata = pb::Metadata { leader, voters }
-    NodeOverview = pb::Node {
+    // Programs build `NodeOverview` literally, so it cannot get a field. The ID shows the role.
+    (NodeOverview, bool) as (NodeOverview {
+        id, generation, state, addresses, name, store, departing, heir, alive, meta_voter, full, slow_disk, data_gone, version, level,
+        clock_ahead_ms
+    }, edge_node) = pb::Node {
         id, generation, state in Lenient, addresses, name, store in Lenient, departing, heir, alive, meta_voter, full, slow_disk, data_gone,
-        version, level, clock_ahead_ms
+        version, level, clock_ahead_ms, edge_node
     }
     ShardOverview = pb::Shard { leader, term, replicas, leaving }
     ReplicaOverview = pb::Replica { id, node, behind, votes }
@@ -239,10 +243,11 @@ impl TryFrom<pb::ClusterView> for Survey {
             metadata,
             remarks,
         } = view;
+        let nodes: Vec<(NodeOverview, bool)> = Wire::from_field(nodes, "nodes")?;
         let mut survey = Self {
             overview: Overview {
                 version,
-                nodes: Wire::from_field(nodes, "nodes")?,
+                nodes: nodes.into_iter().map(|(node, _)| node).collect(),
                 shards: Wire::from_field(shards, "shards")?,
             },
             metadata: Wire::from_wire(metadata)?,

@@ -74,6 +74,11 @@ impl Service for Handler<dyn ClusterAdmin> {
         self.calls.respond(request, Ok, view).await
     }
 
+    async fn get_own_view(&self, request: Request<pb::GetViewRequest>) -> Rpc<pb::ClusterView> {
+        let view = |caller, pb::GetViewRequest {}| self.service.own_view(caller);
+        self.calls.respond(request, Ok, view).await
+    }
+
     type WatchViewStream = BoxStream<'static, Result<pb::ClusterView, Status>>;
 
     async fn watch_view(

@@ -3,6 +3,7 @@
 
 mod call;
 mod cluster;
+mod edges;
 mod heartbeats;
 mod members;
 mod peer;
@@ -15,6 +16,7 @@ mod window;
 
 use std::sync::Arc;
 
+pub use edges::EdgeService;
 use fanfare_core::receipt::Refusal;
 use futures_util::FutureExt as _;
 use tokio_util::sync::CancellationToken;

@@ -332,6 +332,7 @@ fn status() -> ClusterStatus {
         voters: Some(vec![ReplicaId(10)]),
     };
     ClusterStatus {
+        edges: Vec::new(),
         view: Arc::new(view),
         shards: vec![led],
         alive: [NodeId(1)].into(),

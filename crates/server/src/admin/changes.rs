@@ -15,7 +15,9 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{self, Command, Node, NodeState, Outcome, View};
 use fanfare_rpc::public::{Changed, ClusterChange};
 
-use super::{Admin, leaders, no_cluster, propose_error, wait_for_version};
+use super::metadata::MetadataAccess;
+use super::storage::{StorageAdmin, alive, leaders, reachable_within};
+use super::{no_cluster, propose_error, wait_for_version};
 use crate::gauges::replica_reports;
 use guards::ClusterState;
 
@@ -28,7 +30,7 @@ const MAX_RECHECKS: u32 = 20;
 const SETTLED_RECHECKS: u32 = 6;
 const LONG_SILENCE: Duration = Duration::from_secs(5);
 
-impl Admin {
+impl StorageAdmin {
     /// Validates and records a change.
     ///
     /// A change that is blocked by an unreachable node is rechecked for a while, because the
@@ -36,6 +38,9 @@ impl Admin {
     /// heartbeats received after the request count, because a node that has just died is not
     /// suspected yet.
     pub(super) async fn apply_change(&self, change: ClusterChange) -> Result<Changed, Refusal> {
+        if let Some(result) = self.change_edge_node(&change) {
+            return result;
+        }
         if let ClusterChange::Transfer { shard, node } = &change {
             let view = self.handle.view().borrow().clone();
             return self.transfer(&view, *shard, node);
@@ -65,6 +70,44 @@ impl Admin {
             }
             tokio::time::sleep(RECHECK_INTERVAL).await;
         }
+    }
+
+    /// Handles a change that names an edge node. Returns `None` if it names none.
+    fn change_edge_node(&self, change: &ClusterChange) -> Option<Result<Changed, Refusal>> {
+        let (view, edges) = (
+            self.handle.view().borrow().clone(),
+            self.handle.edge_nodes(),
+        );
+        let find = |name: &String| {
+            let mut edges = edges.iter().filter(|_| view.node_named(name).is_none());
+            edges.find(|edge| edge.node.name == *name || edge.node.id.to_string() == *name)
+        };
+        const NO_REMOVAL: &str = "stop it, and the cluster forgets it by itself";
+        const NO_REPLICAS: &str = "it cannot have replicas, so choose a storage node";
+        let (edge, why) = match change {
+            ClusterChange::Drain { node } => {
+                let edge = find(node)?;
+                if edge.alive {
+                    let (node, version) = (edge.node.id, view.version);
+                    self.handle.drain_edge_node(node);
+                    return Some(Ok(Changed { node, version }));
+                }
+                (
+                    edge,
+                    "it is not running, and the cluster forgets it by itself",
+                )
+            }
+            ClusterChange::Remove { node }
+            | ClusterChange::RemoveNow { node }
+            | ClusterChange::Stay { node } => (find(node)?, NO_REMOVAL),
+            ClusterChange::Replace { old, new } => match find(old) {
+                Some(old) => (old, NO_REMOVAL),
+                None => (find(new)?, NO_REPLICAS),
+            },
+            ClusterChange::Transfer { node, .. } => (find(node)?, NO_REPLICAS),
+        };
+        let why = format!("{} is an edge node: {why}", edge.node.name);
+        Some(Err(Refusal::new(Code::InvalidArgument, why)))
     }
 
     /// Returns the nodes that have been silent for long enough to count as dead.
@@ -116,7 +159,7 @@ impl Admin {
 
 /// Proposes a command and waits until this node's view includes it. Returns the version of that
 /// view, or an error that says what to do.
-pub(super) async fn record(handle: &ClusterHandle, command: Command) -> Result<u64, Refusal> {
+pub(super) async fn record(handle: &dyn MetadataAccess, command: Command) -> Result<u64, Refusal> {
     let view = handle.view().borrow().clone();
     check_level(&view, &command).map_err(|why| refused(&view, &why))?;
     match handle.propose(&command).await {
@@ -151,19 +194,6 @@ pub(crate) fn leaderless_after_stop(handle: &ClusterHandle, broker: &Broker) -> 
         shards: &leaders(handle, &own, &view),
     };
     state.can_drain(node).err().map(|why| why.detail)
-}
-
-/// Returns the nodes that sent a heartbeat within the last `time`, and this node.
-fn reachable_within(handle: &ClusterHandle, time: Duration) -> BTreeSet<NodeId> {
-    let seen = handle.seen().into_iter();
-    let reachable = seen.filter(|(_, seen)| seen.alive && seen.silence <= time);
-    let reachable = reachable.map(|(node, _)| node);
-    reachable.chain([handle.identity().node]).collect()
-}
-
-/// Returns the nodes that this node can reach, including itself.
-pub(crate) fn alive(handle: &ClusterHandle) -> BTreeSet<NodeId> {
-    reachable_within(handle, Duration::MAX)
 }
 
 /// The reason why a change cannot be made.

@@ -20,7 +20,7 @@ use super::{Admin, checked_wall_ms};
 
 impl Admin {
     async fn make_key(&self, request: NewKey) -> Result<MadeKey, Refusal> {
-        let made_ms = checked_wall_ms(&self.handle, &*self.clock)?;
+        let made_ms = checked_wall_ms(&*self.handle, &*self.clock)?;
         let grants = Grants {
             subscribe: request.subscribe,
             publish: request.publish,
@@ -41,7 +41,7 @@ impl Admin {
         key.check().map_err(invalid)?;
         let (text, digest) = token::new_key(&*self.rng);
         let row = KeyRow::from(&key);
-        record(&self.handle, Command::PutKey { digest, key }).await?;
+        record(&*self.handle, Command::PutKey { digest, key }).await?;
         Ok(MadeKey::new(text, row))
     }
 }
@@ -92,7 +92,7 @@ impl KeyAdmin for Admin {
     fn revoke_key(&self, caller: Caller, name: String) -> Reply<()> {
         self.as_operator(&caller, |admin, operator| async move {
             let delete = Command::DeleteKey { name: name.clone() };
-            let revoked = record(&admin.handle, delete).await.map(drop);
+            let revoked = record(&*admin.handle, delete).await.map(drop);
             operator.log_action("API key revoked", &name, &"its sessions end", &revoked);
             revoked
         })

@@ -3,19 +3,18 @@
 mod audit;
 mod changes;
 mod keys;
+mod metadata;
 mod repair;
 mod revoke;
+mod storage;
 mod upgrade;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_broker::Broker;
-use fanfare_cluster::{ClusterHandle, ProposeFailed};
-use fanfare_core::checksums::DIVERGED_LAG;
+use fanfare_cluster::{EdgeMember, ProposeFailed};
 use fanfare_core::code::Code;
-use fanfare_core::id::{NodeId, ReplicaId, ShardId};
+use fanfare_core::id::ShardId;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::PatternRules;
@@ -23,10 +22,9 @@ use fanfare_core::view::{Command, View};
 use fanfare_edge::topics::RuleProposer;
 use fanfare_edge::{AdminGate, Operator, Roster};
 use fanfare_host::{Clock, Rng, Tasks};
-use fanfare_rpc::members::{Heartbeat, ReplicaStatus};
 use fanfare_rpc::public::{
-    Caller, Changed, ClusterAdmin, ClusterChange, ClusterStatus, Metadata, Repair, RepairRequest,
-    Reply, Sample, ShardStatus, Statuses, TopicAdmin, TopicDump, Upgraded,
+    Caller, Changed, ClusterAdmin, ClusterChange, ClusterStatus, Repair, RepairRequest, Reply,
+    Sample, Statuses, TopicAdmin, TopicDump, Upgraded,
 };
 use fanfare_rpc::roster::{
     ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsAsked, SessionsPage, Target,
@@ -35,15 +33,16 @@ use futures_util::future::FutureExt as _;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use changes::{alive, leaderless_after_stop};
+pub(crate) use changes::leaderless_after_stop;
+pub(crate) use metadata::MetadataAccess;
 pub(crate) use revoke::SubjectRevoker;
+pub(crate) use storage::{StorageAdmin, alive, leaders};
 
-use crate::gauges::{applied, lags, replica_reports};
 use crate::health::Health;
 use crate::metrics::Metrics;
 
 /// Proposes rules to the metadata group.
-pub(crate) struct Rules(pub(crate) ClusterHandle);
+pub(crate) struct Rules(pub(crate) Arc<dyn MetadataAccess>);
 
 impl RuleProposer for Rules {
     fn put(&self, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
@@ -66,7 +65,7 @@ impl RuleProposer for Rules {
 impl Rules {
     fn record(&self, command: Command) -> Reply<()> {
         let handle = self.0.clone();
-        async move { changes::record(&handle, command).await.map(drop) }.boxed()
+        async move { changes::record(&*handle, command).await.map(drop) }.boxed()
     }
 }
 
@@ -89,8 +88,8 @@ fn no_cluster() -> Refusal {
     Refusal::new(Code::NotReady, why).retry_after(1_000)
 }
 
-fn require_cluster(handle: &ClusterHandle) -> Result<(), Refusal> {
-    match handle.newest_view().is_bootstrapped() {
+fn require_cluster(handle: &dyn MetadataAccess) -> Result<(), Refusal> {
+    match handle.has_cluster() {
         true => Ok(()),
         false => Err(no_cluster()),
     }
@@ -100,9 +99,8 @@ fn require_cluster(handle: &ClusterHandle) -> Result<(), Refusal> {
 const MAX_CLOCK_OFFSET_MS: u64 = 10_000;
 
 /// Returns the wall clock time, or an error if it differs too much from that of the other nodes.
-fn checked_wall_ms(handle: &ClusterHandle, clock: &dyn Clock) -> Result<u64, Refusal> {
-    let ahead = handle.clocks();
-    let ahead = ahead.get(&handle.identity().node);
+fn checked_wall_ms(handle: &dyn MetadataAccess, clock: &dyn Clock) -> Result<u64, Refusal> {
+    let ahead = handle.clock_ahead_ms();
     match ahead.filter(|ahead| ahead.unsigned_abs() >= MAX_CLOCK_OFFSET_MS) {
         None => Ok(clock.wall_ms()),
         Some(ahead) => {
@@ -129,66 +127,28 @@ fn propose_error(why: ProposeFailed) -> Refusal {
     }
 }
 
-/// Returns the status of each shard in the view, with the leader of the highest term that any node
-/// has reported. `own` lists the replicas on this node.
-pub(crate) fn leaders(
-    handle: &ClusterHandle,
-    own: &[ReplicaStatus],
-    view: &View,
-) -> Vec<ShardStatus> {
-    let mut best: BTreeMap<ShardId, ShardStatus> = BTreeMap::new();
-    let mut unlike: BTreeSet<ReplicaId> = BTreeSet::new();
-    let others = handle.seen();
-    let reported = others.values().flat_map(|seen| &seen.heartbeat.replicas);
-    let applied = applied(reported.chain(own));
-    let mut see = |node: NodeId, replica: &ReplicaStatus| {
-        unlike.extend(&replica.checksums.unlike);
-        let known = best.entry(replica.shard).or_default();
-        if replica.leads && replica.term >= known.term {
-            *known = ShardStatus {
-                leader: Some(node),
-                term: replica.term,
-                behind: lags(replica, &applied),
-                voters: replica.voters.clone(),
-            };
-        } else if replica.term > known.term {
-            *known = ShardStatus {
-                leader: None,
-                term: replica.term,
-                ..ShardStatus::default()
-            };
-        }
-    };
-    for (node, seen) in &others {
-        if seen.alive {
-            let replicas = seen.heartbeat.replicas.iter();
-            replicas.for_each(|replica| see(*node, replica));
+/// The part of the admin service that depends on the role of the node.
+#[derive(Clone)]
+pub(crate) enum RoleAdmin {
+    Storage(StorageAdmin),
+    Edge(EdgeMember),
+}
+
+impl RoleAdmin {
+    /// Returns the node's access to the metadata.
+    pub(crate) fn metadata(&self) -> Arc<dyn MetadataAccess> {
+        match self {
+            Self::Storage(storage) => Arc::new(storage.handle.clone()),
+            Self::Edge(member) => Arc::new(member.clone()),
         }
     }
-    for replica in own {
-        see(handle.identity().node, replica);
-    }
-    // A diverged replica must be visible to operators, whatever its lag and whether or not its
-    // shard has halted.
-    for row in &view.shards {
-        let ids = row.replicas.iter().map(|replica| replica.id);
-        for id in ids.filter(|id| unlike.contains(id)) {
-            let known = best.entry(row.id).or_default();
-            known.behind.retain(|(other, _)| *other != id);
-            known.behind.push((id, DIVERGED_LAG));
-        }
-    }
-    view.shards
-        .iter()
-        .map(|row| best.remove(&row.id).unwrap_or_default())
-        .collect()
 }
 
 /// Implements the admin services from this node's view of the cluster.
 #[derive(Clone)]
 pub(crate) struct Admin {
-    pub(crate) handle: ClusterHandle,
-    pub(crate) broker: Arc<Broker>,
+    pub(crate) handle: Arc<dyn MetadataAccess>,
+    pub(crate) role: RoleAdmin,
     pub(crate) topics: Arc<dyn TopicAdmin>,
     pub(crate) gate: AdminGate,
     pub(crate) tracker: Tasks,
@@ -213,7 +173,7 @@ impl Admin {
         F: Future<Output = Result<T, Refusal>> + Send + 'static,
     {
         let allowed = (self.gate)(caller).and_then(|operator| {
-            require_cluster(&self.handle)?;
+            require_cluster(&*self.handle)?;
             Ok(action(self.clone(), operator))
         });
         async move { allowed?.await }.boxed()
@@ -226,61 +186,49 @@ impl Admin {
         has_view.then_some(operator).ok_or_else(no_cluster)
     }
 
-    fn leaders(&self, view: &View) -> Vec<ShardStatus> {
-        leaders(&self.handle, &replica_reports(&self.broker), view)
+    /// Returns the part that only a storage node has, or an error that says where to find one.
+    fn storage(&self) -> Result<&StorageAdmin, Refusal> {
+        if let RoleAdmin::Storage(storage) = &self.role {
+            return Ok(storage);
+        }
+        let view = Arc::clone(&self.handle.view().borrow());
+        let nodes = view.member_nodes().take(3);
+        let addresses: Vec<&str> = nodes.map(|node| node.addresses.grpc.as_str()).collect();
+        let why = format!(
+            "this is an edge node: send this to a storage node, with `--grpc {}`",
+            addresses.join(",")
+        );
+        Err(Refusal::new(Code::InvalidArgument, why))
     }
 
-    fn status(&self) -> ClusterStatus {
-        let view = Arc::clone(&self.handle.view().borrow());
-        let node = self.handle.identity().node;
-        let seen = self.handle.seen().into_iter();
-        let mut heartbeats: BTreeMap<NodeId, Heartbeat> =
-            seen.map(|(id, seen)| (id, seen.heartbeat)).collect();
-        heartbeats.insert(node, self.handle.heartbeat());
-        let alive = alive(&self.handle);
-        let gone = heartbeats
-            .iter()
-            .filter(|(id, heartbeat)| heartbeat.store_gone && alive.contains(id));
-        let data_gone: BTreeSet<NodeId> = gone.map(|(id, _)| *id).collect();
-        let versions = heartbeats
-            .into_iter()
-            .map(|(id, heartbeat)| (id, heartbeat.version));
-        ClusterStatus {
-            shards: self.leaders(&view),
-            full: self.handle.full().difference(&data_gone).copied().collect(),
-            slow: self.handle.slow(),
-            node,
-            not_ready: self.health.ready().err(),
-            versions: versions
-                .filter(|(_, version)| !version.is_empty())
-                .collect(),
-            ahead: self.handle.clocks(),
-            metadata: self.metadata(&view),
-            remarks: self.health.remarks(),
-            alive,
-            data_gone,
-            view,
+    /// Returns the cluster's status. An edge node gets it from a storage node.
+    async fn status(&self) -> ClusterStatus {
+        match &self.role {
+            RoleAdmin::Storage(storage) => storage.status(),
+            RoleAdmin::Edge(member) => self.with_health(member.cluster_status().await),
         }
     }
 
-    /// Returns the status of the metadata group, as seen by this node's replica.
-    fn metadata(&self, view: &View) -> Metadata {
-        let group = self.handle.status();
-        let settled = !group.joint && group.members_committed;
-        let voters = group.voters.into_iter().filter(|_| settled);
-        Metadata {
-            leader: self
-                .handle
-                .leader()
-                .filter(|_| self.handle.has_leader_contact()),
-            voters: voters.filter_map(|id| view.node_of(id)).collect(),
+    fn with_health(&self, status: ClusterStatus) -> ClusterStatus {
+        ClusterStatus {
+            not_ready: self.health.ready().err(),
+            remarks: self.health.remarks(),
+            ..status
         }
     }
 }
 
 impl ClusterAdmin for Admin {
     fn view(&self, caller: Caller) -> Reply<ClusterStatus> {
-        let status = self.as_viewer(&caller).map(|_| self.status());
+        let admin = self.as_viewer(&caller).map(|_| self.clone());
+        async move { Ok(admin?.status().await) }.boxed()
+    }
+
+    fn own_view(&self, caller: Caller) -> Reply<ClusterStatus> {
+        let status = self.as_viewer(&caller).map(|_| match &self.role {
+            RoleAdmin::Storage(storage) => storage.status(),
+            RoleAdmin::Edge(member) => self.with_health(member.own_status()),
+        });
         async move { status }.boxed()
     }
 
@@ -306,11 +254,16 @@ impl ClusterAdmin for Admin {
                 {
                     break over;
                 }
-                let status = admin.status();
+                let status = admin.status().await;
+                let edges = status
+                    .edges
+                    .iter()
+                    .map(|edge| (edge.node.id, edge.alive, edge.draining));
                 let now = (
                     status.view.version,
                     status.shards.clone(),
                     status.alive.clone(),
+                    edges.collect::<Vec<_>>(),
                     (status.not_ready, status.remarks.clone()),
                 );
                 if last.as_ref() != Some(&now) {
@@ -359,7 +312,7 @@ impl ClusterAdmin for Admin {
         self.as_operator(&caller, |admin, operator| async move {
             let (act, what, touched) =
                 audit::describe_change(&admin.handle.view().borrow(), &change);
-            let changed = admin.apply_change(change).await;
+            let changed = admin.storage()?.apply_change(change).await;
             operator.log_action(act, &what, &touched, &changed);
             changed
         })
@@ -367,7 +320,7 @@ impl ClusterAdmin for Admin {
 
     fn repair(&self, caller: Caller, request: RepairRequest) -> Reply<Repair> {
         self.as_operator(&caller, |admin, operator| async move {
-            let repair = admin.inspect_and_repair(request.clone()).await;
+            let repair = admin.storage()?.inspect_and_repair(request.clone()).await;
             if let Ok(repair) = &repair
                 && let Some((what, touched)) = audit::describe_repair(&request, repair)
             {
@@ -412,7 +365,7 @@ impl ClusterAdmin for Admin {
         // These are the numbers that `/metrics` shows. For cluster totals, the caller asks every
         // node.
         let counts = (self.gate)(&caller).map(|_| NodeCounts {
-            node: self.handle.identity().node,
+            node: self.handle.node(),
             at: self.clock.now(),
             values: self.metrics.numbers().into_iter().collect(),
         });
@@ -421,7 +374,7 @@ impl ClusterAdmin for Admin {
 
     fn upgrade(&self, caller: Caller) -> Reply<Upgraded> {
         self.as_operator(&caller, |admin, operator| async move {
-            let upgraded = admin.upgrade_by_one().await;
+            let upgraded = admin.storage()?.upgrade_by_one().await;
             if upgraded.as_ref().map_or(true, |upgraded| upgraded.raised) {
                 let level = upgraded.as_ref().map_or(0, |upgraded| upgraded.level);
                 let touched = "older versions can no longer start";
@@ -435,8 +388,9 @@ impl ClusterAdmin for Admin {
         if let Err(refusal) = (self.gate)(&caller) {
             return async move { Err(refusal) }.boxed();
         }
-        let node = self.handle.identity().node;
-        let Some(dump) = self.broker.dump(shard) else {
+        let node = self.handle.node();
+        let storage = self.storage().ok();
+        let Some(dump) = storage.and_then(|storage| storage.broker.dump(shard)) else {
             let why = format!("this node has no replica of shard {shard}");
             let refusal = Refusal::new(Code::InvalidArgument, why).field("shard");
             return async move { Err(refusal) }.boxed();

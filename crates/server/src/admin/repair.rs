@@ -12,7 +12,8 @@ use fanfare_core::view::{self, Command, Outcome};
 use fanfare_rpc::public::{Repair, RepairRequest};
 
 use super::changes::{find_node, record};
-use super::{Admin, propose_error, wait_for_version};
+use super::storage::StorageAdmin;
+use super::{propose_error, wait_for_version};
 
 /// Maximum number of attempts, because the view may change while copies are compared.
 const MAX_ATTEMPTS: u32 = 5;
@@ -25,7 +26,7 @@ fn repair_report(findings: Findings, done: bool) -> Repair {
     Repair { findings, done }
 }
 
-impl Admin {
+impl StorageAdmin {
     /// Inspects a group, and recreates it if that is possible and the request accepts data loss.
     pub(super) async fn inspect_and_repair(
         &self,

@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_cluster::ClusterHandle;
 use fanfare_core::code::Code;
 use fanfare_core::credential::{Revoked, check_subject};
 use fanfare_core::name::TopicPattern;
@@ -17,6 +16,7 @@ use fanfare_rpc::public::Reply;
 use futures_util::future::FutureExt as _;
 
 use super::changes::record;
+use super::metadata::MetadataAccess;
 use super::millis;
 use super::{MAX_CLOCK_OFFSET_MS, checked_wall_ms, require_cluster};
 use crate::config::Auth;
@@ -24,14 +24,14 @@ use crate::config::Auth;
 /// Records revocations in the metadata group.
 #[derive(Clone)]
 pub(crate) struct SubjectRevoker {
-    handle: ClusterHandle,
+    handle: Arc<dyn MetadataAccess>,
     clock: Arc<dyn Clock>,
     /// How long a node accepts a token after the time at which it was issued.
     token_age: Duration,
 }
 
 impl SubjectRevoker {
-    pub(crate) fn new(handle: ClusterHandle, clock: Arc<dyn Clock>, auth: &Auth) -> Self {
+    pub(crate) fn new(handle: Arc<dyn MetadataAccess>, clock: Arc<dyn Clock>, auth: &Auth) -> Self {
         let skew = auth
             .clock_skew
             .max(Duration::from_millis(MAX_CLOCK_OFFSET_MS));
@@ -43,15 +43,15 @@ impl SubjectRevoker {
     }
 
     async fn record(&self, subject: &str) -> Result<u64, Refusal> {
-        require_cluster(&self.handle)?;
+        require_cluster(&*self.handle)?;
         check_subject(subject).map_err(|why| {
             Refusal::new(Code::InvalidArgument, format!("the subject {why}")).field("subject")
         })?;
-        let at_ms = checked_wall_ms(&self.handle, &*self.clock)?;
+        let at_ms = checked_wall_ms(&*self.handle, &*self.clock)?;
         let until_ms = at_ms.saturating_add(millis(self.token_age));
         let row = Revoked { at_ms, until_ms };
         let subject = subject.into();
-        record(&self.handle, Command::Revoke { subject, row }).await?;
+        record(&*self.handle, Command::Revoke { subject, row }).await?;
         Ok(at_ms)
     }
 }

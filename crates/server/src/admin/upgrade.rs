@@ -1,14 +1,15 @@
 //! Raises the feature level by one step, once every node's binary supports it.
 
 use fanfare_core::code::Code;
+use fanfare_core::edge_nodes::EdgeStatus;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{Command, View};
 use fanfare_rpc::public::Upgraded;
 
-use super::Admin;
 use super::changes::record;
+use super::storage::StorageAdmin;
 
-impl Admin {
+impl StorageAdmin {
     /// Raises the level by one, unless it is already the highest that this binary supports. Fails
     /// with the names of the nodes that do not support the next level.
     pub(super) async fn upgrade_by_one(&self) -> Result<Upgraded, Refusal> {
@@ -22,7 +23,7 @@ impl Admin {
             });
         }
         let level = view.level + 1;
-        if let Some(below) = below(&view, level) {
+        if let Some(below) = below(&view, &self.handle.edge_nodes(), level) {
             let why = format!(
                 "level {level} needs a newer version on: {below}. Upgrade and restart these \
                  nodes, one at a time. If a node is permanently gone, remove it with `fanfare \
@@ -51,11 +52,13 @@ impl Admin {
 }
 
 /// Returns the names of the nodes that do not support `level`, or `None` if all do.
-fn below(view: &View, level: u32) -> Option<String> {
-    let names: Vec<String> = view
-        .member_nodes()
-        .filter(|node| node.level < level)
-        .map(|node| format!("{} (knows level {})", node.name, node.level))
+fn below(view: &View, edges: &[EdgeStatus], level: u32) -> Option<String> {
+    let storage = view.member_nodes().map(|node| (&node.name, node.level));
+    let running = edges.iter().filter(|edge| edge.alive);
+    let names: Vec<String> = storage
+        .chain(running.map(|edge| (&edge.node.name, edge.node.level)))
+        .filter(|(_, known)| *known < level)
+        .map(|(name, known)| format!("{name} (knows level {known})"))
         .collect();
     (!names.is_empty()).then(|| names.join(", "))
 }

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::Config;
 use super::validate::Problem;
+use super::{Config, Role};
 
 impl Config {
     /// Splits entries that contain several seeds, and strips the scheme from those written as URLs.
@@ -23,9 +23,15 @@ impl Config {
     /// Fills in the advertised address of each listener that is bound to all interfaces, using the
     /// host by which other nodes reach this one.
     pub(super) fn advertise(&mut self) {
-        let host = match self.peer.advertise.rsplit_once(':') {
+        let (listen, advertised) = match self.role {
+            Role::Edge if self.peer.advertise.is_empty() && !self.has_peer_host() => {
+                (self.grpc.listen, &self.grpc.advertise)
+            }
+            Role::Edge | Role::Storage => (self.peer.listen, &self.peer.advertise),
+        };
+        let host = match advertised.rsplit_once(':') {
             Some((host, _)) => host.to_owned(),
-            None => match self.peer.listen.ip() {
+            None => match listen.ip() {
                 IpAddr::V4(ip) => ip.to_string(),
                 IpAddr::V6(ip) => format!("[{ip}]"),
             },
@@ -40,10 +46,17 @@ impl Config {
         of(self.ops.listen, &mut self.ops.advertise);
     }
 
+    /// Returns true if `peer.listen` names an address of this machine that others can reach.
+    pub(super) fn has_peer_host(&self) -> bool {
+        let ip = self.peer.listen.ip();
+        !ip.is_unspecified() && !ip.is_loopback()
+    }
+
     /// Returns a problem for each listener whose port is already used by another listener of this
     /// node.
     pub(super) fn port_conflicts(&self) -> Vec<Problem> {
-        let all = self.listeners();
+        let mut all = self.listeners().to_vec();
+        all.retain(|(key, ..)| *key != "peer" || self.role == Role::Storage);
         let each = all.iter().enumerate().filter_map(|(at, (key, listen, _))| {
             let first = all[..at]
                 .iter()
@@ -72,7 +85,12 @@ impl Config {
                 "the seed {seed} is the `{key}` port of this node: seeds are the `peer` addresses of nodes"
             ))
         });
-        each.chain(self.edge.origin_warnings()).collect()
+        let has_unused_data = self.role == Role::Edge && !self.data.as_os_str().is_empty();
+        let data = has_unused_data
+            .then(|| "`data` is ignored, because an edge node stores nothing".to_owned());
+        each.chain(data)
+            .chain(self.edge.origin_warnings())
+            .collect()
     }
 
     pub(super) fn listeners(&self) -> [(&'static str, SocketAddr, &str); 4] {

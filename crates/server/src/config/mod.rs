@@ -9,6 +9,7 @@ mod layers;
 mod lines;
 mod messages;
 pub(crate) mod origins;
+mod role;
 mod size;
 mod tls;
 mod validate;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 pub use auth::{Allowed, Auth, Hidden, OneOrMany};
 pub use layers::{Layers, Setting};
+pub use role::Role;
 pub use size::bytes;
 pub use tls::{PeerTls, Tls};
 pub use validate::{Problem, Problems, Source, check_data};
@@ -45,7 +47,9 @@ pub struct Config {
     pub cluster: String,
     /// Name of this node, unique in the cluster. Required.
     pub name: String,
-    /// Directory of this node's data. Required.
+    /// Whether this node stores data, or only serves clients.
+    pub role: Role,
+    /// Directory of this node's data. Required, except on an edge node.
     pub data: PathBuf,
     /// Peer addresses (`HOST:PORT`) of the nodes that form the cluster, including this one.
     /// Required unless the node forms a cluster of its own (`--single-node`).
@@ -136,6 +140,8 @@ pub struct Peer {
     pub cleartext: bool,
     /// Mutual TLS between nodes. With `cleartext`, nodes without a certificate are accepted too.
     pub tls: PeerTls,
+    /// Maximum number of edge nodes that a storage node accepts.
+    pub max_edges: usize,
 }
 
 impl Default for Peer {
@@ -145,6 +151,7 @@ impl Default for Peer {
             advertise: String::new(),
             cleartext: false,
             tls: PeerTls::default(),
+            max_edges: fanfare_cluster::Config::MAX_EDGES,
         }
     }
 }

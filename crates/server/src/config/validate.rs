@@ -12,7 +12,7 @@ use fanfare_edge::token::{Keys, is_template};
 use fanfare_host::Disk;
 use tracing_subscriber::EnvFilter;
 
-use super::{Config, origins};
+use super::{Config, Role, origins};
 use crate::keys::{DEV_SECRET, DEV_SECRET_ERROR, check_url};
 use crate::tls::{is_label, ports};
 
@@ -130,10 +130,16 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
         let what = "required: 1 to 64 of a-z, A-Z, 0-9, `_`, `-`, and no spaces";
         problems.require(is_name(name), key, what);
     }
+    let is_edge = config.role == Role::Edge;
     problems.require(
-        !config.data.as_os_str().is_empty(),
+        is_edge || !config.data.as_os_str().is_empty(),
         "data",
         "required: the directory for this node's data",
+    );
+    problems.require(
+        !is_edge || !config.seeds.is_empty(),
+        "seeds",
+        "required on an edge node: the peer addresses of some storage nodes",
     );
     for seed in &config.seeds {
         problems.require(
@@ -175,9 +181,16 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
     }
     let reached = !config.peer.listen.ip().is_unspecified() || !config.peer.advertise.is_empty();
     problems.require(
-        reached,
+        is_edge || reached,
         "peer.advertise",
         "required when `peer.listen` is 0.0.0.0 or [::]: the address where other nodes reach this one",
+    );
+    let has_host = config.has_peer_host() || !config.peer.advertise.is_empty();
+    problems.require(
+        !is_edge || has_host || !config.grpc.listen.ip().is_unspecified() || !config.grpc.advertise.is_empty(),
+        "grpc.advertise",
+        "required on an edge node when `grpc.listen` is 0.0.0.0 or [::]: the address where commands such as \
+         `fanfare sessions` reach this node",
     );
     problems.require(
         config.insecure_open || config.auth.has_key(),
@@ -186,7 +199,7 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
          -hex 32` creates one), or set `insecure_open = true` (or --insecure-open) to let anybody who can \
          reach the ports publish and subscribe",
     );
-    let closed = !config.insecure_open && config.auth.has_key();
+    let closed = !is_edge && !config.insecure_open && config.auth.has_key();
     problems.require(
         !closed
             || config.peer.tls.is_on()

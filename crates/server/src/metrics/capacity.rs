@@ -36,7 +36,7 @@ impl CapacityGauges {
 
     pub(super) fn rows(&self) -> Vec<Row> {
         metric_rows!(self, Self {
-            nodes: Gauge "nodes", "Nodes that belong to the cluster";
+            nodes: Gauge "nodes", "Storage nodes that belong to the cluster; 0 on an edge node";
             fullest: Gauge "history_shard_bytes",
                 "Bytes retained by the shard led here that is closest to its share of the history budget";
             share: Gauge "history_share_bytes", "Maximum bytes that this shard may retain: beyond it, its \

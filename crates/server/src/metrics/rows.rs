@@ -196,6 +196,7 @@ impl Metrics {
             edge(&self.edge),
             store(&self.store),
             self.capacity.rows(),
+            self.edge_nodes.rows(),
             node(&self.gauges),
             connections(&self.connections),
             rest,

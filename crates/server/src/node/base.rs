@@ -1,7 +1,10 @@
 //! The state that exists for a node's whole lifetime, and the recording of fatal errors.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use fanfare_core::pause::Backlog;
+use fanfare_edge::limits::Pressure;
 use fanfare_host::{Clock, Panicked, PowerLost, Rng, Tasks};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -13,6 +16,7 @@ use crate::metrics::Metrics;
 use fanfare_http::ListenerContext;
 
 /// Clock, health, metrics, task trackers and shutdown signals of a node.
+#[derive(Clone)]
 pub(crate) struct NodeContext {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) rng: Arc<dyn Rng>,
@@ -27,6 +31,14 @@ pub(crate) struct NodeContext {
     pub(crate) close: CancellationToken,
     /// Cancelled to end every task.
     pub(crate) stop: CancellationToken,
+    /// Cancelled when shutdown begins, which aborts a startup that is in progress.
+    pub(crate) leave: CancellationToken,
+    /// Estimates how long requests have waited unread.
+    pub(crate) backlog: Arc<Backlog>,
+    /// Whether the node is short of memory.
+    pub(crate) pressure: Arc<Pressure>,
+    /// The average delay that process pauses cause, or `None` if the process has never paused.
+    pub(crate) pause_delay: watch::Sender<Option<Duration>>,
 }
 
 impl NodeContext {
@@ -50,6 +62,10 @@ impl NodeContext {
             connections: TaskTracker::new(),
             close: CancellationToken::new(),
             stop: CancellationToken::new(),
+            leave: CancellationToken::new(),
+            backlog: Arc::default(),
+            pressure: Arc::default(),
+            pause_delay: watch::Sender::new(None),
         }
     }
 
@@ -62,6 +78,11 @@ impl NodeContext {
         self.tracker.spawn(async move {
             tokio::select! { biased; () = stop.cancelled() => {}, () = task => {} }
         });
+    }
+
+    /// Records why the node has to stop. Only the first reason is kept.
+    pub(crate) fn fail(&self, why: anyhow::Error) {
+        fail(&self.fatal, why);
     }
 
     /// Returns the context for the node's listeners.

@@ -6,27 +6,32 @@ use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::{self, Next};
 use axum::response::Response;
+use fanfare_cluster::Cluster;
 use fanfare_edge::config::SessionLimits;
 use fanfare_gateway::PollShortcut;
 use fanfare_host::{Listener, PeerCertificate};
 use fanfare_http::{ClientLimits, Limits, accept};
 use fanfare_rpc::client::ClientSettings;
+use fanfare_rpc::edges::{SHARED_CERTIFICATE_NAME, SharedCertificate};
 use fanfare_rpc::identity::Local;
 use fanfare_rpc::proof::Proof;
 use fanfare_rpc::public::Remote;
-use fanfare_rpc::server::{PeerServices, Routes, peer_routes};
+use fanfare_rpc::server::{EdgeService, PeerServices, Routes, peer_routes};
 use std::net::SocketAddr;
 
 use super::base::NodeContext;
 use super::deferred_router::DeferredRouter;
 use super::grpc_guard::guarded;
 use super::shared::Shared;
-use crate::config::Edge;
+use crate::config::{Config, Edge};
 use crate::descriptors::DescriptorBudget;
 use crate::metrics::{Exposition, Metrics};
 use crate::ops::{self, Ops};
 use crate::raft_transport::RaftService;
 use crate::tls::Names;
+
+/// The call in which an edge node states its name.
+const EDGE_LINK_PATH: &str = "/fanfare.peer.v1.Edges/Link";
 
 /// Serves the peer and ops ports, which a node needs before it has joined a cluster.
 pub(crate) fn serve_internal(
@@ -43,6 +48,14 @@ pub(crate) fn serve_internal(
         tasks: shared.tracker.unwatched(),
         close: shared.close.clone(),
     });
+    let node = Arc::downgrade(shared);
+    let edges = EdgeService {
+        local: shared.local.clone(),
+        host: shared.cluster.edge_host(),
+        status: Box::new(move || Some(node.upgrade()?.storage_admin()?.status())),
+        close: shared.close.clone(),
+    };
+    let peers = edges.add_to(peers);
     let check = PeerIdentityCheck {
         cluster: shared.config.cluster.clone(),
         local: shared.local.clone(),
@@ -51,13 +64,25 @@ pub(crate) fn serve_internal(
     let peers = router(peers).layer(middleware::from_fn_with_state(Arc::new(check), verify_peer));
     let peers = DeferredRouter::new(|_| peers);
     open(shared, "peer", peer, peers, peer_limits());
+    let cluster = Some(shared.cluster.clone());
+    serve_ops(shared, &shared.config, cluster, operators, extra);
+}
+
+/// Serves all routes of the ops port. `cluster` is `None` on an edge node.
+pub(crate) fn serve_ops(
+    base: &NodeContext,
+    config: &Config,
+    cluster: Option<Cluster>,
+    operators: &DeferredRouter,
+    extra: Router,
+) {
     let state = Ops {
-        health: shared.health.clone(),
-        metrics: Exposition::new(Arc::clone(&shared.metrics)),
-        cluster: shared.cluster.clone(),
-        close: shared.close.clone(),
+        health: base.health.clone(),
+        metrics: Exposition::new(Arc::clone(&base.metrics)),
+        cluster,
+        close: base.close.clone(),
     };
-    let gate = ops::Gate::new(&shared.config.ops);
+    let gate = ops::Gate::new(&config.ops);
     operators.serve(ops::router(Arc::new(state), extra, gate));
 }
 
@@ -78,6 +103,11 @@ async fn verify_peer(
     let Some(shown) = request.extensions().get::<PeerCertificate>().cloned() else {
         return next.run(request).await;
     };
+    if request.uri().path() == EDGE_LINK_PATH
+        && shown.is_for(&Names::of(&check.cluster, SHARED_CERTIFICATE_NAME).node)
+    {
+        request.extensions_mut().insert(SharedCertificate);
+    }
     let call_check = Arc::clone(&check);
     let proof = Proof(Arc::new(move |node| {
         let matches = shown.is_for(&Names::of(&call_check.cluster, node).node);

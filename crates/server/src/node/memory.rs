@@ -4,11 +4,11 @@
 mod budgets;
 mod guard;
 
-use std::sync::Arc;
-
+use fanfare_cluster::Cluster;
 use fanfare_host::{MemoryUse, memory_use};
 
-use super::shared::Shared;
+use super::base::NodeContext;
+use crate::config::Config;
 pub use budgets::Budgets;
 use guard::{Decision, Guard};
 
@@ -16,39 +16,42 @@ use guard::{Decision, Guard};
 /// threshold, so that a node that stays near its limit does not flood the log.
 const RECOVERED_PERCENT: u64 = 85;
 
-/// Monitors memory use until the node stops.
-pub(super) async fn watch(shared: Arc<Shared>) {
+/// Monitors memory use until the node stops. `cluster` is `None` on an edge node, which has no history.
+pub(super) async fn watch(node: NodeContext, config: Config, cluster: Option<Cluster>) {
     // Some systems do not report memory use.
     let Some(mut memory) = memory_use() else {
         return;
     };
-    if let Some(warning) = budgets::exceeding(&shared.config, memory.most) {
+    if let Some(warning) = budgets::exceeding(&config, memory.most) {
         tracing::warn!("{warning}");
     }
-    let mut budget = shared.config.history.budget;
+    let mut budget = config.history.budget;
     let mut guard = Guard::new(budget);
     let mut warned = false;
     loop {
-        let decision = guard.measured(shared.clock.now(), memory);
-        apply(&shared, memory, decision);
+        let decision = guard.measured(node.clock.now(), memory);
+        apply(&node, memory, decision);
         warned = report(warned, decision.high, memory);
-        if decision.history_budget != budget {
-            change_budget(&shared, budget, decision.history_budget);
+        if let Some(cluster) = cluster
+            .as_ref()
+            .filter(|_| decision.history_budget != budget)
+        {
+            change_budget(cluster, budget, decision.history_budget);
             budget = decision.history_budget;
         }
-        shared.clock.sleep(decision.next).await;
+        node.clock.sleep(decision.next).await;
         // A measurement fails while the process has no file descriptor left.
         memory = memory_use().unwrap_or(memory);
     }
 }
 
-fn apply(shared: &Shared, MemoryUse { resident, most }: MemoryUse, decision: Decision) {
-    let gauges = &shared.metrics.gauges;
+fn apply(node: &NodeContext, MemoryUse { resident, most }: MemoryUse, decision: Decision) {
+    let gauges = &node.metrics.gauges;
     gauges.memory.set(resident);
     gauges.memory_limit.set(most);
     gauges.history_budget.set(decision.history_budget);
-    shared.pressure.allow(decision.allowance);
-    shared.pressure.set(decision.high);
+    node.pressure.allow(decision.allowance);
+    node.pressure.set(decision.high);
 }
 
 /// Logs when memory runs short and when it recovers. Returns whether the warning still applies.
@@ -70,8 +73,8 @@ fn report(warned: bool, high: bool, MemoryUse { resident, most }: MemoryUse) -> 
     warned
 }
 
-fn change_budget(shared: &Shared, from: u64, to: u64) {
-    shared.cluster.set_history_budget(to);
+fn change_budget(cluster: &Cluster, from: u64, to: u64) {
+    cluster.set_history_budget(to);
     let mib = to >> 20;
     match to < from {
         true => tracing::warn!(

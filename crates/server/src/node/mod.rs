@@ -2,8 +2,10 @@
 //! listeners and connector are arguments.
 
 mod base;
+mod client_services;
 mod deferred_router;
 mod early;
+mod edge_node;
 mod grpc_guard;
 mod leave;
 mod listeners;
@@ -31,7 +33,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use crate::admin::leaders;
-use crate::config::Config;
+use crate::config::{Config, Role};
 pub use crate::deps::{Deps, Listeners};
 use crate::descriptors::DescriptorBudget;
 use crate::gauges::replica_reports;
@@ -40,6 +42,7 @@ use crate::keys;
 use crate::tls;
 use base::NodeContext;
 use early::Public;
+use edge_node::EdgeNode;
 pub use leave::Removed;
 pub use memory::Budgets;
 use shared::Shared;
@@ -74,11 +77,19 @@ pub struct Fatal(pub Arc<anyhow::Error>);
 
 /// A running node. Dropping it does not stop its tasks; call [`Node::shutdown`] for that.
 pub struct Node {
-    shared: Arc<Shared>,
+    parts: Parts,
+    health: Health,
     addresses: Addresses,
     fatal: watch::Receiver<Option<Fatal>>,
+    /// Always `None` on an edge node.
     running: watch::Receiver<Option<Arc<running::RunningNode>>>,
     reload: watch::Sender<()>,
+}
+
+/// The state of a node that depends on its role.
+enum Parts {
+    Storage(Arc<Shared>),
+    Edge(Arc<EdgeNode>),
 }
 
 impl Node {
@@ -98,7 +109,11 @@ impl Node {
         for doubt in config.doubts() {
             tracing::warn!("{doubt}");
         }
-        let addresses = shared::addresses(&config, &deps.listeners)?;
+        let mut addresses = shared::addresses(&config, &deps.listeners)?;
+        if config.role == Role::Edge {
+            addresses.peer.clear();
+            config.history.budget = 0;
+        }
         let (fatal_tx, fatal) = watch::channel(None);
         let (running_tx, running) = watch::channel(None);
         let (clock, rng) = (Arc::clone(&deps.clock), Arc::clone(&deps.rng));
@@ -112,35 +127,40 @@ impl Node {
         let listener_context = base.listener_context();
         let public = Public::open(&base, &config, &mode, ports.edge, ports.grpc)?;
         let operators = early::operators(&base, &config, ports.ops);
-        let shared = Shared::build(
-            base,
-            config,
-            tokens,
-            disk,
-            connector,
-            addresses.clone(),
-            &mode,
-        )
-        .await;
-        let shared = Arc::new(shared.inspect_err(|_| {
-            listener_context.stop.cancel();
-            listener_context.abort.cancel();
-        })?);
-        shared.run(pauses::watch(Arc::clone(&shared)));
-        shared.run(memory::watch(Arc::clone(&shared)));
+        let session_limit = u64::try_from(config.edge.max_sessions).unwrap_or(u64::MAX);
+        base.metrics.gauges.sessions_limit.set(session_limit);
+        let extra = mode.routes.clone().unwrap_or_default();
+        let (context, settings, own) = (base.clone(), config.clone(), addresses.clone());
+        let (parts, cluster) = match config.role {
+            Role::Edge => {
+                listeners::serve_ops(&base, &config, None, &operators, extra);
+                let node = EdgeNode::start(base, config, tokens, connector, own, (public, mode));
+                (Parts::Edge(node), None)
+            }
+            Role::Storage => {
+                let shared = Shared::build(base, config, tokens, disk, connector, own, &mode).await;
+                let shared = Arc::new(shared.inspect_err(|_| {
+                    listener_context.stop.cancel();
+                    listener_context.abort.cancel();
+                })?);
+                let cluster = shared.cluster.clone();
+                shared.health.set_cluster(cluster.clone());
+                listeners::serve_internal(&shared, ports.peer, &operators, extra);
+                let startup = startup::run(Arc::clone(&shared), mode, public, running_tx);
+                shared.tracker.spawn(startup);
+                (Parts::Storage(shared), Some(cluster))
+            }
+        };
+        context.run(pauses::watch(context.clone()));
+        context.run(memory::watch(context.clone(), settings, cluster));
         let reload = watch::Sender::new(());
         if let Some(key_reloader) = key_reloader {
-            shared.run(key_reloader.run(reload.subscribe()));
+            context.run(key_reloader.run(reload.subscribe()));
         }
-        shared.run(certificates.run(reload.subscribe()));
-        let extra = mode.routes.clone().unwrap_or_default();
-        shared.health.set_cluster(shared.cluster.clone());
-        listeners::serve_internal(&shared, ports.peer, &operators, extra);
-        shared
-            .tracker
-            .spawn(startup::run(Arc::clone(&shared), mode, public, running_tx));
+        context.run(certificates.run(reload.subscribe()));
         Ok(Self {
-            shared,
+            parts,
+            health: context.health,
             addresses,
             fatal,
             running,
@@ -162,15 +182,21 @@ impl Node {
 
     /// Returns the node's health, which decides whether clients should be sent here.
     pub fn health(&self) -> &Health {
-        &self.shared.health
+        &self.health
     }
 
     /// Waits until the node is ready, or returns the reason why it has to stop.
     pub async fn ready(&self) -> Result<(), Fatal> {
         let mut running = self.running.clone();
+        let joined = async {
+            match &self.parts {
+                Parts::Storage(_) => drop(running.wait_for(Option::is_some).await),
+                Parts::Edge(node) => node.joined().await,
+            }
+        };
         tokio::select! { biased;
             fatal = self.ended() => Err(fatal),
-            _ = running.wait_for(Option::is_some) => Ok(()),
+            () = joined => Ok(()),
         }
     }
 
@@ -218,16 +244,24 @@ impl Node {
     /// deadline within `grace`. If the node is still starting, startup is cancelled and the parts
     /// that exist are stopped.
     pub fn shutdown(self, grace: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(async move { stop::stop(&self.shared, self.running, grace).await })
+        Box::pin(async move {
+            match &self.parts {
+                Parts::Storage(shared) => stop::stop(shared, self.running, grace).await,
+                Parts::Edge(node) => node.stop(grace).await,
+            }
+        })
     }
 }
 
-/// Lowers `edge.max_sessions` to what the file descriptor limit allows.
+/// Lowers `edge.max_sessions` and `peer.max_edges` to what the file descriptor limit allows.
 fn fit_descriptors(config: &mut Config) {
     let Some(limit) = descriptor_limit() else {
         return;
     };
-    let sessions = DescriptorBudget::new(limit).sessions;
+    let DescriptorBudget {
+        sessions, edges, ..
+    } = DescriptorBudget::new(limit);
+    config.peer.max_edges = config.peer.max_edges.min(edges);
     let max_sessions = &mut config.edge.max_sessions;
     if *max_sessions > sessions {
         tracing::warn!(

@@ -1,12 +1,11 @@
 //! Detects and reports process pauses. A process that was stopped or got no CPU time has missed
 //! heartbeats and kept its clients waiting, and nothing else would explain why.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::pause::{Pause, PauseStats, PauseWarning, Pauses};
 
-use super::shared::Shared;
+use super::base::NodeContext;
 
 const CAUSES: &str = "it was stopped, its machine was paused, or it got no CPU time";
 /// The minimum average delay that is reported to the cluster. Shorter delays are normal under load,
@@ -14,13 +13,13 @@ const CAUSES: &str = "it was stopped, its machine was paused, or it got no CPU t
 const MIN_REPORTED_DELAY: Duration = Duration::from_millis(25);
 
 /// Watches for pauses until the node stops.
-pub(super) async fn watch(shared: Arc<Shared>) {
+pub(super) async fn watch(node: NodeContext) {
     let (mut pauses, mut pause_stats) = (Pauses::default(), PauseStats::default());
     loop {
-        let due = shared.clock.now() + Pauses::TICK_INTERVAL;
-        shared.clock.sleep_until(due).await;
-        let now = shared.clock.now();
-        shared.backlog.record_tick(now);
+        let due = node.clock.now() + Pauses::TICK_INTERVAL;
+        node.clock.sleep_until(due).await;
+        let now = node.clock.now();
+        node.backlog.record_tick(now);
         let Pause { duration, warning } = pauses.record_tick(due, now);
         if let Some(recent) = pause_stats.record_tick(duration, now) {
             let remark = recent.map(|recent| {
@@ -29,11 +28,11 @@ pub(super) async fn watch(shared: Arc<Shared>) {
                     "its process did not run for {paused:.1} of the last {period:.0} s: {CAUSES}"
                 )
             });
-            shared.metrics.remarks.set("its process", remark);
+            node.metrics.remarks.set("its process", remark);
             let wait = recent
                 .map(|recent| recent.wait)
                 .filter(|wait| *wait >= MIN_REPORTED_DELAY);
-            shared.pause_delay.send_if_modified(|known| {
+            node.pause_delay.send_if_modified(|known| {
                 let should_notify = known.is_some() || wait.is_some();
                 *known = should_notify.then_some(wait.unwrap_or_default());
                 should_notify
@@ -42,7 +41,7 @@ pub(super) async fn watch(shared: Arc<Shared>) {
         if duration.is_zero() {
             continue;
         }
-        shared.metrics.pauses.add(duration);
+        node.metrics.pauses.add(duration);
         match warning {
             Some(PauseWarning::Once(duration)) => {
                 let seconds = duration.as_secs_f64();

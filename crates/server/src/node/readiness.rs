@@ -8,17 +8,31 @@ use fanfare_cluster::ClusterHandle;
 use fanfare_core::readiness::{Other, Reach, Readiness, ReadinessInput, Reason};
 use fanfare_rpc::server;
 
+use super::base::NodeContext;
 use super::shared::Shared;
 use crate::admin::leaders;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Checks readiness until the node stops.
+/// Checks the readiness of a storage node until it stops.
 pub(super) async fn follow(shared: Arc<Shared>, handle: ClusterHandle, grpc: server::Health) {
-    let mut readiness = Readiness::new(shared.config.raft.election);
+    let election = shared.config.raft.election;
+    let report = |reach| drop(shared.reach.send_replace(reach));
+    check(&shared, election, &grpc, || facts(&shared, &handle), report).await;
+}
+
+/// Checks readiness until the node stops. `report` receives what the node can serve while it is ready.
+pub(super) async fn check(
+    shared: &NodeContext,
+    election: Duration,
+    grpc: &server::Health,
+    facts: impl Fn() -> ReadinessInput,
+    report: impl Fn(Option<Reach>),
+) {
+    let mut readiness = Readiness::new(election);
     let mut published = None;
     loop {
-        let facts = facts(&shared, &handle);
+        let facts = facts();
         let problem = readiness.evaluate(shared.clock.now(), &facts);
         shared.health.set_problem(problem);
         let verdict = shared.health.ready();
@@ -31,9 +45,7 @@ pub(super) async fn follow(shared: Arc<Shared>, handle: ClusterHandle, grpc: ser
             .remarks
             .set(u64::try_from(remarks).unwrap_or(u64::MAX));
         gauges.informed.set(u64::from(facts.reach.informed));
-        shared
-            .reach
-            .send_replace(verdict.ok().map(|()| facts.reach));
+        report(verdict.ok().map(|()| facts.reach));
         if published != Some(verdict) {
             match verdict {
                 Ok(()) => tracing::info!("ready"),

@@ -13,7 +13,7 @@ use fanfare_edge::token::Keys;
 use fanfare_gateway::config::{GatewayConfig, Hosts, Origins};
 
 use super::Mode;
-use crate::config::{Allowed, Auth, Config, Edge, OneOrMany, origins};
+use crate::config::{Allowed, Auth, Config, Edge, OneOrMany, Role, origins};
 
 /// Returns the settings of the HTTP API.
 pub(super) fn gateway(config: &Config, mode: &Mode) -> GatewayConfig {
@@ -51,10 +51,12 @@ pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
         bytes: config.presence.bytes,
         ..PresenceConfig::default()
     };
+    let node_name = (config.role == Role::Edge).then(|| config.name.clone());
     let config = &config.edge;
     Ok(EdgeConfig {
         auth,
         presence,
+        node_name,
         trusted_proxies: networks(&config.trusted_proxies)?,
         requests: Rate::of(config.per_ip.requests),
         publish: PublishLimits {

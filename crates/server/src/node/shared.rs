@@ -6,7 +6,6 @@ use std::io;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use fanfare_cluster::{Admission, Cluster, Routes};
@@ -14,23 +13,21 @@ use fanfare_consensus::barrier::Barriers;
 use fanfare_consensus::{GroupDeps, OnPoison, Pace, RaftServer, Reserve, Store, StoreOptions};
 use fanfare_core::checksums::Reports;
 use fanfare_core::id::NodeId;
-use fanfare_core::pause::Backlog;
 use fanfare_core::readiness::Reach;
 use fanfare_core::repair::Copy;
 use fanfare_core::view::{Addresses, View};
 use fanfare_edge::config::Tokens;
-use fanfare_edge::limits::Pressure;
 use fanfare_host::{Connector, Disk, Operation, PowerLost, run_blocking_for};
 use fanfare_rpc::client::{ClientSettings, PeerClients};
 use fanfare_rpc::identity::{Identity, Local};
 use fanfare_rpc::members::ReplicaStatus;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 use super::base::{NodeContext, fail};
 use super::running::StartedParts;
 use super::settings::access;
 use super::{Budgets, Listeners, Mode};
+use crate::admin::StorageAdmin;
 use crate::config::Config;
 use crate::deferred_peer::DeferredPeer;
 use crate::health::Condition;
@@ -50,10 +47,6 @@ pub(crate) struct Shared {
     pub(crate) config: Config,
     /// How tokens are verified, or `None` if no key is configured.
     pub(crate) tokens: Option<Tokens>,
-    /// Estimates how long requests have waited unread.
-    pub(crate) backlog: Arc<Backlog>,
-    /// Whether the node is short of memory.
-    pub(crate) pressure: Arc<Pressure>,
     pub(crate) groups: GroupDeps,
     pub(crate) cluster: Cluster,
     pub(crate) barriers: Barriers,
@@ -67,15 +60,11 @@ pub(crate) struct Shared {
     pub(crate) replicas: watch::Sender<Vec<ReplicaStatus>>,
     pub(crate) copies: watch::Sender<Vec<Copy>>,
     pub(crate) reach: watch::Sender<Option<Reach>>,
-    /// The average delay that process pauses cause, or `None` if the process has never paused.
-    pub(crate) pause_delay: watch::Sender<Option<Duration>>,
     /// The nodes whose disks are full.
     pub(crate) full: watch::Sender<BTreeSet<NodeId>>,
     /// What other nodes report about the state of their replicas.
     pub(crate) reports: watch::Sender<Arc<Reports>>,
     pub(crate) started: StartedParts,
-    /// Cancelled when shutdown begins, which aborts a startup that is in progress.
-    pub(crate) leave: CancellationToken,
 }
 
 impl Deref for Shared {
@@ -133,7 +122,6 @@ impl Shared {
         let (replicas, replicas_rx) = watch::channel(Vec::new());
         let (copies, copies_rx) = watch::channel(Vec::new());
         let (reach, reach_rx) = watch::channel(None);
-        let (pause_delay, pause_delay_rx) = watch::channel(None);
         let deps = fanfare_cluster::Deps {
             groups: groups.clone(),
             disk,
@@ -144,7 +132,7 @@ impl Shared {
             replicas: replicas_rx,
             copies: copies_rx,
             reach: reach_rx,
-            pause_delay: pause_delay_rx,
+            pause_delay: base.pause_delay.subscribe(),
             access: access(&config, tokens.as_ref()),
             barriers: mode.barriers.clone(),
             stop: base.stop.clone(),
@@ -157,6 +145,7 @@ impl Shared {
         );
         membership.cluster.clone_from(&config.cluster);
         membership.history_budget = config.history.budget;
+        membership.max_edges = config.peer.max_edges;
         membership.version = crate::VERSION.to_owned();
         membership.group = membership.group.with_election_timeout(config.raft.election);
         membership.times = mode.times.unwrap_or_default();
@@ -171,8 +160,6 @@ impl Shared {
             base,
             config,
             tokens,
-            backlog: Arc::default(),
-            pressure: Arc::default(),
             groups,
             cluster: Cluster::new(membership, deps),
             barriers: mode.barriers.clone(),
@@ -185,17 +172,20 @@ impl Shared {
             replicas,
             copies,
             reach,
-            pause_delay,
             full: watch::Sender::new(BTreeSet::new()),
             reports: watch::Sender::new(Arc::default()),
             started: StartedParts::default(),
-            leave: CancellationToken::new(),
         })
     }
 
-    /// Records why the node has to stop. Only the first reason is kept.
-    pub(crate) fn fail(&self, why: anyhow::Error) {
-        fail(&self.fatal, why);
+    /// Returns the storage node's part of the admin service, once the broker has started.
+    pub(crate) fn storage_admin(&self) -> Option<StorageAdmin> {
+        Some(StorageAdmin {
+            handle: self.started.handle.get()?.clone(),
+            broker: Arc::clone(self.started.broker.get()?),
+            clock: Arc::clone(&self.clock),
+            health: self.health.clone(),
+        })
     }
 }
 

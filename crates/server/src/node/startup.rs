@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use axum::Router;
 use fanfare_broker::{Broker, BrokerDeps, BrokerOptions};
 use fanfare_cluster::{ClusterHandle, InitError, PeerState};
 use fanfare_consensus::barrier::Barrier;
@@ -14,19 +13,16 @@ use fanfare_core::checksums::Reports;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::placement::meta_voters;
 use fanfare_core::view::{Command, Outcome};
-use fanfare_edge::Edge;
-use fanfare_edge::config::EdgeDeps;
-use fanfare_gateway::GrpcApi;
 use fanfare_rpc::identity::Identity;
 use fanfare_rpc::members::{HandOver, ReplicaStatus};
-use fanfare_rpc::server::{self, PublicServices, public_routes};
 use tokio::sync::watch;
 
+use super::client_services::ClientServices;
 use super::early::Public;
 use super::running::RunningNode;
 use super::shared::Shared;
-use super::{Mode, leave, listeners, readiness, settings};
-use crate::admin::{Admin, Rules, SubjectRevoker, alive};
+use super::{Mode, leave, readiness};
+use crate::admin::{RoleAdmin, alive};
 use crate::gauges::{applied, replica_report};
 use crate::health::Condition;
 
@@ -36,8 +32,6 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 const COMPARE_EVERY: u32 = 4;
 /// Number of reports between two checks of how far the replicas' logs extend.
 const COPIES_EVERY: u32 = 4;
-/// Maximum size of a gRPC message: the largest payload plus its envelope.
-const MAX_MESSAGE: usize = 1 << 20;
 
 /// How long a node that requires credentials waits for its cluster before it authorizes
 /// administrators by its last known view.
@@ -102,23 +96,16 @@ async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Opti
         handle.clone(),
     ));
     shared.run(transfer_leaderships(handle.clone(), Arc::clone(&broker)));
-    let edge = Arc::new(edge(shared, &handle).await?);
+    let storage = shared
+        .storage_admin()
+        .context("the broker has not started")?;
+    let (role, tokens) = (RoleAdmin::Storage(storage), shared.tokens.clone());
+    let clients =
+        ClientServices::build(shared, &shared.config, tokens, &shared.clients, role).await?;
+    let (edge, health) = (Arc::clone(&clients.edge), clients.grpc_health.clone());
     shared.started.edge.get_or_init(|| Arc::clone(&edge));
-    let extra = [&mode.routes, &mode.page].into_iter().flatten().cloned();
-    let gateway = &public.gateway;
-    let pages = extra
-        .reduce(Router::merge)
-        .map(|pages| gateway.pages(pages));
-    let (routes, health) = services(shared, &handle, &broker, &edge)?;
-    let routes = listeners::router(routes);
-    let admin_routes = routes.clone();
-    let serve = || {
-        if let Some(pages) = pages {
-            public.edge.serve(pages.fallback_service(gateway.router()));
-        }
-        gateway.start(Edge::clone(&edge));
-        public.grpc.serve(routes);
-    };
+    let admin_routes = clients.grpc.clone();
+    let serve = || clients.serve(public, mode);
     // A node that checks credentials must not serve before it is admitted, because only then does
     // it know what was revoked while it was down.
     let deferred_serve = if shared.config.insecure_open {
@@ -226,9 +213,6 @@ async fn transfer_leaderships(handle: ClusterHandle, broker: Arc<Broker>) {
 
 /// Periodically reports the state of this node's replicas to the cluster and to the metrics.
 async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle) {
-    let session_limit = u64::try_from(shared.config.edge.max_sessions);
-    let limit = &shared.metrics.gauges.sessions_limit;
-    limit.set(session_limit.unwrap_or(u64::MAX));
     let budget = shared.config.history.budget;
     shared.metrics.gauges.history_budget.set(budget);
     let mut rounds = 0_u32;
@@ -244,6 +228,9 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
                 .capacity
                 .duplicate_names
                 .set(handle.duplicate_names());
+            let (connected, refused) = handle.edge_node_counts();
+            shared.metrics.edge_nodes.connected.set(connected as u64);
+            shared.metrics.edge_nodes.refused.set(refused);
         }
         let rows: Vec<ReplicaStatus> = held.into_iter().map(replica_report).collect();
         if rounds.is_multiple_of(COMPARE_EVERY) {
@@ -309,7 +296,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
             }
         });
     });
-    let defaults = BrokerOptions::default();
+    let (defaults, edges) = (BrokerOptions::default(), handle.clone());
     let deps = BrokerDeps {
         node: handle.identity().node,
         groups: shared.groups.clone(),
@@ -318,6 +305,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
         propose,
         full: shared.full.subscribe(),
         reports: shared.reports.subscribe(),
+        edge_nodes: Arc::new(move || edges.edge_nodes_with_members()),
         barriers: shared.barriers.clone(),
         metrics: Arc::clone(&shared.metrics.broker),
         options: BrokerOptions {
@@ -331,70 +319,4 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
     Broker::build(deps)
         .await
         .context("the broker failed to start")
-}
-
-async fn edge(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Edge> {
-    let mut settings = settings::edge(&shared.config)?;
-    settings.auth.tokens.clone_from(&shared.tokens);
-    settings.auth.revoker = Some(Arc::new(revoker(shared, handle)));
-    settings.presence.restarted = handle.identity().generation.0 > 1;
-    let deps = EdgeDeps {
-        clock: Arc::clone(&shared.clock),
-        rng: Arc::clone(&shared.rng),
-        node: handle.identity().node,
-        view: handle.view(),
-        peers: Arc::new(shared.clients.clone()),
-        tracker: shared.tracker.clone(),
-        stop: shared.stop.clone(),
-        metrics: Arc::clone(&shared.metrics.edge),
-        backlog: Arc::clone(&shared.backlog),
-        pressure: Arc::clone(&shared.pressure),
-    };
-    Edge::build(settings, deps)
-        .await
-        .context("the edge failed to start")
-}
-
-fn revoker(shared: &Shared, handle: &ClusterHandle) -> SubjectRevoker {
-    let clock = Arc::clone(&shared.clock);
-    SubjectRevoker::new(handle.clone(), clock, &shared.config.auth)
-}
-
-fn services(
-    shared: &Arc<Shared>,
-    handle: &ClusterHandle,
-    broker: &Arc<Broker>,
-    edge: &Edge,
-) -> Result<(server::Routes, server::Health)> {
-    let rules = Arc::new(Rules(handle.clone()));
-    let api = Arc::new(GrpcApi::new(edge.clone()));
-    let topics = edge.topic_admin(api.admin_gate(), rules);
-    let rng = Arc::clone(&shared.rng);
-    let admin = Admin {
-        handle: handle.clone(),
-        broker: Arc::clone(broker),
-        topics: Arc::clone(&topics),
-        gate: api.admin_gate(),
-        tracker: shared.tracker.without_panic_handler(),
-        stop: shared.stop.clone(),
-        roster: edge.roster(),
-        metrics: Arc::clone(&shared.metrics),
-        clock: Arc::clone(&shared.clock),
-        health: shared.health.clone(),
-        rng: Arc::clone(&shared.rng),
-        revoker: revoker(shared, handle),
-    };
-    let services = PublicServices {
-        publisher: api.clone(),
-        subscriber: api.clone(),
-        history: api.clone(),
-        presence: api.clone(),
-        topics,
-        cluster: Arc::new(admin),
-        gate: api.gate(),
-        request_ids: Arc::new(move || format!("r-{:016x}", rng.next_u64())),
-        tasks: shared.tracker.unwatched(),
-        max_message: MAX_MESSAGE,
-    };
-    public_routes(services).context("the gRPC services")
 }

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_host::Clock;
+use fanfare_rpc::client::PeerClients;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::watch;
 
+use super::base::NodeContext;
 use super::running::{RunningNode, StartedParts};
 use super::shared::Shared;
 use crate::admin::leaderless_after_stop;
@@ -14,7 +16,7 @@ use crate::admin::leaderless_after_stop;
 /// Time allowed for handing over leaderships.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time allowed for announcing the shutdown to the cluster.
-const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time allowed for streams to close after their sessions have ended.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time allowed for the snapshots that speed up the next start.
@@ -99,15 +101,7 @@ pub(crate) async fn stop(
         replicas.boxed(),
     )
     .await;
-    let closed = shared.connections.wait();
-    stage("closing connections", CLOSE_TIMEOUT, closed.boxed()).await;
-    shared.stop.cancel();
-    shared.clients.close();
-    let ended = async {
-        shared.connections.wait().await;
-        shared.tracker.wait().await;
-    };
-    stage("ending tasks", STOP_TIMEOUT, ended.boxed()).await;
+    end_tasks(shared, &shared.clients).await;
     // If this times out, a write may still be in flight, so the directory stays locked until the
     // process exits.
     let closed = shared.groups.store.close();
@@ -115,8 +109,21 @@ pub(crate) async fn stop(
     tracing::info!("stopped");
 }
 
+/// Waits for the connections to close, and then ends all tasks. The listeners must be closed.
+pub(super) async fn end_tasks(node: &NodeContext, clients: &PeerClients) {
+    let (clock, closed) = (&*node.clock, node.connections.wait());
+    run_stage(clock, "closing connections", CLOSE_TIMEOUT, closed.boxed()).await;
+    node.stop.cancel();
+    clients.close();
+    let ended = async {
+        node.connections.wait().await;
+        node.tracker.wait().await;
+    };
+    run_stage(clock, "ending tasks", STOP_TIMEOUT, ended.boxed()).await;
+}
+
 /// Runs one stage, and abandons it with a warning if it takes longer than `within`.
-async fn run_stage(
+pub(super) async fn run_stage(
     clock: &dyn Clock,
     name: &'static str,
     within: Duration,

@@ -1,0 +1,121 @@
+//! Builds what a node of either role offers to clients: the edge, and the gRPC services.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use axum::Router;
+use fanfare_edge::Edge;
+use fanfare_edge::config::{EdgeDeps, Tokens};
+use fanfare_gateway::GrpcApi;
+use fanfare_rpc::client::PeerClients;
+use fanfare_rpc::server::{self, PublicServices, public_routes};
+
+use super::base::NodeContext;
+use super::early::Public;
+use super::{Mode, listeners, settings};
+use crate::admin::{Admin, RoleAdmin, Rules, SubjectRevoker};
+use crate::config::Config;
+
+/// Maximum size of a gRPC message: the largest payload plus its envelope.
+const MAX_MESSAGE: usize = 1 << 20;
+
+/// The services behind the public ports.
+pub(crate) struct ClientServices {
+    pub(crate) edge: Arc<Edge>,
+    pub(crate) grpc: Router,
+    pub(crate) grpc_health: server::Health,
+}
+
+impl ClientServices {
+    /// Starts the edge. No client reaches it before [`serve`](Self::serve).
+    pub(crate) async fn build(
+        node: &NodeContext,
+        config: &Config,
+        tokens: Option<Tokens>,
+        peers: &PeerClients,
+        role: RoleAdmin,
+    ) -> Result<Self> {
+        let metadata = role.metadata();
+        let revoker =
+            SubjectRevoker::new(Arc::clone(&metadata), Arc::clone(&node.clock), &config.auth);
+        let mut settings = settings::edge(config)?;
+        settings.auth.tokens = tokens;
+        settings.auth.revoker = Some(Arc::new(revoker.clone()));
+        // The earlier run of an edge node has another ID, under which leaders wait for its members.
+        settings.presence.restarted = match &role {
+            RoleAdmin::Storage(storage) => storage.handle.identity().generation.0 > 1,
+            RoleAdmin::Edge(_) => false,
+        };
+        let deps = EdgeDeps {
+            clock: Arc::clone(&node.clock),
+            rng: Arc::clone(&node.rng),
+            node: metadata.node(),
+            view: metadata.view(),
+            peers: Arc::new(peers.clone()),
+            tracker: node.tracker.clone(),
+            stop: node.stop.clone(),
+            metrics: Arc::clone(&node.metrics.edge),
+            backlog: Arc::clone(&node.backlog),
+            pressure: Arc::clone(&node.pressure),
+        };
+        let edge = Edge::build(settings, deps).await;
+        let edge = Arc::new(edge.context("the edge failed to start")?);
+        let (routes, grpc_health) = grpc_routes(node, &edge, role, revoker)?;
+        Ok(Self {
+            edge,
+            grpc: listeners::router(routes),
+            grpc_health,
+        })
+    }
+
+    /// Makes the public ports serve clients.
+    pub(crate) fn serve(&self, public: &Public, mode: &Mode) {
+        let gateway = &public.gateway;
+        let extra = [&mode.routes, &mode.page].into_iter().flatten().cloned();
+        if let Some(pages) = extra.reduce(Router::merge) {
+            let pages = gateway.pages(pages);
+            public.edge.serve(pages.fallback_service(gateway.router()));
+        }
+        gateway.start(Edge::clone(&self.edge));
+        public.grpc.serve(self.grpc.clone());
+    }
+}
+
+fn grpc_routes(
+    node: &NodeContext,
+    edge: &Edge,
+    role: RoleAdmin,
+    revoker: SubjectRevoker,
+) -> Result<(server::Routes, server::Health)> {
+    let rules = Arc::new(Rules(role.metadata()));
+    let api = Arc::new(GrpcApi::new(edge.clone()));
+    let topics = edge.topic_admin(api.admin_gate(), rules);
+    let rng = Arc::clone(&node.rng);
+    let admin = Admin {
+        handle: role.metadata(),
+        role,
+        topics: Arc::clone(&topics),
+        gate: api.admin_gate(),
+        tracker: node.tracker.without_panic_handler(),
+        stop: node.stop.clone(),
+        roster: edge.roster(),
+        metrics: Arc::clone(&node.metrics),
+        clock: Arc::clone(&node.clock),
+        health: node.health.clone(),
+        rng: Arc::clone(&node.rng),
+        revoker,
+    };
+    let services = PublicServices {
+        publisher: api.clone(),
+        subscriber: api.clone(),
+        history: api.clone(),
+        presence: api.clone(),
+        topics,
+        cluster: Arc::new(admin),
+        gate: api.gate(),
+        request_ids: Arc::new(move || format!("r-{:016x}", rng.next_u64())),
+        tasks: node.tracker.unwatched(),
+        max_message: MAX_MESSAGE,
+    };
+    public_routes(services).context("the gRPC services")
+}

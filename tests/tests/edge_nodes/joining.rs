@@ -1,0 +1,144 @@
+//! How edge nodes join, are refused, restart and are forgotten.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use fanfare_tests::certificates::Certificates;
+use fanfare_tests::process::{Process, Processes};
+use fanfare_tests::wire::http;
+
+use super::{unready_because, wait_for_status, with_edges};
+use crate::support::{TIMEOUT, command, contains, in_temp_dir, run_to_end, wait_for_metric};
+
+#[test]
+fn an_edge_node_waits_for_its_cluster_and_writes_no_file() -> Result<()> {
+    in_temp_dir(async |dir| {
+        let mut cluster = Processes::laid_out(1, dir)?;
+        let mut edge = cluster.edge("e1")?;
+        edge.env("FANFARE_DATA", &edge.data());
+        edge.start()?;
+        unready_because(&edge, &[&cluster.nodes[0].peer, "cannot reach"]).await?;
+        cluster.nodes[0].start()?;
+        unready_because(&edge, &["fanfare cluster init"]).await?;
+        let init = http::post(&edge.ops, "/cluster/init?shards=2", "text/plain", "").await?;
+        contains(&init.text(), &["this is an edge node"])?;
+
+        cluster.init(2).await?;
+        edge.ready().await?;
+        http::publish(&edge.node.edge, "news", "1").await?;
+
+        // It outlasts its storage node, and registers with the next start of it.
+        cluster.nodes[0].kill()?;
+        unready_because(&edge, &["n1 at", "cannot be reached"]).await?;
+        cluster.nodes[0].start()?;
+        edge.ready().await?;
+        wait_for_metric(&cluster.nodes[0].ops, "fanfare_edge_nodes", 1.0).await?;
+        http::publish(&edge.node.edge, "news", "2").await?;
+        edge.stop(TIMEOUT).await?;
+        ensure!(
+            !edge.data().exists() && !edge.tail().contains("ending tasks"),
+            "{}",
+            edge.tail()
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_killed_edge_node_returns_under_any_name_or_is_forgotten() -> Result<()> {
+    with_edges(2, async |cluster, edges| {
+        edges.iter_mut().try_for_each(Process::kill)?;
+        edges[1].rename("e3");
+        for edge in &mut *edges {
+            edge.start()?;
+            edge.ready().await?;
+            http::publish(&edge.node.edge, "news", "back").await?;
+        }
+        let remaining = ["e1 edge active", "e3 edge active", "n1 storage active"];
+        wait_for_status(&cluster.nodes[0], &remaining).await
+    })
+}
+
+#[test]
+fn a_refused_edge_node_says_why_and_joins_once_it_can() -> Result<()> {
+    in_temp_dir(async |dir| {
+        let limit = |node: &mut Process| node.env("FANFARE_PEER__MAX_EDGES", Path::new("1"));
+        let cluster = Processes::prepared(1, dir, limit)?;
+        cluster.init(2).await?;
+        let mut first = cluster.start_edges(1).await?.remove(0);
+        let mut other = cluster.edge("e2")?;
+        for (name, why) in [
+            ("n1", "n1 is the name of a storage node"),
+            ("e1", "another edge node named e1 is running"),
+            ("e2", "the limit of 1 edge nodes is reached"),
+        ] {
+            other.kill()?;
+            other.rename(name);
+            other.start()?;
+            unready_because(&other, &[why]).await?;
+        }
+        ensure!(cluster.nodes[0].metric("fanfare_edge_nodes").await? <= 1.0);
+        first.stop(TIMEOUT).await?;
+        other.ready().await
+    })
+}
+
+#[test]
+fn an_edge_node_needs_its_own_certificate_or_the_shared_one() -> Result<()> {
+    in_temp_dir(async |dir| {
+        let trusted = Certificates::make(&dir.join("trusted"), &["n1", "e1", "edge"])?;
+        let foreign = Certificates::make(&dir.join("foreign"), &["edge"])?;
+        let present = |node: &mut Process, certificates: &Certificates, name: &str| {
+            for (key, value) in certificates.peer(name) {
+                node.env(&key, &value);
+            }
+        };
+        let cluster = Processes::prepared(1, dir, |node| present(node, &trusted, "n1"))?;
+        cluster.init(2).await?;
+        let start = |name: &str, certificates: &Certificates, certified: &str| {
+            let mut edge = cluster.edge(name)?;
+            present(&mut edge, certificates, certified);
+            edge.start()?;
+            anyhow::Ok(edge)
+        };
+        for (name, certified) in [("e1", "e1"), ("pod-7", "edge")] {
+            let edge = start(name, &trusted, certified)?;
+            edge.ready().await?;
+            http::publish(&edge.node.edge, "news", name).await?;
+        }
+        unready_because(&start("e3", &foreign, "edge")?, &["TLS"]).await?;
+        let mut misnamed = start("e4", &trusted, "e1")?;
+        ensure!(
+            misnamed.exited(TIMEOUT).await? == Some(2),
+            "{}",
+            misnamed.tail()
+        );
+        ensure!(cluster.nodes[0].metric("fanfare_impostors_total").await? == 0.0);
+        Ok(())
+    })
+}
+
+#[test]
+fn an_edge_node_with_a_wrong_configuration_exits_and_says_what_to_correct() -> Result<()> {
+    with_edges(0, async |cluster, _| {
+        let mut edge = cluster.edge("e1")?;
+        edge.env("FANFARE_CLUSTER", Path::new("other"));
+        edge.start()?;
+        ensure!(edge.exited(TIMEOUT).await? == Some(1), "{}", edge.tail());
+        contains(&edge.tail(), &["correct `seeds` or `cluster`"])?;
+
+        let serve = "serve --role edge --cluster tests --name e1 --insecure-open";
+        for (more, why) in [
+            ("", "`seeds`: required"),
+            (" --single-node", "stores nothing"),
+        ] {
+            let line = format!("{serve}{more}");
+            let args: Vec<&str> = line.split(' ').collect();
+            contains(
+                &run_to_end(&mut command(&args)?).await?.exits(2)?.stderr,
+                &[why],
+            )?;
+        }
+        Ok(())
+    })
+}

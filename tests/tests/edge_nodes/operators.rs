@@ -1,0 +1,88 @@
+//! Operator commands about edge nodes, and those that are sent to one.
+
+use anyhow::{Result, ensure};
+use fanfare_tests::wait::{until, within};
+use serde_json::Value;
+
+use super::{unready_because, wait_for_status, with_edges};
+use crate::support::{TIMEOUT, contains, hello, piped, succeeds, wait_for_metric};
+
+#[test]
+fn commands_sent_to_an_edge_node_see_all_nodes_or_say_where_to_go() -> Result<()> {
+    with_edges(2, async |cluster, edges| {
+        let (storage, asked) = (&cluster.nodes[0], &edges[0].node);
+        let all = ["e1 edge active", "e2 edge active", "n1 storage active"];
+        wait_for_status(storage, &all).await?;
+        wait_for_status(&edges[0], &all).await?;
+        wait_for_metric(&storage.ops, "fanfare_edge_nodes", 2.0).await?;
+        wait_for_metric(&edges[0].ops, "fanfare_storage_links", 1.0).await?;
+        succeeds(asked, &["topic", "set", "score.*", "--retain-count", "3"]).await?;
+
+        let mut ws = hello(&edges[1].node.edge, None).await?;
+        // A node that responds slowly is left out, so each command may have to be repeated.
+        let session = until("the session on the other node", TIMEOUT, || async {
+            let top = succeeds(asked, &["top", "--interval", "100ms"]).await?;
+            contains(&top, &["1 storage and 2 edge nodes"])?;
+            let line = succeeds(asked, &["sessions", "--json"]).await?;
+            let session: Value = serde_json::from_str(&line)?;
+            ensure!(session["node"] == "e2", "{session}");
+            Ok(session["session"].as_str().unwrap_or_default().to_owned())
+        })
+        .await?;
+        piped(asked, &["disconnect", &session]).await?;
+        let last = within("the end of the session", TIMEOUT, ws.frame()).await??;
+        ensure!(last["code"] == "disconnected", "{last}");
+
+        for change in [
+            "cluster drain n1",
+            "cluster upgrade --yes",
+            "cluster remove n1 --yes",
+        ] {
+            let args: Vec<&str> = change.split(' ').collect();
+            let refused = piped(asked, &args).await?;
+            ensure!(refused.code != Some(0), "{refused}");
+            contains(
+                &refused.stderr,
+                &["this is an edge node", &storage.node.grpc],
+            )?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn an_edge_node_is_drained_and_stopped_but_never_counts_for_safety() -> Result<()> {
+    with_edges(2, async |cluster, edges| {
+        let storage = &cluster.nodes[0];
+        wait_for_status(
+            storage,
+            &["e1 edge active", "e2 edge active", "n1 storage active"],
+        )
+        .await?;
+        let refused = piped(&storage.node, &["cluster", "remove", "e1", "--yes"]).await?;
+        contains(&refused.stderr, &["e1 is an edge node: stop it"])?;
+        // Two edge nodes do not make up for the only storage node.
+        let refused = piped(&storage.node, &["cluster", "remove", "n1", "--yes"]).await?;
+        ensure!(refused.code != Some(0), "{refused}");
+
+        let mut ws = hello(&edges[0].node.edge, None).await?;
+        until("the drain", TIMEOUT, || {
+            succeeds(&storage.node, &["cluster", "drain", "e1"])
+        })
+        .await?;
+        let last = within("the end of the session", TIMEOUT, ws.frame()).await??;
+        ensure!(last["type"] == "disconnect", "{last}");
+        unready_because(&edges[0], &["draining"]).await?;
+        wait_for_status(
+            storage,
+            &["e1 edge draining", "e2 edge active", "n1 storage active"],
+        )
+        .await?;
+
+        edges[0].stop(TIMEOUT).await?;
+        wait_for_status(storage, &["e2 edge active", "n1 storage active"]).await?;
+        edges[1].kill()?;
+        succeeds(&storage.node, &["cluster", "status", "--wait", "2m"]).await?;
+        Ok(())
+    })
+}
