@@ -99,7 +99,7 @@ extraVolumeMounts: []
 # They share one certificate. With `tls.nodes`, add its two files to that Secret first. This command needs `ca.key` in
 # the directory:
 #   fanfare cluster cert --cluster kubernetes edge --dir certs --host 'fanfare-edge,fanfare-edge.NAMESPACE.svc'
-# With `tls.certManager`, add these two host names to the certificate instead.
+# With `tls.certManager`, add these two host names and the name `edge` to the certificate instead.
 edgeNodes:
   enabled: false
   # The number of edge nodes if `autoscaling.enabled` is false.
