@@ -11,11 +11,12 @@ use fanfare_core::rule::{PatternRules, RuleLayer};
 use fanfare_core::shard::{RuleChange, Toll};
 use fanfare_protocol::json::Received;
 use fanfare_rpc::client::{Overviews, PublicClient};
+use fanfare_rpc::edges::SHARED_CERTIFICATE_NAME;
 use fanfare_rpc::keys::{KeyRow, MadeKey, NewKey};
 use fanfare_rpc::public::{
     Changed, ClusterChange, HistoryRequest, Repair, RepairRequest, Sample, Upgraded,
 };
-use fanfare_rpc::received::{CallError, Overview};
+use fanfare_rpc::received::{CallError, NodeOverview, Overview};
 use fanfare_rpc::topics::{TopicInfo, TopicRow};
 use parking_lot::Mutex;
 
@@ -295,8 +296,25 @@ impl Admin {
         }
     }
 
-    pub(crate) async fn client_of(&self, address: &str) -> Option<PublicClient> {
-        let client = self.machine.grpc(&grpc(address, self.secure))?;
+    /// Returns a client for a node of the overview. An edge node may present the certificate that
+    /// edge nodes share, which cannot list their addresses.
+    pub(crate) async fn client_of_node(&self, node: &NodeOverview) -> Option<PublicClient> {
+        let address = &node.addresses.grpc;
+        match self.secure && node.is_edge() {
+            true => {
+                self.dial(&format!("h2s+{SHARED_CERTIFICATE_NAME}://{address}"))
+                    .await
+            }
+            false => self.client_of(address).await,
+        }
+    }
+
+    async fn client_of(&self, address: &str) -> Option<PublicClient> {
+        self.dial(&grpc(address, self.secure)).await
+    }
+
+    async fn dial(&self, address: &str) -> Option<PublicClient> {
+        let client = self.machine.grpc(address)?;
         authorize(client, self.machine.authorization().await.as_deref()).ok()
     }
 

@@ -71,7 +71,7 @@ impl Admin {
                 None => node.alive || !node.is_edge(),
             };
             if wanted && node.state != Some(NodeState::Gone) {
-                let client = self.client_of(&node.addresses.grpc).await;
+                let client = self.client_of_node(node).await;
                 let alive = node.alive && !self.is_unresponsive(node.id);
                 nodes.push(Node {
                     name,

@@ -128,7 +128,7 @@ impl Machine {
         let mut settings = ClientSettings::default();
         // The default suits nodes in one network. A client's TLS handshake may take several slow
         // round trips.
-        if address.starts_with("h2s://") {
+        if address.starts_with("h2s://") || address.starts_with("h2s+") {
             settings.connect_timeout = Duration::from_secs(5);
         }
         PublicClient::connect(address, connector, tasks, settings)

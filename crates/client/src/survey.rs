@@ -102,7 +102,7 @@ impl Admin {
                 expected.insert(node.id);
             }
             calls.push(async {
-                let response = match self.client_of(&node.addresses.grpc).await {
+                let response = match self.client_of_node(node).await {
                     Some(client) if node.is_edge() => {
                         client.own_survey().await.map_err(admin_error)
                     }

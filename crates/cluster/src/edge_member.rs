@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::clocks::offsets_from_median;
 use fanfare_core::edge_nodes::{
     Admission, EdgeNode, EdgeReport, EdgeState, EdgeStatus, LinkError, StorageLinks,
 };
@@ -25,8 +24,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::alone::list;
 
-/// The longest pause before a node that could not join tries again.
+/// The longest pause before a node that could not join tries again: at first, and once it has waited
+/// for longer than the earlier holder of its name needs to time out.
 const JOIN_RETRY: Duration = Duration::from_millis(800);
+const SLOW_JOIN_RETRY: Duration = Duration::from_secs(3);
+const SLOW_AFTER: Duration = Duration::from_secs(5);
 /// How long a node waits to join before it logs why, and the interval at which it repeats that.
 const WARN_AFTER: Duration = Duration::from_secs(2);
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
@@ -242,13 +244,12 @@ impl Inner {
     }
 
     fn report(&self) -> EdgeReport {
-        let mut ahead = self.ahead.lock().clone();
-        let is_known = !ahead.is_empty();
-        ahead.insert(self.settings.node.id, 0);
-        let own = offsets_from_median(&ahead).remove(&self.settings.node.id);
+        let mut ahead: Vec<i64> = self.ahead.lock().values().copied().collect();
+        ahead.sort_unstable();
+        let median = ahead.get(ahead.len() / 2);
         EdgeReport {
             state: *self.state.borrow(),
-            clock_ahead_ms: own.filter(|_| is_known),
+            clock_ahead_ms: median.map(|ahead| ahead.saturating_neg()),
         }
     }
 
@@ -264,9 +265,12 @@ impl Inner {
     /// Waits before another attempt to join. The time is random, so that two nodes that compete for
     /// a name or a place do not keep refusing each other.
     async fn pause_joining(&self) {
-        let half = JOIN_RETRY / 2;
-        let jitter = self.deps.rng.below(half.subsec_millis().into());
-        let pause = half + Duration::from_millis(jitter);
+        let longest = match self.deps.clock.now().saturating_sub(self.started) < SLOW_AFTER {
+            true => JOIN_RETRY,
+            false => SLOW_JOIN_RETRY,
+        };
+        let percent = u32::try_from(50 + self.deps.rng.below(50)).unwrap_or(100);
+        let pause = longest / 100 * percent;
         self.deps.clock.sleep(pause).await;
     }
 
@@ -288,6 +292,8 @@ impl Inner {
                 why = self.refusal() => self.wait_because(why),
             }
             self.links.send_replace(StorageLinks::default());
+            // Many refused nodes would otherwise use up the descriptors of the storage nodes.
+            self.deps.clients.close_node_connections();
             self.pause_joining().await;
         }
     }

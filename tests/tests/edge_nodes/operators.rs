@@ -1,11 +1,13 @@
 //! Operator commands about edge nodes, and those that are sent to one.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use fanfare_tests::certificates::Certificates;
+use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wait::{until, within};
 use serde_json::Value;
 
 use super::{unready_because, wait_for_status, with_edges};
-use crate::support::{TIMEOUT, contains, hello, piped, succeeds, wait_for_metric};
+use crate::support::{TIMEOUT, contains, hello, in_temp_dir, piped, succeeds, wait_for_metric};
 
 #[test]
 fn commands_sent_to_an_edge_node_see_all_nodes_or_say_where_to_go() -> Result<()> {
@@ -47,6 +49,46 @@ fn commands_sent_to_an_edge_node_see_all_nodes_or_say_where_to_go() -> Result<()
             )?;
         }
         Ok(())
+    })
+}
+
+#[test]
+fn commands_reach_an_edge_node_at_an_address_that_the_shared_certificate_lacks() -> Result<()> {
+    in_temp_dir(async |dir| {
+        let certificates = Certificates::make(&dir.join("certificates"), &["n1", "edge"])?;
+        let present = |node: &mut Process, name: &str| {
+            for (key, value) in certificates.port("GRPC", name) {
+                node.env(&key, &value);
+            }
+        };
+        let cluster = Processes::prepared(1, dir, |node| present(node, "n1"))?;
+        cluster.init(2).await?;
+        let mut edge = cluster.edge("e1")?;
+        present(&mut edge, "edge");
+        // This is the address of its listener, but certificates list it only in the IPv4 form.
+        let (host, port) = edge.node.grpc.rsplit_once(':').context("no port")?;
+        edge.env(
+            "FANFARE_GRPC__ADVERTISE",
+            format!("[::ffff:{host}]:{port}").as_ref(),
+        );
+        edge.start()?;
+        edge.ready().await?;
+        let (storage, ca) = (&cluster.nodes[0].node, certificates.ca());
+        let grpc = format!("--grpc=https://{}", storage.grpc);
+        let args = [
+            "cluster",
+            "status",
+            "--json",
+            &grpc,
+            "--ca",
+            ca.to_str().context("a path")?,
+        ];
+        until("the readiness of the edge node", TIMEOUT, || async {
+            let status: Value = serde_json::from_str(&succeeds(storage, &args).await?)?;
+            ensure!(status["nodes"][1]["ready"] == true, "{status}");
+            Ok(())
+        })
+        .await
     })
 }
 

@@ -13,7 +13,8 @@ use super::{TlsSocket, handshake};
 use crate::net::{Connector, Stream};
 
 /// Connects to `HOST:PORT` in cleartext, to `https://HOST:PORT` over TLS for HTTP/1.1, and to
-/// `h2s://HOST:PORT` over TLS for HTTP/2.
+/// `h2s://HOST:PORT` over TLS for HTTP/2. `h2s+NAME://HOST:PORT` also accepts a certificate for
+/// `NAME`, for a server whose address was not known when its certificate was issued.
 #[derive(Clone)]
 pub struct TlsConnector {
     inner: Arc<dyn Connector>,
@@ -70,13 +71,25 @@ impl TlsConnector {
         Ok(Arc::clone(known.get_or_init(|| Arc::new(config))))
     }
 
-    async fn secured(self, address: String, protocol: Protocol) -> io::Result<Stream> {
+    async fn secured(
+        self,
+        address: String,
+        protocol: Protocol,
+        other_name: Option<String>,
+    ) -> io::Result<Stream> {
         let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
-        let host = host.trim_matches(['[', ']']).to_owned();
-        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        let host = host.trim_matches(['[', ']']);
         let config = self.config(protocol)?;
-        let stream = self.inner.connect(&address).await?;
-        let begun = begin(&stream, config, name).await;
+        let attempt = async |name: String| {
+            let name = ServerName::try_from(name).map_err(io::Error::other)?;
+            let stream = self.inner.connect(&address).await?;
+            io::Result::Ok(begin(&stream, Arc::clone(&config), name).await)
+        };
+        let begun = match (attempt(host.to_owned()).await?, other_name) {
+            // The first error is reported, because it is about the address that the caller knows.
+            (Err(why), Some(name)) => attempt(name).await?.map_err(|_| why),
+            (begun, _) => begun,
+        };
         begun.map_err(|why| explain_handshake_error(&why))
     }
 }
@@ -139,11 +152,15 @@ fn explain_handshake_error(why: &io::Error) -> io::Error {
 
 impl Connector for TlsConnector {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Stream>> {
-        let (protocol, rest) = match address.split_once("://") {
-            Some(("https", rest)) => (Protocol::Http1, rest),
-            Some(("h2s", rest)) => (Protocol::Http2, rest),
-            Some(_) | None => return self.inner.connect(address),
+        let (scheme, rest) = address.split_once("://").unwrap_or_default();
+        let other_name = scheme.strip_prefix("h2s+").map(str::to_owned);
+        let protocol = match scheme {
+            "https" => Protocol::Http1,
+            _ if scheme == "h2s" || other_name.is_some() => Protocol::Http2,
+            _ => return self.inner.connect(address),
         };
-        self.clone().secured(rest.to_owned(), protocol).boxed()
+        self.clone()
+            .secured(rest.to_owned(), protocol, other_name)
+            .boxed()
     }
 }

@@ -102,6 +102,11 @@ impl PeerClients {
         self.inner.addresses.lock().clear();
     }
 
+    /// Drops the connections for all other calls. Later calls connect again.
+    pub fn close_node_connections(&self) {
+        self.inner.nodes.lock().clear();
+    }
+
     fn is_closed(&self) -> bool {
         self.inner.closed.load(Ordering::Acquire)
     }

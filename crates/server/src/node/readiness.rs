@@ -17,7 +17,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Checks the readiness of a storage node until it stops.
 pub(super) async fn follow(shared: Arc<Shared>, handle: ClusterHandle, grpc: server::Health) {
     let election = shared.config.raft.election;
-    let report = |reach| drop(shared.reach.send_replace(reach));
+    let report = |reach| {
+        shared.reach.send_replace(reach);
+    };
     check(&shared, election, &grpc, || facts(&shared, &handle), report).await;
 }
 
