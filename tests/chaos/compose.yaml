@@ -83,6 +83,31 @@ services:
     volumes: ["${CHAOS_DIR}/disk/n4:/var/lib/fanfare", "${CHAOS_DIR}/ctl/n4:/chaos/ctl", "${CHAOS_DIR}/lib:/chaos/lib:ro"]
     networks: {peers: {ipv4_address: 172.30.0.14}, clients: {ipv4_address: 172.31.0.14}}
 
+  # Edge nodes, which some runs start. They have no volume, and cannot write a file.
+  e1:
+    <<: *node
+    container_name: e1
+    environment:
+      <<: *environment
+      FANFARE_NAME: e1
+      FANFARE_ROLE: edge
+      FANFARE_DATA: ""
+      FANFARE_GRPC__ADVERTISE: 172.31.0.21:9090
+      LD_PRELOAD: ""
+    networks: {peers: {ipv4_address: 172.30.0.21}, clients: {ipv4_address: 172.31.0.21}}
+
+  e2:
+    <<: *node
+    container_name: e2
+    environment:
+      <<: *environment
+      FANFARE_NAME: e2
+      FANFARE_ROLE: edge
+      FANFARE_DATA: ""
+      FANFARE_GRPC__ADVERTISE: 172.31.0.22:9090
+      LD_PRELOAD: ""
+    networks: {peers: {ipv4_address: 172.30.0.22}, clients: {ipv4_address: 172.31.0.22}}
+
 networks:
   peers:
     name: peers

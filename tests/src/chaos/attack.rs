@@ -12,6 +12,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::cluster::Cluster;
 use super::disks::Rot;
+use super::edges::FIRST_TARGET;
 use super::fault::Fault;
 use super::links::{self, Links};
 use super::{clock, life, members, network, storage};
@@ -78,6 +79,13 @@ impl Injector {
             return cluster.spare.as_ref().map(|_| vec![cluster.nodes.len()]);
         }
         let mut free = cluster.which(|node| node.up && node.healthy);
+        if fault.is_for_edge() {
+            let edges = (FIRST_TARGET..).zip(&cluster.edges);
+            free = edges
+                .filter(|(_, edge)| edge.healthy)
+                .map(|(at, _)| at)
+                .collect();
+        }
         free.retain(|at| !taken.contains(at));
         free.shuffle(&mut self.rng);
         // A fault that can cause a leader change targets the node that leads the most shards.
@@ -186,6 +194,11 @@ impl Injector {
             Fault::PowerOne | Fault::PowerAll => {
                 storage::cut(cluster, &targets, &self.powercut).await
             }
+            Fault::KillEdge | Fault::PauseEdge | Fault::PartEdge => {
+                cluster.edges[first - FIRST_TARGET]
+                    .inject(active.fault)
+                    .await
+            }
             Fault::Join => members::join(cluster).await,
             Fault::Wipe => members::wipe(cluster, first).await,
             Fault::Roll => {
@@ -244,6 +257,9 @@ impl Active {
                     Some(links) => links.close(cluster).await,
                     None => Ok(()),
                 }
+            }
+            Fault::KillEdge | Fault::PauseEdge | Fault::PartEdge => {
+                cluster.edges[first - FIRST_TARGET].revert(self.fault).await
             }
             Fault::Join => members::leave(cluster).await,
             Fault::Wipe => members::replace(cluster, first).await,

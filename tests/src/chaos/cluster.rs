@@ -1,4 +1,4 @@
-//! The three containers: their addresses, their expected state and their view of the cluster.
+//! The containers: their addresses, their expected state and their view of the cluster.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::disks::Disk;
 use super::docker::{self, run};
+use super::edges::{EdgeContainer, FIRST_TARGET};
 use crate::load::status::{self, ClusterStatus};
 use crate::wait;
 use crate::wire::session::Node;
@@ -49,6 +50,8 @@ pub(super) struct Cluster {
     pub(super) nodes: Vec<Container>,
     /// A node that can join later. It is not a member and is not running.
     pub(super) spare: Option<Container>,
+    /// The edge nodes, if the run has any.
+    pub(super) edges: Vec<EdgeContainer>,
     /// Whether some nodes run an older binary, which does not report which peers it can reach.
     pub(super) old: bool,
 }
@@ -56,7 +59,12 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Creates the disks, starts the containers and initializes the cluster. `old` is a binary to
     /// run instead of the one in the image.
-    pub(super) async fn start(scratch: &Path, clocks: bool, old: Option<&Path>) -> Result<Self> {
+    pub(super) async fn start(
+        scratch: &Path,
+        clocks: bool,
+        old: Option<&Path>,
+        edges: Vec<EdgeContainer>,
+    ) -> Result<Self> {
         let mut nodes = Vec::new();
         for n in 1..=4 {
             let name = format!("n{n}");
@@ -85,7 +93,7 @@ impl Cluster {
         (spare.up, spare.healthy) = (false, false);
         let compose =
             async |args: &[&str]| docker::compose(scratch, clocks, old.is_some(), args).await;
-        compose(&["up", "--no-start"]).await?;
+        compose(&["up", "--no-start", "n1", "n2", "n3", "n4"]).await?;
         compose(&["up", "--detach", "n1", "n2", "n3"]).await?;
         // docker-compose 1.29 connects a container that it does not start to its first network
         // only. An error means that another version has already connected it.
@@ -102,9 +110,17 @@ impl Cluster {
         let make = ["cluster", "init", "--shards", &shards, "--wait", "60s"];
         let args = [&["exec", "n1", "/usr/bin/fanfare"][..], &make].concat();
         run("docker", &args).await?;
+        for edge in &edges {
+            compose(&["up", "--detach", &edge.name]).await?;
+        }
         let spare = Some(spare);
         let old = old.is_some();
-        let cluster = Self { nodes, spare, old };
+        let cluster = Self {
+            nodes,
+            spare,
+            edges,
+            old,
+        };
         cluster.until_healthy(Duration::from_secs(60)).await?;
         Ok(cluster)
     }
@@ -116,6 +132,22 @@ impl Cluster {
         which.map(|(at, _)| at).collect()
     }
 
+    /// Iterates over all members and edge nodes: each one's number as a target, name and endpoints.
+    pub(super) fn targets(&self) -> impl Iterator<Item = (usize, &str, &Node)> {
+        let storage = (0..)
+            .zip(&self.nodes)
+            .map(|(at, n)| (at, &*n.name, &n.node));
+        let edges = (FIRST_TARGET..).zip(&self.edges);
+        storage.chain(edges.map(|(at, edge)| (at, &*edge.name, &edge.node)))
+    }
+
+    /// Returns the name and endpoints of a target. A node that has left is the spare again.
+    pub(super) fn target(&self, wanted: usize) -> Option<(&str, &Node)> {
+        let found = self.targets().find(|(at, ..)| *at == wanted);
+        let spare = self.spare.as_ref().map(|spare| (&*spare.name, &spare.node));
+        found.map(|(_, name, node)| (name, node)).or(spare)
+    }
+
     /// Returns the combined view of all healthy nodes except `without`.
     pub(super) async fn combined_status(&self, without: &[usize]) -> Result<ClusterStatus> {
         let seeing = self.which(|node| node.up && node.healthy);
@@ -125,7 +157,8 @@ impl Cluster {
         tokio::time::timeout(Duration::from_secs(2), look).await?
     }
 
-    /// Waits until all nodes reach each other, every shard has a leader, and no replica lags.
+    /// Waits until all nodes reach each other, every shard has a leader, no replica lags, and the edge
+    /// nodes are ready.
     pub(super) async fn until_healthy(&self, limit: Duration) -> Result<ClusterStatus> {
         let every = Duration::from_millis(200);
         wait::until_every("the cluster to be healthy", limit, every, || async {
@@ -134,6 +167,9 @@ impl Cluster {
                 status.ensure_alive()?;
             }
             status.ensure_stable()?;
+            for edge in self.edges.iter().filter(|edge| edge.healthy) {
+                ensure!(edge.is_ready().await?, "{} is not ready", edge.name);
+            }
             Ok::<_, anyhow::Error>(status)
         })
         .await

@@ -99,6 +99,12 @@ faults! {
     Wipe "wipe" 0..=5;
     /// All nodes are restarted gracefully, one at a time, with a new binary if there is one.
     Roll "roll" 0..=2;
+    /// `kill -9` of an edge node.
+    KillEdge "kill-edge" 1..=15;
+    /// An edge node is suspended with the cgroup freezer.
+    PauseEdge "pause-edge" 2..=20;
+    /// An edge node is disconnected from the peer network; its clients still reach it.
+    PartEdge "part-edge" 5..=30;
 }
 
 impl Fault {
@@ -125,6 +131,11 @@ impl Fault {
     /// messages, and a rolling restart waits for a healthy cluster.
     pub fn is_exclusive(self) -> bool {
         matches!(self, Self::Wipe | Self::Roll)
+    }
+
+    /// Returns true if it affects an edge node.
+    pub fn is_for_edge(self) -> bool {
+        matches!(self, Self::KillEdge | Self::PauseEdge | Self::PartEdge)
     }
 
     /// True if it needs the shim for the clock.
@@ -201,8 +212,14 @@ impl Mix {
                 Fault::KillMajority,
                 Fault::Restart,
                 Fault::Transfer,
+                Fault::KillEdge,
             ],
-            Self::Pause => &[Fault::Pause, Fault::Freeze, Fault::PauseAll],
+            Self::Pause => &[
+                Fault::Pause,
+                Fault::Freeze,
+                Fault::PauseAll,
+                Fault::PauseEdge,
+            ],
             Self::Partitions => &[
                 Fault::PartNode,
                 Fault::PartClients,
@@ -215,6 +232,7 @@ impl Mix {
                 Fault::HalfClose,
                 Fault::Unanswered,
                 Fault::MetadataCut,
+                Fault::PartEdge,
             ],
             Self::Disk => &[
                 Fault::FullDisk,

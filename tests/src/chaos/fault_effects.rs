@@ -26,8 +26,8 @@ impl FaultEffects {
     /// Records that a fault is about to be injected.
     pub(super) fn begin(&mut self, fault: Fault, targets: &[usize], cluster: &Cluster) {
         self.hang_up(fault, cluster, false);
-        for (at, container) in cluster.nodes.iter().enumerate() {
-            let (node, hit) = (&container.node, targets.contains(&at));
+        for (at, _, node) in cluster.targets() {
+            let hit = targets.contains(&at);
             if hit && fault == Fault::PartClients {
                 self.events.set_lossy(node, true);
             }
@@ -52,12 +52,12 @@ impl FaultEffects {
     /// Records that a fault has been reverted.
     pub(super) fn healed(&self, fault: Fault, targets: &[usize], cluster: &Cluster) {
         self.hang_up(fault, cluster, true);
-        for container in targets.iter().filter_map(|at| cluster.nodes.get(*at)) {
+        for (_, _, node) in cluster.targets().filter(|(at, ..)| targets.contains(at)) {
             if fault == Fault::PartClients {
-                self.events.set_lossy(&container.node, false);
+                self.events.set_lossy(node, false);
             }
             if let Some(what) = trouble(fault).filter(|what| *what != Trouble::Cut) {
-                self.events.trouble(&container.node, what, true);
+                self.events.trouble(node, what, true);
             }
         }
     }
@@ -65,9 +65,8 @@ impl FaultEffects {
     /// Records that all nodes reach each other again.
     pub(super) fn recover(&mut self, cluster: &Cluster) {
         for at in std::mem::take(&mut self.cut) {
-            let container = cluster.nodes.get(at).or(cluster.spare.as_ref());
-            if let Some(container) = container {
-                self.events.trouble(&container.node, Trouble::Cut, true);
+            if let Some((_, node)) = cluster.target(at) {
+                self.events.trouble(node, Trouble::Cut, true);
             }
         }
     }
@@ -85,9 +84,13 @@ fn trouble(fault: Fault) -> Option<Trouble> {
         | Fault::BitRot
         | Fault::PowerOne
         | Fault::PowerAll
+        | Fault::KillEdge
         | Fault::Wipe => Some(Trouble::Down),
-        Fault::Pause | Fault::Freeze | Fault::PauseAll | Fault::Cpu => Some(Trouble::Stalled),
+        Fault::Pause | Fault::Freeze | Fault::PauseAll | Fault::PauseEdge | Fault::Cpu => {
+            Some(Trouble::Stalled)
+        }
         Fault::PartNode
+        | Fault::PartEdge
         | Fault::OneWay
         | Fault::Bridge
         | Fault::Loss

@@ -15,6 +15,7 @@ use fanfare_workload::{EventLog, save, verify};
 use super::attack::{Active, HEALTHY_TIMEOUT, Injector};
 use super::cluster::{Cluster, SHARDS};
 use super::docker::{self, Daemon};
+use super::edges::EdgeContainer;
 use super::fault::Fault;
 use super::fault_effects::FaultEffects;
 use super::members::ClusterError;
@@ -82,7 +83,7 @@ pub async fn inside(plan: &Plan, scratch: &Path) -> Result<u8> {
 
 /// Saves the container logs that are available.
 async fn logs(dir: &Path) {
-    for name in ["n1", "n2", "n3", "n4"] {
+    for name in ["n1", "n2", "n3", "n4", "e1", "e2"] {
         let log = docker::logs(name, "all")
             .await
             .unwrap_or_else(|e| format!("{e:#}"));
@@ -104,9 +105,13 @@ async fn execute(
     let planned = steps.iter().flat_map(|step| step.faults.iter().copied());
     let clocks = planned.clone().any(Fault::needs_clock_shim);
     let old = plan.old_binary.as_deref();
-    let cluster = Cluster::start(scratch, clocks, old).await?;
-    screen.print_line("three nodes are up");
-    let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.node.clone()).collect();
+    let edges = plan
+        .has_edges()
+        .then(EdgeContainer::all)
+        .unwrap_or_default();
+    let cluster = Cluster::start(scratch, clocks, old, edges).await?;
+    screen.print_line("the nodes are up");
+    let nodes: Vec<_> = cluster.targets().map(|(.., node)| node.clone()).collect();
     let accepted_invalid = Arc::default();
     let mut clients = traffic::start(plan, &nodes, &accepted_invalid).await?;
     let events = clients.env.events.clone();
@@ -351,11 +356,8 @@ impl Runner {
     }
 
     fn names(&self, which: &[usize]) -> String {
-        let named = |at: &usize| self.cluster.nodes.get(*at).or(self.cluster.spare.as_ref());
-        let names = which
-            .iter()
-            .filter_map(named)
-            .map(|node| node.name.as_str());
+        let named = which.iter().filter_map(|at| self.cluster.target(*at));
+        let names = named.map(|(name, _)| name);
         names.collect::<Vec<_>>().join(" ")
     }
 
@@ -391,13 +393,14 @@ impl Runner {
     /// Returns the nodes' resource usage and saves their logs in the run's directory.
     async fn usage(&mut self, dir: &Path) -> Result<Vec<Usage>> {
         let mut all = Vec::new();
-        for node in self.cluster.nodes.iter().chain(&self.cluster.spare) {
-            let log = docker::logs(&node.name, "all").await?;
-            std::fs::write(dir.join(format!("{}.log", node.name)), &log)?;
+        let spare = self.cluster.spare.iter().map(|spare| spare.name.as_str());
+        for name in self.cluster.targets().map(|(_, name, _)| name).chain(spare) {
+            let log = docker::logs(name, "all").await?;
+            std::fs::write(dir.join(format!("{name}.log")), &log)?;
             let count = |word: &str| log.lines().filter(|line| line.contains(word)).count() as u64;
-            let (memory, descriptors) = self.usage.get(&node.name).copied().unwrap_or_default();
+            let (memory, descriptors) = self.usage.get(name).copied().unwrap_or_default();
             let usage = Usage {
-                name: node.name.clone(),
+                name: name.to_owned(),
                 memory,
                 descriptors,
                 panics: count("panicked at"),

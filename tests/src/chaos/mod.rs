@@ -1,11 +1,13 @@
-//! Chaos tests: three nodes of the production image, each with its own disk and networks, under
-//! faults injected through the kernel. The checker verifies what the clients observed.
+//! Chaos tests: three storage nodes of the production image, each with its own disk and networks, and
+//! in some runs two edge nodes, under faults injected through the kernel. The checker verifies what
+//! the clients observed.
 
 mod attack;
 mod clock;
 mod cluster;
 mod disks;
 mod docker;
+mod edges;
 mod fault;
 mod fault_effects;
 mod http_publisher;

@@ -129,6 +129,13 @@ impl Plan {
         }
     }
 
+    /// Returns true if the cluster has edge nodes. The short tiers have them only for their faults,
+    /// and an older binary may not support them.
+    pub fn has_edges(&self) -> bool {
+        let is_long = matches!(self.tier, Tier::Standard(_) | Tier::Soak);
+        self.old_binary.is_none() && (is_long || self.faults.iter().any(|f| f.is_for_edge()))
+    }
+
     /// The name of the run's directory.
     pub fn name(&self) -> String {
         format!("{}-{}", self.tier, self.seed).replace(':', "-")

@@ -23,6 +23,14 @@ pub struct Step {
 
 /// The steps of a plan.
 pub fn schedule(plan: &Plan) -> Vec<Step> {
+    let mut steps = all_steps(plan);
+    for step in steps.iter_mut().filter(|_| !plan.has_edges()) {
+        step.faults.retain(|fault| !fault.is_for_edge());
+    }
+    steps
+}
+
+fn all_steps(plan: &Plan) -> Vec<Step> {
     let mut rng = StdRng::seed_from_u64(plan.seed);
     if !plan.faults.is_empty() {
         return single(&plan.faults, 4..=8, &mut rng);

@@ -9,6 +9,7 @@ use fanfare_checker::{Rule, Run};
 use fanfare_client::Machine;
 use fanfare_workload::{Node, PublisherOptions, Start};
 
+use super::edges::EdgeContainer;
 use super::http_publisher::HttpPublisher;
 use super::plan::Plan;
 use crate::load::clients::{Clients, ENDLESS};
@@ -53,6 +54,10 @@ pub(super) fn setup() -> Run {
         // After packet loss, TCP can back off for longer than the ping timeout (7 s). Reconnecting
         // then takes another 1.5 s.
         relink_ms: 8_500,
+        edge_nodes: EdgeContainer::all()
+            .into_iter()
+            .map(|edge| edge.node.edge)
+            .collect(),
         ..Run::default()
     };
     // The containers inherit this variable.
