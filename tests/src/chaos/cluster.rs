@@ -199,10 +199,7 @@ impl Container {
 
     /// Returns the process id in the driver's namespace.
     pub(super) async fn pid(&self) -> Result<String> {
-        let format = ["inspect", "--format", "{{.State.Pid}}", &self.name];
-        let pid = run("docker", &format).await?.trim().to_owned();
-        ensure!(pid != "0", "{} is not running", self.name);
-        Ok(pid)
+        docker::pid(&self.name).await
     }
 
     /// Runs a host command in the container's network namespace.

@@ -150,6 +150,14 @@ pub(super) async fn compose(scratch: &Path, clocks: bool, old: bool, args: &[&st
     Ok(())
 }
 
+/// Returns the id of a container's process in the driver's namespace.
+pub(super) async fn pid(name: &str) -> Result<String> {
+    let format = ["inspect", "--format", "{{.State.Pid}}", name];
+    let pid = run("docker", &format).await?.trim().to_owned();
+    ensure!(pid != "0", "{name} is not running");
+    Ok(pid)
+}
+
 /// Returns the last `lines` lines of a container's log; `lines` may be `all`.
 pub(super) async fn logs(name: &str, lines: &str) -> Result<String> {
     let mut command = Command::new("docker");

@@ -372,6 +372,7 @@ impl Runner {
 
     /// Checks that every node that should be running is, and samples its resource usage.
     async fn check_nodes(&mut self) -> Result<()> {
+        let mut running = Vec::new();
         for node in &mut self.cluster.nodes {
             let state = node.state().await?;
             if node.up && state.status == "exited" {
@@ -381,10 +382,17 @@ impl Runner {
                 node.start().await?;
                 continue;
             }
-            let pid = node.pid().await?;
+            running.push(node.name.clone());
+        }
+        let edges = self.cluster.edges.iter().filter(|edge| edge.healthy);
+        for name in running
+            .into_iter()
+            .chain(edges.map(|edge| edge.name.clone()))
+        {
+            let pid = docker::pid(&name).await?;
             let resident = fanfare_bench::resident(pid.parse()?).unwrap_or(0) / 1_024;
             let open = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as u64;
-            let most = self.usage.entry(node.name.clone()).or_default();
+            let most = self.usage.entry(name).or_default();
             *most = (most.0.max(resident), most.1.max(open));
         }
         Ok(())

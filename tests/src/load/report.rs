@@ -32,6 +32,8 @@ pub struct Outcome {
     pub unverified: Option<&'static str>,
     /// Gaps in the topics of the load. Those of `$members.T` come with every new leader.
     gaps: u64,
+    /// Whether the clients used edge nodes, in which case such a gap fails the run.
+    pub(super) through_edges: bool,
 }
 
 impl Outcome {
@@ -68,6 +70,7 @@ impl Outcome {
             delivery: Latency::of(&delivery),
             behind,
             pauses: Vec::new(),
+            through_edges: false,
             data: None,
             unverified: None,
             gaps,
@@ -80,9 +83,9 @@ impl Outcome {
     }
 
     /// Returns true if nothing was lost, duplicated, reordered or left undelivered, and the data
-    /// stayed within its limit. A run with operations must also have no gaps.
+    /// stayed within its limit. A run with operations or edge nodes must also have no gaps.
     pub fn is_clean(&self) -> bool {
-        let gaps = !self.pauses.is_empty() && self.gaps > 0;
+        let gaps = (self.through_edges || !self.pauses.is_empty()) && self.gaps > 0;
         let data = self.data.as_ref().is_none_or(DataReport::is_within);
         self.report.is_clean() && self.behind.is_empty() && !gaps && data
     }

@@ -104,6 +104,7 @@ impl Traffic {
         let lines = self.events().take();
         let run = setup(&self.plan, replicas, &self.endpoints().all());
         let mut outcome = Outcome::new(&lines, verify(&lines, run), behind);
+        outcome.through_edges = self.plan.edges > 0;
         if self.plan.people > 0 {
             outcome.unverified = outcome.report.presence.lacks();
         }

@@ -129,3 +129,20 @@ fn overlapping(spans: impl Iterator<Item = Span>, min_count: usize) -> Spans {
     }
     found.into_iter().collect()
 }
+
+#[test]
+fn edge_nodes_that_are_down_do_not_cost_a_majority() {
+    let mut faults = FaultIntervals::default();
+    faults.see(10, "a", Trouble::Down, false);
+    faults.see(10, "b", Trouble::Down, false);
+    let times = |edge_nodes| {
+        faults.times(&Run {
+            edge_nodes,
+            ..Run::default()
+        })
+    };
+    assert_eq!(times(Vec::new()).no_majority.iter().count(), 1);
+    let with_edges = times(vec!["a".to_owned(), "b".to_owned()]);
+    assert_eq!(with_edges.unreliable.iter().count(), 0);
+    assert_eq!(with_edges.node("a").away.iter().count(), 1);
+}
