@@ -381,6 +381,7 @@ mod tests {
     #[test]
     fn an_unresponsive_node_has_no_numbers() {
         let line = |name: &str, totals| Line {
+            role: "storage",
             name: name.to_owned(),
             state: "active",
             leads: 2,

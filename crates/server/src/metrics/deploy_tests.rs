@@ -98,8 +98,10 @@ fn every_alert_uses_existing_metrics_and_links_to_a_runbook_section() {
     assert_eq!(alerts.len(), rules.len());
     for (alert, rule) in alerts.iter().zip(rules) {
         assert_all_exported(&metric_names_in(rule), alert);
-        let known =
-            !metric_names_in(rule).is_empty() || records.iter().any(|name| rule.contains(name));
+        // `up` is a metric of Prometheus itself.
+        let known = rule.starts_with("up{")
+            || !metric_names_in(rule).is_empty()
+            || records.iter().any(|name| rule.contains(name));
         assert!(known, "{alert}");
         let fires = format!("alertname: {alert}\n        exp_alerts:\n");
         assert!(ALERT_TESTS.contains(&fires), "no test for {alert}");
