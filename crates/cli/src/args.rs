@@ -154,8 +154,9 @@ Start n2 and n3 in the same way, each with its own ports. Then create the cluste
   fanfare cluster init --ops http://127.0.0.1:9100
 
 Add an edge node, which serves clients and has no data directory:
-  fanfare serve --role edge --insecure-open --cluster demo --name e1 --seeds $S \\
-    --edge 127.0.0.1:8090 --grpc 127.0.0.1:9095 --ops 127.0.0.1:9110
+  fanfare serve --role edge --insecure-open --cluster demo --name e1 \\
+    --seeds $S --edge 127.0.0.1:8090 \\
+    --grpc 127.0.0.1:9095 --ops 127.0.0.1:9110
 
 Flags override environment variables (such as FANFARE_EDGE__LISTEN), which override the \
 configuration file, which overrides the defaults.")]

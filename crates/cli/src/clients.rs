@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::args::{ClientPart, Clients, ClientsBy};
 use crate::ask::count;
 use crate::failure::Failure;
+use crate::node::nodes_with_clients;
 use crate::table::{bytes, optional, or_dash};
 use crate::{connection, output};
 
@@ -22,7 +23,7 @@ pub fn list(args: &Clients) -> Result<(), Failure> {
         ClientsBy::Sessions => ClientOrder::Sessions,
     };
     connection::run_admin(&args.connection, async |_, admin| {
-        let overview = admin.overview().await?;
+        let overview = nodes_with_clients(&admin).await?;
         let nodes = admin.everywhere(&overview, args.node.as_deref()).await;
         if let (Some(node), None) = (&args.node, nodes.names().next()) {
             let known = |node: &NodeOverview| node.name.clone();

@@ -145,8 +145,8 @@ fn check(args: &ConfigCheck) -> Result<(), Failure> {
             ));
         }
         if has_data {
- check_data(&config, &RealDisk).map_err(|why| Problems(vec![why]))?;
-}
+            check_data(&config, &RealDisk).map_err(|why| Problems(vec![why]))?;
+        }
         let keys = keys::read(&config.auth, &RealDisk);
         keys.and_then(|_| tls::check(&config, &RealDisk, &clock))
             .map_err(|why| Problems(vec![why.into()]))

@@ -1,6 +1,6 @@
 //! Display names and states of nodes.
 
-use fanfare_client::{NodeOverview, Overview, Survey};
+use fanfare_client::{Admin, AdminError, NodeOverview, Overview, Survey};
 use fanfare_core::id::NodeId;
 use fanfare_core::readiness::Reason;
 use fanfare_core::view::{NodeState, StoreState};
@@ -14,6 +14,22 @@ pub fn current_nodes(overview: &Overview) -> impl Iterator<Item = &NodeOverview>
 /// Returns the storage nodes that have not been removed.
 pub fn storage_nodes(overview: &Overview) -> impl Iterator<Item = &NodeOverview> {
     current_nodes(overview).filter(|node| !node.is_edge())
+}
+
+/// Returns the nodes that may have clients, and notes the edge nodes that will be skipped.
+pub async fn nodes_with_clients(admin: &Admin) -> Result<Overview, AdminError> {
+    let overview = admin.overview_with_edges().await?;
+    for node in overview
+        .nodes
+        .iter()
+        .filter(|node| node.is_edge() && !node.alive)
+    {
+        let name = crate::table::sanitize(&node.name, 64);
+        crate::output::note(&format!(
+            "skipping the edge node {name}: no storage node reaches it"
+        ));
+    }
+    Ok(overview)
 }
 
 /// Returns the node's role, as in its configuration.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::args::{self, Disconnect, Sessions};
 use crate::failure::Failure;
-use crate::node::name_of;
+use crate::node::{name_of, nodes_with_clients};
 use crate::table::{age, bytes, millis, optional, or_dash, sanitize};
 use crate::{ask, connection, output};
 
@@ -105,7 +105,7 @@ struct SessionList {
 }
 
 async fn fetch(args: &Sessions, admin: &Admin, whom: &Whom) -> Result<SessionList, Failure> {
-    let overview = admin.overview().await?;
+    let overview = nodes_with_clients(admin).await?;
     let nodes = admin.everywhere(&overview, args.node.as_deref()).await;
     if let (Some(node), None) = (&args.node, nodes.names().next()) {
         return Err(Failure::Usage(format!(
@@ -271,7 +271,7 @@ pub fn disconnect(args: &Disconnect) -> Result<(), Failure> {
         },
     };
     connection::run_admin(&args.connection, async |_, admin| {
-        let overview = admin.overview().await?;
+        let overview = nodes_with_clients(&admin).await?;
         let nodes = admin.everywhere(&overview, None).await;
         if let Target::All(whom) = &target
             && ask::is_interactive(args.yes)

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use fanfare_core::id::NodeId;
 use fanfare_core::view::NodeState;
+use fanfare_host::within;
 use fanfare_rpc::received::{Metadata, Overview, ReplicaOverview, ShardOverview, Survey};
 use futures_util::StreamExt as _;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use crate::admin::Admin;
@@ -23,6 +25,25 @@ impl Admin {
     /// node that does not respond in time stay unknown.
     pub async fn joined(&self) -> Result<Overview, AdminError> {
         Ok(self.survey().await?.overview)
+    }
+
+    /// Returns the cluster view with the edge nodes that any storage node is connected to. One
+    /// storage node alone may miss some, for example after its restart.
+    pub async fn overview_with_edges(&self) -> Result<Overview, AdminError> {
+        let mut overview = self.overview().await?;
+        let storage = overview
+            .nodes
+            .iter()
+            .filter(|node| node.alive && !node.is_edge());
+        let calls = storage.map(async |node| {
+            let client = self.client_of_node(node).await?;
+            let response = within(&*self.machine.clock, NODE_TIMEOUT, client.survey()).await;
+            response?.ok()
+        });
+        for other in join_all(calls).await.into_iter().flatten() {
+            add_edges(&mut overview, &other.overview);
+        }
+        Ok(overview)
     }
 
     /// Like [`joined`](Self::joined), and adds each responding node's report on whether it is ready

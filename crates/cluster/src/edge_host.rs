@@ -112,7 +112,10 @@ pub(crate) async fn publish_status(handle: ClusterHandle) {
             access: (shared.deps.access)(),
         };
         publish_if_changed(&shared.edge_status, status);
-        shared.edges.lock().forget(shared.deps.clock().now());
+        shared
+            .edges
+            .lock()
+            .tick(is_current, shared.deps.clock().now());
         // The replicas are reported several times a second, so no timer is needed.
         tokio::select! { biased;
             Ok(()) = views.changed() => {}

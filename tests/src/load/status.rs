@@ -15,8 +15,7 @@ const MAX_LAG: u64 = 500;
 const REPLICAS: usize = 3;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A combined view that has, for each shard, the leader of the highest term that any node knows. It
-/// leaves out edge nodes.
+/// A combined view that has, for each shard, the leader of the highest term that any node knows.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterStatus {
     nodes: BTreeMap<u64, pb::Node>,
@@ -53,8 +52,7 @@ impl ClusterStatus {
     fn join(views: Vec<pb::ClusterView>) -> Result<Self> {
         let mut views = views.into_iter();
         let first = views.next().context("no node is running")?;
-        let storage = first.nodes.into_iter().filter(|node| !node.edge_node);
-        let nodes = storage.map(|node| (node.id, node));
+        let nodes = first.nodes.into_iter().map(|node| (node.id, node));
         let mut nodes: BTreeMap<u64, pb::Node> = nodes.collect();
         let mut shards = first.shards;
         for view in views {

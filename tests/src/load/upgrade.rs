@@ -43,7 +43,13 @@ impl Operator<'_> {
         }
         edge.ready().await?;
         let raised = self.raise().await?;
-        http::publish(&edge.node.edge, "upgraded", "through an edge node").await?;
+        let poll = format!("/v1/poll?topic={}&from=earliest", Plan::topic(0));
+        wait::until("a poll at the edge node", self.limit(), || async {
+            let page = http::get(&edge.node.edge, &poll).await?.json()?;
+            ensure!(page["items"][0].is_object(), "{page}");
+            Ok(())
+        })
+        .await?;
         edge.stop(self.limit()).await?;
         // Each shard adopts the level through its own log entry, under load.
         self.until_stable().await?;

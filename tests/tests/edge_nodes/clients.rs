@@ -5,7 +5,7 @@ use std::path::Path;
 
 use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::load::{Plan, run};
+use fanfare_tests::load::{Plan, Traffic, run};
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::http;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::with_edges;
 use crate::support::{
     SECRET, TIMEOUT, expect_status, hello, in_temp_dir, issued_at, load_plan, next_attached, now,
-    piped_with, read_numbers, round_trip, send_as, subscribe, token, wait_for_metric,
+    piped_with, read_numbers, round_trip, send_as, subscribe, token, with_processes,
 };
 
 #[test]
@@ -58,7 +58,13 @@ fn a_leader_sends_a_message_once_to_each_edge_node_with_subscribers() -> Result<
         for session in &mut sessions {
             read_numbers(session, 2..=11).await?;
         }
-        wait_for_metric(&leader.ops, "fanfare_run_messages_total", before + 20.0).await
+        // A message is counted after it is sent, so `before` may lack the first one.
+        until("two deliveries of each message", TIMEOUT, || async {
+            let sent = leader.metric("fanfare_run_messages_total").await? - before;
+            ensure!((20.0..=22.0).contains(&sent), "{sent}");
+            Ok(())
+        })
+        .await
     })
 }
 
@@ -121,6 +127,30 @@ fn keys_and_revocations_made_at_one_edge_node_apply_at_all_nodes() -> Result<()>
             Ok(response)
         });
         expect_status(&first_response.await?, 401)
+    })
+}
+
+#[test]
+fn clients_of_edge_nodes_have_no_gap_while_the_storage_nodes_restart_in_turn() -> Result<()> {
+    with_processes(async |cluster| {
+        let edges = cluster.start_edges(2).await?;
+        let endpoints: Vec<_> = edges.iter().map(|edge| edge.node.clone()).collect();
+        let plan = Plan {
+            edges: 2,
+            ..load_plan(60, 6, 12, 2)
+        };
+        let traffic = Traffic::start(&plan, &endpoints).await?;
+        for at in 0..3 {
+            traffic.acks(30, TIMEOUT).await?;
+            traffic.fault("restart", &cluster.nodes[at].name);
+            cluster.nodes[at].stop(TIMEOUT).await?;
+            cluster.nodes[at].start()?;
+            cluster.ready().await?;
+        }
+        traffic.acks(30, TIMEOUT).await?;
+        let (outcome, _) = traffic.finish().await?;
+        ensure!(outcome.is_clean(), "{outcome}");
+        Ok(())
     })
 }
 

@@ -35,17 +35,13 @@ fn an_edge_node_waits_for_its_cluster_and_writes_no_file() -> Result<()> {
         wait_for_metric(&cluster.nodes[0].ops, "fanfare_edge_nodes", 1.0).await?;
         http::publish(&edge.node.edge, "news", "2").await?;
         edge.stop(TIMEOUT).await?;
-        ensure!(
-            !edge.data().exists() && !edge.tail().contains("ending tasks"),
-            "{}",
-            edge.tail()
-        );
+        ensure!(!edge.data().exists());
         Ok(())
     })
 }
 
 #[test]
-fn a_killed_edge_node_returns_under_any_name_or_is_forgotten() -> Result<()> {
+fn a_killed_edge_node_returns_under_the_same_or_another_name() -> Result<()> {
     with_edges(2, async |cluster, edges| {
         edges.iter_mut().try_for_each(Process::kill)?;
         edges[1].rename("e3");

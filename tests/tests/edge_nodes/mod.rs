@@ -37,7 +37,8 @@ async fn unready_because(node: &Process, parts: &[&str]) -> Result<()> {
     .await
 }
 
-/// Waits until `cluster status` at a node lists these nodes, each as `NAME ROLE STATE`.
+/// Waits until `cluster status` at a node lists these nodes, each as `NAME ROLE STATE`. Edge nodes
+/// that have died are ignored, because they are forgotten after some time.
 async fn wait_for_status(at: &Process, expected: &[&str]) -> Result<()> {
     until_every(
         "the status",
@@ -53,6 +54,7 @@ async fn wait_for_status(at: &Process, expected: &[&str]) -> Result<()> {
             };
             let nodes = status["nodes"].as_array().context("no nodes")?;
             let mut found: Vec<String> = nodes.iter().map(describe).collect();
+            found.retain(|node| !node.ends_with("edge silent"));
             found.sort();
             ensure!(found == expected, "{found:?}");
             Ok(())

@@ -31,8 +31,17 @@ fn commands_sent_to_an_edge_node_see_all_nodes_or_say_where_to_go() -> Result<()
             Ok(session["session"].as_str().unwrap_or_default().to_owned())
         })
         .await?;
-        piped(asked, &["disconnect", &session]).await?;
-        let last = within("the end of the session", TIMEOUT, ws.frame()).await??;
+        let disconnect = async {
+            loop {
+                if let Err(why) = piped(asked, &["disconnect", &session]).await {
+                    return why;
+                }
+            }
+        };
+        let last = tokio::select! {
+            why = disconnect => return Err(why),
+            last = within("the end of the session", TIMEOUT, ws.frame()) => last??,
+        };
         ensure!(last["code"] == "disconnected", "{last}");
 
         for change in [

@@ -136,9 +136,10 @@ impl Inner {
                 update = self.deps.clients.view_update(node, known) => update.ok(),
                 () = closed => None,
             };
-            let updated = update.and_then(|update| update.apply_to(&view));
-            needs_whole = updated.is_none();
-            if !updated.is_some_and(|view| self.adopt(view)) {
+            let updated = update.map(|update| update?.apply_to(&view));
+            // The whole view is large, so it is requested only after a response that was of no use.
+            needs_whole = updated.as_ref().map_or(needs_whole, Option::is_none);
+            if !updated.flatten().is_some_and(|view| self.adopt(view)) {
                 turn += 1;
                 self.deps.clock.sleep(UPDATE_RETRY).await;
             }

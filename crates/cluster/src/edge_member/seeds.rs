@@ -1,5 +1,5 @@
-//! Finds the cluster through the seeds: at the start, and whenever no storage node can be reached at
-//! the addresses in the view.
+//! Finds the cluster through the seeds: at the start, and whenever no majority can be reached at the
+//! addresses in the view.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
 use super::{EdgeError, Inner};
 
-/// How long a node has no link before it asks its seeds again.
+/// How long no link leads to a majority before the node asks its seeds again.
 const LOST_AFTER: Duration = Duration::from_secs(2);
 
 /// The result of asking one seed.
@@ -41,10 +41,10 @@ impl Inner {
         }
         let mut links = self.links.subscribe();
         loop {
-            drop(links.wait_for(|links| links.open().next().is_none()).await);
+            drop(links.wait_for(|links| !links.reaches_cluster()).await);
             self.deps.clock.sleep(LOST_AFTER).await;
-            let is_lost = links.borrow().open().next().is_none();
-            // A running node outlasts a seed's address that leads elsewhere for a while.
+            let is_lost = !links.borrow().reaches_cluster();
+            // A running node ignores a seed that temporarily belongs to another cluster.
             if is_lost && let Err(error @ EdgeError::ClusterReplaced) = self.ask_seeds().await {
                 return error;
             }

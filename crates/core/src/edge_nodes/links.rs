@@ -59,6 +59,12 @@ impl StorageLinks {
         self.0.get(&node).is_some_and(Result::is_ok)
     }
 
+    /// Returns true if a link leads to a node that reaches the metadata leader.
+    pub fn reaches_cluster(&self) -> bool {
+        self.open()
+            .any(|(_, status)| status.metadata_leader.is_some())
+    }
+
     /// Returns the nodes that have a later version of the view than `known`.
     pub fn ahead_of(&self, known: u64) -> Vec<NodeId> {
         let ahead = self.open().filter(|(_, status)| status.view > known);
@@ -107,14 +113,15 @@ impl StorageLinks {
         {
             return Admission::Connecting;
         }
-        let mut current = self.open().filter(|(_, s)| s.metadata_leader.is_some());
-        let why = if let Some((_, status)) = current.next() {
-            match status.view <= view.version {
-                true => return Admission::Admitted,
-                false => "receiving the cluster state",
+        let why = match (
+            self.reaches_cluster(),
+            self.ahead_of(view.version).is_empty(),
+        ) {
+            (true, true) => return Admission::Admitted,
+            (true, false) => "receiving the cluster state",
+            (false, _) => {
+                "waiting for the cluster: a majority of the storage nodes must be running"
             }
-        } else {
-            "waiting for the cluster: a majority of the storage nodes must be running"
         };
         let mut parts = vec![why.to_owned()];
         parts.extend(self.errors(view, |_| true));
@@ -124,7 +131,6 @@ impl StorageLinks {
     /// Returns the input for the readiness check, which is the same as that of storage nodes.
     pub fn readiness(&self, view: &View) -> ReadinessInput {
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-        let is_current = |s: &StorageStatus| s.metadata_leader.is_some() && s.view <= view.version;
         let other = |(_, status): (_, &StorageStatus)| Other {
             takes: true,
             reach: status.reach,
@@ -135,7 +141,7 @@ impl StorageLinks {
             shards: count(view.shards.len()),
             reach: Reach {
                 led: count(self.leaders().len()),
-                informed: self.open().any(|(_, status)| is_current(status)),
+                informed: self.reaches_cluster() && self.ahead_of(view.version).is_empty(),
             },
             others: self.open().map(other).collect(),
         }

@@ -63,7 +63,11 @@ impl Row {
 pub struct Registry {
     rows: BTreeMap<NodeId, Row>,
     limit: usize,
-    started: Duration,
+    /// When this storage node may last have missed edge nodes: at its start, and while it was paused or
+    /// cut off.
+    unsure_at: Duration,
+    ticked: Duration,
+    /// The number of links that were opened so far.
     links: u64,
 }
 
@@ -77,7 +81,8 @@ impl Registry {
         Self {
             rows: BTreeMap::new(),
             limit,
-            started: now,
+            unsure_at: now,
+            ticked: now,
             links: 0,
         }
     }
@@ -116,6 +121,10 @@ impl Registry {
         }
         if running.count() >= self.limit.saturating_mul(if is_new { 1 } else { 2 }) {
             return Err(EdgeRefusal::TooMany(self.limit));
+        }
+        let known = self.rows.get(&node.id);
+        if !is_new && known.is_none_or(|row| row.silence(now) >= MEMBERS_LAST) {
+            self.unsure_at = now;
         }
         self.make_room(now);
         self.links += 1;
@@ -166,8 +175,14 @@ impl Registry {
         }
     }
 
-    /// Forgets the nodes that have stayed away.
-    pub fn forget(&mut self, now: Duration) {
+    /// Forgets the nodes that have stayed away. Call this several times a second. `is_connected` says
+    /// whether this storage node reaches the rest of its cluster.
+    pub fn tick(&mut self, is_connected: bool, now: Duration) {
+        let was_paused = now.saturating_sub(self.ticked) >= LINK_TIMEOUT;
+        self.ticked = now;
+        if was_paused || !is_connected {
+            self.unsure_at = now;
+        }
         self.rows
             .retain(|_, row| row.silence(now) < Self::FORGET_AFTER);
     }
@@ -210,9 +225,9 @@ impl Registry {
             row.report.state != EdgeState::Joining && row.silence(now) < MEMBERS_LAST
         });
         let mut nodes: BTreeSet<NodeId> = recent.map(|row| row.node.id).collect();
-        // A storage node that has just joined does not know the edge nodes that died before. No
-        // node has the ID 0, so it stands for them.
-        if !nodes.is_empty() && now.saturating_sub(self.started) < MEMBERS_LAST {
+        // A storage node that was away does not know the edge nodes that have not reconnected yet, or
+        // that died meanwhile. No node has the ID 0, so it stands for them.
+        if self.links > 0 && now.saturating_sub(self.unsure_at) < MEMBERS_LAST {
             nodes.insert(NodeId(0));
         }
         nodes

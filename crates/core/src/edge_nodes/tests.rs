@@ -110,9 +110,9 @@ fn a_killed_node_is_awaited_for_its_members_and_then_forgotten() {
     join(&mut registry, edge(2, "e"), 101).unwrap();
     assert!(registry.may_have_members(secs(119)).contains(&id));
     assert!(!registry.may_have_members(secs(120)).contains(&id));
-    registry.forget(secs(130));
+    registry.tick(true, secs(130));
     assert_eq!(listed(&registry, 130), [(NodeId::for_edge(2), false)]);
-    registry.forget(secs(131));
+    registry.tick(true, secs(131));
     assert_eq!(listed(&registry, 131), []);
 }
 
@@ -123,6 +123,28 @@ fn a_new_storage_node_allows_for_edge_nodes_that_it_never_saw() {
     join(&mut registry, edge(1, "e"), 10).unwrap();
     assert_eq!(registry.may_have_members(secs(19)).len(), 2);
     assert_eq!(registry.may_have_members(secs(20)).len(), 1);
+}
+
+#[test]
+fn a_storage_node_that_was_cut_off_or_paused_allows_for_edge_nodes_that_it_missed() {
+    for is_paused in [false, true] {
+        let mut registry = Registry::new(10, secs(0));
+        join(&mut registry, edge(1, "e"), 0).unwrap();
+        for now in (0..60).filter(|_| !is_paused) {
+            registry.tick(false, secs(now));
+        }
+        for now in 60..=80 {
+            registry.tick(true, secs(now));
+            let is_unsure = registry.may_have_members(secs(now)).contains(&NodeId(0));
+            assert!(is_unsure == (now < 79) || now == 79, "at {now} s");
+        }
+        // Only the edge nodes could not reach it.
+        let serving = report(EdgeState::Serving);
+        registry
+            .open(edge(1, "e"), serving, &cluster(3, 4), secs(81))
+            .unwrap();
+        assert!(registry.may_have_members(secs(81)).contains(&NodeId(0)));
+    }
 }
 
 #[test]
@@ -179,6 +201,10 @@ fn a_node_is_admitted_with_a_current_view_once_no_storage_node_refuses_it() {
     assert_eq!(links.ahead_of(view.version), [NodeId(3)]);
     links.set(NodeId(3), Ok(status(view.version, Some(3), &[])));
     assert_eq!(links.admission(&view), Admission::Admitted);
+    // A node that reaches the metadata leader may still be behind the others.
+    links.set(NodeId(1), Ok(status(view.version, Some(3), &[])));
+    links.set(NodeId(3), Ok(status(view.version + 1, Some(3), &[])));
+    assert!(waits(&links, "receiving") && !links.readiness(&view).reach.informed);
 }
 
 #[test]

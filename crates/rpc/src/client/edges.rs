@@ -85,13 +85,14 @@ impl PeerClients {
         .boxed()
     }
 
-    /// Asks `storage` for what brings version `known` of the view up to date.
-    pub fn view_update(&self, storage: NodeId, known: u64) -> Call<'_, ViewUpdate> {
+    /// Asks `storage` for what brings version `known` of the view up to date. Returns `None` if the
+    /// response cannot be decoded.
+    pub fn view_update(&self, storage: NodeId, known: u64) -> Call<'_, Option<ViewUpdate>> {
         async move {
             let (remote, mut client) = self.storage(storage)?;
             let call = client.update_view(remote.request(pb::UpdateViewRequest { known })?);
             let within = remote.dialer.settings.long_timeout;
-            Ok(remote.await_response(within, call).await?.try_into()?)
+            Ok(remote.await_response(within, call).await?.try_into().ok())
         }
         .boxed()
     }

@@ -59,15 +59,15 @@ impl From<ClusterStatus> for pb::ClusterView {
             level: row.level,
             clock_ahead_ms: ahead.get(&row.id).copied(),
         };
-        let storage = view.nodes.values().map(node).map(|row| (row, false));
-        let edges = edges.into_iter().map(|edge| (edge_overview(edge), true));
-        let nodes = storage.chain(edges).map(Into::into).collect();
+        let nodes = view.nodes.values().map(node).map(Into::into).collect();
+        let edges = edges.into_iter().map(edge_overview);
         let unknown = ShardStatus::default();
         let statuses = shards.iter().chain(std::iter::repeat(&unknown));
         let shards = view.shards.iter().zip(statuses);
         Self {
             version: view.version,
             nodes,
+            edge_nodes: edges.map(Into::into).collect(),
             shards: shards.map(|(row, now)| shard(row, now).into()).collect(),
             readiness: Some(pb::Readiness {
                 node: responses.0,

@@ -201,13 +201,9 @@ impl TryFrom<pb::PageResponse> for GrpcPage {
 
 wire! {
     Metadata = pb::Metadata { leader, voters }
-    // Programs build `NodeOverview` literally, so it cannot get a field. The ID shows the role.
-    (NodeOverview, bool) as (NodeOverview {
-        id, generation, state, addresses, name, store, departing, heir, alive, meta_voter, full, slow_disk, data_gone, version, level,
-        clock_ahead_ms
-    }, edge_node) = pb::Node {
+    NodeOverview = pb::Node {
         id, generation, state in Lenient, addresses, name, store in Lenient, departing, heir, alive, meta_voter, full, slow_disk, data_gone,
-        version, level, clock_ahead_ms, edge_node
+        version, level, clock_ahead_ms
     }
     ShardOverview = pb::Shard { leader, term, replicas, leaving }
     ReplicaOverview = pb::Replica { id, node, behind, votes }
@@ -242,12 +238,14 @@ impl TryFrom<pb::ClusterView> for Survey {
             readiness,
             metadata,
             remarks,
+            edge_nodes,
         } = view;
-        let nodes: Vec<(NodeOverview, bool)> = Wire::from_field(nodes, "nodes")?;
+        let mut nodes: Vec<NodeOverview> = Wire::from_field(nodes, "nodes")?;
+        nodes.extend(Vec::<NodeOverview>::from_field(edge_nodes, "edge_nodes")?);
         let mut survey = Self {
             overview: Overview {
                 version,
-                nodes: nodes.into_iter().map(|(node, _)| node).collect(),
+                nodes,
                 shards: Wire::from_field(shards, "shards")?,
             },
             metadata: Wire::from_wire(metadata)?,
