@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use fanfare_core::id::NodeId;
 use fanfare_core::view::NodeState;
+use fanfare_host::within;
 use fanfare_rpc::received::{Metadata, Overview, ReplicaOverview, ShardOverview, Survey};
 use futures_util::StreamExt as _;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use crate::admin::Admin;
@@ -23,6 +25,25 @@ impl Admin {
     /// node that does not respond in time stay unknown.
     pub async fn joined(&self) -> Result<Overview, AdminError> {
         Ok(self.survey().await?.overview)
+    }
+
+    /// Returns the cluster view with the edge nodes that any storage node is connected to. One
+    /// storage node alone may miss some, for example after its restart.
+    pub async fn overview_with_edges(&self) -> Result<Overview, AdminError> {
+        let mut overview = self.overview().await?;
+        let storage = overview
+            .nodes
+            .iter()
+            .filter(|node| node.alive && !node.is_edge());
+        let calls = storage.map(async |node| {
+            let client = self.client_of_node(node).await?;
+            let response = within(&*self.machine.clock, NODE_TIMEOUT, client.survey()).await;
+            response?.ok()
+        });
+        for other in join_all(calls).await.into_iter().flatten() {
+            add_edges(&mut overview, &other.overview);
+        }
+        Ok(overview)
     }
 
     /// Like [`joined`](Self::joined), and adds each responding node's report on whether it is ready
@@ -53,16 +74,22 @@ impl Admin {
                 survey.readiness.extend(response.readiness);
                 survey.remarks.extend(response.remarks);
                 survey.views.insert(node, response.overview.version);
+                // An edge node knows nothing about the cluster that the storage nodes do not.
+                if node.is_edge() {
+                    continue;
+                }
                 // A node that is starting or partitioned has an old view, or knows no leader.
                 let informed = |metadata: &Option<Metadata>| {
                     metadata.as_ref().is_some_and(|m| m.leader.is_some())
                 };
                 let news = (response.overview.version, informed(&response.metadata));
                 if news > (survey.overview.version, informed(&survey.metadata)) {
-                    views.push((None, std::mem::take(&mut survey.overview)));
-                    survey.overview = response.overview.clone();
+                    let before = std::mem::replace(&mut survey.overview, response.overview.clone());
+                    add_edges(&mut survey.overview, &before);
+                    views.push((None, before));
                     survey.metadata = response.metadata;
                 }
+                add_edges(&mut survey.overview, &response.overview);
                 views.push((Some(node), response.overview));
             }
         }
@@ -88,13 +115,18 @@ impl Admin {
         let here = nodes.filter(|node| node.state != Some(NodeState::Gone));
         let mut calls = FuturesUnordered::new();
         let (mut wanted, mut expected) = (Vec::new(), BTreeSet::new());
+        // Another process may have the address of an edge node that has died.
+        let here = here.filter(|node| node.alive || !node.is_edge());
         for node in here.filter(|node| queried.insert(node.id)) {
             wanted.push(node.id);
             if node.alive && !self.is_unresponsive(node.id) {
                 expected.insert(node.id);
             }
             calls.push(async {
-                let response = match self.client_of(&node.addresses.grpc).await {
+                let response = match self.client_of_node(node).await {
+                    Some(client) if node.is_edge() => {
+                        client.own_survey().await.map_err(admin_error)
+                    }
                     Some(client) => client.survey().await.map_err(admin_error),
                     None => Err(AdminError::Unreachable("that is not an address".to_owned())),
                 };
@@ -155,6 +187,22 @@ fn unreachable_remark(
         AdminError::Refused(error) => format!("it refuses this program at {address}: {error}"),
     };
     known.alive.then(|| (node, vec![remark]))
+}
+
+/// Adds the running edge nodes of `other` that `overview` lacks or has as silent. A storage node
+/// that has just started, or is cut off, does not know all of them.
+fn add_edges(overview: &mut Overview, other: &Overview) {
+    let running = overview.nodes.iter().filter(|node| node.alive);
+    let known: BTreeSet<NodeId> = running.map(|node| node.id).collect();
+    let edges = other
+        .nodes
+        .iter()
+        .filter(|node| node.is_edge() && node.alive);
+    for edge in edges.filter(|edge| !known.contains(&edge.id)) {
+        let nodes = &mut overview.nodes;
+        nodes.retain(|node| node.alive || !node.is_edge() || node.name != edge.name);
+        nodes.push(edge.clone());
+    }
 }
 
 /// Fills in missing details from the other nodes' views. For each shard, the leader's view wins.

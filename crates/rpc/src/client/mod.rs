@@ -5,6 +5,7 @@ mod admin;
 mod batch_queue;
 mod batched;
 mod channel;
+mod edges;
 mod failure;
 mod generations;
 mod lane;

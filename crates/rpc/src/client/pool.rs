@@ -96,6 +96,17 @@ impl PeerClients {
         self.inner.addresses.lock().clear();
     }
 
+    /// Drops the connections for membership calls, which an edge node rarely needs. Later calls
+    /// connect again.
+    pub fn close_member_connections(&self) {
+        self.inner.addresses.lock().clear();
+    }
+
+    /// Drops the connections for all other calls. Later calls connect again.
+    pub fn close_node_connections(&self) {
+        self.inner.nodes.lock().clear();
+    }
+
     fn is_closed(&self) -> bool {
         self.inner.closed.load(Ordering::Acquire)
     }

@@ -238,11 +238,14 @@ impl TryFrom<pb::ClusterView> for Survey {
             readiness,
             metadata,
             remarks,
+            edge_nodes,
         } = view;
+        let mut nodes: Vec<NodeOverview> = Wire::from_field(nodes, "nodes")?;
+        nodes.extend(Vec::<NodeOverview>::from_field(edge_nodes, "edge_nodes")?);
         let mut survey = Self {
             overview: Overview {
                 version,
-                nodes: Wire::from_field(nodes, "nodes")?,
+                nodes,
                 shards: Wire::from_field(shards, "shards")?,
             },
             metadata: Wire::from_wire(metadata)?,

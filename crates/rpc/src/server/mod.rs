@@ -4,6 +4,7 @@
 mod batched;
 mod call;
 mod cluster;
+mod edges;
 mod members;
 mod peer;
 mod publisher;
@@ -15,6 +16,7 @@ mod window;
 
 use std::sync::Arc;
 
+pub use edges::EdgeService;
 use fanfare_core::receipt::Refusal;
 use futures_util::FutureExt as _;
 use tokio_util::sync::CancellationToken;
