@@ -156,7 +156,7 @@ struct TcpSocket {
     /// True until the first read of an accepted connection. A busy node usually finds the request
     /// already there, so that read does not wait for Tokio to learn that the socket is readable.
     is_unread: AtomicBool,
-    /// True until the first write, which does not wait for Tokio either.
+    /// True until the first write of an accepted connection, which does not wait for Tokio either.
     is_unwritten: AtomicBool,
 }
 
@@ -165,7 +165,7 @@ impl TcpSocket {
         Stream::new(Arc::new(Self {
             stream,
             is_unread: AtomicBool::new(is_accepted),
-            is_unwritten: AtomicBool::new(true),
+            is_unwritten: AtomicBool::new(is_accepted),
         }))
     }
 
@@ -197,14 +197,19 @@ impl Socket for TcpSocket {
         });
         if self.is_unread.load(Ordering::Relaxed) {
             // The readiness flag is untouched, so Tokio still reports whatever this read leaves.
-            self.is_unread.store(false, Ordering::Relaxed);
-            return self.recv(buf);
+            let read = self.recv(buf);
+            let may_have_more = matches!(read, Ok(count) if count > 0 && count == buf.len());
+            self.is_unread.store(may_have_more, Ordering::Relaxed);
+            return read;
         }
         part.map_or(read, Ok)
     }
 
     fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.stream.poll_write_ready(cx)
+        match self.is_unwritten.load(Ordering::Relaxed) {
+            true => Poll::Ready(Ok(())),
+            false => self.stream.poll_write_ready(cx),
+        }
     }
 
     fn try_write(&self, buf: &[u8]) -> io::Result<usize> {
@@ -216,6 +221,10 @@ impl Socket for TcpSocket {
     }
 
     fn try_write_vectored(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
+        if self.is_unwritten.load(Ordering::Relaxed) {
+            self.is_unwritten.store(false, Ordering::Relaxed);
+            return socket2::SockRef::from(&self.stream).send_vectored(bufs);
+        }
         self.stream.try_write_vectored(bufs)
     }
 
@@ -372,6 +381,21 @@ mod tests {
             server.read_exact(&mut read[1..]).await?;
             assert_eq!(&read, b"ping");
         }
+        Ok(())
+    }
+
+    /// A listener that detects TLS reads one byte, and then the rest without waiting.
+    #[tokio::test]
+    async fn a_request_that_has_arrived_can_be_read_in_parts() -> io::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let mut client = TcpConnector
+            .connect(&listener.local_addr()?.to_string())
+            .await?;
+        client.write_all(b"ping").await?;
+        let (mut server, _) = listener.accept().await?;
+        let mut read = [0; 8];
+        server.read_exact(&mut read[..1]).await?;
+        assert_eq!(server.socket().try_read(&mut read[1..])?, 3);
         Ok(())
     }
 

@@ -67,7 +67,8 @@ pub(super) fn shared<'a>(
 pub(super) fn event(event: Event, carrier: Carrier) -> Bytes {
     let mut out = Vec::with_capacity(256);
     carrier.put(&mut out, &frame(event));
-    out.into()
+    // A socket's queue counts the length of a frame, and not the memory behind it.
+    Bytes::copy_from_slice(&out)
 }
 
 pub(super) fn frame(event: Event) -> ServerFrame {
