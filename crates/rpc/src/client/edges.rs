@@ -29,7 +29,7 @@ type Call<'a, T> = BoxFuture<'a, Result<T, LinkError>>;
 impl From<Failure> for LinkError {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::NotSent(why) => Self::Unreachable(why),
+            Failure::NotSent(why) | Failure::Refused(why) => Self::Unreachable(why),
             Failure::NoIdentity
             | Failure::Misdirected(_)
             | Failure::NoAnswer(_)
