@@ -98,6 +98,13 @@ impl Shared {
             false => self.others(),
         };
         others.remove(&self.config.addresses.peer);
+        // The routes may still have this node at its previous address.
+        if let Some(own) = self
+            .member()
+            .and_then(|own| self.deps.routes.node(own.node))
+        {
+            others.remove(&own.address);
+        }
         let mut missed = self.missed.lock();
         missed.retain(|address, _| others.contains(address));
         (missed.clone(), others.len())

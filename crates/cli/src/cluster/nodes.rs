@@ -115,6 +115,14 @@ pub fn transfer(args: &Transfer) -> Result<(), Failure> {
             let now = machine.clock.now();
             if requested_at.is_none_or(|at| now.saturating_sub(at) >= TRANSFER_RETRY_INTERVAL) {
                 match admin.transfer(ShardId(*shard), node).await {
+                    // A node learns of a new leader from heartbeats, so it may name the last one.
+                    Err(AdminError::Refused(server_error))
+                        if server_error.advice() == Advice::Reroute
+                            && now.saturating_sub(began) < TRANSFER_RETRY_INTERVAL =>
+                    {
+                        machine.clock.sleep(POLL_INTERVAL).await;
+                        continue;
+                    }
                     // The leader has changed, so the next attempt goes to the new one.
                     Err(AdminError::Refused(server_error))
                         if requested_at.is_some() && server_error.advice() == Advice::Reroute => {}
