@@ -41,6 +41,8 @@ pub struct EdgeSettings {
     pub node: EdgeNode,
     /// The peer addresses of some storage nodes.
     pub seeds: Vec<String>,
+    /// Whether this node lets callers without a credential do everything.
+    pub is_open: bool,
 }
 
 /// What an edge node provides to its membership.
@@ -199,23 +201,28 @@ impl EdgeMember {
     /// Returns warnings for the operator, which can apply even if the node is ready.
     #[must_use]
     pub fn remarks(&self) -> Vec<String> {
-        let (inner, view) = (&*self.0, self.0.view());
-        let (own, links) = ((inner.deps.access)(), inner.links.borrow().clone());
-        let mut remarks = links.errors(&view, |error| !matches!(error, LinkError::Unreachable(_)));
-        // The hash of another release may cover different settings.
-        let differing = links.open().filter(|(_, status)| {
-            status.version == inner.settings.node.version && status.access != own
-        });
-        let rows = differing.filter_map(|(node, _)| view.nodes.get(&node));
-        let names: Vec<&str> = rows.map(|row| row.name.as_str()).collect();
-        if !names.is_empty() {
-            remarks.push(crate::access::differs_from(&list(&names)));
-        }
+        let is_wanted = |error: &LinkError| !matches!(error, LinkError::Unreachable(_));
+        let view = self.0.view();
+        let mut remarks = self.0.links.borrow().errors(&view, is_wanted);
+        remarks.extend(self.0.access_warning());
         remarks
     }
 }
 
 impl Inner {
+    /// Returns a warning if a storage node has other authentication settings than this node.
+    fn access_warning(&self) -> Option<String> {
+        let (own, view) = ((self.deps.access)(), self.view());
+        let links = self.links.borrow();
+        // The hash of another release may cover different settings.
+        let differing = links.open().filter(|(_, status)| {
+            status.version == self.settings.node.version && status.access != own
+        });
+        let rows = differing.filter_map(|(node, _)| view.nodes.get(&node));
+        let names: Vec<&str> = rows.map(|row| row.name.as_str()).collect();
+        (!names.is_empty()).then(|| crate::access::differs_from(&list(&names)))
+    }
+
     fn view(&self) -> Arc<View> {
         Arc::clone(&self.deps.views.borrow())
     }
@@ -305,7 +312,14 @@ impl Inner {
             let view = Arc::clone(&views.borrow_and_update());
             let admission = links.borrow_and_update().admission(&view);
             match admission {
-                Admission::Admitted => break,
+                // An open edge node would let anybody into a cluster that requires credentials. Other
+                // differences are normal while keys are rotated.
+                Admission::Admitted => match self.access_warning() {
+                    Some(warning) if self.settings.is_open => {
+                        return format!("it has `insecure_open`, and {warning}");
+                    }
+                    Some(_) | None => break,
+                },
                 Admission::Refused(why) => return why,
                 // The reason from the last attempt says more than that another one has begun.
                 Admission::Connecting => {}

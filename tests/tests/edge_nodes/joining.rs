@@ -80,6 +80,25 @@ fn a_refused_edge_node_says_why_and_joins_once_it_can() -> Result<()> {
 }
 
 #[test]
+fn an_open_edge_node_does_not_join_a_cluster_that_requires_credentials() -> Result<()> {
+    in_temp_dir(async |dir| {
+        let secure = |node: &mut Process| {
+            node.open_to_all(false);
+            node.env("FANFARE_AUTH__SECRET", Path::new(&"5e".repeat(32)));
+        };
+        let cluster = Processes::prepared(1, dir, secure)?;
+        cluster.init(2).await?;
+        let mut edge = cluster.edge("e1")?;
+        edge.start()?;
+        unready_because(&edge, &["it has `insecure_open`", "than n1"]).await?;
+        edge.kill()?;
+        secure(&mut edge);
+        edge.start()?;
+        edge.ready().await
+    })
+}
+
+#[test]
 fn an_edge_node_needs_its_own_certificate_or_the_shared_one() -> Result<()> {
     in_temp_dir(async |dir| {
         let trusted = Certificates::make(&dir.join("trusted"), &["n1", "e1", "edge"])?;

@@ -24,7 +24,7 @@ transport is one-way.
 Polling clients are not listed. `fanfare clients` shows totals per client.
 
 Each node is queried at its own gRPC address. If a node does not respond, it is reported and the \
-exit code is 1.")]
+exit code is 1. An edge node that no storage node reaches is only reported.")]
 pub struct Sessions {
     /// Only sessions on this node (name or ID).
     #[arg(long)]
@@ -107,7 +107,7 @@ address is shown unless it is listed in `edge.trusted_proxies`. A node tracks up
 publishers; the rest are summed in a row of dashes.
 
 Each node is queried at its own gRPC address. If a node does not respond, it is reported and the \
-exit code is 1.")]
+exit code is 1. An edge node that no storage node reaches is only reported.")]
 pub struct Clients {
     /// Sort by messages published, bytes published, or open sessions.
     #[arg(long, value_enum, default_value_t = ClientsBy::Published)]

@@ -67,6 +67,7 @@ impl EdgeNode {
                 level: LEVEL,
             },
             seeds: config.seeds.clone(),
+            is_open: config.insecure_open,
         };
         let deps = EdgeDeps {
             clock: Arc::clone(&base.clock),
