@@ -17,13 +17,13 @@ const SMALL_BACKLOG: usize = 2_048;
 /// An ack that takes longer than this is slow.
 const SLOW: Duration = Duration::from_millis(100);
 /// The limit applies only while acks take this long, which a distant or slow disk does not explain.
-const QUEUED: Duration = Duration::from_millis(500);
+const QUEUED: Duration = Duration::from_millis(400);
 /// A shard without an ack for this long has stalled, and its earlier pace says nothing.
 const STALLED: Duration = Duration::from_millis(1_500);
 /// The pace of a shard is known once all its acks have been slow for this long.
-const SUSTAINED: Duration = Duration::from_millis(400);
+const SUSTAINED: Duration = Duration::from_millis(250);
 /// Such a shard accepts as many drafts as it acknowledges in this time.
-const MAX_QUEUE: Duration = Duration::from_millis(1_500);
+const MAX_QUEUE: Duration = Duration::from_secs(1);
 
 /// The drafts of one shard that have no result yet, and the pace of its acks.
 #[derive(Debug, Default)]

@@ -14,9 +14,10 @@ use crate::id::ShardId;
 pub(super) const BUSY: usize = 128;
 /// The longest that a burst delays the next, for example while its shards have no majority.
 pub(super) const MAX_DELAY: Duration = Duration::from_millis(50);
-/// A burst covers this many shards for each leader, and at least [`MIN_SHARDS`].
-const SHARDS_PER_LEADER: usize = 6;
-pub(super) const MIN_SHARDS: usize = 16;
+/// A burst covers this many shards for each leader.
+const SHARDS_PER_LEADER: usize = 3;
+/// With only one leader, it covers this many. That is usually a single node, whose entries are cheap.
+const SHARDS_OF_ONLY_LEADER: usize = 16;
 /// A burst covers at least this fraction of the waiting shards, which bounds their wait.
 const MAX_TURNS: usize = 4;
 
@@ -101,7 +102,10 @@ impl Publishing {
         (bursts.after_seq, bursts.finished) = (self.next_seq, 0);
         (bursts.started, bursts.deadline) = (now, now + MAX_DELAY);
         let waiting = bursts.waiting.len();
-        let turn = MIN_SHARDS.max(SHARDS_PER_LEADER * self.ready.len());
+        let turn = match self.ready.len() {
+            0 | 1 => SHARDS_OF_ONLY_LEADER,
+            leaders => SHARDS_PER_LEADER * leaders,
+        };
         let count = match is_busy {
             true => turn.max(waiting.div_ceil(MAX_TURNS)).min(waiting),
             false => waiting,
@@ -202,7 +206,7 @@ mod tests {
         let (mut publishing, _) = busy();
         (1..=40).for_each(|shard| submit(&mut publishing, shard));
         let mut served = BTreeSet::new();
-        for expected in [MIN_SHARDS, MIN_SHARDS, 40 - 2 * MIN_SHARDS] {
+        for expected in [16, 16, 8] {
             let burst = send(&mut publishing, NOW + MAX_DELAY);
             assert_eq!(burst.len(), expected);
             served.extend(burst.iter().map(|request| request.shard));
