@@ -39,7 +39,7 @@ pub(crate) struct Ledger {
 #[derive(Debug, Default)]
 struct Rows {
     total: u64,
-    entries: BTreeMap<Owner, Stream>,
+    entries: BTreeMap<Owner, Entry>,
     /// The eviction order for the budget. The stream whose oldest message has been kept longest is
     /// first.
     order: Order<Owner>,
@@ -50,6 +50,9 @@ struct Rows {
 /// A topic and its account number. The number is needed because a topic's next stream may start
 /// before the previous one is gone.
 type Owner = (TopicName, u64);
+
+/// A stream's account shares its entry, so that it need not search for it after every message.
+type Entry = Arc<Mutex<Stream>>;
 
 impl Ledger {
     /// Returns the total size of all streams in bytes.
@@ -72,7 +75,10 @@ impl Ledger {
             if wanted == 0 {
                 break;
             }
-            let held = rows.entries.get(owner).map_or(0, |stream| stream.bytes);
+            let held = rows
+                .entries
+                .get(owner)
+                .map_or(0, |entry| entry.lock().bytes);
             let gives = stage(held, share).map_or(held, |stage| held - stage);
             let gives = gives.min(wanted);
             wanted -= gives;
@@ -89,7 +95,7 @@ impl Ledger {
             .entries
             .range(keys)
             .next_back()
-            .map(|(_, stream)| *stream)
+            .map(|(_, entry)| *entry.lock())
     }
 
     /// Returns, in ascending order, up to `limit` names after `after` whose streams have had a
@@ -101,7 +107,7 @@ impl Ledger {
         let rows = self.rows.lock();
         let streams = rows.entries.range((after, Bound::Unbounded));
         let mut names: Vec<TopicName> = Vec::new();
-        for ((name, _), _) in streams.filter(|(_, stream)| stream.head.offset > Offset(0)) {
+        for ((name, _), _) in streams.filter(|(_, entry)| entry.lock().head.offset > Offset(0)) {
             if names.last() == Some(name) {
                 continue;
             }
@@ -131,6 +137,7 @@ pub(crate) struct Account {
     ledger: Arc<Ledger>,
     own: Owner,
     noted: Option<Stream>,
+    entry: Option<Entry>,
     /// The stream's rank in the eviction order, renewed whenever its oldest message changes.
     turn: u64,
 }
@@ -146,6 +153,7 @@ impl Account {
             ledger,
             own: (topic, nth),
             noted: None,
+            entry: None,
             turn: 0,
         }
     }
@@ -173,9 +181,12 @@ impl Account {
             .change(&self.own, before, rank(stream, self.turn));
         let others = rows.total.saturating_sub(bytes(self.noted));
         rows.total = others.saturating_add(bytes(stream));
-        match (stream, rows.entries.get_mut(&self.own)) {
-            (Some(stream), Some(row)) => *row = stream,
-            (Some(stream), None) => drop(rows.entries.insert(self.own.clone(), stream)),
+        match (stream, &self.entry) {
+            (Some(stream), Some(entry)) => *entry.lock() = stream,
+            (Some(stream), None) => {
+                let entry = self.entry.insert(Arc::new(Mutex::new(stream)));
+                rows.entries.insert(self.own.clone(), Arc::clone(entry));
+            }
             (None, _) => drop(rows.entries.remove(&self.own)),
         }
         drop(rows);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::gap::TrimmedBy;
-use crate::message::{Content, Message};
+use crate::message::{Content, Message, Meta};
 use crate::position::{Epoch, Offset, Position};
 use crate::ring::Ring;
 use crate::rule::Rules;
@@ -127,12 +127,27 @@ pub struct History {
 }
 
 /// The retained records, of which there is at least one.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 struct Retained {
     records: Ring<Record, 64>,
     bytes: u64,
     /// The chain before the first record.
     start_chain: u128,
+    /// The time of the first record and the metadata of the last. Every append needs both, and the
+    /// records are rarely in the CPU's cache.
+    oldest_ms: u64,
+    newest_meta: Arc<Meta>,
+}
+
+impl Retained {
+    /// Returns the metadata of a recent message that is the same as `meta`.
+    fn same_meta(&self, meta: &Meta) -> Option<&Arc<Meta>> {
+        let places = (0..self.records.len()).rev().take(META_LOOKBACK).skip(1);
+        let earlier = places.filter_map(|place| self.records.get(place));
+        std::iter::once(&self.newest_meta)
+            .chain(earlier.map(|record| &record.message.content.meta))
+            .find(|recent| recent.is_same(meta))
+    }
 }
 
 impl History {
@@ -188,10 +203,6 @@ impl History {
         }
     }
 
-    fn first(&self) -> Option<&Record> {
-        self.retained.as_ref()?.records.first()
-    }
-
     /// Returns the retained bytes, measured by [`Content::cost`].
     pub fn bytes(&self) -> u64 {
         self.retained.as_ref().map_or(0, |retained| retained.bytes)
@@ -211,7 +222,7 @@ impl History {
 
     /// Returns the running time at which the oldest retained message was appended.
     pub fn oldest_ms(&self) -> Option<u64> {
-        self.first().map(|record| record.time_ms)
+        self.retained.as_ref().map(|retained| retained.oldest_ms)
     }
 
     /// Returns the chain up to the position before [`start`](Self::start).
@@ -289,12 +300,8 @@ impl History {
         wall_ms: u64,
         time_ms: u64,
     ) -> Arc<Message> {
-        // The newest records are the most likely to match, and to be in the CPU's cache.
-        let places = (0..self.len()).rev().take(META_LOOKBACK);
-        let near = places.filter_map(|place| self.retained.as_ref()?.records.get(place));
-        let same = near
-            .map(|record| &record.message.content.meta)
-            .find(|meta| meta.is_same(&content.meta));
+        let retained = self.retained.as_ref();
+        let same = retained.and_then(|retained| retained.same_meta(&content.meta));
         let meta = Arc::clone(same.unwrap_or(&content.meta));
         let message = Arc::new(Message {
             position: self.head().next(),
@@ -305,13 +312,20 @@ impl History {
             },
         });
         let record = Record::new(Arc::clone(&message), time_ms, index);
+        let meta = &message.content.meta;
         let begin = || {
             Box::new(Retained {
+                records: Ring::default(),
+                bytes: 0,
                 start_chain: self.head_chain,
-                ..Retained::default()
+                oldest_ms: time_ms,
+                newest_meta: Arc::clone(meta),
             })
         };
         let retained = self.retained.get_or_insert_with(begin);
+        if !Arc::ptr_eq(&retained.newest_meta, meta) {
+            retained.newest_meta = Arc::clone(meta);
+        }
         retained.bytes += message.content.cost();
         self.head_chain = chain_step(self.head_chain, self.next, record.hash());
         self.next = self.next.next();
@@ -408,8 +422,9 @@ impl History {
             self.trimmed = Index::new(record.index);
         }
         let freed = before - retained.bytes;
-        if retained.records.is_empty() {
-            self.retained = None;
+        match retained.records.first() {
+            Some(oldest) => retained.oldest_ms = oldest.time_ms,
+            None => self.retained = None,
         }
         freed
     }

@@ -3,8 +3,10 @@
 //! Responses are sent first, and runs as credit allows. For each shard, the queue also keeps a
 //! digest of what the edge has been sent. The caller does the actual sending.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
+
+use foldhash::fast::FixedState;
 
 use crate::id::ShardId;
 use crate::link::{AttachId, Attached, Digest, Ended, LeaderMessage, Live, Run};
@@ -22,7 +24,7 @@ pub struct Outbox {
     waiting: u64,
     /// Bytes of runs that were sent and not yet credited. The last run may exceed the window.
     sent: u64,
-    live: BTreeMap<AttachId, LiveAttachment>,
+    live: HashMap<AttachId, LiveAttachment, FixedState>,
     /// Attachments that ended since the last call of `take_ended`.
     ended: Vec<AttachId>,
     digests: BTreeMap<ShardId, Digest>,

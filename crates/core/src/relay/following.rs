@@ -3,8 +3,10 @@
 //! This detects attachments that were lost silently, and distinguishes them from those that the
 //! edge has just detached itself.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
+
+use foldhash::fast::FixedState;
 
 use crate::id::ShardId;
 use crate::link::{AttachId, Digest};
@@ -16,7 +18,8 @@ use crate::position::{Offset, Position};
 /// too. Until then, arriving runs still advance its position, as they do at the leader.
 #[derive(Debug)]
 pub struct AttachmentTracker<T> {
-    rows: BTreeMap<AttachId, Row<T>>,
+    /// Every run needs its row, and a tree costs several cache misses for each lookup.
+    rows: HashMap<AttachId, Row<T>, FixedState>,
     shards: BTreeMap<ShardId, Shard>,
 }
 
@@ -58,7 +61,7 @@ impl Shard {
 impl<T> Default for AttachmentTracker<T> {
     fn default() -> Self {
         Self {
-            rows: BTreeMap::new(),
+            rows: HashMap::default(),
             shards: BTreeMap::new(),
         }
     }
@@ -221,7 +224,9 @@ impl<T: Clone> AttachmentTracker<T> {
     fn which(&self, which: impl Fn(&Row<T>) -> bool) -> Vec<AttachId> {
         let here = self.rows.iter().filter(|(_, row)| row.follower.is_some());
         let which = here.filter(|(_, row)| which(row));
-        which.map(|(id, _)| *id).collect()
+        let mut ids: Vec<AttachId> = which.map(|(id, _)| *id).collect();
+        ids.sort_unstable();
+        ids
     }
 
     /// Returns true if the attachment has a follower.
@@ -236,8 +241,9 @@ impl<T: Clone> AttachmentTracker<T> {
 
     /// Returns all attachments and their followers, when the link has ended.
     pub fn into_all(self) -> impl Iterator<Item = (AttachId, T)> {
-        let rows = self.rows.into_iter();
-        rows.filter_map(|(id, row)| Some((id, row.follower?)))
+        let rows: BTreeMap<_, _> = self.rows.into_iter().collect();
+        rows.into_iter()
+            .filter_map(|(id, row)| Some((id, row.follower?)))
     }
 }
 

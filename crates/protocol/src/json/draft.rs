@@ -1,6 +1,7 @@
 //! Reads messages to publish (protocol section 3) from an HTTP request, a batch line or a `publish`
 //! frame. It validates them, and infers a content type if they have none.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
@@ -188,12 +189,26 @@ fn content(
     event: Option<EventName>,
     tags: Tags,
 ) -> Content {
-    let meta = Arc::new(Meta {
+    let meta = shared(Meta {
         content_type,
         event,
         tags,
     });
     Content { payload, meta }
+}
+
+/// Reuses this thread's previous metadata if it is equal. Topics then share one copy, which stays
+/// in the CPU's cache.
+fn shared(meta: Meta) -> Arc<Meta> {
+    thread_local! {
+        static LAST: RefCell<Arc<Meta>> = RefCell::default();
+    }
+    LAST.with_borrow_mut(|last| {
+        if **last != meta {
+            *last = Arc::new(meta);
+        }
+        Arc::clone(last)
+    })
 }
 
 /// Applies the checks that every message must pass. `field` names its payload in errors.
