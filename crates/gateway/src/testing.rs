@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 pub(crate) use self::http::{HttpResponse, NEWS, batch, call, post};
 use crate::config::{GatewayConfig, GatewayDeps, Hosts};
 use crate::{Gateway, GrpcApi, HttpRouter};
+pub(crate) use pipe::pipe;
 pub(crate) use wait_budget::WaitBudget;
 
 /// Returns a gateway that has not started yet.

@@ -9,6 +9,7 @@ mod crowd;
 mod first;
 mod grpc;
 mod guards;
+mod keep_alive;
 mod many;
 mod names;
 mod opening;

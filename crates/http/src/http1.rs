@@ -7,6 +7,7 @@
 mod cached_poll;
 mod next_poll;
 mod repeated_polls;
+mod repeated_posts;
 mod request;
 mod response;
 
@@ -22,14 +23,16 @@ use bytes::Bytes;
 use fanfare_host::{Socket, Stream};
 use futures_util::future::BoxFuture;
 use http::Method;
+use hyper::body::Body as _;
 use tokio::io::AsyncWriteExt as _;
 use tower::ServiceExt as _;
 
 use crate::connection::Connection;
 use crate::service::HttpService;
-use crate::shortcut::PollShortcut;
+use crate::shortcut::{PollShortcut, PostReply};
 use crate::takeover::{Handover, SocketTakeover};
 use repeated_polls::RepeatedPolls;
+use repeated_posts::RepeatedPosts;
 
 /// Maximum size of a request on the fast path, including its body.
 const MAX_REQUEST_BYTES: usize = 4 << 10;
@@ -62,6 +65,7 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
     // Bytes that arrived while the previous request was being served.
     let mut early = Vec::new();
     let mut polls = RepeatedPolls::<P>::default();
+    let mut posts: Option<Box<RepeatedPosts>> = None;
     loop {
         let input = if early.is_empty() {
             tokio::select! { biased;
@@ -79,6 +83,7 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
         // The service decides how to respond during a shutdown.
         if context.stop.is_cancelled() {
             polls.clear();
+            posts = None;
         }
         if let Some(cached) = polls.replay(&input, context.clock.wall_ms()) {
             if stream.write_all(cached).await.is_err() {
@@ -87,9 +92,30 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
             connection.on_fast_path_response();
             continue;
         }
-        let followed_up = tokio::select! { biased;
-            response = polls.follow_up(&input) => response,
-            () = disconnected(&*socket, &mut early) => return Outcome::Disconnected,
+        let followed_up = if let Some(posts) = &posts
+            && let Some(reply) = posts.post(&input)
+        {
+            match wait_for(reply, true, &*socket, &mut early).await {
+                None => return Outcome::Disconnected,
+                Some(PostReply::Other(response)) => Some(response),
+                Some(PostReply::Similar { request_id, body }) => {
+                    let (now_ms, is_last) = (context.clock.wall_ms(), context.stop.is_cancelled());
+                    let response = posts.encode(&request_id, &body, now_ms, is_last);
+                    if stream.write_all(&response).await.is_err() {
+                        return Outcome::Disconnected;
+                    }
+                    if is_last {
+                        return after_last_response(&early);
+                    }
+                    connection.on_fast_path_response();
+                    continue;
+                }
+            }
+        } else {
+            tokio::select! { biased;
+                response = polls.follow_up(&input) => response,
+                () = disconnected(&*socket, &mut early) => return Outcome::Disconnected,
+            }
         };
         let mut response = match followed_up {
             Some(response) => response,
@@ -100,6 +126,8 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
                 };
                 connection.on_request();
                 let is_post = request.method() == Method::POST;
+                // The body is complete, so its size is exact.
+                let head_len = input.len() - request.body().size_hint().lower() as usize;
                 let extensions = request.extensions_mut();
                 extensions.insert(ConnectInfo(connection.from));
                 if let Some(certificate) = socket.shown() {
@@ -107,23 +135,18 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
                 }
                 let takeover = SocketTakeover::new(stream.clone());
                 extensions.insert(takeover.clone());
-                let mut has_waited = false;
-                let Ok(response) = tokio::select! { biased;
-                    response = (&mut *service).oneshot(request) => response,
-                    () = async {
-                        has_waited = true;
-                        disconnected(&*socket, &mut early).await;
-                    } => return Outcome::Disconnected,
+                let responding = pin!((&mut *service).oneshot(request));
+                let Some(Ok(mut response)) =
+                    wait_for(responding, is_post, &*socket, &mut early).await
+                else {
+                    return Outcome::Disconnected;
                 };
-                if is_post && !has_waited {
-                    // The other requests that are ready go first, so that their responses are
-                    // written in a row. A write costs much less if its reader is still awake.
-                    tokio::task::yield_now().await;
-                }
                 if let Some(handler) = takeover.take_handler() {
                     let head = response::takeover_head(&response, context.clock.wall_ms());
                     return Outcome::TakenOver(handler(Handover { head, early }));
                 }
+                let head = &input[..head_len];
+                posts = RepeatedPosts::take_shortcut(head, &mut response, P::REQUEST_ID_HEADER);
                 response
             }
         };
@@ -138,14 +161,41 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
             return Outcome::Disconnected;
         };
         if is_last {
-            // Closing with unread input would reset the connection and could lose the response.
-            return match early.is_empty() {
-                true => Outcome::Close,
-                false => Outcome::Linger,
-            };
+            return after_last_response(&early);
         }
         polls.cache(input, written);
         connection.on_fast_path_response();
+    }
+}
+
+/// Waits for a response. Returns `None` if the client disconnects first.
+async fn wait_for<T>(
+    response: impl Future<Output = T> + Unpin,
+    is_post: bool,
+    socket: &dyn Socket,
+    early: &mut Vec<u8>,
+) -> Option<T> {
+    let mut has_waited = false;
+    let response = tokio::select! { biased;
+        response = response => response,
+        () = async {
+            has_waited = true;
+            disconnected(socket, early).await;
+        } => return None,
+    };
+    if is_post && !has_waited {
+        // The other requests that are ready go first, so that their responses are written in a row.
+        // A write costs much less if its reader is still awake.
+        tokio::task::yield_now().await;
+    }
+    Some(response)
+}
+
+/// Closing with unread input would reset the connection and could lose the last response.
+fn after_last_response(early: &[u8]) -> Outcome {
+    match early.is_empty() {
+        true => Outcome::Close,
+        false => Outcome::Linger,
     }
 }
 

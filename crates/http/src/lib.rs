@@ -3,8 +3,8 @@
 //!
 //! [`accept()`] is the entry point. A client connection starts on the HTTP/1.1 fast path (`http1`)
 //! and moves to hyper (`hyper_server`) at the first request that the fast path declines. On the
-//! fast path, a service can take over the socket ([`SocketTakeover`]) or handle a repeated poll
-//! without routing it again ([`PollShortcut`]).
+//! fast path, a service can take over the socket ([`SocketTakeover`]) or handle a repeated request
+//! without routing it again ([`PollShortcut`], [`PostShortcut`]).
 
 mod accept;
 mod close;
@@ -40,6 +40,6 @@ pub use limits::{ClientLimits, Limits};
 #[cfg(any(test, feature = "manual-clock"))]
 pub use manual_clock::ManualClock;
 pub use service::HttpService;
-pub use shortcut::{NextPoll, PollShortcut};
+pub use shortcut::{NextPoll, PollShortcut, PostHandler, PostReply, PostShortcut};
 pub use stream_reset::StreamReset;
 pub use takeover::{Handover, SocketTakeover, TakeoverHandler};

@@ -1,7 +1,7 @@
 //! Decides whether a request may reach its handler.
 //!
 //! A check that depends only on the bytes of the request belongs in [`run`]. A check whose result
-//! can change between two identical requests belongs in [`admit`], which the poll shortcuts and
+//! can change between two identical requests belongs in [`admit`], which the shortcuts and
 //! the gRPC services call too.
 
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ pub(crate) enum Requester<'a> {
     Repeating(&'a Principal),
 }
 
-/// Admits one request, whether it came through the router, a poll shortcut or gRPC.
+/// Admits one request, whether it came through the router, a shortcut or gRPC.
 pub(crate) fn admit(edge: &Edge, requester: Requester<'_>) -> Result<(), Refusal> {
     let client = match requester {
         Requester::New(client) => client,

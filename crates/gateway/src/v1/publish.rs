@@ -1,5 +1,7 @@
 //! `POST /v1/publish`: publishes the request body as one message.
 
+mod shortcut;
+
 use std::sync::{Arc, LazyLock};
 
 use axum::body::Body;
@@ -10,6 +12,7 @@ use fanfare_core::grant::Act;
 use fanfare_core::message::{Content, Meta};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::publish::{BytePermit, PublishStream};
+use fanfare_http::PostShortcut;
 use fanfare_protocol::header::{KEY, KEY_AGE};
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::draft::{self, DraftHeaders};
@@ -18,9 +21,10 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 
 use crate::call::Call;
-use crate::problem::{problem, response, with_status};
+use crate::problem::{RequestId, problem, response, with_status};
 use crate::route::{Rejection, Route};
 use crate::router::Routes;
+use shortcut::NextPublish;
 
 pub(super) fn add_routes(routes: &mut Routes) {
     routes.add("/v1/publish", route(), publish);
@@ -29,9 +33,13 @@ pub(super) fn add_routes(routes: &mut Routes) {
 /// Returns the policy of the routes that publish. Their errors always state an outcome.
 pub(super) fn route() -> Route {
     Route {
-        render_error: |request, refusal| problem(&with_outcome(refusal.clone()), request.id),
+        render_error: |request, refusal| publish_problem(refusal, request.id),
         ..Route::post()
     }
+}
+
+fn publish_problem(refusal: &Refusal, id: &RequestId) -> Response {
+    problem(&with_outcome(refusal.clone()), id)
 }
 
 async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
@@ -70,7 +78,19 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     let draft = draft::of_request(query, headers, payload, &limits)?;
     stream.enter(&draft.topic, &mut room).await?;
     let published = stream.submit(&principal.rights, room, draft, timeout, false);
-    Ok(acked(published.await?))
+    let mut response = acked(published.await?);
+    // Each idempotency key is new, so the headers of such a request are not repeated.
+    if headers.key.is_none() {
+        let next = NextPublish {
+            gateway: call.gateway().clone(),
+            origin: call.context.origin.clone(),
+            principal,
+            content_type: headers.content_type.map(Box::from),
+            status: response.status(),
+        };
+        response.extensions_mut().insert(PostShortcut::new(next));
+    }
+    Ok(response)
 }
 
 /// Returns an upper bound on a message's cost without its payload.
@@ -127,15 +147,22 @@ fn too_large(limit: usize) -> Refusal {
 }
 
 /// Returns 200 with the position, or 202 for ack `none`.
-fn acked(receipt: Receipt) -> Response {
-    let status = match receipt.position {
+fn ack_status(receipt: &Receipt) -> StatusCode {
+    match receipt.position {
         Some(_) => StatusCode::OK,
         None => StatusCode::ACCEPTED,
-    };
+    }
+}
+
+fn ack_body(receipt: Receipt) -> Vec<u8> {
     let mut body = Vec::with_capacity(160);
     Acked::from(receipt).put(&mut body);
     body.push(b'\n');
-    let mut response = response(status, body.into());
+    body
+}
+
+fn acked(receipt: Receipt) -> Response {
+    let mut response = response(ack_status(&receipt), ack_body(receipt).into());
     let headers = response.headers_mut();
     headers.insert(
         header::CONTENT_TYPE,
