@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_host::{Listener, LogThrottle, Stream};
-use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture};
+use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture, lazy};
 use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
@@ -64,16 +64,15 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
         };
         let connection = Arc::new(Connection::new(from, &context, limits.drain_bodies));
         let warnings = Arc::clone(&warnings);
-        // Boxed, so that a connection frees this large future when its socket is taken over.
-        let served = Box::pin(serve::<S, P>(
-            name,
-            stream,
-            service.clone(),
-            limits,
-            connection,
-            warnings,
-        ));
-        let whole = served.then(OptionFuture::from);
+        let service = service.clone();
+        // This large future is boxed, so that a connection frees it when its socket is taken over.
+        // It is created in the task, so that the connections of a burst reuse the same memory.
+        let start: Box<dyn FnOnce() -> _ + Send> = Box::new(move || {
+            Box::pin(serve::<S, P>(
+                name, stream, service, limits, connection, warnings,
+            ))
+        });
+        let whole = lazy(move |_| start()).flatten().then(OptionFuture::from);
         let whole = context.abort.clone().run_until_cancelled_owned(whole);
         context.tracker.spawn(whole.map(move |_| drop(permit)));
     }

@@ -105,7 +105,8 @@ pub(crate) async fn subscribe<W: Wire>(
             opening.memberships = Memberships::of_request(state, principal, &joins, None)?;
             let attaching = attach_all(sessions.common(), requests);
             let rights = &principal.rights;
-            opening.attached = state.guarded(rights, OnDrain::Refuse, attaching).await?;
+            // Boxed, so that an interactive session need not move this large future around.
+            opening.attached = Box::pin(state.guarded(rights, OnDrain::Refuse, attaching)).await?;
             admission
         }
     };

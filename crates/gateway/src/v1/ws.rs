@@ -5,6 +5,7 @@ mod decode;
 mod filter;
 mod opening;
 mod pace;
+mod reader;
 mod wire;
 
 use axum::body::Body;

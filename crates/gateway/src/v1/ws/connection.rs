@@ -4,44 +4,34 @@
 //! tungstenite only parses frames. Its own responses (Pong and Close) go through the session's wire.
 
 use std::future::poll_fn;
-use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
-use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::auth::Principal;
 use fanfare_edge::config::SessionLimits;
 use fanfare_edge::limits::Admission;
-use fanfare_edge::session::{BadCommand, Pumped, Session, SessionHandle};
-use fanfare_host::{Clock, Stream, within};
+use fanfare_edge::session::{BadCommand, Pumped, Session};
+use fanfare_host::{Stream, within};
 use fanfare_http::Handover;
 use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame};
 use fanfare_protocol::query::ReadQuery;
 use fanfare_protocol::ws::put_close;
 use futures_util::future::{BoxFuture, OptionFuture};
-use futures_util::{SinkExt as _, StreamExt as _};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::error::{Error, ProtocolError};
-use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 use super::decode;
-use super::filter::FrameSizeFilter;
 use super::opening::{CLOSE_TIMEOUT, open_session, shut_down};
-use super::pace::{Pace, PaceVerdict};
+use super::pace::{PaceVerdict, too_many};
+use super::reader::Reader;
 use super::wire::WsWire;
 use crate::Gateway;
 
 /// How long a connection that has ended waits for its last publishes to be submitted.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The size of a connection's read buffer.
-const READ_BUFFER: usize = 512;
 
 /// A handshake that has been accepted.
 pub(super) struct Accepted {
@@ -52,7 +42,8 @@ pub(super) struct Accepted {
 }
 
 pub(super) struct Connection {
-    socket: WebSocketStream<FilteredStream>,
+    stream: Stream,
+    reader: Reader,
     session: Session<WsWire>,
     /// Limits the commands in flight. No frame is read without a permit.
     gate: Arc<Semaphore>,
@@ -83,28 +74,12 @@ impl Connection {
             Ok(_) | Err(_) => limits.frame.min(SessionLimits::head_bytes(limits.topics)),
         };
         let session = open_session(edge, admission, request, &stream, head).await?;
-        let mut filter = FrameSizeFilter::new(limits.frame).first(first);
-        let mut begun = Vec::new();
-        filter.push(&early, &mut begun);
-        let shared = FilteredStream {
-            stream,
-            session: session.handle().clone(),
-            clock,
-            filter,
-            pace: Pace::default(),
-            ready: Vec::new(),
-        };
-        let config = WebSocketConfig::default()
-            .read_buffer_size(READ_BUFFER)
-            .write_buffer_size(0)
-            .max_write_buffer_size(4 << 10)
-            .max_message_size(Some(limits.frame + 1))
-            .max_frame_size(Some(limits.frame + 1));
-        let socket =
-            WebSocketStream::from_partially_read(shared, begun, Role::Server, Some(config)).await;
+        let handle = session.handle().clone();
+        let reader = Reader::new(stream.clone(), &early, handle, clock, first, limits.frame);
         let gate = Arc::new(Semaphore::new(limits.in_flight));
         Some(Box::new(Self {
-            socket,
+            stream,
+            reader,
             session,
             gate,
             first: Some(first),
@@ -125,12 +100,12 @@ impl Connection {
         loop {
             let congested = handle.with_wire(|wire| wire.is_congested());
             let Self {
-                socket,
+                stream,
+                reader,
                 session,
                 gate,
                 ..
             } = &mut *self;
-            let stream = socket.get_ref().stream.clone();
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
@@ -138,7 +113,7 @@ impl Connection {
                     closing = Some(clock.sleep(CLOSE_TIMEOUT));
                 }
                 Some(()) = OptionFuture::from(closing.as_mut()) => return,
-                stopped = pump(session, &stream, congested) => match stopped {
+                stopped = pump(session, stream, congested) => match stopped {
                     // The next iteration resumes reading.
                     Stopped::Decongested => {}
                     Stopped::Gone => {
@@ -147,23 +122,22 @@ impl Connection {
                     }
                     Stopped::Ended => {
                         Box::pin(self.finish(false)).await;
-                        let mut stream = stream;
                         // This ends when both sides have closed, or the client is gone.
-                        Box::pin(within(&*clock, CLOSE_TIMEOUT, shut_down(&mut stream))).await;
+                        Box::pin(within(&*clock, CLOSE_TIMEOUT, shut_down(&mut self.stream))).await;
                         return;
                     }
                 },
                 free = gate.clone().acquire_owned(), if permit.is_none() && reading => {
                     permit = free.ok();
                 }
-                message = socket.next(), if permit.is_some() && reading && !congested => {
+                message = reader.next(), if permit.is_some() && reading && !congested => {
                     if let Some(permit) = permit.take() {
                         if matches!(message, Some(Ok(Message::Close(_)))) {
                             // The Close is echoed only after the client's publishes have been
                             // submitted.
                             Box::pin(self.finish(false)).await;
                             // This sends the Close that tungstenite has queued.
-                            self.socket.flush().await.ok();
+                            self.reader.flush().await;
                         }
                         reading = self.take(message, permit);
                     }
@@ -181,7 +155,7 @@ impl Connection {
             if read_rest {
                 self.session.handle().close();
                 while let Ok(permit) = self.gate.clone().acquire_owned().await {
-                    let message = self.socket.next().await;
+                    let message = self.reader.next().await;
                     if !self.take(message, permit) {
                         break;
                     }
@@ -228,7 +202,7 @@ impl Connection {
             }
             Some(Ok(Message::Text(_))) => Err(decode::bad_command(BadFrame::binary())),
             Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => return true,
-            Some(Err(_)) if self.socket.get_ref().pace.is_over() => {
+            Some(Err(_)) if self.reader.pace().is_over() => {
                 self.session.disconnect(too_many());
                 return false;
             }
@@ -251,9 +225,8 @@ impl Connection {
     /// Counts a frame against the rate limit, and returns the error if it exceeds it. `id` is the
     /// frame's own optional id, or `None` for a publish, which is not counted.
     fn count_frame(&mut self, id: Option<Option<u64>>) -> Option<BadCommand> {
-        let shared = self.socket.get_mut();
-        let now = shared.clock.now();
-        match shared.pace.count(now, u32::from(id.is_some())) {
+        let now = self.gateway.edge().deps().clock.now();
+        match self.reader.pace().count(now, u32::from(id.is_some())) {
             PaceVerdict::Fine => None,
             verdict @ (PaceVerdict::Refused { .. } | PaceVerdict::Over) => Some(BadCommand {
                 id: id.flatten(),
@@ -271,11 +244,6 @@ impl Connection {
         self.session.handle().close();
         false
     }
-}
-
-fn too_many() -> Refusal {
-    let why = "the session exceeds its limit of frames per second, not counting publishes";
-    Refusal::new(Code::RateLimited, why).retry_after(1_000)
 }
 
 /// The reason why [`pump`] has returned.
@@ -310,70 +278,4 @@ async fn pump(session: &mut Session<WsWire>, stream: &Stream, congested: bool) -
         }
     })
     .await
-}
-
-/// The stream that tungstenite reads from, and writes its control frames to.
-struct FilteredStream {
-    stream: Stream,
-    session: SessionHandle<WsWire>,
-    clock: Arc<dyn Clock>,
-    filter: FrameSizeFilter,
-    pace: Pace,
-    /// Filtered bytes that tungstenite has not read yet.
-    ready: Vec<u8>,
-}
-
-impl AsyncRead for FilteredStream {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        while this.ready.is_empty() {
-            let mut piece = [0; READ_BUFFER];
-            let mut read = ReadBuf::new(&mut piece);
-            std::task::ready!(Pin::new(&mut this.stream).poll_read(cx, &mut read))?;
-            if read.filled().is_empty() {
-                return Poll::Ready(Ok(()));
-            }
-            let now = this.clock.now();
-            this.session.record_activity(now);
-            this.filter.push(read.filled(), &mut this.ready);
-            match this.pace.count(now, this.filter.take_idle()) {
-                PaceVerdict::Fine | PaceVerdict::Refused { again: true } => {}
-                PaceVerdict::Refused { again: false } => this.session.send_error(too_many()),
-                PaceVerdict::Over => return Poll::Ready(Err(io::Error::other("too many frames"))),
-            }
-        }
-        let count = buf.remaining().min(this.ready.len());
-        buf.put_slice(&this.ready[..count]);
-        this.ready.drain(..count);
-        if this.ready.is_empty() {
-            // An idle connection must not keep a buffer.
-            this.ready = Vec::new();
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for FilteredStream {
-    /// Queues the bytes on the wire, which is safe because tungstenite writes whole frames.
-    fn poll_write(
-        self: Pin<&mut Self>,
-        _cx: &mut Context<'_>,
-        frames: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.session
-            .write(|wire| wire.push(Bytes::copy_from_slice(frames)));
-        Poll::Ready(Ok(frames.len()))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
 }

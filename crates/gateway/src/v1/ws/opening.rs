@@ -51,6 +51,9 @@ pub(super) async fn open_session(
     let request = read::subscribe_request("ws", Mode::Interactive(admission), query);
     // This cannot fail, because an interactive session reports its errors as events.
     let mut session = edge.subscribe(principal, request, wire).await.ok()?;
+    if !session.handle().with_wire(|wire| wire.is_holding()) {
+        return Some(session);
+    }
     let released = poll_fn(|cx| {
         // Pumping registers this task to be woken by the next event.
         let is_idle = session.poll_pump(cx) == Pumped::Idle;

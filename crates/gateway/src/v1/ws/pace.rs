@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
 use fanfare_edge::limits::Rate;
 
 /// This is far above the rate of a page that changes its topics while the user scrolls.
@@ -24,6 +26,12 @@ pub(super) enum PaceVerdict {
     },
     /// The client has kept exceeding the limit, and its session ends.
     Over,
+}
+
+/// Returns the error for a frame that exceeds the limit.
+pub(super) fn too_many() -> Refusal {
+    let why = "the session exceeds its limit of frames per second, not counting publishes";
+    Refusal::new(Code::RateLimited, why).retry_after(1_000)
 }
 
 #[derive(Debug, Default)]

@@ -1,0 +1,162 @@
+//! Reads the messages of a WebSocket. Many clients only listen, so the parser and its buffer are
+//! created when the first bytes arrive.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use fanfare_edge::session::SessionHandle;
+use fanfare_host::{Clock, Stream};
+use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{Error, Message};
+
+use super::filter::FrameSizeFilter;
+use super::pace::{Pace, PaceVerdict, too_many};
+use super::wire::WsWire;
+
+/// The size of a connection's read buffer.
+const READ_BUFFER: usize = 512;
+
+type Parser = WebSocketStream<FilteredStream>;
+
+/// The reading side of a connection. Exactly one of `unread` and `parser` is present.
+pub(super) struct Reader {
+    unread: Option<Box<FilteredStream>>,
+    parser: Option<Box<Parser>>,
+    max_frame: usize,
+}
+
+impl Reader {
+    /// Creates a reader that starts with `early`, the bytes that arrived with the handshake.
+    /// `max_first` is the size limit of the first frame, and `max_frame` that of the others.
+    pub(super) fn new(
+        stream: Stream,
+        early: &[u8],
+        session: SessionHandle<WsWire>,
+        clock: Arc<dyn Clock>,
+        max_first: usize,
+        max_frame: usize,
+    ) -> Self {
+        let mut unread = Box::new(FilteredStream {
+            stream,
+            session,
+            clock,
+            filter: FrameSizeFilter::new(max_frame).first(max_first),
+            pace: Pace::default(),
+            ready: Vec::new(),
+        });
+        unread.filter.push(early, &mut unread.ready);
+        Self {
+            unread: Some(unread),
+            parser: None,
+            max_frame,
+        }
+    }
+
+    /// Returns the next message. This is cancel safe.
+    pub(super) fn next(&mut self) -> impl Future<Output = Option<Result<Message, Error>>> {
+        poll_fn(|cx| {
+            if let Some(unread) = self.unread.as_ref().filter(|unread| unread.ready.is_empty()) {
+                // After an error, the parser's own read fails too.
+                ready!(unread.stream.socket().poll_read_ready(cx)).ok();
+            }
+            self.parser().poll_next_unpin(cx)
+        })
+    }
+
+    /// Sends the responses that the parser has queued.
+    pub(super) async fn flush(&mut self) {
+        self.parser().flush().await.ok();
+    }
+
+    /// Returns the rate of the client's frames.
+    pub(super) fn pace(&mut self) -> &mut Pace {
+        &mut self.parser().get_mut().pace
+    }
+
+    fn parser(&mut self) -> &mut Parser {
+        self.parser.get_or_insert_with(|| {
+            let config = WebSocketConfig::default()
+                .read_buffer_size(READ_BUFFER)
+                .write_buffer_size(0)
+                .max_write_buffer_size(4 << 10)
+                .max_message_size(Some(self.max_frame + 1))
+                .max_frame_size(Some(self.max_frame + 1));
+            let stream = self.unread.take().expect("there is no parser yet");
+            let parser = Parser::from_raw_socket(*stream, Role::Server, Some(config));
+            Box::new(parser.now_or_never().expect("there is no handshake to wait for"))
+        })
+    }
+}
+
+/// The stream that tungstenite reads from, and writes its control frames to.
+struct FilteredStream {
+    stream: Stream,
+    session: SessionHandle<WsWire>,
+    clock: Arc<dyn Clock>,
+    filter: FrameSizeFilter,
+    pace: Pace,
+    /// Filtered bytes that tungstenite has not read yet.
+    ready: Vec<u8>,
+}
+
+impl AsyncRead for FilteredStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        while this.ready.is_empty() {
+            let mut piece = [0; READ_BUFFER];
+            let mut read = ReadBuf::new(&mut piece);
+            ready!(Pin::new(&mut this.stream).poll_read(cx, &mut read))?;
+            if read.filled().is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+            let now = this.clock.now();
+            this.session.record_activity(now);
+            this.filter.push(read.filled(), &mut this.ready);
+            match this.pace.count(now, this.filter.take_idle()) {
+                PaceVerdict::Fine | PaceVerdict::Refused { again: true } => {}
+                PaceVerdict::Refused { again: false } => this.session.send_error(too_many()),
+                PaceVerdict::Over => return Poll::Ready(Err(io::Error::other("too many frames"))),
+            }
+        }
+        let count = buf.remaining().min(this.ready.len());
+        buf.put_slice(&this.ready[..count]);
+        this.ready.drain(..count);
+        if this.ready.is_empty() {
+            // An idle connection must not keep a buffer.
+            this.ready = Vec::new();
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for FilteredStream {
+    /// Queues the bytes on the wire, which is safe because tungstenite writes whole frames.
+    fn poll_write(
+        self: Pin<&mut Self>,
+        _cx: &mut Context<'_>,
+        frames: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.session
+            .write(|wire| wire.push(Bytes::copy_from_slice(frames)));
+        Poll::Ready(Ok(frames.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
