@@ -3,6 +3,8 @@
 use fanfare_core::relay::LINGER;
 use fanfare_edge::testing::neighbour;
 
+use http_body_util::BodyExt as _;
+
 use super::*;
 
 async fn listening(fixture: &Fixture) -> Events {
@@ -266,4 +268,40 @@ async fn a_request_to_a_silent_leader_times_out() {
     let took = (fixture.now() - begin).as_secs();
     assert!((5..7).contains(&took), "{took} s");
     fixture.close().await;
+}
+
+/// The only reader of a topic encodes a new run for itself. A later reader finds that run in the
+/// relay's tail, and caches its encoding.
+#[tokio::test(start_paused = true)]
+async fn a_run_is_encoded_alike_for_its_only_reader_and_for_the_cache() {
+    const PAYLOADS: [&str; 2] = ["a \"quote\"", "<b>two\nlines"];
+    for route in ["ws?", "sse?", "sse?format=html&", "tail?"] {
+        let fixture = Fixture::start().await;
+        let seen = fixture.cluster.publish("news", "seen");
+        let uri = format!("/v1/{route}topic=news&from={seen}");
+        let read = async |publish: bool| {
+            let published = async {
+                fixture.sleep_secs(1).await;
+                publish.then(|| fixture.cluster.publish_all("news", &PAYLOADS));
+            };
+            if route == "ws?" {
+                let mut socket = Socket::listen(&fixture, &uri).await;
+                published.await;
+                return socket.next().await.unwrap().into_data();
+            }
+            let mut body = respond(&fixture, request(&uri, &[])).await.into_body();
+            published.await;
+            loop {
+                let frame = fixture.wait_budget.soon("the run", body.frame()).await;
+                let data = frame.unwrap().unwrap().into_data().unwrap();
+                if str::from_utf8(&data).unwrap().contains("lines") {
+                    return data;
+                }
+            }
+        };
+        let unshared = read(true).await;
+        let reads = fixture.cluster.reads();
+        assert_eq!(read(false).await, unshared, "{route}");
+        assert_eq!(fixture.cluster.reads(), reads, "the tail has the run");
+    }
 }
