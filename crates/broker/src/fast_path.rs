@@ -1,4 +1,4 @@
-//! The fast path for publishing to active ephemeral topics.
+//! The fast path for publishing and subscribing to active ephemeral topics.
 //!
 //! The publisher's task appends the message itself, because passing it through the shard and topic
 //! actors costs several times as much as the append.
@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Weak;
 
+use fanfare_core::gap::{Resumed, Since};
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Receipt;
@@ -16,6 +17,8 @@ pub(crate) trait DirectPublish: Send + Sync {
     /// Appends a draft. Returns `None` if the draft must go through the actors, which also produce
     /// any error.
     fn place(&self, draft: &Draft) -> Option<Receipt>;
+    /// Returns where a subscriber starts, or `None` if it must ask the actors.
+    fn resume_from(&self, topic: &TopicName, since: Since) -> Option<Resumed>;
 }
 
 /// The active ephemeral topics of one leadership.
@@ -39,5 +42,12 @@ impl EphemeralFastPath {
     pub(crate) fn place(&self, draft: &Draft) -> Option<Receipt> {
         let topic = self.0.read().get(&draft.topic)?.upgrade()?;
         topic.place(draft)
+    }
+
+    /// Returns where a subscriber of a topic starts, or `None` if it must ask the actors. The
+    /// caller must have confirmed the leadership.
+    pub(crate) fn resume_from(&self, name: &TopicName, since: Since) -> Option<Resumed> {
+        let topic = self.0.read().get(name)?.upgrade()?;
+        topic.resume_from(name, since)
     }
 }

@@ -3,12 +3,14 @@
 
 use std::sync::Arc;
 
+use fanfare_core::gap::{Resumed, Since};
 use fanfare_core::leader;
 use fanfare_core::link::Verdict;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Receipt;
 use fanfare_core::rule::Class;
+use fanfare_core::shard::Shard;
 use parking_lot::Mutex;
 
 use crate::fanout::Fanout;
@@ -116,20 +118,34 @@ impl ServedTopic {
         Some(receipt)
     }
 
-    /// Checks the draft against the shard's state. The rules may have changed, or the topic may
-    /// have been deleted or created, before the actor has been notified.
+    fn resume_from(&mut self, topic: &TopicName, since: Since) -> Option<Resumed> {
+        let is_open = self.fast_path_state == FastPathState::Open;
+        if !is_open || !self.is_current(topic, &self.lead.replica.read()) {
+            return None;
+        }
+        let stream = self.fanout.feed.stream(self.lead.running_ms())?;
+        let resumed = stream.resume_from(since, self.lead.term);
+        // Reading the stream has dropped its expired messages.
+        self.settle_account();
+        Some(resumed)
+    }
+
     fn can_append(&self, draft: &Draft) -> bool {
-        let topic = &draft.topic;
+        let (topic, shard) = (&draft.topic, self.lead.replica.read());
+        self.is_current(topic, &shard)
+            && (draft.key.is_none() || !shard.key_has_expired(topic, draft.key_age_ms))
+    }
+
+    /// Checks the stream against the shard's state. The rules may have changed, or the topic may
+    /// have been deleted or created, before the actor has been notified.
+    fn is_current(&self, topic: &TopicName, shard: &Shard) -> bool {
         let Some(history) = self.fanout.feed.history() else {
             return false;
         };
-        let shard = self.lead.replica.read();
         let over = shard
             .ended(topic)
             .max(shard.epoch(topic).unwrap_or_default());
-        history.epoch() > over
-            && shard.usable_as(topic) == Some(Class::Ephemeral)
-            && (draft.key.is_none() || !shard.key_has_expired(topic, draft.key_age_ms))
+        history.epoch() > over && shard.usable_as(topic) == Some(Class::Ephemeral)
     }
 }
 
@@ -147,5 +163,9 @@ impl Drop for WakeOnPanic {
 impl DirectPublish for Mutex<ServedTopic> {
     fn place(&self, draft: &Draft) -> Option<Receipt> {
         self.lock().place(draft)
+    }
+
+    fn resume_from(&self, topic: &TopicName, since: Since) -> Option<Resumed> {
+        self.lock().resume_from(topic, since)
     }
 }

@@ -151,17 +151,21 @@ impl Peer for Service {
     }
 
     fn try_resume(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
-        let leader = self.shared.directory.leader_handle(shard)?;
-        let lead = &leader.lead;
+        let lead = self.shared.directory.lead(shard)?;
         if !lead.group.is_alone() || !lead.holds() || lead.is_halted() || request.topic.is_members()
         {
             return None;
         }
-        let replica = lead.replica.read();
-        let ResumeRequest { topic, since, .. } = request;
-        replica
-            .resume_from(topic, *since, request.poll, lead.term)
-            .ok()
+        let (topic, since, poll) = (&request.topic, request.since, request.poll);
+        let stored = lead
+            .replica
+            .read()
+            .resume_from(topic, since, poll, lead.term);
+        match stored {
+            // A poll has no attachment, so only its requests to the actor keep the topic active.
+            Err(Unreadable::Ephemeral) if !poll => lead.fast_path.resume_from(topic, since),
+            stored => stored.ok(),
+        }
     }
 
     fn place(&self, shard: ShardId, draft: &Draft) -> Option<Receipt> {

@@ -1,12 +1,13 @@
-//! Tests for the cases in which a leader must not use the ephemeral fast path.
+//! Tests for the cases in which a leader may use a fast path, and those in which it must not.
 
 use std::time::Duration;
 
+use fanfare_core::gap::Since;
 use fanfare_core::id::NodeId;
 use fanfare_core::position::Position;
 
-use crate::clients::{Edge, draft};
-use crate::world::{SHARD, World, eventually, next_node};
+use crate::clients::{Edge, draft, request, resume};
+use crate::world::{N1, SHARD, World, eventually, next_node};
 
 fn publish_on_fast_path(world: &World, node: NodeId) -> Option<Position> {
     let peer = world.peer(node);
@@ -72,4 +73,31 @@ async fn a_leader_places_nothing_during_a_handover_and_continues_if_that_fails()
     })
     .await;
     assert_eq!(next, Some(last.next()));
+}
+
+#[tokio::test]
+async fn the_only_voter_resumes_at_once_with_the_response_of_the_normal_path() {
+    let (world, mut alice) = World::single().await;
+    let peer = world.peer(N1);
+    let mut edge = Edge::of(peer);
+    for topic in ["news", "live.a"] {
+        edge.attach(topic, None).await;
+    }
+    for topic in ["news", "live.a"] {
+        let head = alice.commit(topic, "a").await;
+        let at_once = peer.try_resume(SHARD, &request(topic, Since::Latest));
+        assert_eq!(at_once.as_ref().map(|resumed| resumed.head), Some(head));
+        assert_eq!(at_once, Some(resume(peer, topic, Since::Latest).await));
+    }
+    let inactive = request("live.b", Since::Latest);
+    assert_eq!(peer.try_resume(SHARD, &inactive), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_with_followers_never_resumes_at_once() {
+    let (world, leader, _edge) = world_with_a_topic().await;
+    for topic in ["news", "live.a"] {
+        let latest = request(topic, Since::Latest);
+        assert_eq!(world.peer(leader).try_resume(SHARD, &latest), None);
+    }
 }

@@ -85,6 +85,16 @@ impl Reading {
         }
     }
 
+    /// Like [`resume_from`](Self::resume_from), if this node is the only voter of the topic's shard
+    /// and can therefore respond at once.
+    pub(crate) fn try_resume(&self, request: &ResumeRequest) -> Option<Resumed> {
+        let directory = &self.state.directory;
+        let shard = directory.shard_of(&request.topic)?;
+        directory
+            .peer(self.state.deps.node)?
+            .try_resume(shard, request)
+    }
+
     /// Resolves `first` with requests that leaders of every release understand.
     async fn resume_first(&self, mut request: ResumeRequest, wait: Duration) -> Read<Resumed> {
         request.since = Since::Earliest;

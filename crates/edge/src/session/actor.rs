@@ -178,10 +178,8 @@ impl State {
         if opening.requests.is_empty() {
             return state;
         }
-        let mut requests = opening.requests.into_iter();
-        match requests.try_for_each(|request| state.request(myself, None, request)) {
-            Ok(()) => state.welcome(None),
-            Err(refusal) => state.end(refusal),
+        if let Err(refusal) = state.open_topics(myself, opening.requests) {
+            state.end(refusal);
         }
         state
     }

@@ -14,6 +14,7 @@ use futures_util::future::try_join_all;
 
 use super::common::Common;
 use super::sink::Source;
+use crate::relay::Lease;
 
 /// A topic to read, and where to start in it.
 #[derive(Clone, Debug)]
@@ -81,14 +82,7 @@ pub(crate) struct Attached {
 /// Leases the topic's relay and determines the start.
 pub(crate) async fn attach(common: &Common, request: AttachRequest) -> Result<Attached, Refusal> {
     let relay = common.relays.lease(&request.topic);
-    let known = match (request.since, request.min_position) {
-        _ if request.ask_leader => None,
-        (Since::After(at), None) if request.since != Since::FIRST => relay.resume_from(at),
-        // Injected: uses the head that this node knows, which may be stale.
-        (Since::Latest, None) if bug("B13") => relay.resume_latest(),
-        _ => None,
-    };
-    let resumed = match known {
+    let resumed = match known_start(common, &relay, &request) {
         Some(resumed) => resumed,
         None => resume_from(common, &request).await?,
     };
@@ -97,6 +91,28 @@ pub(crate) async fn attach(common: &Common, request: AttachRequest) -> Result<At
         source: Source::Relay(relay),
         resumed,
     })
+}
+
+/// Like [`attach`], if that needs no waiting.
+pub(crate) fn try_attach(common: &Common, request: &AttachRequest) -> Option<Attached> {
+    let relay = common.relays.lease(&request.topic);
+    Some(Attached {
+        resumed: known_start(common, &relay, request)?,
+        topic: request.topic.clone(),
+        source: Source::Relay(relay),
+    })
+}
+
+/// Returns the start if this node can determine it without waiting.
+fn known_start(common: &Common, relay: &Lease, request: &AttachRequest) -> Option<Resumed> {
+    match (request.since, request.min_position) {
+        _ if request.ask_leader => None,
+        (Since::After(at), None) if request.since != Since::FIRST => relay.resume_from(at),
+        // Injected: uses the head that this node knows, which may be stale.
+        (Since::Latest, None) if bug("B13") => relay.resume_latest(),
+        (Since::Latest, None) if !request.poll => common.reading.try_resume(&request.resume()),
+        _ => None,
+    }
 }
 
 /// Asks the leader where a request starts.

@@ -10,7 +10,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 
 use super::{Event, Msg, SessionRef, State};
-use crate::session::attach::{AttachRequest, Attached, TopicStart, attach};
+use crate::session::attach::{AttachRequest, Attached, TopicStart, attach, try_attach};
 
 /// Returns the reason for a topic that ends after a `refresh`.
 pub(super) fn no_longer_allowed() -> Refusal {
@@ -30,11 +30,12 @@ impl State {
     ) {
         let since = start.since(cursor.or(self.cursor.as_deref()));
         let request = AttachRequest::stream(start, since);
-        match self.request(myself, Some(id), request) {
+        match self.authorize(&request.topic) {
             Err(refusal) => self.refuse(Some(id), refusal),
             // Other topics may be attached first, and the client resumes from the last cursor that
             // it received. So that cursor must already contain this position.
-            Ok(()) => {
+            Ok(serial) => {
+                self.spawn_attach(myself, serial, Some(id), request);
                 if let Some(at) = since.position() {
                     self.output.present(&start.topic, at);
                 }
@@ -42,21 +43,51 @@ impl State {
         }
     }
 
-    /// Authorizes a topic and starts to attach it.
-    pub(super) fn request(
+    /// Welcomes a client that has named topics when it connected, and attaches them. Fails if any of
+    /// them is not allowed.
+    pub(super) fn open_topics(
         &mut self,
         myself: &SessionRef,
-        id: Option<u64>,
-        request: AttachRequest,
+        requests: Vec<AttachRequest>,
     ) -> Result<(), Refusal> {
+        let serials = requests
+            .iter()
+            .map(|request| self.authorize(&request.topic));
+        let serials = serials.collect::<Result<Vec<u64>, Refusal>>()?;
+        self.welcome(None);
+        for (serial, request) in serials.into_iter().zip(requests) {
+            // Attaching here saves two tasks, and lets the transport finish opening in one poll.
+            match try_attach(&self.common, &request) {
+                Some(attached) => {
+                    self.attached(serial, None, &request.topic, Ok(Box::new(attached)))
+                }
+                None => self.spawn_attach(myself, serial, None, request),
+            }
+        }
+        Ok(())
+    }
+
+    /// Authorizes a topic and records it as being attached. Returns the serial of that attachment.
+    fn authorize(&mut self, topic: &TopicName) -> Result<u64, Refusal> {
         let rights = self.control.rights();
         let access = &self.common.state.access;
-        access.check(rights, self.stats.client(), Act::Subscribe, &request.topic)?;
-        self.control.on_subscribe(&request.topic)?;
-        self.count_if_open(&request.topic);
+        access.check(rights, self.stats.client(), Act::Subscribe, topic)?;
+        self.control.on_subscribe(topic)?;
+        self.count_if_open(topic);
         self.serial += 1;
-        let (serial, topic) = (self.serial, request.topic.clone());
-        self.attaching.insert(topic.clone(), serial);
+        self.attaching.insert(topic.clone(), self.serial);
+        Ok(self.serial)
+    }
+
+    /// Attaches a topic in a task, which sends the result to the actor.
+    fn spawn_attach(
+        &self,
+        myself: &SessionRef,
+        serial: u64,
+        id: Option<u64>,
+        request: AttachRequest,
+    ) {
+        let topic = request.topic.clone();
         let (common, myself) = (self.common.clone(), myself.clone());
         let attached = async move { attach(&common, request).await.map(Box::new) };
         let tasks = self.common.state.deps.tracker.without_panic_handler();
@@ -71,7 +102,6 @@ impl State {
                 result,
             });
         });
-        Ok(())
     }
 
     pub(super) fn attached(

@@ -164,7 +164,9 @@ impl Peer for FakeNode {
     }
 
     fn try_resume(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
-        self.cluster.0.lock().resume(self.node, shard, request).ok()
+        let inner = self.cluster.0.lock();
+        let responds = !inner.mute.contains(&self.node);
+        responds.then(|| inner.resume(self.node, shard, request).ok())?
     }
 
     fn page(&self, request: PageRequest) -> BoxFuture<'static, Result<Page, ReadError>> {
