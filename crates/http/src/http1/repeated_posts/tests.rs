@@ -49,7 +49,12 @@ fn a_request_that_fits_the_template_is_read_as_by_the_parser() {
 
 #[test]
 fn an_unusual_request_is_no_template() {
-    for (usual, unusual) in [("?topic=a", ""), (": 2", ":2"), (": 2", ":  2"), ("POST", "\nPOST")] {
+    for (usual, unusual) in [
+        ("?topic=a", ""),
+        (": 2", ":2"),
+        (": 2", ":  2"),
+        ("POST", "\nPOST"),
+    ] {
         let head = HEAD.replace(usual, unusual);
         assert!(RequestTemplate::new(head.as_bytes()).is_none(), "{head}");
     }
