@@ -59,10 +59,13 @@ impl Publisher {
         let (listener, accepted) = mpsc::channel(1);
         let routed = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&routed);
-        let service = fixture.router.clone().map_request(move |request: Request<Body>| {
-            count.fetch_add(1, Ordering::Relaxed);
-            request
-        });
+        let service = fixture
+            .router
+            .clone()
+            .map_request(move |request: Request<Body>| {
+                count.fetch_add(1, Ordering::Relaxed);
+                request
+            });
         let client = ClientLimits {
             header_timeout: LIFETIME * 100,
             idle_timeout: LIFETIME * 100,
@@ -76,8 +79,12 @@ impl Publisher {
             abort: CancellationToken::new(),
         };
         let stop = context.stop.clone();
-        let (pipes, limits) = (Box::new(PipeListener(accepted.into())), Limits::public(100, client));
-        let server = fanfare_http::accept::<_, PollShortcut>("test", pipes, service, limits, context);
+        let (pipes, limits) = (
+            Box::new(PipeListener(accepted.into())),
+            Limits::public(100, client),
+        );
+        let server =
+            fanfare_http::accept::<_, PollShortcut>("test", pipes, service, limits, context);
         fixture.deps.tracker.spawn(server);
         Self {
             listener,
@@ -161,7 +168,10 @@ async fn a_publish_with_an_idempotency_key_is_always_routed() {
     for _ in 0..2 {
         assert_eq!(publisher.status("news").await, 200);
     }
-    assert_eq!((publisher.routed(), fixture.cluster.placed("news").len()), (2, 1));
+    assert_eq!(
+        (publisher.routed(), fixture.cluster.placed("news").len()),
+        (2, 1)
+    );
 }
 
 /// Returns a publisher that may publish to `news`, and has done so without the router.

@@ -31,7 +31,10 @@ impl PostHandler for NextPublish {
     /// Leaves every invalid request to the router, which reports the error.
     fn post(self: Arc<Self>, query: &str, body: Bytes) -> Option<BoxFuture<'static, PostReply>> {
         let query = PublishQuery::read(query).ok()?;
-        self.principal.rights.check(Act::Publish, &query.topic).ok()?;
+        self.principal
+            .rights
+            .check(Act::Publish, &query.topic)
+            .ok()?;
         let headers = DraftHeaders {
             content_type: self.content_type.as_deref(),
             ..DraftHeaders::default()

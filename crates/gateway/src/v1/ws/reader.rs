@@ -62,7 +62,11 @@ impl Reader {
     /// Returns the next message. This is cancel safe.
     pub(super) fn next(&mut self) -> impl Future<Output = Option<Result<Message, Error>>> {
         poll_fn(|cx| {
-            if let Some(unread) = self.unread.as_ref().filter(|unread| unread.ready.is_empty()) {
+            if let Some(unread) = self
+                .unread
+                .as_ref()
+                .filter(|unread| unread.ready.is_empty())
+            {
                 // After an error, the parser's own read fails too.
                 ready!(unread.stream.socket().poll_read_ready(cx)).ok();
             }
@@ -90,7 +94,11 @@ impl Reader {
                 .max_frame_size(Some(self.max_frame + 1));
             let stream = self.unread.take().expect("there is no parser yet");
             let parser = Parser::from_raw_socket(*stream, Role::Server, Some(config));
-            Box::new(parser.now_or_never().expect("there is no handshake to wait for"))
+            Box::new(
+                parser
+                    .now_or_never()
+                    .expect("there is no handshake to wait for"),
+            )
         })
     }
 }
