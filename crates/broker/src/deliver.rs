@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::attach::{LinkId, Outbox};
+use fanfare_core::coalescing::Coalescing;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{Attach, AttachId, EdgeMessage, Ended, LeaderMessage};
 use fanfare_core::name::TopicName;
@@ -184,11 +185,16 @@ impl DeliveryLink {
         clock: Arc<dyn Clock>,
     ) {
         let mut digest_at = clock.now() + DIGEST_INTERVAL;
+        let mut digest_timer = clock.sleep_until(digest_at);
+        let mut coalescing = Coalescing::default();
         loop {
             let now = clock.now();
             let (are_digests, messages) = self.take(now >= digest_at);
             if are_digests {
                 digest_at = now + DIGEST_INTERVAL;
+                digest_timer = clock.sleep_until(digest_at);
+            } else {
+                coalescing.record(messages.len());
             }
             self.drained.notify_one();
             if messages.is_empty() {
@@ -196,11 +202,14 @@ impl DeliveryLink {
                     () = self.closed.cancelled() => return self.flush(&to_edge),
                     () = to_edge.closed() => break,
                     () = self.wake_writer.notified() => {}
-                    () = clock.sleep_until(digest_at) => {}
+                    // The timer is replaced, because a finished future must not be polled again.
+                    () = &mut digest_timer => digest_timer = clock.sleep_until(digest_at),
                 }
-                // Tokio runs a woken task next. Without this, each message would pass through the
-                // link and the relay alone, although other publishers are ready.
-                tokio::task::yield_now().await;
+                if coalescing.should_wait() {
+                    // Tokio runs a woken task next. Without this, each message would pass through
+                    // the link and the relay alone, although other publishers are ready.
+                    tokio::task::yield_now().await;
+                }
             }
             for message in messages {
                 let sent = tokio::select! { biased;

@@ -130,21 +130,24 @@ impl Directory {
         }
     }
 
-    /// Passes a draft to the shard's leader if that is local, and redirects the draft otherwise.
-    pub(crate) fn publish(&self, work: Work) {
+    /// Passes drafts to the shard's leader if that is local, and redirects them otherwise.
+    pub(crate) fn publish(&self, shard: ShardId, works: Vec<Work>) {
         let rows = self.rows.read();
-        let Some(local) = work.ticket.shard().and_then(|shard| rows.get(&shard)) else {
-            return work.ticket.reroute(Redirect::default());
+        let Some(local) = rows.get(&shard) else {
+            let reroute = |work: Work| work.ticket.reroute(Redirect::default());
+            return works.into_iter().for_each(reroute);
         };
         if let Some(leader) = &local.leader {
-            return leader.submit(Pending::Publish(Box::new(work)));
+            return leader.publish(works);
         }
-        let sent_back = match local.role.borrow().leads {
-            true => local.early.draft(work),
-            false => Some(work),
-        };
-        if let Some(work) = sent_back {
-            work.ticket.reroute(self.follows(local));
+        for work in works {
+            let sent_back = match local.role.borrow().leads {
+                true => local.early.draft(work),
+                false => Some(work),
+            };
+            if let Some(work) = sent_back {
+                work.ticket.reroute(self.follows(local));
+            }
         }
     }
 

@@ -29,10 +29,10 @@ impl LeaderHandle {
         self.actor.cast(msg).is_ok()
     }
 
-    /// Forwards a request to the actor. A draft must first acquire permits for its bytes.
+    /// Forwards a request to the actor.
     pub(crate) fn submit(&self, request: Pending) {
         if let Pending::Publish(work) = request {
-            self.publish(work);
+            self.publish(vec![*work]);
         } else if let Err(MessagingErr::SendErr(Msg::Ask(request))) =
             self.actor.cast(Msg::Ask(request))
         {
@@ -40,23 +40,27 @@ impl LeaderHandle {
         }
     }
 
-    fn publish(&self, mut work: Box<Work>) {
-        let cost = u32::try_from(work.draft.cost()).unwrap_or(u32::MAX);
-        match Arc::clone(&self.byte_permits).try_acquire_many_owned(cost) {
-            Ok(byte_permits) => {
-                work.ticket.byte_permits = Some(byte_permits);
-                // A stopped actor drops the work, and its ticket then reports that it was not
-                // proposed.
-                self.tell(Msg::Ask(Pending::Publish(work)));
-            }
+    /// Forwards drafts to the actor. Each must first acquire permits for its bytes.
+    pub(crate) fn publish(&self, mut works: Vec<Work>) {
+        let excess = works.extract_if(.., |work| {
+            let cost = u32::try_from(work.draft.cost()).unwrap_or(u32::MAX);
+            let permits = Arc::clone(&self.byte_permits).try_acquire_many_owned(cost);
+            work.ticket.byte_permits = permits.ok();
+            work.ticket.byte_permits.is_none()
+        });
+        for work in excess {
             // During a handover, the edge keeps a draft that does not fit and retries it.
-            Err(_) if work.ticket.must_reroute() || self.lead.is_handing_over() => {
+            if work.ticket.must_reroute() || self.lead.is_handing_over() {
                 work.ticket.reroute(self.lead.redirect());
-            }
-            Err(_) => {
+            } else {
                 self.lead.deps.metrics.overloaded.inc();
                 work.ticket.refuse(refusals::overloaded());
             }
+        }
+        if !works.is_empty() {
+            // A stopped actor drops the drafts, and their tickets then report that they were not
+            // proposed.
+            self.tell(Msg::Drafts(works));
         }
     }
 }

@@ -21,6 +21,8 @@ pub(crate) type BatchResult = Result<(LogPosition, Outcome), ProposeError>;
 
 pub(crate) enum Msg {
     Ask(Pending),
+    /// Drafts that have arrived together, in order.
+    Drafts(Vec<Work>),
     /// A draft that the topic's actor could not accept.
     Returned(Box<Work>),
     /// The turn that the actor has asked for, in which it proposes its batches.

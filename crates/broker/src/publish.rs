@@ -24,6 +24,9 @@ use crate::metrics::Metrics;
 /// The maximum number of unanswered requests per link. At the limit, the link stops reading.
 const MAX_IN_FLIGHT: u32 = 8_192;
 
+/// The maximum number of requests that are passed on together.
+const MAX_GROUP: usize = 256;
+
 /// The closed runs of one link.
 #[derive(Debug, Default)]
 struct ClosedRuns {
@@ -96,20 +99,35 @@ impl PublishLink {
         }
     }
 
-    /// Reads requests and passes each, with its ticket, to `take`, until the edge disconnects.
+    /// Reads requests until the edge disconnects. Those that are queued together for one shard go to
+    /// `take` in one call, each with its ticket.
     pub(crate) async fn read(
         self: &Arc<Self>,
         mut drafts: mpsc::Receiver<PublishRequest>,
         now: impl Fn() -> Duration + Send,
-        take: impl Fn(Work) + Send,
+        take: impl Fn(ShardId, Vec<Work>) + Send,
     ) {
         let slots = Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize));
-        while let Some(request) = drafts.recv().await {
-            let Ok(slot) = Arc::clone(&slots).acquire_owned().await else {
-                break;
-            };
-            self.metrics.drafts.inc();
-            take(self.accept(request, slot, now()));
+        let mut requests = Vec::new();
+        loop {
+            // Only a lone request may have to wait for its slot, so no accepted one is delayed.
+            let room = slots.available_permits().clamp(1, MAX_GROUP);
+            if drafts.recv_many(&mut requests, room).await == 0 {
+                return;
+            }
+            let mut groups: BTreeMap<ShardId, Vec<Work>> = BTreeMap::new();
+            let mut arrived = None;
+            for request in requests.drain(..) {
+                let Ok(slot) = Arc::clone(&slots).acquire_owned().await else {
+                    return;
+                };
+                self.metrics.drafts.inc();
+                let group = groups.entry(request.shard).or_default();
+                group.push(self.accept(request, slot, *arrived.get_or_insert_with(&now)));
+            }
+            for (shard, works) in groups {
+                take(shard, works);
+            }
         }
     }
 
@@ -206,11 +224,6 @@ struct PendingRequest {
 }
 
 impl Ticket {
-    /// Returns the draft's shard, or `None` once it has been answered.
-    pub(crate) fn shard(&self) -> Option<ShardId> {
-        self.open.as_ref().map(|open| open.shard)
-    }
-
     /// Sends the final verdict.
     pub(crate) fn end(mut self, verdict: Verdict) {
         self.respond(verdict);

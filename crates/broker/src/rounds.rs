@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fanfare_core::coalescing::Coalescing;
 use fanfare_core::leader::{Next, RoundId, Scheduler};
 use fanfare_host::Clock;
 use parking_lot::Mutex;
@@ -42,12 +43,16 @@ impl Rounds {
     /// Starts the rounds. This never returns.
     pub(crate) async fn run(self: Arc<Self>) {
         let clock = &self.clock;
+        let mut coalescing = Coalescing::default();
         loop {
-            // The drafts that the node has already received get to their shards first.
-            tokio::task::yield_now().await;
+            if coalescing.should_wait() {
+                // The drafts that the node has already received get to their shards first.
+                tokio::task::yield_now().await;
+            }
             let next = self.scheduler.lock().next(clock.now());
             match next {
                 Next::Round(round, grants) => {
+                    coalescing.record(grants.len());
                     for grant in grants {
                         let rounds = Arc::clone(&self);
                         grant(Turn { rounds, round });

@@ -76,7 +76,7 @@ impl Peer for Service {
             let read = reading.read(
                 drafts,
                 || shared.deps.now(),
-                |work| shared.directory.publish(work),
+                |shard, works| shared.directory.publish(shard, works),
             );
             tokio::select! { biased;
                 () = shared.stop.cancelled() => {}

@@ -112,6 +112,7 @@ impl Actor for ShardActor {
         }
         match msg {
             Msg::Ask(request) => state.on_request(request, &me).await,
+            Msg::Drafts(works) => state.on_drafts(works, &me).await,
             Msg::Returned(work) => state.on_returned(*work, &me).await,
             Msg::Turn(turn) => state.propose(turn),
             Msg::Settled(id, result) => {
@@ -165,7 +166,7 @@ impl Actor for ShardActor {
 impl State {
     async fn on_request(&mut self, request: Pending, me: &ShardRef) {
         let now = match request {
-            Pending::Publish(work) => return self.on_draft(*work, me).await,
+            Pending::Publish(work) => return self.on_drafts(vec![*work], me).await,
             Pending::Attach(..) => self.handover.hold(request),
             Pending::Resume(..) | Pending::Page(..) => Err(request),
         };
@@ -174,20 +175,29 @@ impl State {
         }
     }
 
-    async fn on_draft(&mut self, work: Work, me: &ShardRef) {
-        if self.handover.is_under_way() && !work.ticket.must_reroute() {
-            // This always holds the draft, because a handover is in progress.
-            self.handover.hold(Pending::Publish(Box::new(work))).ok();
-            return;
-        }
-        let (now, standing) = (self.lead.clock.now(), self.lead.standing());
-        let decision = {
-            let shard = self.lead.replica.read();
-            self.drafts.admit(work, now, &standing, &shard)
-        };
-        match decision {
-            Some(decision) => self.execute(decision, me).await,
-            None => self.request_turn(me),
+    async fn on_drafts(&mut self, works: Vec<Work>, me: &ShardRef) {
+        let mut conditions = None;
+        for work in works {
+            if self.handover.is_under_way() && !work.ticket.must_reroute() {
+                // This always holds the draft, because a handover is in progress.
+                self.handover.hold(Pending::Publish(Box::new(work))).ok();
+                continue;
+            }
+            let lead = &self.lead;
+            let (now, standing) =
+                conditions.get_or_insert_with(|| (lead.clock.now(), lead.standing()));
+            let decision = {
+                let shard = lead.replica.read();
+                self.drafts.admit(work, *now, standing, &shard)
+            };
+            match decision {
+                Some(decision) => {
+                    self.execute(decision, me).await;
+                    // The conditions may have changed during the await.
+                    conditions = None;
+                }
+                None => self.request_turn(me),
+            }
         }
     }
 
@@ -302,9 +312,8 @@ impl State {
     /// arrived.
     async fn readmit(&mut self, me: &ShardRef) {
         if !self.drafts.is_ready() && self.topics.is_ready() {
-            for work in self.drafts.on_shard_ready() {
-                self.on_draft(work, me).await;
-            }
+            let works = self.drafts.on_shard_ready();
+            self.on_drafts(works, me).await;
         }
     }
 
@@ -313,6 +322,10 @@ impl State {
     fn refuse(&self, msg: Msg) {
         let pending = match msg {
             Msg::Ask(pending) => pending,
+            Msg::Drafts(works) => {
+                let reroute = |work: Work| work.ticket.reroute(self.lead.redirect());
+                return works.into_iter().for_each(reroute);
+            }
             Msg::Returned(work) => Pending::Publish(work),
             Msg::Turn(_)
             | Msg::Settled(..)

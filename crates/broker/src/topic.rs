@@ -27,7 +27,7 @@ pub(crate) enum Msg {
     Ask(Pending),
     /// Ends an attachment.
     Detach(LinkId, AttachId),
-    /// Messages were appended, or the topic was created or deleted.
+    /// Messages for many listeners were appended, or the topic was created or deleted.
     Changes,
     /// The rules changed.
     Rules,

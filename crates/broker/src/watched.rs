@@ -4,7 +4,7 @@
 //! A notification is only a flag. The new messages are also buffered, up to a limit, because a
 //! topic may retain fewer messages than one entry appends.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -87,9 +87,11 @@ impl Reader {
         messages
     }
 
-    fn place(&self, messages: &[Arc<Message>]) {
+    /// Buffers new messages. Returns true if they are the first since the last `take`.
+    fn place(&self, messages: &[Arc<Message>]) -> bool {
         let more: u64 = messages.iter().map(|one| one.content.cost()).sum();
         let mut buffered = self.buffered.lock();
+        let is_first = buffered.messages.is_empty() && !buffered.overflowed;
         if buffered.overflowed {
             // These are read from the shard, along with those that overflowed.
         } else if self.bytes.fetch_add(more, Ordering::Relaxed) + more <= MAX_BUFFERED_BYTES {
@@ -103,8 +105,7 @@ impl Reader {
                 ..Buffer::default()
             };
         }
-        drop(buffered);
-        self.notifier.notify();
+        is_first
     }
 }
 
@@ -129,7 +130,7 @@ pub(crate) struct WatchedTopics {
 
 #[derive(Default)]
 struct State {
-    watchers: BTreeMap<TopicName, Watcher>,
+    watchers: HashMap<TopicName, Watcher>,
     changes: Changes,
     block: Option<EpochBlock>,
 }
@@ -139,6 +140,8 @@ struct State {
 pub(crate) struct Changes {
     /// Watched topics that were created or deleted.
     pub(crate) changed: BTreeSet<TopicName>,
+    /// Watched topics whose readers have new messages.
+    pub(crate) appended: Vec<TopicName>,
     pub(crate) rules_changed: bool,
     pub(crate) repaired: bool,
 }
@@ -198,8 +201,10 @@ impl WatchedTopics {
             }
         }
         for (topic, messages) in &effects.placed {
-            if let Some(Some(reader)) = state.watchers.get(topic) {
-                reader.place(messages);
+            if let Some(Some(reader)) = state.watchers.get(topic)
+                && reader.place(messages)
+            {
+                state.changes.appended.push(topic.clone());
             }
         }
         state.changes.rules_changed |= effects.rules_changed;
@@ -299,11 +304,11 @@ mod tests {
         watched
             .buffered
             .store(MAX_BUFFERED_BYTES, Ordering::Relaxed);
-        reader.place(&message(1));
+        assert!(reader.place(&message(1)));
         watched.buffered.store(0, Ordering::Relaxed);
-        reader.place(&message(2));
+        assert!(!reader.place(&message(2)));
         assert_eq!(reader.take(), []);
-        reader.place(&message(3));
+        assert!(reader.place(&message(3)));
         assert_eq!(reader.take(), message(3));
         assert_eq!(watched.buffered.load(Ordering::Relaxed), 0);
     }

@@ -3,7 +3,8 @@
 //! When a draft is refused for a temporary reason, later drafts are already in flight. They are
 //! refused too, until the publisher restarts from the first one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::Hash;
 
 use crate::code::{Code, Outcome};
 use crate::receipt::Refusal;
@@ -28,9 +29,9 @@ pub struct Turn {
 /// there are more marks than drafts can be in flight.
 #[derive(Debug)]
 pub struct Holds<K> {
-    /// The marks, by key and draft number.
-    marks: BTreeMap<(K, u64), Mark>,
-    /// The keys of `marks`, oldest first.
+    /// The marks of each key, sorted by draft number. No list is empty.
+    marks: HashMap<K, VecDeque<Mark>>,
+    /// The key and draft number of each mark, oldest first.
     ages: BTreeMap<u64, (K, u64)>,
     next_age: u64,
     max_marks: usize,
@@ -38,6 +39,7 @@ pub struct Holds<K> {
 
 #[derive(Debug)]
 struct Mark {
+    number: u64,
     age: u64,
     /// `None` means that the publisher restarted at this draft.
     refused: Option<Refused>,
@@ -50,7 +52,7 @@ struct Refused {
     retry_after_ms: Option<u64>,
 }
 
-impl<K: Ord + Clone> Default for Holds<K> {
+impl<K: Hash + Eq + Clone> Default for Holds<K> {
     /// Creates the holds of one client's stream, with as many marks as it may have drafts in
     /// flight.
     fn default() -> Self {
@@ -58,11 +60,11 @@ impl<K: Ord + Clone> Default for Holds<K> {
     }
 }
 
-impl<K: Ord + Clone> Holds<K> {
+impl<K: Hash + Eq + Clone> Holds<K> {
     /// Creates holds that keep at most `max_marks` marks.
     pub fn new(max_marks: usize) -> Self {
         Self {
-            marks: BTreeMap::new(),
+            marks: HashMap::new(),
             ages: BTreeMap::new(),
             next_age: 0,
             max_marks,
@@ -75,9 +77,11 @@ impl<K: Ord + Clone> Holds<K> {
         if self.marks.is_empty() || !turn.expects_response {
             return Ok(());
         }
-        let before = (key.clone(), 0)..(key.clone(), turn.number);
-        let last = self.marks.range(before).next_back();
-        let Some(refused) = last.and_then(|(_, mark)| mark.refused) else {
+        let last = self.marks.get(key).and_then(|marks| {
+            let before = count_below(marks, turn.number);
+            marks.get(before.checked_sub(1)?)
+        });
+        let Some(refused) = last.and_then(|mark| mark.refused) else {
             return Ok(());
         };
         if turn.in_order {
@@ -112,38 +116,57 @@ impl<K: Ord + Clone> Holds<K> {
     /// mark is kept, and only if it is a refusal, so a topic keeps one mark however long an outage
     /// lasts.
     pub fn settle(&mut self, key: &K, below: u64) {
-        if self.marks.is_empty() {
+        let Some(marks) = self.marks.get_mut(key) else {
             return;
+        };
+        let past = count_below(marks, below);
+        let keeps_last = past > 0 && marks[past - 1].refused.is_some();
+        for mark in marks.drain(..past - usize::from(keeps_last)) {
+            self.ages.remove(&mark.age);
         }
-        let past = self.marks.range((key.clone(), 0)..(key.clone(), below));
-        let past: Vec<_> = past
-            .map(|((_, number), mark)| (*number, mark.age, mark.refused.is_some()))
-            .collect();
-        let last = past.last().filter(|last| last.2).map(|last| last.0);
-        for (number, age, _) in past {
-            if Some(number) != last {
-                self.marks.remove(&(key.clone(), number));
-                self.ages.remove(&age);
-            }
+        if marks.is_empty() {
+            self.marks.remove(key);
+        } else if marks.capacity() > 8 * marks.len() {
+            marks.shrink_to_fit();
         }
     }
 
     fn mark(&mut self, key: &K, number: u64, refused: Option<Refused>) {
-        let at = (key.clone(), number);
-        if let Some(known) = self.marks.get_mut(&at) {
+        let marks = self.marks.entry(key.clone()).or_default();
+        let at = count_below(marks, number);
+        if let Some(known) = marks.get_mut(at).filter(|mark| mark.number == number) {
             known.refused = refused;
             return;
         }
         let age = self.next_age;
         self.next_age += 1;
-        self.marks.insert(at.clone(), Mark { age, refused });
-        self.ages.insert(age, at);
-        if self.ages.len() > self.max_marks
-            && let Some((_, oldest)) = self.ages.pop_first()
-        {
-            self.marks.remove(&oldest);
+        let mark = Mark {
+            number,
+            age,
+            refused,
+        };
+        marks.insert(at, mark);
+        self.ages.insert(age, (key.clone(), number));
+        if self.ages.len() > self.max_marks {
+            self.drop_oldest();
         }
     }
+
+    fn drop_oldest(&mut self) {
+        if let Some((_, (key, number))) = self.ages.pop_first()
+            && let Some(marks) = self.marks.get_mut(&key)
+        {
+            marks.remove(count_below(marks, number));
+            if marks.is_empty() {
+                self.marks.remove(&key);
+            }
+        }
+    }
+}
+
+/// Returns the number of marks whose drafts are numbered lower than `number`.
+fn count_below(marks: &VecDeque<Mark>, number: u64) -> usize {
+    marks.partition_point(|mark| mark.number < number)
 }
 
 impl Refused {

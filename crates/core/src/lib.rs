@@ -7,6 +7,7 @@ pub mod attach;
 pub mod budget;
 pub mod checksums;
 pub mod clocks;
+pub mod coalescing;
 pub mod code;
 pub mod credential;
 pub mod cursor;

@@ -110,11 +110,12 @@ impl FromStr for TopicName {
         if raw.is_empty() || raw.len() > Self::MAX_LEN {
             return Err(BadTopicName::Length(raw.len()));
         }
-        let wrong = |c: char| !c.is_ascii_graphic() || c == '*' || c == '>';
-        if let Some(at) = raw.find(wrong) {
+        let wrong = |byte: u8| !byte.is_ascii_graphic() || byte == b'*' || byte == b'>';
+        if let Some(at) = raw.bytes().position(wrong) {
             return Err(BadTopicName::Character { at });
         }
-        if raw.split('.').any(str::is_empty) {
+        let mut segments = raw.as_bytes().split(|byte| *byte == b'.');
+        if segments.any(<[u8]>::is_empty) {
             return Err(BadTopicName::EmptySegment);
         }
         Ok(Self(raw.into()))

@@ -84,7 +84,7 @@ impl Publishing {
     ///
     /// The draft gets its result no later than the first [`tick`](Self::tick) at or after
     /// `deadline`. If `in_order` is set, it is refused when the previous draft of its topic is
-    /// refused for a temporary reason. It is refused at once if its shard is overloaded.
+    /// refused for a temporary reason.
     pub fn submit(
         &mut self,
         now: Duration,
@@ -103,24 +103,19 @@ impl Publishing {
         });
         lane.pending_drafts.insert(
             ticket,
-            PendingDraft {
+            Box::new(PendingDraft {
                 draft,
                 submitted: now,
                 deadline,
                 seq: None,
                 maybe_stored: false,
                 in_order,
-            },
+            }),
         );
         row.backlog.add();
         self.deadlines.insert((deadline, ticket, shard, stream));
-        match self.admit(now, ticket, shard, stream) {
-            Ok(()) => {
-                self.hold_if_busy(shard, ticket);
-                self.mark_ready(shard, stream);
-            }
-            Err(refusal) => self.finish(ticket, shard, stream, |_| Err(refusal)),
-        }
+        self.hold_if_busy(shard, ticket);
+        self.mark_ready(shard, stream);
         ticket
     }
 

@@ -284,16 +284,18 @@ impl PublishStream {
         }
         let shard = match self.check(rights, &draft, now) {
             Ok(shard) => shard,
-            Err(refusal) => {
-                let turn = self.opened.turn(&draft, in_order);
-                self.opened.hold(&draft.topic, turn, &refusal);
-                return Published::refused(refusal);
-            }
+            Err(refusal) => return self.refuse(&draft, in_order, refusal),
         };
         // This overwrites any author in the draft, so that nobody can publish under another name.
         draft.content.sign(self.shared.access.author(rights));
         if let Some(receipt) = self.place(shard, &draft, now) {
             return Published(State::Ready(Some(Ok(receipt))));
+        }
+        if self.shared.inbox.is_overloaded(shard, now) {
+            let why = "the topic's shard receives messages faster than it can store them";
+            let refusal = Refusal::for_publish(Code::Overloaded, why).retry_after(1_000);
+            self.shared.deps.metrics.refused.inc();
+            return self.refuse(&draft, in_order, refusal.topic(draft.topic.clone()));
         }
         let (reply, published) = match draft.ack {
             Ack::Committed => {
@@ -315,6 +317,13 @@ impl PublishStream {
             in_order,
         });
         Published(published)
+    }
+
+    /// Refuses the most recent message, and the later ones that must not overtake it.
+    fn refuse(&self, draft: &Draft, in_order: bool, refusal: Refusal) -> Published {
+        let turn = self.opened.turn(draft, in_order);
+        self.opened.hold(&draft.topic, turn, &refusal);
+        Published::refused(refusal)
     }
 
     /// Places a message without the dispatcher, if this node can do so at once without overtaking

@@ -32,6 +32,8 @@ use crate::watched::WatchedTopics;
 const MAX_TOPICS: usize = 100_000;
 /// The maximum number of topics per shard that have listeners but do not exist.
 const MAX_ABSENT: usize = 1_000_000;
+/// With up to this many listeners, sending a topic's new messages costs less than waking its actor.
+const FEW_LISTENERS: usize = 4;
 
 pub(super) struct ActiveTopics {
     lead: Arc<Leadership>,
@@ -259,9 +261,15 @@ impl ActiveTopics {
         }
     }
 
-    /// Handles topics that were created or deleted, and rule changes.
+    /// Handles new messages, topics that were created or deleted, and rule changes.
     pub(super) async fn on_changes(&mut self, me: &ShardRef) {
         let changes = self.watched.take();
+        for topic in &changes.appended {
+            // A topic without an actor was just created, and is handled below.
+            if let Some(Feed::Actor(feed)) = self.value.get(topic) {
+                feed.send_new_messages();
+            }
+        }
         for (topic, feed) in self.value.on_changed(&changes.changed) {
             self.end(&topic, feed, &Ended::StreamEnded);
         }
@@ -418,6 +426,26 @@ impl ActiveTopics {
 }
 
 impl FeedActor {
+    /// Sends a durable topic's new messages, or has its actor do that.
+    fn send_new_messages(&self) {
+        let Some(served) = self.served.upgrade() else {
+            return;
+        };
+        // The lock is held for long while the actor serves many listeners.
+        let idle = served.try_lock();
+        let few = idle.filter(|served| served.fanout.feed.listeners().len() <= FEW_LISTENERS);
+        let needs_actor = few.is_none_or(|mut served| {
+            let had_listeners = !served.fanout.is_empty();
+            served.fanout.send_new_messages();
+            // Only the actor retires an unused topic.
+            had_listeners && served.fanout.is_empty()
+        });
+        if needs_actor {
+            // An actor that has just failed has no listeners.
+            self.actor.cast(topic::Msg::Changes).ok();
+        }
+    }
+
     fn end(&mut self, why: Ended) {
         if let Some(served) = self.served.upgrade() {
             served.lock().close();

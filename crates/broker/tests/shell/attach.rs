@@ -36,6 +36,24 @@ async fn an_attachment_at_the_head_gets_what_follows_whatever_is_retained() {
     }
 }
 
+/// The shard's actor sends to a few edges, and the topic's actor to many.
+#[tokio::test]
+async fn few_and_many_edges_get_the_same_messages() {
+    let (world, mut alice) = World::single().await;
+    let mut head = alice.commit("news", "before").await;
+    let mut edges = Vec::new();
+    for _ in 0..7 {
+        let mut edge = Edge::of(world.peer(N1));
+        edge.attach("news", None).await;
+        edges.push(edge);
+        let last = alice.commit_numbers("news", 3).await;
+        for edge in &mut edges {
+            assert_eq!(edge.payloads(head, 3).await.1, ["0", "1", "2"]);
+        }
+        head = last;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiting_edge_gets_the_first_messages_when_retain_count_is_1() {
     let (world, mut alice) = World::single().await;

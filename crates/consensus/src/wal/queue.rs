@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::coalescing::Coalescing;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
@@ -93,6 +94,8 @@ struct QueueState {
     urgent_jobs: usize,
     closed: bool,
     writer_state: WriterState,
+    /// Counts the urgent jobs of each sync.
+    coalescing: Coalescing,
     /// The kind and message of the first failure.
     poison: Option<(io::ErrorKind, String)>,
 }
@@ -130,11 +133,13 @@ impl Queue {
             return Err(return_error);
         }
         let must_wake = waiting.push(job);
+        let should_wait = waiting.coalescing.should_wait();
         // Unlock before notifying, because the writer needs the lock as soon as it wakes.
         drop(waiting);
         match &self.wake_task {
             Some(task) => task.notify_one(),
-            None if must_wake => WakeOnDrop(Arc::clone(self)).after_ready_tasks(),
+            None if must_wake && should_wait => WakeOnDrop(Arc::clone(self)).after_ready_tasks(),
+            None if must_wake => drop(self.wake.notify_one()),
             None => {}
         }
         Ok(())
@@ -255,6 +260,7 @@ impl QueueState {
                 .closed
                 .then(|| Work::End(self.jobs.drain(..).collect()));
         }
+        self.coalescing.record(self.urgent_jobs);
         let mut jobs = Vec::new();
         let mut bytes = 0;
         while let Some(job) = self.jobs.front() {

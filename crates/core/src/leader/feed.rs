@@ -132,6 +132,9 @@ impl Feed {
         if let Some(last) = placed.last() {
             (*at, *epoch) = (last.position, Some(last.position.epoch));
             update.notices = self.listeners.offer(&placed);
+            if shard.head(&self.topic) == Ok(*at) {
+                return update;
+            }
         }
         let before = std::mem::replace(epoch, shard.epoch(&self.topic));
         let is_same_stream = before.is_none() || before == *epoch;

@@ -6,10 +6,8 @@
 
 use std::time::Duration;
 
-use super::{Publishing, StreamId, Ticket, turn};
-use crate::code::Code;
+use super::Publishing;
 use crate::id::ShardId;
-use crate::receipt::Refusal;
 
 /// With up to this many drafts in flight on an edge, none is refused. A few publishers slow down by
 /// themselves when their acks are slow.
@@ -46,31 +44,15 @@ struct SlowAcks {
 }
 
 impl Publishing {
-    /// Checks a draft that has just been added to its lane against the backlog of its shard.
-    pub(super) fn admit(
-        &mut self,
-        now: Duration,
-        ticket: Ticket,
-        shard: ShardId,
-        stream: StreamId,
-    ) -> Result<(), Refusal> {
-        let is_large = self.len() > SMALL_BACKLOG;
-        let row = self.shards.entry(shard).or_default();
-        let lane = row.lanes.entry(stream).or_default();
-        if is_large && row.backlog.is_overloaded(now) {
-            lane.was_overloaded = true;
-            let detail = "the topic's shard receives messages faster than it can store them";
-            return Err(Refusal::for_publish(Code::Overloaded, detail).retry_after(1_000));
-        }
-        if !lane.was_overloaded {
-            return Ok(());
-        }
-        // While the draft waits to be sent, the refusals of other topics could displace the mark of
-        // its refused predecessor.
-        lane.pending_drafts.get(&ticket).map_or(Ok(()), |pending| {
-            let turn = turn(ticket, &pending.draft, pending.in_order);
-            lane.holds.admit(&pending.draft.topic, turn)
-        })
+    /// Returns the overloaded shards in ascending order, each with the time at which its overload
+    /// lapses unless there is further input.
+    ///
+    /// The caller refuses their new drafts instead of submitting them, so that a refusal takes
+    /// little CPU time away from the drafts that are stored.
+    pub fn overloaded_shards(&self) -> impl Iterator<Item = (ShardId, Duration)> {
+        let shards = (self.len() > SMALL_BACKLOG).then_some(&self.shards);
+        let rows = shards.into_iter().flatten();
+        rows.filter_map(|(shard, row)| Some((*shard, row.backlog.overloaded_until()?)))
     }
 }
 
@@ -110,14 +92,11 @@ impl Backlog {
         }
     }
 
-    /// Returns true if the newest draft is one too many. A shard that has stopped acknowledging is
-    /// not overloaded: its drafts wait for the next leader.
-    fn is_overloaded(&self, now: Duration) -> bool {
-        self.slow.as_ref().is_some_and(|slow| {
-            now.saturating_sub(slow.last) <= STALLED
-                && slow.took > QUEUED
-                && slow.limit.is_some_and(|limit| self.pending > limit)
-        })
+    /// Returns until when a further draft would be one too many. A shard that has stopped
+    /// acknowledging is not overloaded: its drafts wait for the next leader.
+    fn overloaded_until(&self) -> Option<Duration> {
+        let slow = self.slow.as_ref()?;
+        (slow.took > QUEUED && self.pending >= slow.limit?).then(|| slow.last + STALLED)
     }
 }
 
@@ -128,7 +107,6 @@ mod tests {
     use super::*;
     use crate::id::NodeId;
     use crate::link::{PublishReply, Verdict};
-    use crate::publishing::Effect;
     use crate::publishing::tests::{SHARD, draft, ms, receipt, redirect, take_all};
 
     /// Runs a shard for 20 s. `offered` and `capacity` give the drafts of each millisecond. Returns
@@ -139,11 +117,10 @@ mod tests {
         for ms in 0..20_000 {
             let now = Duration::from_millis(ms);
             for _ in 0..offered(ms) {
-                backlog.add();
-                if backlog.is_overloaded(now) {
-                    backlog.remove();
+                if backlog.overloaded_until().is_some_and(|until| now < until) {
                     refused += 1;
                 } else {
+                    backlog.add();
                     queue.push_back(now);
                 }
             }
@@ -186,7 +163,7 @@ mod tests {
         (0..100).for_each(|_| backlog.add());
         backlog.on_ack(ms(200), ms(0));
         backlog.on_ack(ms(2_200), ms(0));
-        assert!(!backlog.is_overloaded(ms(2_200)));
+        assert_eq!(backlog.overloaded_until(), None);
     }
 
     #[test]
@@ -196,37 +173,28 @@ mod tests {
         for at in (200..2_000).step_by(50) {
             backlog.on_ack(ms(at), ms(at - 150));
         }
-        assert!(!backlog.is_overloaded(ms(2_000)));
+        assert_eq!(backlog.overloaded_until(), None);
     }
 
     #[test]
-    fn an_ordered_draft_is_refused_at_once_behind_one_that_was_too_many() {
-        let (mut publishing, leader) = (Publishing::default(), NodeId(1));
-        let submit = |publishing: &mut Publishing, now, topic, in_order| {
-            publishing.submit(now, 1, SHARD, draft(0, topic, false), ms(30_000), in_order);
-            publishing.leader(now, SHARD, Some(redirect(Some(leader), 1)));
-            let refused = |effect| matches!(effect, Effect::Respond(_, Err(why)) if why.code == Code::Overloaded);
-            publishing.effects().any(refused)
-        };
-        for _ in 0..2 * SMALL_BACKLOG {
-            assert!(!submit(&mut publishing, ms(0), "bulk", false));
+    fn only_a_large_backlog_is_reported() {
+        for (drafts, expected) in [
+            (SMALL_BACKLOG, vec![]),
+            (2 * SMALL_BACKLOG, vec![(SHARD, ms(1_000) + STALLED)]),
+        ] {
+            let (mut publishing, leader) = (Publishing::default(), NodeId(1));
+            for _ in 0..drafts {
+                publishing.submit(ms(0), 1, SHARD, draft(0, "bulk", false), ms(30_000), false);
+                publishing.leader(ms(0), SHARD, Some(redirect(Some(leader), 1)));
+            }
+            publishing.tick(ms(0));
+            let sent = take_all(&mut publishing, ms(0), leader);
+            for (request, at) in sent.iter().zip([600, 1_000]) {
+                let (seq, topic) = (request.seq, &request.draft.topic);
+                let verdict = Verdict::Placed(receipt(topic, seq));
+                publishing.on_response(ms(at), PublishReply { seq, verdict });
+            }
+            assert_eq!(publishing.overloaded_shards().collect::<Vec<_>>(), expected);
         }
-        publishing.tick(ms(0));
-        for (request, at) in take_all(&mut publishing, ms(0), leader)
-            .iter()
-            .zip([600, 1_000])
-        {
-            let (seq, topic) = (request.seq, &request.draft.topic);
-            let verdict = Verdict::Placed(receipt(topic, seq));
-            publishing.on_response(ms(at), PublishReply { seq, verdict });
-        }
-        assert!(submit(&mut publishing, ms(1_000), "news", false));
-        // The limit has lapsed by now.
-        assert!(submit(&mut publishing, ms(4_000), "news", true));
-        assert!(
-            !submit(&mut publishing, ms(4_000), "news", false),
-            "the publisher starts over"
-        );
-        assert!(!submit(&mut publishing, ms(4_000), "news", true));
     }
 }

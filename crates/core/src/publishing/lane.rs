@@ -125,9 +125,8 @@ pub(super) struct Lane {
     pub(super) resent_high: BTreeMap<TopicName, Position>,
     /// True if the stream is closed. The lane is removed with its last draft.
     pub(super) closed: bool,
-    /// True once a draft has been refused because of the shard's backlog.
-    pub(super) was_overloaded: bool,
-    pub(super) pending_drafts: BTreeMap<Ticket, PendingDraft>,
+    /// The drafts are boxed, because the map moves all its values when the oldest is removed.
+    pub(super) pending_drafts: BTreeMap<Ticket, Box<PendingDraft>>,
     /// The topics whose drafts are blocked by an earlier refusal.
     pub(super) holds: Holds<TopicName>,
 }

@@ -21,7 +21,7 @@ impl Publishing {
         let Some((_, lane)) = lane_mut(&mut self.shards, shard, stream) else {
             return Ok(receipt);
         };
-        let is_resent = |pending: &&mut PendingDraft| pending.maybe_stored;
+        let is_resent = |pending: &&mut Box<PendingDraft>| pending.maybe_stored;
         let Some(pending) = lane.pending_drafts.get_mut(&ticket).filter(is_resent) else {
             return Ok(receipt);
         };

@@ -78,6 +78,8 @@ pub(super) enum Input {
 pub(super) struct Inbox {
     waiting: Mutex<Waiting>,
     wake: Notify,
+    /// The latest result of [`Publishing::overloaded_shards`].
+    overloaded: Mutex<Vec<(ShardId, Duration)>>,
 }
 
 #[derive(Default)]
@@ -89,6 +91,19 @@ struct Waiting {
 }
 
 impl Inbox {
+    /// Returns true if new messages for the shard must be refused.
+    pub(super) fn is_overloaded(&self, shard: ShardId, now: Duration) -> bool {
+        let overloaded = self.overloaded.lock();
+        let found = overloaded.binary_search_by_key(&shard, |(shard, _)| *shard);
+        found.is_ok_and(|at| now < overloaded[at].1)
+    }
+
+    pub(super) fn set_overloaded(&self, shards: impl Iterator<Item = (ShardId, Duration)>) {
+        let mut overloaded = self.overloaded.lock();
+        overloaded.clear();
+        overloaded.extend(shards);
+    }
+
     pub(super) fn put(&self, input: Input) {
         let mut waiting = self.waiting.lock();
         if !waiting.over {
@@ -116,11 +131,13 @@ pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<In
     let mut timer: Option<(Duration, BoxFuture<'static, ()>)> = None;
     loop {
         let inputs = std::mem::take(&mut inbox.waiting.lock().inputs);
+        let now = dispatcher.deps.clock.now();
         for input in inputs {
-            dispatcher.take(input);
+            dispatcher.take(now, input);
         }
-        dispatcher.publishing.tick(dispatcher.deps.clock.now());
+        dispatcher.publishing.tick(now);
         dispatcher.perform();
+        inbox.set_overloaded(dispatcher.publishing.overloaded_shards());
         let wake = dispatcher.publishing.next_wake();
         match (wake, &timer) {
             (Some(at), Some((set, _))) if *set <= at => {}
@@ -184,8 +201,7 @@ struct Link {
 }
 
 impl Dispatcher {
-    fn take(&mut self, input: Input) {
-        let now = self.deps.clock.now();
+    fn take(&mut self, now: Duration, input: Input) {
         match input {
             Input::Submit {
                 stream,
@@ -433,7 +449,7 @@ impl Dispatcher {
             std::mem::take(&mut waiting.inputs)
         };
         for input in inputs {
-            self.take(input);
+            self.take(self.deps.clock.now(), input);
         }
         self.publishing.end();
         let effects: Vec<Effect> = self.publishing.effects().collect();

@@ -371,3 +371,24 @@ async fn the_fast_path_overtakes_nothing() {
         "the last one at once again"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_overloaded_shard_refuses_messages_and_those_that_must_follow_them() {
+    let (fixture, cluster, stream) = start().await;
+    submit_next(&stream, news("first"), false).await.unwrap();
+    let Shared {
+        directory, inbox, ..
+    } = &*stream.shared;
+    let shard = directory.shard_of(&topic("news")).unwrap();
+    inbox.set_overloaded([(shard, fixture.now() + SECONDS(1))].into_iter());
+    let overloaded = (Code::Overloaded, Outcome::NotPlaced);
+    let result = submit_next(&stream, news("excess"), true).await;
+    assert_eq!(code(result), overloaded);
+
+    tokio::time::advance(SECONDS(2)).await;
+    let result = submit_next(&stream, news("behind it"), true).await;
+    assert_eq!(code(result), overloaded);
+    submit_next(&stream, news("again"), false).await.unwrap();
+    submit_next(&stream, news("next"), true).await.unwrap();
+    assert_eq!(cluster.placed("news"), ["first", "again", "next"]);
+}

@@ -1,6 +1,9 @@
 //! `fanfare.v1.Publisher`: single publishes and publish streams.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use fanfare_core::message::Draft;
@@ -14,7 +17,6 @@ use fanfare_rpc::public::{
     Caller, MAX_STREAM_DRAFTS, Publisher, Reply, StreamDraft, StreamReplies, StreamReply,
 };
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc;
 
@@ -56,7 +58,7 @@ impl Publisher for GrpcApi {
                 principal,
                 responses,
                 heads: FuturesUnordered::new(),
-                waiting: BTreeMap::new(),
+                waiting: HashMap::new(),
             };
             tasks.spawn(work.run(drafts));
             Ok(receiver)
@@ -78,9 +80,25 @@ struct Streaming {
     principal: Principal,
     responses: mpsc::Sender<Result<StreamReply, Refusal>>,
     /// The oldest pending message of each topic.
-    heads: FuturesUnordered<BoxFuture<'static, (TopicName, StreamReply)>>,
+    heads: FuturesUnordered<Head>,
     /// The later messages of those topics.
-    waiting: BTreeMap<TopicName, VecDeque<(u64, Published)>>,
+    waiting: HashMap<TopicName, VecDeque<Head>>,
+}
+
+/// A pending message, which resolves to its topic and its response.
+struct Head {
+    topic: TopicName,
+    seq: u64,
+    published: Published,
+}
+
+impl Future for Head {
+    type Output = (TopicName, StreamReply);
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let (seq, result) = (self.seq, ready!(self.published.poll_unpin(cx)));
+        Poll::Ready((self.topic.clone(), StreamReply { seq, result }))
+    }
 }
 
 impl Streaming {
@@ -143,7 +161,7 @@ impl Streaming {
             in_order,
         } = draft;
         let topic = draft.topic.clone();
-        let mut published = match check_json(&mut draft) {
+        let published = match check_json(&mut draft) {
             Ok(()) => match self.stream.reserve_next(&draft, in_order).await {
                 Ok(room) => {
                     let rights = &self.principal.rights;
@@ -153,32 +171,32 @@ impl Streaming {
             },
             Err(refusal) => Published::refused(refusal),
         };
-        if let Some(younger) = self.waiting.get_mut(&topic) {
-            younger.push_back((seq, published));
-            return false;
+        let mut head = Head {
+            topic,
+            seq,
+            published,
+        };
+        match self.waiting.entry(head.topic.clone()) {
+            Entry::Occupied(younger) => younger.into_mut().push_back(head),
+            Entry::Vacant(first) => {
+                if let Some(result) = head.published.known() {
+                    self.send(StreamReply { seq, result }).await;
+                    return true;
+                }
+                first.insert(VecDeque::new());
+                self.heads.push(head);
+            }
         }
-        if let Some(result) = published.known() {
-            self.send(StreamReply { seq, result }).await;
-            return true;
-        }
-        self.waiting.insert(topic.clone(), VecDeque::new());
-        self.head(topic, seq, published);
         false
     }
 
     fn next_of(&mut self, topic: TopicName) {
-        match self.waiting.get_mut(&topic).and_then(VecDeque::pop_front) {
-            Some((seq, published)) => self.head(topic, seq, published),
-            None => drop(self.waiting.remove(&topic)),
+        if let Entry::Occupied(mut younger) = self.waiting.entry(topic) {
+            match younger.get_mut().pop_front() {
+                Some(head) => self.heads.push(head),
+                None => drop(younger.remove()),
+            }
         }
-    }
-
-    fn head(&self, topic: TopicName, seq: u64, published: Published) {
-        let response = async move {
-            let result = published.await;
-            (topic, StreamReply { seq, result })
-        };
-        self.heads.push(response.boxed());
     }
 }
 

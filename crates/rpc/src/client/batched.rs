@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use fanfare_core::coalescing::Coalescing;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
@@ -137,6 +138,7 @@ impl Task {
     async fn exchange(&mut self, mut responses: Streaming<pb::RaftAnswers>) -> RaftError {
         let frames = self.frames.clone();
         let mut next = Vec::with_capacity(MAX_BATCH);
+        let mut coalescing = Coalescing::default();
         // A single timer checks for progress, and runs only while responses are outstanding.
         let mut timer = std::pin::pin!(tokio::time::sleep(self.timeout));
         let (mut timer_running, mut got_response) = (false, false);
@@ -170,7 +172,10 @@ impl Task {
                     if count == 0 {
                         return ended();
                     }
-                    self.gather(&mut next).await;
+                    if coalescing.should_wait() {
+                        self.gather(&mut next).await;
+                    }
+                    coalescing.record(next.len());
                 }
             }
         }

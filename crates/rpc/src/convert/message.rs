@@ -29,8 +29,19 @@ pub(crate) fn stream_position(
 
 /// Decodes a draft and checks it against the protocol's limits. `payload_limit` is in bytes.
 pub(crate) fn draft(raw: pb::Draft, payload_limit: u64) -> Result<Draft, Malformed> {
+    next_draft(topic(&raw.topic, "topic")?, raw, payload_limit, &mut None)
+}
+
+/// Like [`draft`], for a draft of a stream whose topic is already parsed. It shares the metadata of
+/// the previous draft, `last`, if that is equal.
+pub(crate) fn next_draft(
+    name: TopicName,
+    raw: pb::Draft,
+    payload_limit: u64,
+    last: &mut Option<Arc<Meta>>,
+) -> Result<Draft, Malformed> {
     let pb::Draft {
-        topic: name,
+        topic: _,
         payload,
         content_type,
         event,
@@ -40,7 +51,6 @@ pub(crate) fn draft(raw: pb::Draft, payload_limit: u64) -> Result<Draft, Malform
         expect,
         key_age_ms,
     } = raw;
-    let name = topic(&name, "topic")?;
     if payload.len() as u64 > payload_limit {
         let detail = format!("a payload can have at most {payload_limit} bytes");
         return Err(Malformed::new("payload", detail).code(Code::PayloadTooLarge));
@@ -65,10 +75,13 @@ pub(crate) fn draft(raw: pb::Draft, payload_limit: u64) -> Result<Draft, Malform
         }
         expect => expect,
     };
-    let meta = meta(&content_type, &event, str::parse, tags)?;
+    let meta = match last.take() {
+        Some(known) if is_equal(&known, &content_type, &event, &tags) => known,
+        Some(_) | None => Arc::new(meta(&content_type, &event, str::parse, tags)?),
+    };
     let content = Content {
         payload,
-        meta: Arc::new(meta),
+        meta: Arc::clone(last.insert(meta)),
     };
     Ok(Draft {
         topic: name,
@@ -78,6 +91,23 @@ pub(crate) fn draft(raw: pb::Draft, payload_limit: u64) -> Result<Draft, Malform
         ack,
         expect,
     })
+}
+
+/// Returns true if the fields would decode to `known`.
+fn is_equal(
+    known: &Meta,
+    content_type: &str,
+    event: &str,
+    tags: &BTreeMap<String, String>,
+) -> bool {
+    let content_type = match content_type {
+        "" => ContentType::BYTES,
+        named => named,
+    };
+    let tags = tags.iter().map(|(key, value)| (&**key, &**value));
+    known.content_type.as_str() == content_type
+        && known.event.as_ref().map_or("", EventName::as_str) == event
+        && known.tags.iter().eq(tags)
 }
 
 fn meta(

@@ -7,7 +7,8 @@ use std::time::Duration;
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::receipt::Refusal;
 use prost::Message as _;
-use tonic_types::{ErrorDetails, StatusExt as _};
+use prost_types::Any;
+use tonic_types::{BadRequest, ErrorDetails, ErrorInfo, RequestInfo, RetryInfo, pb};
 
 use super::topic;
 
@@ -19,7 +20,7 @@ pub(crate) fn grpc_code(code: Code) -> tonic::Code {
     tonic::Code::from(code.grpc() as i32)
 }
 
-fn details(refusal: &Refusal, request_id: &str) -> ErrorDetails {
+fn details(refusal: &Refusal, request_id: &str) -> Vec<Any> {
     let Refusal {
         code,
         outcome,
@@ -29,50 +30,56 @@ fn details(refusal: &Refusal, request_id: &str) -> ErrorDetails {
         head,
         retry_after_ms,
     } = refusal;
-    let mut metadata = HashMap::from([
-        ("outcome".to_owned(), outcome.as_str().to_owned()),
-        (
-            "advice".to_owned(),
-            code.advice(*outcome).as_str().to_owned(),
-        ),
-    ]);
-    metadata.extend(field.clone().map(|field| ("field".to_owned(), field)));
-    metadata.extend(
-        topic
-            .as_ref()
-            .map(|topic| ("topic".to_owned(), topic.to_string())),
-    );
-    metadata.extend(head.map(|head| ("head".to_owned(), head.to_string())));
-    let mut details = ErrorDetails::new();
-    details.set_error_info(code.as_str().to_ascii_uppercase(), DOMAIN, metadata);
+    let metadata = [
+        ("outcome", Some(outcome.as_str().to_owned())),
+        ("advice", Some(code.advice(*outcome).as_str().to_owned())),
+        ("field", field.clone()),
+        ("topic", topic.as_ref().map(|name| name.as_str().to_owned())),
+        ("head", head.map(|head| head.to_string())),
+    ];
+    let metadata: HashMap<_, _> = metadata
+        .into_iter()
+        .filter_map(|(key, value)| Some((key.to_owned(), value?)))
+        .collect();
+    let info = ErrorInfo::new(code.as_str().to_ascii_uppercase(), DOMAIN, metadata);
+    let mut details = Vec::with_capacity(4);
     if let Some(ms) = retry_after_ms {
-        details.set_retry_info(Some(Duration::from_millis(*ms)));
+        let retry = RetryInfo::new(Some(Duration::from_millis(*ms)));
+        details.push(any(RetryInfo::TYPE_URL, &pb::RetryInfo::from(retry)));
     }
+    details.push(any(ErrorInfo::TYPE_URL, &pb::ErrorInfo::from(info)));
     if let Some(field) = field {
-        details.add_bad_request_violation(field, detail);
+        let bad = BadRequest::with_violation(field, detail);
+        details.push(any(BadRequest::TYPE_URL, &pb::BadRequest::from(bad)));
     }
     if !request_id.is_empty() {
-        details.set_request_info(request_id, "");
+        let request = RequestInfo::new(request_id, "");
+        details.push(any(RequestInfo::TYPE_URL, &pb::RequestInfo::from(request)));
     }
     details
 }
 
+fn any(type_url: &str, detail: &impl prost::Message) -> Any {
+    Any {
+        type_url: type_url.to_owned(),
+        value: detail.encode_to_vec(),
+    }
+}
+
 /// Returns the status for a refused call.
 pub(crate) fn status(refusal: &Refusal, request_id: &str) -> tonic::Status {
-    let details = details(refusal, request_id);
-    tonic::Status::with_error_details(grpc_code(refusal.code), text(refusal), details)
+    // The details of a status are a complete `google.rpc.Status`.
+    let details = rpc_status(refusal, request_id).encode_to_vec();
+    tonic::Status::with_details(grpc_code(refusal.code), text(refusal), details.into())
 }
 
 /// Returns the status as a protobuf message, for one draft of a publish stream.
-pub(crate) fn rpc_status(refusal: &Refusal, request_id: &str) -> tonic_types::Status {
-    let status = status(refusal, request_id);
-    let bare = || tonic_types::Status {
-        code: status.code().into(),
-        message: status.message().to_owned(),
-        details: Vec::new(),
-    };
-    // The details of a status are a complete `google.rpc.Status`.
-    tonic_types::Status::decode(status.details()).unwrap_or_else(|_| bare())
+pub(crate) fn rpc_status(refusal: &Refusal, request_id: &str) -> pb::Status {
+    pb::Status {
+        code: grpc_code(refusal.code).into(),
+        message: text(refusal).to_owned(),
+        details: details(refusal, request_id),
+    }
 }
 
 fn text(refusal: &Refusal) -> &str {
@@ -110,7 +117,7 @@ pub(crate) fn parse_refusal(details: &ErrorDetails, message: &str) -> Option<Ref
 #[cfg(test)]
 mod tests {
     use fanfare_core::position::Position;
-    use tonic_types::RpcStatusExt as _;
+    use tonic_types::{RpcStatusExt as _, StatusExt as _};
 
     use super::*;
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::message::{Draft, Meta};
+use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
@@ -12,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::convert::message::draft;
+use crate::convert::message::{draft, next_draft};
 use crate::convert::refusal::rpc_status;
 use crate::convert::{Malformed, required};
 use crate::pb::v1 as pb;
@@ -68,6 +70,7 @@ impl Service for PublisherService {
             drafts: Some(drafts),
             window: Window::default(),
             held: None,
+            last_meta: None,
             out,
         };
         self.tasks.spawn(stream.run(incoming, responses));
@@ -75,10 +78,7 @@ impl Service for PublisherService {
     }
 }
 
-fn read_draft(
-    raw: Option<pb::Draft>,
-    payload_limit: u64,
-) -> Result<fanfare_core::message::Draft, Malformed> {
+fn read_draft(raw: Option<pb::Draft>, payload_limit: u64) -> Result<Draft, Malformed> {
     draft(required(raw, "draft")?, payload_limit).map_err(|bad| bad.within("draft"))
 }
 
@@ -92,6 +92,8 @@ struct PublishStream {
     window: Window,
     /// A draft that has been read and is waiting for room in `drafts`.
     held: Option<StreamDraft>,
+    /// The metadata of the previous draft, which most drafts repeat.
+    last_meta: Option<Arc<Meta>>,
     out: mpsc::Sender<Result<pb::PublishStreamResponse, Status>>,
 }
 
@@ -160,13 +162,18 @@ impl PublishStream {
             in_order,
         } = message;
         // Even an invalid draft's topic determines which responses its refusal must follow.
-        let topic = raw.as_ref().and_then(|raw| raw.topic.parse().ok());
+        let topic: Option<TopicName> = raw.as_ref().and_then(|raw| raw.topic.parse().ok());
         let timeout = match timeout_ms {
             0 => Ok(DEFAULT_TIMEOUT),
             ms @ 1..=MAX_TIMEOUT_MS => Ok(Duration::from_millis(ms.into())),
             _ => Err(Malformed::new("timeout_ms", "must be at most 30000 ms")),
         };
-        let draft = read_draft(raw, self.service.payload_limit());
+        let limit = self.service.payload_limit();
+        let draft = match (topic.clone(), raw) {
+            (Some(topic), Some(raw)) => next_draft(topic, raw, limit, &mut self.last_meta)
+                .map_err(|bad| bad.within("draft")),
+            (_, invalid) => read_draft(invalid, limit),
+        };
         match draft.and_then(|draft| Ok((draft, timeout?))) {
             Ok((draft, within)) => {
                 let seq = self.window.admit(id, draft.topic.clone(), draft.cost());
@@ -266,6 +273,7 @@ mod tests {
             drafts: None,
             window: Window::default(),
             held: None,
+            last_meta: None,
             out,
         };
         let send_results = |seconds| {

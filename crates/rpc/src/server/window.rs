@@ -1,7 +1,9 @@
-//! Tracks the unanswered drafts of a publish stream. It limits their number and size, and keeps
-//! responses in order within each topic, even for drafts that are rejected on arrival (C3).
+//! Tracks the unanswered drafts of a publish stream, and limits their number and size.
+//!
+//! The service responds in order within each topic. This keeps that order for the drafts that are
+//! rejected on arrival, which the service never sees (C3).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::{Receipt, Refusal};
@@ -16,8 +18,6 @@ pub(super) type DraftResult = (u64, Result<Receipt, Refusal>);
 pub(super) struct Window {
     next: u64,
     pending: BTreeMap<u64, Pending>,
-    /// The drafts of each topic, in arrival order.
-    order: BTreeMap<TopicName, VecDeque<Slot>>,
     parked: usize,
     bytes: u64,
 }
@@ -26,12 +26,8 @@ struct Pending {
     id: u64,
     topic: TopicName,
     cost: u64,
-}
-
-enum Slot {
-    InFlight(u64),
-    /// A draft rejected on arrival. Its response waits for those of earlier drafts.
-    Refused(u64, Box<Refusal>),
+    /// The responses of the drafts of this topic that were rejected on arrival after this one.
+    parked: Vec<DraftResult>,
 }
 
 impl Window {
@@ -49,11 +45,13 @@ impl Window {
         let seq = self.next;
         self.next += 1;
         self.bytes += cost;
-        self.order
-            .entry(topic.clone())
-            .or_default()
-            .push_back(Slot::InFlight(seq));
-        self.pending.insert(seq, Pending { id, topic, cost });
+        let pending = Pending {
+            id,
+            topic,
+            cost,
+            parked: Vec::new(),
+        };
+        self.pending.insert(seq, pending);
         seq
     }
 
@@ -65,9 +63,10 @@ impl Window {
         topic: Option<&TopicName>,
         refusal: Refusal,
     ) -> Option<DraftResult> {
-        match topic.and_then(|topic| self.order.get_mut(topic)) {
+        let mut newest_first = self.pending.values_mut().rev();
+        match topic.and_then(|topic| newest_first.find(|pending| pending.topic == *topic)) {
             Some(before) => {
-                before.push_back(Slot::Refused(id, Box::new(refusal)));
+                before.parked.push((id, Err(refusal)));
                 self.parked += 1;
                 None
             }
@@ -81,31 +80,13 @@ impl Window {
         &mut self,
         seq: u64,
         result: Result<Receipt, Refusal>,
-    ) -> Vec<DraftResult> {
-        let Some(Pending { id, topic, cost }) = self.pending.remove(&seq) else {
-            return Vec::new();
+    ) -> impl Iterator<Item = DraftResult> + use<> {
+        let Some(pending) = self.pending.remove(&seq) else {
+            return None.into_iter().chain(Vec::new());
         };
-        self.bytes -= cost;
-        let mut out = vec![(id, result)];
-        if let Some(order) = self.order.get_mut(&topic) {
-            let is_it = |slot: &Slot| matches!(slot, Slot::InFlight(other) if *other == seq);
-            // Most drafts are answered in order.
-            if order.front().is_some_and(is_it) {
-                order.pop_front();
-            } else {
-                order.retain(|slot| !is_it(slot));
-            }
-            while let Some(Slot::Refused(..)) = order.front() {
-                if let Some(Slot::Refused(id, refusal)) = order.pop_front() {
-                    self.parked -= 1;
-                    out.push((id, Err(*refusal)));
-                }
-            }
-            if order.is_empty() {
-                self.order.remove(&topic);
-            }
-        }
-        out
+        self.bytes -= pending.cost;
+        self.parked -= pending.parked.len();
+        Some((pending.id, result)).into_iter().chain(pending.parked)
     }
 }
 
@@ -120,8 +101,8 @@ mod tests {
         Refusal::for_publish(Code::InvalidArgument, detail)
     }
 
-    fn ids(responses: &[DraftResult]) -> Vec<u64> {
-        responses.iter().map(|response| response.0).collect()
+    fn ids(responses: impl Iterator<Item = DraftResult>) -> Vec<u64> {
+        responses.map(|response| response.0).collect()
     }
 
     #[test]
@@ -136,8 +117,8 @@ mod tests {
             13
         );
         assert_eq!(window.refuse(14, None, refusal("no topic")).unwrap().0, 14);
-        assert_eq!(ids(&window.respond(first, Err(refusal("")))), [10, 11]);
-        assert_eq!(ids(&window.respond(third, Err(refusal("")))), [12]);
+        assert_eq!(ids(window.respond(first, Err(refusal("")))), [10, 11]);
+        assert_eq!(ids(window.respond(third, Err(refusal("")))), [12]);
         assert!(window.is_empty());
     }
 
@@ -149,7 +130,7 @@ mod tests {
             window.admit(id, topic("news"), 1);
         }
         assert!(!window.has_room());
-        window.respond(0, Err(refusal("")));
+        assert_eq!(ids(window.respond(0, Err(refusal("")))), [0]);
         assert!(window.has_room());
         window.admit(7, topic("chat"), MAX_STREAM_BYTES);
         assert!(!window.has_room());
@@ -160,8 +141,8 @@ mod tests {
         let mut window = Window::default();
         let first = window.admit(5, topic("a"), 1);
         let second = window.admit(5, topic("a"), 1);
-        assert_eq!(ids(&window.respond(first, Err(refusal("")))), [5]);
-        assert_eq!(ids(&window.respond(second, Err(refusal("")))), [5]);
-        assert!(window.respond(second, Err(refusal(""))).is_empty());
+        assert_eq!(ids(window.respond(first, Err(refusal("")))), [5]);
+        assert_eq!(ids(window.respond(second, Err(refusal("")))), [5]);
+        assert_eq!(window.respond(second, Err(refusal(""))).count(), 0);
     }
 }

@@ -23,6 +23,27 @@ proptest! {
     }
 
     #[test]
+    fn a_stream_shares_metadata_only_if_it_is_equal(
+        first in any_of::draft(),
+        other in any_of::draft(),
+        field in 0..4,
+    ) {
+        let (first, other) = (pb::Draft::from(first), pb::Draft::from(other));
+        let mut second = first.clone();
+        match field {
+            0 => second.content_type = other.content_type,
+            1 => second.event = other.event,
+            2 => second.tags = other.tags,
+            _ => second.payload = other.payload,
+        }
+        let mut last = None;
+        for raw in [first, second] {
+            let name = raw.topic.parse().unwrap();
+            prop_assert_eq!(next_draft(name, raw.clone(), 1_000, &mut last), draft(raw, 1_000));
+        }
+    }
+
+    #[test]
     fn receipts_round_trip(sent in any_of::receipt()) {
         round_trip::<pb::Receipt, _>(sent);
     }
