@@ -1,6 +1,7 @@
 //! Implements openraft's network traits over a `Transport`, with a timeout on each request.
 
 mod pipeline;
+mod spares;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use crate::{
     Call, GroupId, Kind, Malformed, Route, StateMachine, Transport, TransportError, format,
 };
 use pipeline::{InFlight, Pipeline};
+pub(crate) use spares::Spares;
 
 type Rpc<M, T> = Result<T, RPCError<Types<M>>>;
 type Responses<'s, M> = BoxStream<'s, Rpc<M, StreamAppendResult<Types<M>>>>;
@@ -61,6 +63,7 @@ pub(crate) struct Network {
     pub(crate) sender: Sender,
     pub(crate) acked: Acked,
     pub(crate) kept: RetentionFloor,
+    pub(crate) spares: Arc<Spares>,
 }
 
 impl<M: StateMachine> RaftNetworkFactory<Types<M>> for Network {

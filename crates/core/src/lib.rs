@@ -12,6 +12,7 @@ pub mod code;
 pub mod credential;
 pub mod cursor;
 pub mod dedup;
+pub mod deferral;
 pub mod edge_nodes;
 pub mod ephemeral;
 pub mod failures;

@@ -63,6 +63,7 @@ impl<M: StateMachine> Group<M> {
         successor: ReplicaId,
         within: Duration,
     ) -> Result<(), HandOverError> {
+        self.0.spares.suspend(self.0.clock.now());
         let ready = in_time(self.0.clock.as_ref(), within, self.ready_for(successor)).await;
         ready.unwrap_or(Err(HandOverError::NotReady))?;
         let sent = self.0.raft.trigger().transfer_leader(successor.0).await;

@@ -60,6 +60,7 @@ impl<M: StateMachine> Group<M> {
     /// replica has caught up: see [`Status::behind`](crate::Status::behind).
     pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), ChangeError> {
         let node = EmptyNode {};
+        self.0.spares.suspend(self.0.clock.now());
         let added = self.0.raft.add_learner(replica.0, node, false).await;
         added.map(drop).map_err(refused)
     }
@@ -71,6 +72,7 @@ impl<M: StateMachine> Group<M> {
         if voters.len() > 1 {
             self.0.grows.store(true, Ordering::Release);
         }
+        self.0.spares.suspend(self.0.clock.now());
         let changed = self.0.raft.change_membership(voters, false).await;
         changed.map(drop).map_err(refused)
     }
@@ -79,6 +81,7 @@ impl<M: StateMachine> Group<M> {
     pub async fn remove_learners(&self, gone: BTreeSet<ReplicaId>) -> Result<(), ChangeError> {
         let gone = gone.into_iter().map(|replica| replica.0).collect();
         let change = ChangeMembers::RemoveNodes(gone);
+        self.0.spares.suspend(self.0.clock.now());
         let changed = self.0.raft.change_membership(change, false).await;
         changed.map(drop).map_err(refused)
     }

@@ -23,7 +23,7 @@ use crate::acked::Acked;
 use crate::failover::Failover;
 use crate::lost::{LostReplicas, is_bad_data};
 use crate::machine::{Machine, Raft, blocking};
-use crate::network::{Network, RetentionFloor};
+use crate::network::{Network, RetentionFloor, Spares};
 use crate::pace::Timer;
 use crate::runtime;
 use crate::server::{RaftHandler, ReplicaHandler as _};
@@ -159,6 +159,7 @@ struct Running<M: StateMachine> {
     snapshots: Snapshots,
     transfers: Transfers,
     acked: Acked,
+    spares: Arc<Spares>,
     kept: RetentionFloor,
     /// The last index that openraft was asked to purge.
     purging: AtomicU64,
@@ -219,6 +220,7 @@ impl<M: StateMachine> Group<M> {
         }
         let (transfers, acked) = (Transfers::default(), Acked::default());
         let kept = RetentionFloor::default();
+        let spares = Arc::new(Spares::default());
         let network = Network {
             wire: Arc::clone(&deps.wire),
             clock: Arc::clone(&deps.clock),
@@ -231,6 +233,7 @@ impl<M: StateMachine> Group<M> {
                 response_timeout: config.piece_timeout,
             },
             acked: acked.clone(),
+            spares: Arc::clone(&spares),
             kept: kept.clone(),
         };
         let entries = LogStore::<M>::new(log.clone(), replica.0);
@@ -280,6 +283,7 @@ impl<M: StateMachine> Group<M> {
             snapshots,
             transfers,
             acked,
+            spares,
             kept,
             purging: AtomicU64::new(0),
             handler,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::deferral::Deferral;
 use fanfare_core::id::{ReplicaId, Term};
 use fanfare_core::injected::bug;
 use fanfare_host::{Clock, within as with_timeout};
@@ -15,6 +16,7 @@ use openraft::raft::ClientWriteResult;
 use openraft::type_config::async_runtime::watch::WatchReceiver as _;
 
 use super::Group;
+use crate::network::Spares;
 use crate::raft_types::{CommittedLeaderId, Encoded, Types, position};
 use crate::{ConfirmError, LogPosition, ProposeError, StateMachine};
 
@@ -23,6 +25,7 @@ use crate::{ConfirmError, LogPosition, ProposeError, StateMachine};
 pub struct Proposal<M: StateMachine> {
     response: tokio::sync::oneshot::Receiver<ClientWriteResult<Types<M>>>,
     clock: Arc<dyn Clock>,
+    spares: Arc<Spares>,
 }
 
 impl<M: StateMachine> Proposal<M> {
@@ -32,13 +35,16 @@ impl<M: StateMachine> Proposal<M> {
         self,
         within: Duration,
     ) -> Result<(LogPosition, M::Outcome), ProposeError> {
-        let clock = Arc::clone(&self.clock);
-        let outcome = with_timeout(clock.as_ref(), within, self.applied()).await;
-        outcome.unwrap_or(Err(ProposeError::Unknown))
-    }
-
-    async fn applied(self) -> Result<(LogPosition, M::Outcome), ProposeError> {
-        let Ok(response) = self.response.await else {
+        let (clock, mut response) = (self.clock, self.response);
+        let soon = within.min(Deferral::SLOW_COMMIT);
+        let response = match with_timeout(clock.as_ref(), soon, &mut response).await {
+            Some(response) => Some(response),
+            None => {
+                self.spares.suspend(clock.now());
+                with_timeout(clock.as_ref(), within - soon, response).await
+            }
+        };
+        let Some(Ok(response)) = response else {
             return Err(ProposeError::Unknown);
         };
         match response {
@@ -69,7 +75,7 @@ impl<M: StateMachine> Group<M> {
         command: M::Command,
         within: Duration,
     ) -> Result<(LogPosition, M::Outcome), ProposeError> {
-        let proposed = async { self.submit(term, command).await?.applied().await };
+        let proposed = async { self.submit(term, command).await?.outcome(within).await };
         let outcome = with_timeout(self.0.clock.as_ref(), within, proposed).await;
         outcome.unwrap_or(Err(ProposeError::Unknown))
     }
@@ -100,6 +106,7 @@ impl<M: StateMachine> Group<M> {
         Ok(Proposal {
             response,
             clock: Arc::clone(&self.0.clock),
+            spares: Arc::clone(&self.0.spares),
         })
     }
 

@@ -3,16 +3,19 @@
 //! An append is sent in one of two ways. A small one is a call that the transport batches with those of
 //! other groups, and the next append waits for its response. The others use a stream of their own,
 //! on which several can be in flight. The two ways are never in use at the same time, so appends
-//! arrive in order.
+//! arrive in order. A small append to a follower that the majority does not need may be delayed.
 
 use std::collections::VecDeque;
 use std::future::pending;
+use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{Stream, StreamExt as _};
+use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use tokio::sync::futures::Notified;
 use tokio::sync::mpsc;
 
 use super::{Peer, Rpc, unreachable};
@@ -25,6 +28,8 @@ use crate::{GroupId, StateMachine, TransportError, format};
 pub(super) const WINDOW: usize = 8;
 /// The maximum size of a batched append. A larger one would delay those of other groups.
 pub(super) const MAX_BATCHED_BYTES: usize = 32 << 10;
+/// The maximum size of an entry whose append is delayed.
+const MAX_DELAYED_BYTES: usize = MAX_BATCHED_BYTES / 2;
 /// How long a commit notification waits for an append to carry it. With default timeouts, a
 /// heartbeat carries it sooner. Until a follower has applied an entry, reads of it go to the leader.
 const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(500);
@@ -61,6 +66,13 @@ impl InFlight {
     }
 }
 
+/// An append that is delayed because its replica is spare. No further request is read meanwhile.
+struct Delayed<'p, M: StateMachine> {
+    request: AppendEntriesRequest<Types<M>>,
+    until: Duration,
+    released: Pin<Box<Notified<'p>>>,
+}
+
 /// The appends to one replica.
 pub(super) struct Pipeline<'p, M: StateMachine, S> {
     peer: &'p Peer,
@@ -76,6 +88,9 @@ pub(super) struct Pipeline<'p, M: StateMachine, S> {
     /// A delayed commit notification, which is a request without entries, and its send deadline. A
     /// later request supersedes it, and the response to that request counts for both.
     commit_notice: Option<(AppendEntriesRequest<Types<M>>, Duration)>,
+    /// Whether the last entries were committed before this replica acknowledged them.
+    is_spare: bool,
+    delayed: Option<Delayed<'p, M>>,
     /// A timer that expires no later than any deadline. It is not moved when deadlines move away,
     /// because setting a timer for each append costs more than waking up early.
     timer: Option<(Duration, BoxFuture<'static, ()>)>,
@@ -85,6 +100,8 @@ pub(super) struct Pipeline<'p, M: StateMachine, S> {
 enum Event<R> {
     Response(Option<Response>),
     Timer,
+    /// The delayed append must be sent early.
+    Released,
     Request(Option<R>),
 }
 
@@ -101,6 +118,8 @@ where
             batched: None,
             in_flight: VecDeque::with_capacity(WINDOW),
             commit_notice: None,
+            is_spare: false,
+            delayed: None,
             timer: None,
         }
     }
@@ -121,11 +140,11 @@ where
             match self.next_event().await {
                 Event::Request(None) => {
                     self.send_commit_notice()?;
-                    self.input = None;
-                    self.bodies = None;
+                    self.close();
                 }
                 Event::Request(Some(request)) => self.on_request(request)?,
                 Event::Timer => self.on_timer()?,
+                Event::Released => self.send_delayed()?,
                 Event::Response(None) => {
                     let ended =
                         TransportError::Unreachable("the stream of appends ended".to_owned());
@@ -164,6 +183,12 @@ where
                     None => pending().await,
                 }
             } => Event::Timer,
+            () = async {
+                match &mut self.delayed {
+                    Some(delayed) => delayed.released.as_mut().await,
+                    None => pending().await,
+                }
+            } => Event::Released,
             request = async {
                 match &mut self.input {
                     Some(input) => input.next().await,
@@ -174,13 +199,14 @@ where
     }
 
     fn has_room(&self) -> bool {
-        self.batched.is_none() && self.in_flight.len() < WINDOW
+        self.batched.is_none() && self.delayed.is_none() && self.in_flight.len() < WINDOW
     }
 
     fn set_timer(&mut self) {
         let notice = self.commit_notice.as_ref().map(|(_, at)| *at);
         let oldest = self.in_flight.front().map(|in_flight| in_flight.until);
-        if let Some(at) = notice.into_iter().chain(oldest).min()
+        let delayed = self.delayed.as_ref().map(|delayed| delayed.until);
+        if let Some(at) = [notice, oldest, delayed].into_iter().flatten().min()
             && self.timer.as_ref().is_none_or(|(set, _)| at < *set)
         {
             self.timer = Some((at, self.peer.network.clock.sleep_until(at)));
@@ -198,14 +224,26 @@ where
         {
             return Err(unreachable::<M>(TransportError::Timeout));
         }
-        match &self.commit_notice {
-            Some((_, at)) if *at <= expired => self.send_commit_notice(),
-            Some(_) | None => Ok(()),
+        match (&self.commit_notice, &self.delayed) {
+            (Some((_, at)), _) if *at <= expired => self.send_commit_notice(),
+            (_, Some(delayed)) if delayed.until <= expired => self.send_delayed(),
+            _ => Ok(()),
         }
     }
 
     fn on_request(&mut self, request: AppendEntriesRequest<Types<M>>) -> Rpc<M, ()> {
+        if let Some(committed) = request.leader_commit {
+            self.peer.network.spares.on_commit(committed.index);
+        }
         let waiting = self.commit_notice.take();
+        if let Some((until, released)) = self.delay_of(&request) {
+            self.delayed = Some(Delayed {
+                request,
+                until,
+                released: Box::pin(released),
+            });
+            return Ok(());
+        }
         if self.outdate(&request) || !self.may_wait(&request) {
             return self.send(&request);
         }
@@ -213,6 +251,51 @@ where
         let at = waiting.map_or(now.saturating_add(COMMIT_NOTICE_DELAY), |(_, at)| at);
         self.commit_notice = Some((request, at));
         Ok(())
+    }
+
+    /// Returns how long an append is delayed, if it is. A large one gains nothing from a shared
+    /// sync, and every node waits for the entries of the metadata group.
+    fn delay_of(
+        &self,
+        request: &AppendEntriesRequest<Types<M>>,
+    ) -> Option<(Duration, Notified<'p>)> {
+        let Peer { network, route, .. } = self.peer;
+        if !self.is_spare || !self.in_flight.is_empty() || route.group == GroupId::Meta {
+            return None;
+        }
+        let [entry] = &request.entries[..] else {
+            return None;
+        };
+        let is_small = matches!(&entry.payload,
+            EntryPayload::Normal(command) if command.bytes.len() <= MAX_DELAYED_BYTES);
+        is_small.then(|| {
+            network
+                .spares
+                .delay(network.clock.now(), entry.log_id.index)
+        })?
+    }
+
+    /// Sends the delayed append, extended by the entries and the commit index that followed it.
+    fn send_delayed(&mut self) -> Rpc<M, ()> {
+        let Some(Delayed { mut request, .. }) = self.delayed.take() else {
+            return Ok(());
+        };
+        let input = self.input.as_mut();
+        match input.and_then(|input| input.next().now_or_never()) {
+            Some(Some(later)) => {
+                request.entries.extend(later.entries);
+                request.leader_commit = later.leader_commit;
+                self.send(&request)
+            }
+            Some(None) => self.send(&request).map(|()| self.close()),
+            None => self.send(&request),
+        }
+    }
+
+    /// Records that openraft sends no further requests.
+    fn close(&mut self) {
+        self.input = None;
+        self.bodies = None;
     }
 
     /// Hides the responses to older in-flight appends that end at the same entry as `request`.
@@ -291,6 +374,12 @@ where
             return Err(unreachable::<M>("a conflict without a request"));
         }
         self.peer.note::<M>(&in_flight, &response)?;
+        if let Some(last) = in_flight
+            .last
+            .filter(|_| in_flight.last != in_flight.previous)
+        {
+            self.is_spare = self.peer.network.spares.is_spare(last.index);
+        }
         let whole = match &response {
             AppendEntriesResponse::PartialSuccess(last) => *last == in_flight.last,
             AppendEntriesResponse::Success

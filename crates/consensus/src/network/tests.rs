@@ -135,6 +135,7 @@ fn scripted_peer() -> (Peer, Arc<ScriptedPeer>, Arc<ManualClock>) {
         },
         acked: Acked::default(),
         kept: RetentionFloor::default(),
+        spares: Arc::default(),
     };
     (network.peer(2, false), wire, clock)
 }
@@ -201,4 +202,43 @@ async fn a_batched_append_without_a_response_times_out() {
         response,
         Some(Some(Err(RPCError::Unreachable(_))))
     ));
+}
+
+/// Makes the peer spare, and gives its pipeline entry 43, which is then delayed.
+fn delay_an_append(leader: &mut Leader<'_>, wire: &ScriptedPeer, spares: &Spares) {
+    leader.send(request(41, Some((42, 1))));
+    spares.on_commit(42);
+    wire.respond_to_call();
+    assert_eq!(leader.acknowledged(), Some(42));
+    leader.send(request(42, Some((43, 1))));
+    assert_eq!(wire.waiting(), (0, 0));
+}
+
+#[tokio::test]
+async fn a_spare_follower_gets_its_entries_late_and_together() {
+    let (mut peer, wire, clock) = scripted_peer();
+    let spares = Arc::clone(&peer.network.spares);
+    let mut leader = Leader::start(&mut peer, &wire).await;
+    delay_an_append(&mut leader, &wire, &spares);
+    leader.send(request(43, Some((44, 1))));
+    spares.on_commit(44);
+    clock.pass(Duration::from_millis(200));
+    assert_eq!(leader.acknowledged(), None);
+    wire.respond_to_call();
+    assert_eq!(leader.acknowledged(), Some(44));
+}
+
+#[tokio::test]
+async fn a_spare_follower_that_becomes_needed_is_no_longer_delayed() {
+    let (mut peer, wire, clock) = scripted_peer();
+    let spares = Arc::clone(&peer.network.spares);
+    let mut leader = Leader::start(&mut peer, &wire).await;
+    delay_an_append(&mut leader, &wire, &spares);
+    spares.suspend(clock.now());
+    assert_eq!(leader.acknowledged(), None);
+    wire.respond_to_call();
+    assert_eq!(leader.acknowledged(), Some(43));
+    clock.pass(Duration::from_secs(5));
+    leader.send(request(43, Some((44, 1))));
+    assert_eq!(wire.waiting(), (1, 0), "its ack came before the commit");
 }
