@@ -79,7 +79,7 @@ fn request(previous: u64, entry: Option<(u64, usize)>) -> Request {
         vote: Vote::new(7, 1),
         prev_log_id: Some(id(previous)),
         entries: entry.into_iter().collect(),
-        leader_commit: Some(id(previous)),
+        leader_commit: Some(id(40)),
     }
 }
 
