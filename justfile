@@ -35,6 +35,7 @@ golden:
     FANFARE_GOLDEN=write cargo test -p fanfare-rpc -p fanfare-cluster --lib release
     FANFARE_GOLDEN=write cargo test -p fanfare-rpc --lib golden
     FANFARE_GOLDEN=write cargo test -p fanfare-consensus --lib -- golden release
+    FANFARE_GOLDEN=write cargo test -p fanfare-store golden
     FANFARE_GOLDEN=write cargo test -p fanfare-protocol --test golden
 
 # Run the model test of core for SEEDS seeds, starting at FIRST.

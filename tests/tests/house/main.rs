@@ -17,6 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("cluster", &["core", "host", "consensus", "rpc"]),
     ("broker", &["core", "host", "consensus", "rpc"]),
     ("http", &["host"]),
+    ("store", &["host"]),
     ("edge", &["core", "host", "rpc"]),
     (
         "gateway",

@@ -1,0 +1,157 @@
+//! Reads and verifies the blocks of a complete table.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fanfare_host::{Disk, File, Open};
+use xxhash_rust::xxh3::Xxh3;
+
+use crate::cache::{Access, Cache, TableKey};
+use crate::error::{Damage, Error, KeyRange};
+use crate::format::{self, CHECKSUM_LEN, FORMAT, Footer, MAX_BLOCK_LEN, Pointer};
+use crate::listing::Listing;
+
+/// The number of bytes that [`Table::verify`] reads at a time.
+const VERIFY_CHUNK: u64 = 1 << 20;
+
+/// A table's file, which is not deleted while this exists.
+pub(crate) struct Location {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) cache: Arc<Cache>,
+    pub(crate) path: PathBuf,
+}
+
+/// A complete table. Its file is opened when a read needs it.
+pub struct Table {
+    listing: Listing,
+    location: Arc<Location>,
+    key: TableKey,
+}
+
+impl Table {
+    pub(crate) fn new(listing: Listing, location: Arc<Location>) -> Arc<Self> {
+        Arc::new(Self {
+            key: location.cache.register(),
+            listing,
+            location,
+        })
+    }
+
+    pub fn listing(&self) -> &Listing {
+        &self.listing
+    }
+
+    /// Reads the whole file from the disk, and compares it with its listing. This blocks.
+    ///
+    /// The damage that it reports covers all keys. A scan finds the affected ones.
+    pub fn verify(&self) -> Result<(), Error> {
+        // An open handle would hide that the file has been deleted or replaced.
+        self.location.cache.close(self.key);
+        let (all, length) = (KeyRange::default(), self.listing.length);
+        let mut hash = Xxh3::new();
+        for offset in (0..length).step_by(VERIFY_CHUNK as usize) {
+            let len = VERIFY_CHUNK.min(length - offset);
+            hash.update(&self.read(offset, len as usize, &all)?);
+        }
+        let found = self.file().and_then(|file| file.len());
+        if found.map_err(|error| self.read_error(error, &all))? != length {
+            return Err(self.corrupt("it is too long", &all));
+        }
+        if hash.digest128() != self.listing.hash {
+            return Err(self.corrupt("its hash is wrong", &all));
+        }
+        Ok(())
+    }
+
+    /// Returns the upper level of the index.
+    pub(crate) fn root(&self, access: Access) -> Result<Bytes, Error> {
+        let (all, listing) = (KeyRange::default(), &self.listing);
+        let wrong = || self.corrupt("its footer is wrong", &all);
+        let pointer = Footer::locate(listing.length).ok_or_else(wrong)?;
+        let footer = Footer::decode(&self.block(pointer, access, &all)?).ok_or_else(wrong)?;
+        if footer.format != FORMAT {
+            let (path, format) = (self.location.path.clone(), footer.format);
+            return Err(Error::Unsupported { path, format });
+        }
+        if footer.id != listing.id || footer.entries != listing.entries {
+            return Err(wrong());
+        }
+        self.block(footer.root, access, &all)
+    }
+
+    /// Returns a verified block. `keys` are those that cannot be read without it.
+    pub(crate) fn block(
+        &self,
+        Pointer { offset, len }: Pointer,
+        access: Access,
+        keys: &KeyRange,
+    ) -> Result<Bytes, Error> {
+        let (cache, key) = (&self.location.cache, (self.key, offset));
+        if access != Access::Uncached
+            && let Some(block) = cache.block(key)
+        {
+            return Ok(block);
+        }
+        if access == Access::Cached {
+            return Err(Error::NotCached);
+        }
+        let end = offset.saturating_add(u64::from(len) + u64::from(CHECKSUM_LEN));
+        if len > MAX_BLOCK_LEN || end > self.listing.length {
+            return Err(self.corrupt("a block is out of range", keys));
+        }
+        let mut block = Bytes::from(self.read(offset, (len + CHECKSUM_LEN) as usize, keys)?);
+        let stored = block.split_off(len as usize);
+        if *stored != format::checksum(self.listing.id, offset, &block) {
+            return Err(self.corrupt("a block's checksum is wrong", keys));
+        }
+        if access == Access::Disk {
+            cache.insert_block(key, block.clone());
+        }
+        Ok(block)
+    }
+
+    pub(crate) fn corrupt(&self, what: &'static str, keys: &KeyRange) -> Error {
+        Error::Corrupt(Damage {
+            path: self.location.path.clone(),
+            what,
+            keys: keys.clone(),
+        })
+    }
+
+    fn read(&self, offset: u64, len: usize, keys: &KeyRange) -> Result<Vec<u8>, Error> {
+        let mut bytes = vec![0; len];
+        let file = self.file();
+        let read = file.and_then(|file| file.read_exact_at(&mut bytes, offset));
+        read.map_err(|error| self.read_error(error, keys))?;
+        Ok(bytes)
+    }
+
+    fn read_error(&self, error: io::Error, keys: &KeyRange) -> Error {
+        if error.kind() == io::ErrorKind::NotFound {
+            self.corrupt("it is missing", &KeyRange::default())
+        } else if error.kind() == io::ErrorKind::UnexpectedEof {
+            self.corrupt("it is too short", keys)
+        } else {
+            let (path, keys) = (self.location.path.clone(), keys.clone());
+            Error::Io { path, error, keys }
+        }
+    }
+
+    fn file(&self) -> io::Result<Arc<dyn File>> {
+        let Location { disk, cache, path } = &*self.location;
+        if let Some(file) = cache.file(self.key) {
+            return Ok(file);
+        }
+        let file: Arc<dyn File> = disk.open(path, Open::Read)?.into();
+        cache.insert_file(self.key, Arc::clone(&file));
+        Ok(file)
+    }
+}
+
+impl Drop for Table {
+    fn drop(&mut self) {
+        self.location.cache.close(self.key);
+    }
+}
