@@ -181,7 +181,8 @@ fn unreachable_remark(
     let remark = match why {
         AdminError::Unreachable(why) | AdminError::NoAnswer(why) => {
             format!(
-                "the other nodes reach it, but it does not answer this program at {address}: {why}"
+                "no response at {address}: {why}. The other nodes still list it as alive, so it has \
+                 just stopped, or cannot be reached from here"
             )
         }
         AdminError::Refused(error) => format!("it refuses this program at {address}: {error}"),

@@ -143,7 +143,7 @@ pub fn transfer(args: &Transfer) -> Result<(), Failure> {
             if machine.clock.now().saturating_sub(began) >= wait.timeout {
                 let leader_name =
                     leader.map_or_else(|| "nobody".to_owned(), |id| name_of(&view, id));
-                let why = "check that it is running and up to date with `fanfare cluster shards`";
+                let why = "check that it is running and up to date with `fanfare cluster status`";
                 return Err(Failure::Unsuccessful(format!(
                     "shard {shard} is still led by {leader_name}. {node} did not take over: {why}"
                 )));
