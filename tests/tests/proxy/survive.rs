@@ -19,12 +19,13 @@ const ROUNDS: usize = 60;
 fn story(program: &str, start: impl AsyncFnOnce(&[Node]) -> Result<Proxy>) -> Result<()> {
     with_cluster(program, 3, async |cluster| {
         let proxy = start(&cluster.endpoints()).await?;
-        let survived = Box::pin(survive(cluster, &proxy.endpoint.edge)).await;
+        let survived = Box::pin(survive(cluster, &proxy, program)).await;
         survived.with_context(|| format!("{program}:\n{}", proxy.log()))
     })
 }
 
-async fn survive(cluster: &mut Processes, edge: &str) -> Result<()> {
+async fn survive(cluster: &mut Processes, proxy: &Proxy, program: &str) -> Result<()> {
+    let edge = proxy.endpoint.edge.as_str();
     let position = http::publish(edge, "others", "first").await?;
     long_request(edge).await?;
     let (epoch, _) = position.split_once('-').context("no position")?;
@@ -41,7 +42,13 @@ async fn survive(cluster: &mut Processes, edge: &str) -> Result<()> {
             wrong?;
         }
         served = async {
-            wait::until("the proxy to leave the dead node", TIMEOUT, || others(edge, 5)).await?;
+            let has_left = || async {
+                // Until its health checks fail, HAProxy tries the node first, and it then aborts
+                // the requests that are doing so.
+                ensure!(program != "haproxy" || proxy.log().contains("n3 is DOWN"), "n3 is up");
+                others(edge, 5).await
+            };
+            wait::until("the proxy to leave the dead node", TIMEOUT, has_left).await?;
             others(edge, ROUNDS).await
         } => served.context("with a dead node")?,
     }
