@@ -134,6 +134,8 @@ impl Disk {
         let mut segments: Vec<PathBuf> = fs::read_dir(self.mount.join("log"))?
             .map(|entry| Ok(entry?.path()))
             .collect::<Result<_>>()?;
+        // The directory also has a small marker, and a spare segment that is still empty.
+        segments.retain(|path| has_records(path).unwrap_or(false));
         segments.sort();
         ensure!(!segments.is_empty(), "there is no segment");
         let path = segments.swap_remove(rng.random_range(0..segments.len()));
@@ -169,4 +171,12 @@ impl Rot {
         file.write_all(&self.was)?;
         Ok(file.sync_all()?)
     }
+}
+
+/// Returns true if the file is a segment with more than its header.
+fn has_records(path: &Path) -> Result<bool> {
+    let mut start = [0; 256];
+    File::open(path)?.read_exact(&mut start)?;
+    let is_segment = path.extension().is_some_and(|extension| extension == "wal");
+    Ok(is_segment && start[65..].iter().any(|byte| *byte != 0))
 }

@@ -12,6 +12,9 @@ use parking_lot::Mutex;
 
 use crate::balancer::Node;
 
+/// The longest time between the monotonic and the wall clock reading of an observation.
+const MAX_CLOCK_GAP: Duration = Duration::from_micros(50);
+
 /// The observations of all clients of a run.
 pub struct EventLog {
     clock: Arc<dyn Clock>,
@@ -46,12 +49,24 @@ impl EventLog {
 
     /// Records an observation of the client `by`.
     pub fn record(&self, by: &str, event: Event) {
-        self.record_at(self.now(), by, event);
+        // The checker relates the two clocks to within a millisecond, so a preemption between the
+        // readings would shift the times of messages.
+        let (at, wall) = loop {
+            let (at, wall) = (self.now(), self.clock.wall_ms());
+            if self.now() < at + MAX_CLOCK_GAP {
+                break (at, wall);
+            }
+        };
+        self.push(at, wall, by, event);
     }
 
     /// Records an observation with a given time, because a simulated clock cannot be read between
     /// simulation steps.
     pub fn record_at(&self, at: Duration, by: &str, event: Event) {
+        self.push(at, self.clock.wall_ms(), by, event);
+    }
+
+    fn push(&self, at: Duration, wall: u64, by: &str, event: Event) {
         tracing::trace!(by, ?event, "seen");
         let mut state = self.state.lock();
         match &event {
@@ -74,7 +89,7 @@ impl EventLog {
         }
         state.lines.push(Line {
             t: nanos(at),
-            wall: self.clock.wall_ms(),
+            wall,
             by: by.to_owned(),
             event,
         });
@@ -173,5 +188,42 @@ pub fn checker_position(at: Position) -> fanfare_checker::Position {
     fanfare_checker::Position {
         epoch: at.epoch.0,
         offset: at.offset.0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use futures_util::future::{BoxFuture, pending};
+
+    use super::*;
+
+    /// A clock that jumps from 0 to 5 ms at its first wall clock reading.
+    #[derive(Default)]
+    struct Preempted(AtomicU64);
+
+    impl Clock for Preempted {
+        fn now(&self) -> Duration {
+            Duration::from_millis(self.0.load(Ordering::Relaxed))
+        }
+
+        fn wall_ms(&self) -> u64 {
+            self.0.store(5, Ordering::Relaxed);
+            5
+        }
+
+        fn sleep_until(&self, _: Duration) -> BoxFuture<'static, ()> {
+            Box::pin(pending())
+        }
+    }
+
+    #[test]
+    fn both_times_of_an_observation_are_of_the_same_moment() {
+        let log = EventLog::new(Arc::new(Preempted::default()));
+        let (node, what, over) = ("n1".to_owned(), Trouble::Clock, false);
+        log.record("run", Event::Trouble { node, what, over });
+        let line = &log.state.lock().lines[0];
+        assert_eq!((line.t, line.wall), (5_000_000, 5));
     }
 }
