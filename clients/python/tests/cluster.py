@@ -7,19 +7,22 @@ from __future__ import annotations
 
 import asyncio
 import os
+import random
 import socket
 import subprocess
 import tempfile
 import time
 import urllib.request
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from threading import Thread
 
 ROOT = Path(__file__).parents[3]
 _BASES = (7070, 8080, 9090, 9100)
+_FIRST_PORT = 10_000
+_BLOCK = 64
 
 
 def binary() -> str:
@@ -49,8 +52,7 @@ class Cluster:
 
 @contextmanager
 def cluster(size: int = 3) -> Iterator[Cluster]:
-    offset = _free_offset()
-    with tempfile.TemporaryDirectory() as directory:
+    with _reserved_offset() as offset, tempfile.TemporaryDirectory() as directory:
         log = Path(directory) / "log"
         with log.open("wb") as out:
             command = [binary(), "dev", f"--nodes={size}", f"--port-offset={offset}"]
@@ -67,23 +69,27 @@ def cluster(size: int = 3) -> Iterator[Cluster]:
             process.wait(30)
 
 
-def _free_offset() -> int:
-    """An offset at which all ports are free, below those that outgoing connections take."""
-    first = 12_000 + os.getpid() % 900 * 10
-    for offset in range(first, 22_000, 10):
-        if all(_is_free(base + node + offset) for base in _BASES for node in range(3)):
-            return offset
+@contextmanager
+def _reserved_offset() -> Iterator[int]:
+    """Reserves the ports of a dev cluster, and yields their offset.
+
+    The protocol is that of tests/src/port.rs: a process owns a block of ports while it listens on the first of them.
+    A free port is not enough, because it may belong to a node that another test has killed and will start again.
+    """
+    for _ in range(200):
+        offset = _FIRST_PORT + random.randrange(300 * _BLOCK) - _BASES[0]
+        ports = [base + node + offset for base in _BASES for node in range(3)]
+        with ExitStack() as claims:
+            try:
+                for block in {port - (port - _FIRST_PORT) % _BLOCK for port in ports}:
+                    claims.enter_context(socket.create_server(("127.0.0.1", block)))
+                for port in ports:
+                    socket.create_server(("127.0.0.1", port)).close()
+            except OSError:
+                continue
+            yield offset
+            return
     raise AssertionError("no free ports")
-
-
-def _is_free(port: int) -> bool:
-    with socket.socket() as one:
-        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            one.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-    return True
 
 
 class ClosedNode:
@@ -106,9 +112,9 @@ class ClosedNode:
 @contextmanager
 def closed_node(**settings: str) -> Iterator[ClosedNode]:
     """`settings`: environment variables, without `FANFARE_`."""
-    offset, secret = _free_offset(), "a secret of the tests, long enough for a key"
-    node = ClosedNode(offset, secret)
-    with tempfile.TemporaryDirectory() as directory:
+    secret = "a secret of the tests, long enough for a key"
+    with _reserved_offset() as offset, tempfile.TemporaryDirectory() as directory:
+        node = ClosedNode(offset, secret)
         command = [
             binary(),
             "serve",
