@@ -73,8 +73,9 @@ def cluster(size: int = 3) -> Iterator[Cluster]:
 def _reserved_offset() -> Iterator[int]:
     """Reserves the ports of a dev cluster, and yields their offset.
 
-    The protocol is that of tests/src/port.rs: a process owns a block of ports while it listens on the first of them.
-    A free port is not enough, because it may belong to a node that another test has killed and will start again.
+    The protocol is that of tests/src/port.rs: a process owns a block of ports while it listens on the first
+    of them. A free port is not enough, because it may belong to a node that another test has killed and will
+    start again.
     """
     for _ in range(200):
         offset = _FIRST_PORT + random.randrange(300 * _BLOCK) - _BASES[0]

@@ -185,8 +185,11 @@ pub(crate) fn heartbeat() -> Heartbeat {
             behind: vec![(ReplicaId(5), 6), (ReplicaId(7), 0)],
             checksums: StateChecksums::default(),
             voters: None,
+            bytes: 14,
+            damaged: true,
         }],
         full: true,
+        free_bytes: Some(15),
         hand_over: Some(HandOver {
             shard: ShardId(11),
             term: Term(12),

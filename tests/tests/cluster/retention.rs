@@ -113,7 +113,7 @@ fn a_rule_too_large_for_any_shard_is_refused_with_the_limit() -> Result<()> {
     Cluster::run_with(small_history(), async |cluster| {
         let rules = |retain_bytes| pb::Rules {
             retain_bytes: Some(retain_bytes),
-            ..pb::Rules::default()
+            ..crate::support::ephemeral()
         };
         // The budgets are in the view soon after the nodes have started.
         until("a refusal", TIMEOUT, || async {

@@ -3,12 +3,15 @@
 
 mod addresses;
 mod bench;
+mod deleting;
 mod looks;
 mod members;
 mod operator;
+mod rules;
 mod running_nodes;
 mod runs;
 mod saved;
 mod starting;
+mod storage;
 mod sub;
 mod visits;

@@ -5,6 +5,7 @@ pub(crate) mod bit_flips;
 mod by_index;
 mod cache;
 mod corrupt_range;
+mod erase;
 mod index;
 mod log;
 pub(crate) mod quarantine;

@@ -207,6 +207,7 @@ fn leader_message() -> Vec<(&'static str, LeaderMessage)> {
         exists: true,
         policy: Policy::from(&Rules::default()),
         live: Live::Yes(run.clone()),
+        last_deletion: 0,
     };
     let digest = LeaderMessage::Digest {
         shard: ShardId(2),

@@ -22,6 +22,7 @@ fn attached() -> impl Strategy<Value = Attached> {
         start: any_of::position(),
         exists: any::<bool>(),
         policy: any_of::policy(),
+        last_deletion: number(),
         live: live
     })
 }
@@ -100,7 +101,9 @@ fn topic_info() -> impl Strategy<Value = TopicRow> {
         info: info,
         forget_after: any_of::age(),
         own: any_of::layer(),
-        forgotten: any_of::age()
+        forgotten: any_of::age(),
+        retain_last: proptest::option::of(number()),
+        max_payload: proptest::option::of(number())
     })
 }
 

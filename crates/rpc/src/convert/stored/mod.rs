@@ -4,6 +4,7 @@
 mod block;
 mod credentials;
 mod shard;
+pub mod tables;
 pub(crate) mod view;
 mod view_command;
 

@@ -206,6 +206,7 @@ fn node() -> impl Strategy<Value = Node> {
         ]),
         addresses: addresses(),
         history_budget: number(),
+        history_disk: number(),
     })
 }
 
@@ -251,16 +252,20 @@ fn key() -> impl Strategy<Value = ApiKey> {
         patterns(),
         patterns(),
         patterns(),
+        patterns(),
         any::<bool>(),
     );
-    let grants = grants.prop_map(|(subscribe, publish, history, presence, admin)| Grants {
-        subscribe,
-        publish,
-        history,
-        presence,
-        admin,
-        ..Grants::default()
-    });
+    let grants = grants.prop_map(
+        |(subscribe, publish, history, presence, delete, admin)| Grants {
+            subscribe,
+            publish,
+            history,
+            presence,
+            delete,
+            admin,
+            ..Grants::default()
+        },
+    );
     made!(ApiKey {
         name: "[a-z.]{1,8}",
         grants: grants.prop_map(Arc::new),
@@ -343,6 +348,11 @@ pub(crate) fn view_command() -> impl Strategy<Value = view::Command> {
             successor: option::of(id(NodeId))
         }),
         made!(C::Stay { node: id(NodeId) }),
+        made!(C::SetDiskBudget {
+            node: id(NodeId),
+            generation: id(Generation),
+            bytes: number()
+        }),
         made!(C::SetBudget {
             node: id(NodeId),
             generation: id(Generation),
@@ -377,6 +387,7 @@ pub(crate) fn view_command() -> impl Strategy<Value = view::Command> {
             rules: pattern_rules()
         }),
         made!(C::DeleteRule { pattern: pattern() }),
+        made!(C::SetDefaults { rules: layer() }),
         made!(C::SetCreatePolicy {
             create: create(),
             max_topics: number()
