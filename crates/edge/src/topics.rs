@@ -4,6 +4,7 @@
 //! and are proposed through a [`RuleProposer`].
 
 mod limits;
+mod listing;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -216,33 +217,9 @@ impl TopicAdmin for Topics {
         })
     }
 
-    fn list(
-        &self,
-        caller: Caller,
-        ListTopics {
-            pattern,
-            after,
-            limit,
-        }: ListTopics,
-    ) -> Reply<Vec<TopicRow>> {
+    fn list(&self, caller: Caller, request: ListTopics) -> Reply<Vec<TopicRow>> {
         self.run(caller, move |topics, _| async move {
-            let shards = topics.state.directory.shards();
-            if shards.is_empty() {
-                return Err(no_shards());
-            }
-            let command = TopicCommand::List {
-                pattern,
-                after,
-                limit,
-            };
-            let pages = shards
-                .into_iter()
-                .map(|shard| topics.of_shard(shard, command.clone()));
-            let mut rows: Vec<TopicRow> =
-                try_join_all(pages).await?.into_iter().flatten().collect();
-            rows.sort_by(|a, b| a.info.name.cmp(&b.info.name));
-            rows.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
-            Ok(rows)
+            listing::list(&topics, request).await
         })
     }
 

@@ -2,6 +2,7 @@
 //! killed. Also tests the measurements of `fanfare bench`, and that it reports no false violations.
 
 mod addresses;
+mod backups;
 mod bench;
 mod deleting;
 mod looks;

@@ -12,7 +12,7 @@ use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Session, TRANSPORTS, Transport};
 
 use crate::support::{
-    TIMEOUT, ephemeral, expect_status, next_attached, next_message, send_as, subscribe,
+    TIMEOUT, ephemeral, expect_status, next_attached, next_message, send_as, subscribe, succeeds,
 };
 
 fn client(cluster: &Cluster, at: usize) -> Result<Client> {
@@ -117,6 +117,8 @@ fn no_node_and_no_transport_returns_a_deleted_message() -> Result<()> {
         for session in &mut followers {
             items_up_to(session, 6).await?;
         }
+        // The replicas now read from files.
+        succeeds(cluster.node(0), &["cluster", "scrub"]).await?;
         for offset in [1, 3, 4, 6] {
             let position = cluster.position("chat", offset).await?;
             let path = format!("/v1/messages?topic=chat&position={position}");
@@ -155,5 +157,54 @@ fn no_node_and_no_transport_returns_a_deleted_message() -> Result<()> {
             assert_eq!(items_up_to(session, 7).await?, ["7"]);
         }
         Ok(())
+    })
+}
+
+/// Reads the topic of the next test in every way. Its messages 3 and 6 are deleted, and
+/// `time` is between the fourth and the fifth.
+async fn verify_reads(cluster: &Cluster, time: SystemTime) -> Result<()> {
+    let (node, start) = (cluster.node(0), cluster.position("chat", 0).await?);
+    let since = format!("time:{}", prost_types::Timestamp::from(time));
+    for transport in TRANSPORTS {
+        for (from, expected) in [
+            (&start, "1 2 deleted 4 5 deleted 7"),
+            (&since, "5 deleted 7"),
+        ] {
+            let mut session = subscribe(transport, node, "chat", from).await?;
+            assert_eq!(next_attached(&mut session).await?.answer, "recovered");
+            let items = items_up_to(&mut session, 7).await?;
+            assert_eq!(items.join(" "), expected, "{transport} from {from}");
+        }
+    }
+    let client = client(cluster, 0)?;
+    let newest = client.history("chat").limit(3).await?;
+    assert_eq!((offsets(&newest), newest.more), (vec![7, 5, 4], true));
+    let oldest = client.history("chat").before(newest.before).await?;
+    assert_eq!((offsets(&oldest), oldest.more), (vec![2, 1], false));
+    let older = client.history("chat").before_time(time).await?;
+    assert_eq!(offsets(&older), [4, 2, 1]);
+    Ok(())
+}
+
+#[test]
+fn reads_are_the_same_from_files_before_and_after_messages_are_erased() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let scrub = async || succeeds(cluster.node(0), &["cluster", "scrub"]).await;
+        cluster.publish(0, "chat", 1..=4).await?;
+        let time = time_after_head(&client(cluster, 0)?, "chat").await?;
+        scrub().await?;
+        cluster.publish(0, "chat", 5..=6).await?;
+        scrub().await?;
+        cluster.publish(0, "chat", 7..=7).await?;
+        for offset in [3, 6] {
+            let position = cluster.position("chat", offset).await?.parse()?;
+            client(cluster, 0)?.delete_message("chat", position).await?;
+        }
+        verify_reads(cluster, time).await?;
+
+        scrub().await?;
+        cluster.kill(0).await?;
+        cluster.start_node(0).await?;
+        verify_reads(cluster, time).await
     })
 }
