@@ -112,6 +112,8 @@ impl Reserve {
 #[cfg(test)]
 mod crash_tests;
 #[cfg(test)]
+mod erase_tests;
+#[cfg(test)]
 mod fault_tests;
 #[cfg(test)]
 mod purge_tests;
