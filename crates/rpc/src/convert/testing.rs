@@ -54,8 +54,10 @@ macro_rules! made {
 pub(crate) use made;
 
 mod stored;
+mod tables;
 
 pub(crate) use stored::{block, entry, view, view_command};
+pub(crate) use tables::{filed, row};
 
 /// Generates a newtype around an arbitrary number or byte array.
 pub(crate) fn id<N: Arbitrary, T: Debug>(of: fn(N) -> T) -> impl Strategy<Value = T> {

@@ -80,4 +80,6 @@ fn take<T: Message + Default>(stored: &Bytes) -> Result<T, Malformed> {
 }
 
 #[cfg(test)]
+mod table_tests;
+#[cfg(test)]
 mod tests;

@@ -11,7 +11,8 @@ use fanfare_core::history::Record;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::shard::{
-    At, Batch, Block, Command, End, Entry, Header, Secret, Tombstone, TopicRow,
+    At, Batch, Block, Command, EarlierRules, End, Entry, Header, Paging, Secret, Tombstone,
+    TopicRow,
 };
 use fanfare_core::trace::{Trace, TraceKey};
 use fanfare_core::view::{
@@ -69,6 +70,22 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
         id(Command::ReserveEpochs),
         Just(Command::Tick),
         Just(Command::Repair),
+        made!(Command::Sweep {
+            topics: vec(topic(), 0..3),
+            settled: number()
+        }),
+        made!(Command::Shrink {
+            topics: vec(topic(), 0..3),
+            bytes: number()
+        }),
+        id(Command::Floor),
+        made!(Command::DeleteMessages {
+            topic: topic(),
+            epoch: id(Epoch),
+            offsets: vec(id(Offset), 0..3),
+            announce: any::<bool>(),
+            wall_ms: number()
+        }),
     ];
     made!(Entry {
         running_ms: number(),
@@ -108,6 +125,22 @@ fn topic_row() -> impl Strategy<Value = TopicRow> {
     })
 }
 
+fn paging() -> impl Strategy<Value = Paging> {
+    let earlier = made!(EarlierRules {
+        table: table(),
+        entry: number(),
+        running_ms: number(),
+        floor: number()
+    });
+    made!(Paging {
+        topics: number(),
+        floor: number(),
+        earlier_rules: vec(earlier, 0..3),
+        aging: any::<[u64; Paging::TICK_CLASSES]>(),
+        repaired_before: id(Epoch),
+    })
+}
+
 fn header() -> impl Strategy<Value = Header> {
     made!(Header {
         applied: made!(At {
@@ -127,6 +160,7 @@ fn header() -> impl Strategy<Value = Header> {
         forgotten_index: number(),
         repaired_index: number(),
         sweep: option::of(topic()),
+        paging: option::of(paging()),
     })
 }
 
