@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_client::{Client, Item};
 use fanfare_server::config::{Auth, Hidden};
-use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::cluster::{Cluster, Setup, authorized};
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::grpc::pb::publisher_client::PublisherClient;
 use fanfare_tests::wire::grpc::{self, pb};
@@ -33,7 +33,9 @@ fn publish_frame(topic: &str, text: &str) -> Value {
 /// Publishes a text over HTTP, in a batch, over a WebSocket and over gRPC, through different nodes.
 /// Returns for each whether it was accepted, and fails on any other error than its size.
 async fn publish_in_every_way(cluster: &Cluster, topic: &str, text: &str) -> Result<[bool; 4]> {
-    let accepted = |response: Value| match response["position"].is_string() {
+    // A batch has the receipt inside `ack`.
+    let has_position = |it: &Value| it.get("ack").unwrap_or(it)["position"].is_string();
+    let accepted = |response: Value| match has_position(&response) {
         true => Ok(true),
         false if response.to_string().contains("payload_too_large") => Ok(false),
         false => bail!("{response}"),
@@ -115,9 +117,12 @@ fn only_clients_that_may_publish_to_such_a_pattern_may_send_large_frames() -> Re
         let anna = token("anna", json!({ "publish": ["*.anna"] }));
         let bert = token("bert", json!({ "publish": ["chat.>"] }));
         let mut older = hello(edge, Some(&anna)).await?;
-        cluster
-            .put_rule("files.*", large(pb::Rules::default()))
-            .await?;
+        let rule = pb::PutRuleRequest {
+            pattern: "files.*".to_owned(),
+            rules: Some(large(pb::Rules::default())),
+        };
+        let rule = authorized(rule, cluster.operator())?;
+        cluster.topic_admin(0).await?.put_rule(rule).await?;
         let text = "x".repeat(MIB);
         let ack = round_trip(&mut older, publish_frame("files.anna", &text)).await?;
         ensure!(ack["type"] == "ack", "an open session: {ack}");
