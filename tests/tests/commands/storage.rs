@@ -2,7 +2,7 @@
 //! creates the files.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
@@ -115,26 +115,89 @@ fn the_upgrade_to_history_on_disk_is_announced_and_needs_free_space() -> Result<
     })
 }
 
-/// Flips a bit of `payload` in every message file that has it.
-fn corrupt(data: &Path, payload: &str) -> Result<()> {
-    let mut files = 0;
+/// Flips a bit of `text` in every history file of one kind that has it, and returns those files.
+fn corrupt(data: &Path, kind: &str, text: &str) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
     for replica in fs::read_dir(data.join("replicas"))? {
         for file in fs::read_dir(replica?.path()).into_iter().flatten() {
             let path = file?.path();
-            if path.extension().is_none_or(|ending| ending != "msgs") {
+            if path.extension().is_none_or(|ending| ending != kind) {
                 continue;
             }
             let mut bytes = fs::read(&path)?;
-            let mut windows = bytes.windows(payload.len());
-            if let Some(at) = windows.position(|window| window == payload.as_bytes()) {
+            let mut windows = bytes.windows(text.len());
+            if let Some(at) = windows.position(|window| window == text.as_bytes()) {
                 bytes[at] ^= 1;
                 fs::write(&path, bytes)?;
-                files += 1;
+                files.push(path);
             }
         }
     }
-    ensure!(files > 0, "no message file has {payload}");
-    Ok(())
+    ensure!(!files.is_empty(), "no file of {kind} has {text}");
+    Ok(files)
+}
+
+/// Returns the path and the description of each fault that `doctor` finds in a stopped node.
+async fn faults(node: &Process) -> Result<Vec<(PathBuf, String)>> {
+    let data = node.data();
+    let args = ["doctor", data.to_str().context("a path")?, "--json"];
+    let output = piped(&node.node, &args).await?;
+    let report: Value = serde_json::from_str(&output.stdout)?;
+    let faults = report["faults"].as_array().context("no faults")?;
+    output.exits(i32::from(!faults.is_empty()))?;
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let fault = |fault: &Value| (text(&fault["path"]).into(), text(&fault["what"]));
+    Ok(faults.iter().map(fault).collect())
+}
+
+#[test]
+fn doctor_names_damaged_history_files_and_a_repair_rebuilds_lost_rows() -> Result<()> {
+    with_node(&[], async |node| {
+        http::publish(&node.node.edge, "weather", "sunny").await?;
+        succeeds(&node.node, SCRUB).await?;
+        node.stop(TIMEOUT).await?;
+        let found = faults(node).await?;
+        ensure!(found.is_empty(), "{found:?}");
+
+        let rows = corrupt(&node.data(), "rows", "weather")?.remove(0);
+        let directory = fs::read_dir(rows.parent().context("a parent")?)?;
+        let mut paths = directory.flatten().map(|entry| entry.path());
+        let messages = paths.find(|path| path.extension().is_some_and(|end| end == "msgs"));
+        let (messages, aside) = (
+            messages.context("no messages")?,
+            rows.with_extension("aside"),
+        );
+        fs::rename(&messages, &aside)?;
+        let found = faults(node).await?;
+        let fault = |path: &Path, why| {
+            (
+                path.to_owned(),
+                format!("this history file is corrupt: {why}"),
+            )
+        };
+        let expected = [
+            fault(&rows, "its hash is wrong"),
+            fault(&messages, "it is missing"),
+        ];
+        ensure!(found == expected, "{found:?}");
+        fs::rename(&aside, &messages)?;
+
+        // This is what `doctor` advises for a single node.
+        node.start()?;
+        node.ready().await?;
+        piped(&node.node, SCRUB).await?.exits(1)?;
+        metric_above(node, "fanfare_history_damaged_replicas", 0.0).await?;
+        let accept = ["cluster", "repair", "all", "--accept-data-loss"];
+        contains(&succeeds(&node.node, &accept).await?, &["of 1 topic"])?;
+        http::publish(&node.node.edge, "weather", "cloudy").await?;
+        let poll = http::get(&node.node.edge, "/v1/poll?topic=weather&from=earliest").await?;
+        contains(&poll.text(), &["sunny", "cloudy"])?;
+        succeeds(&node.node, SCRUB).await?;
+        node.stop(TIMEOUT).await?;
+        let found = faults(node).await?;
+        ensure!(found.is_empty(), "{found:?}");
+        Ok(())
+    })
 }
 
 #[test]
@@ -143,7 +206,7 @@ fn damage_without_a_sound_copy_becomes_a_gap_only_when_it_is_accepted() -> Resul
         http::publish(&node.node.edge, "news", "unlucky").await?;
         succeeds(&node.node, SCRUB).await?;
         node.stop(TIMEOUT).await?;
-        corrupt(&node.data(), "unlucky")?;
+        corrupt(&node.data(), "msgs", "unlucky")?;
         node.start()?;
         node.ready().await?;
 
