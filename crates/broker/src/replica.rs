@@ -93,12 +93,29 @@ impl Replica {
         &self,
         topic: &TopicName,
     ) -> Result<RwLockReadGuard<'_, Shard>, Fault> {
+        self.read_loaded(topic, false).await
+    }
+
+    /// Like [`Self::read_with`], but does not queue behind readers. This is for the shard's actor,
+    /// because all publishers wait while it does.
+    pub(crate) async fn read_urgently(
+        &self,
+        topic: &TopicName,
+    ) -> Result<RwLockReadGuard<'_, Shard>, Fault> {
+        self.read_loaded(topic, true).await
+    }
+
+    async fn read_loaded(
+        &self,
+        topic: &TopicName,
+        is_urgent: bool,
+    ) -> Result<RwLockReadGuard<'_, Shard>, Fault> {
         loop {
             if let Some(shard) = Some(self.read()).filter(|shard| shard.is_loaded(topic)) {
                 return Ok(shard);
             }
             // The future is boxed so that the usual case, which returns above, stays small.
-            let loaded = Box::pin(self.load(std::iter::once(topic), false)).await?;
+            let loaded = Box::pin(self.load(std::iter::once(topic), is_urgent)).await?;
             if let Some(shard) = loaded.filter(|shard| shard.is_loaded(topic)) {
                 return Ok(RwLockWriteGuard::downgrade(shard));
             }

@@ -193,7 +193,7 @@ impl State {
             let lead = &self.lead;
             let (now, standing) =
                 conditions.get_or_insert_with(|| (lead.clock.now(), lead.standing()));
-            let decision = match lead.replica.read_with(&work.draft.topic).await {
+            let decision = match lead.replica.read_urgently(&work.draft.topic).await {
                 Ok(shard) => self.drafts.admit(work, *now, standing, &shard),
                 Err(_) if work.ticket.must_reroute() => Some(Decision::Reroute(work)),
                 Err(_) => {

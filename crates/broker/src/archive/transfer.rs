@@ -27,6 +27,8 @@ const RESPONSE_BYTES: usize = 1 << 20;
 const RESUME_TIMEOUT: Duration = Duration::from_secs(600);
 /// The number of failed requests after which a transfer ends.
 const MAX_FAILURES: usize = 3;
+/// How often a receiver asks whether the sender has a later checkpoint, and the pause in between.
+const CHECKPOINT_POLLS: (u32, Duration) = (40, Duration::from_millis(250));
 
 /// The tables for a checkpoint that is not restored yet.
 #[derive(Clone)]
@@ -168,9 +170,17 @@ impl Archive {
     ) -> Result<Tables, Fault> {
         let own = self.tables();
         let staged = self.staged.lock().clone();
+        let staged = staged.filter(|staged| staged.tables.through > own.through);
+        // The staged tables are of no use for an earlier checkpoint, which a new leader may have.
+        if let Some(Staged { checkpoint, .. }) = staged
+            && checkpoint > listed.through
+            && self.wait_for_checkpoint(&sender, checkpoint).await
+        {
+            let why = "an interrupted transfer continues with the sender's next checkpoint";
+            return Err(Fault::Unavailable(why.to_owned()));
+        }
         let staged = staged.filter(|staged| staged.checkpoint <= listed.through);
         let staged = staged.map(|staged| staged.tables);
-        let staged = staged.filter(|staged| staged.through > own.through);
         let mut tables = staged.unwrap_or_else(|| Tables::clone(&own));
         tables.rows.clear();
         tables.scrubbed_wall_ms = match tables.messages.is_empty() {
@@ -211,6 +221,23 @@ impl Archive {
             self.stage(&tables, listed.through);
         }
         Ok(tables)
+    }
+
+    /// Asks another replica for a checkpoint that has the entry `index`. Returns false if it has not
+    /// written one in time.
+    async fn wait_for_checkpoint(&self, other: &OtherReplica, index: u64) -> bool {
+        let no_entries = format::encode(&RecordsRequest {
+            first_entry: index + 1,
+            last_entry: index,
+            ..RecordsRequest::default()
+        });
+        for _ in 0..CHECKPOINT_POLLS.0 {
+            if other.fetch(no_entries.clone()).await.is_ok() {
+                return true;
+            }
+            self.storage.clock.sleep(CHECKPOINT_POLLS.1).await;
+        }
+        false
     }
 
     /// Returns the last entry that another replica has applied.

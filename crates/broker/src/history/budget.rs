@@ -100,7 +100,10 @@ async fn shrink_large_topics(lead: &Leadership, needed: u64, share: u64) -> Resu
         let (next, tables) = scan.await?;
         let sizes = lead.replica.read_tables(tables, move |files| {
             let size = |reading: &Reading| reading.info(files).map(|info| (info.bytes, info.name));
-            candidates.iter().map(size).collect::<Result<Vec<_>, _>>()
+            // Damage that cannot be healed must not let the files grow without limit.
+            let sizes = candidates.iter().map(size);
+            let sizes = sizes.filter(|size| !matches!(size, Err(Fault::Damaged(_))));
+            sizes.collect::<Result<Vec<_>, _>>()
         });
         largest.extend(sizes.await?.into_iter().filter(|(bytes, _)| *bytes > large));
         while largest.len() > MAX_LARGE_TOPICS {

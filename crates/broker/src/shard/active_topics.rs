@@ -96,7 +96,7 @@ impl ActiveTopics {
         }
         let topic = request.topic().clone();
         let has_rules = self.cluster_has_rules();
-        let access = match self.lead.replica.read_with(&topic).await {
+        let access = match self.lead.replica.read_urgently(&topic).await {
             Ok(shard) => self.value.access(&topic, request.to(), has_rules, &shard),
             Err(_) => Err(Blocked::Refused(TopicRejection::Unreadable)),
         };
@@ -158,7 +158,7 @@ impl ActiveTopics {
         self.watched.watch(topic.clone(), watcher);
         let (begun, is_absent) = {
             // A deletion is seen either by the watcher or here. The row then stays in memory.
-            let Ok(shard) = self.lead.replica.read_with(topic).await else {
+            let Ok(shard) = self.lead.replica.read_urgently(topic).await else {
                 self.watched.unwatch(topic);
                 return Err(Blocked::Refused(TopicRejection::Unreadable));
             };
