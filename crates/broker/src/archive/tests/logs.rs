@@ -70,7 +70,7 @@ impl Log {
         let mut table = RuleTable::default();
         table.version = self.shard.rules_version() + 1;
         for (pattern, rules) in patterns {
-            table.put(pattern.parse().unwrap(), rules);
+            assert!(table.put(pattern.parse().unwrap(), rules));
         }
         self.push(Command::SetRules(table));
     }
