@@ -153,6 +153,13 @@ impl Archive {
         self.damage.lock().values().next_back().cloned()
     }
 
+    /// Returns all damage to tables of messages that is not healed yet.
+    pub(crate) fn damaged_messages(&self) -> Vec<Damage> {
+        let known = self.damage.lock();
+        let messages = known.values().filter(|one| one.kind == Kind::Messages);
+        messages.cloned().collect()
+    }
+
     /// Returns true if this damage is not healed yet.
     pub(crate) fn is_damaged_at(&self, damage: &Damage) -> bool {
         let key = (damage.kind == Kind::Rows, damage.entry);

@@ -13,11 +13,10 @@ use fanfare_consensus::{Due, OtherReplica};
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::shard::{Command, Entry};
 use fanfare_host::{run_blocking, within};
-use fanfare_store::Kind;
 
 pub(crate) use scrub::{scrub_all, scrub_when_due};
 
-use crate::archive::Fault;
+use crate::archive::{Damage, Fault};
 use crate::directory::LocalReplica;
 use crate::leadership::Leadership;
 use crate::shared::Shared;
@@ -109,29 +108,41 @@ fn others(local: &LocalReplica) -> Vec<OtherReplica> {
     others.map(|id| local.group.other(id)).collect()
 }
 
-/// Heals one damaged table of messages. Returns false if there is none, or no other replica.
+/// Heals the damaged tables of messages. Returns false if there is none, or no other replica.
 async fn heal(local: &LocalReplica) -> Result<bool, Fault> {
-    let archive = &local.replica.archive;
-    let Some(damage) = archive.damage().filter(|one| one.kind == Kind::Messages) else {
-        return Ok(false);
-    };
-    let sources = others(local);
+    let (damaged, sources) = (local.replica.archive.damaged_messages(), others(local));
     if sources.is_empty() {
         return Ok(false);
     }
+    // A table that has no sound copy must not keep the others from being healed.
+    let mut result = Ok(!damaged.is_empty());
+    for damage in &damaged {
+        if let Err(fault) = heal_table(local, damage, &sources).await {
+            result = Err(fault);
+        }
+    }
+    result
+}
+
+async fn heal_table(
+    local: &LocalReplica,
+    damage: &Damage,
+    sources: &[OtherReplica],
+) -> Result<(), Fault> {
+    let archive = &local.replica.archive;
     let _turn = archive.storage.merging.lock().await;
     // A scrub may have healed it while this waited for its turn.
-    if archive.is_damaged_at(&damage) {
-        let healed = archive.heal(&damage, &sources, false).await?;
+    if archive.is_damaged_at(damage) {
+        let healed = archive.heal(damage, sources, false).await?;
         reach(local, healed.checkpoint).await?;
-        archive.adopt(healed);
+        archive.adopt(healed).await?;
         checkpoint(local).await?;
         tracing::info!(
             why = damage.why,
             "a damaged file was healed from other replicas"
         );
     }
-    Ok(true)
+    Ok(())
 }
 
 /// Writes a checkpoint, which lists the current tables and has all applied entries.

@@ -9,6 +9,8 @@ use fanfare_rpc::convert::stored::tables::RecordsRequest;
 use fanfare_store::{Access, KeyRange, Kind, Scan, Table};
 
 use super::job::{Job, Output, STEP_BYTES};
+use super::merge::Purpose;
+use super::tables::bytes_of;
 use super::transfer::Pull;
 use super::{Archive, Damage, Fault, Tables};
 
@@ -122,15 +124,16 @@ impl Archive {
     }
 
     /// Starts to use a healed table. The next checkpoint lists it, and the damaged file is deleted.
-    pub(crate) fn adopt(&self, healed: Healed) {
-        let Healed { old, entries, .. } = &healed;
-        self.replace(
-            Kind::Messages,
-            (old.as_slice(), entries),
-            healed.new.clone(),
-        );
-        let mut damage = self.damage.lock();
-        damage.retain(|(is_rows, entry), _| *is_rows || !entries.contains(entry));
+    /// The caller holds the node's turn to merge.
+    pub(crate) async fn adopt(self: &Arc<Self>, healed: Healed) -> Result<(), Fault> {
+        let Healed {
+            old, entries, new, ..
+        } = &healed;
+        self.replace(Kind::Messages, (old.as_slice(), entries), new.clone());
+        (self.damage.lock()).retain(|(is_rows, entry), _| *is_rows || !entries.contains(entry));
         self.storage.metrics.healed_blocks.add(healed.ranges);
+        // The other replicas may still have records that a scrub has erased here.
+        let purpose = Purpose::Reclaim(bytes_of(new.as_slice()));
+        self.rewrite(&self.tables(), new.as_slice(), purpose).await
     }
 }

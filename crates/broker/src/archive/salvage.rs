@@ -38,7 +38,7 @@ impl Archive {
             while let Some(damage) = self.damage().filter(|one| one.kind == Kind::Messages) {
                 let healed = self.heal(&damage, sources, true).await?;
                 reach(healed.checkpoint).await?;
-                self.adopt(healed);
+                self.adopt(healed).await?;
             }
             let audit = Audit::new(&self.tables(), Some(Vec::new()));
             match self.run(audit, false).await {
@@ -124,6 +124,9 @@ impl Archive {
         let mut rebuilt = Output::new(self, Kind::Rows, entries.clone());
         let mut count = 0;
         newest_rows(&readable, &lost, |name, row| {
+            if is_removed(&readable, name, row.extent.newest.entry)? {
+                return Ok(());
+            }
             let known = Reader(&readable, Access::Disk).row(name)?;
             let is_newer = |known: &Row| known.extent.newest.entry < row.extent.newest.entry;
             if known.as_ref().is_none_or(is_newer) && row.head.epoch > ended(name) {
@@ -167,6 +170,18 @@ impl Archive {
         let finished = pull.output.map(|mut output| output.finish());
         Ok(finished.transpose()?.flatten())
     }
+}
+
+/// Returns true if a table records that the topic was removed after the entry `entry`.
+fn is_removed(tables: &Tables, name: &TopicName, entry: u64) -> Result<bool, Fault> {
+    let is_later = |table: &&Arc<Table>| *table.listing().entries.end() >= entry;
+    for table in tables.rows.iter().rev().take_while(is_later) {
+        let found = table.get(name.as_str().as_bytes(), Access::Disk);
+        if let Some(value) = found.map_err(|error| tables.fault(error))? {
+            return Ok(value.is_empty());
+        }
+    }
+    Ok(false)
 }
 
 /// Calls `visit` with a row for the newest stream of each topic whose name is in one of `ranges`.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use fanfare_core::gap::{Answer, Gap, GapReason, TrimmedBy};
 use fanfare_core::level::ON_DISK;
-use fanfare_core::position::Position;
+use fanfare_core::position::{Epoch, Position};
 use fanfare_core::shard::{At, Command, Entry};
 use fanfare_core::testing::{retain, retain_age, topic};
 use fanfare_host::{JournalDisk, Open, Rng as _, SeededRng};
@@ -268,7 +268,8 @@ async fn an_absent_record_is_damage_and_not_a_gap() {
 
     let (archive, sources) = (node.archive(), [sound.as_source()]);
     let damage = archive.damage().unwrap();
-    archive.adopt(archive.heal(&damage, &sources, false).await.unwrap());
+    let healed = archive.heal(&damage, &sources, false).await.unwrap();
+    archive.adopt(healed).await.unwrap();
     node.assert_equals(&sound).await;
 }
 
@@ -289,7 +290,8 @@ async fn any_bad_byte_is_healed_from_replicas_that_have_other_damage() {
 
         let (archive, sources) = (node.archive(), sources.each_ref().map(Node::as_source));
         let damage = archive.damage().unwrap();
-        archive.adopt(archive.heal(&damage, &sources, false).await.unwrap());
+        let healed = archive.heal(&damage, &sources, false).await.unwrap();
+        archive.adopt(healed).await.unwrap();
         node.scrub().await;
         node.assert_equals(&sound).await;
         assert!(!node.files("msgs").contains(&bad) && node.archive().damage().is_none());
@@ -338,6 +340,46 @@ async fn a_scrub_erases_deleted_and_trimmed_payloads() {
     assert!(!erased.iter().any(|text| node.stores(text)));
     assert!(node.stores("message 4;"));
     node.assert_equals(&Node::after(&log.entries).await).await;
+}
+
+#[tokio::test]
+async fn healing_brings_back_nothing_that_was_erased() {
+    let ((mut node, mut log), (unscrubbed, _)) = (three_tables().await, three_tables().await);
+    log.delete_message(&topic("a"), 15, false);
+    node.catch_up(&log.entries).await;
+    node.scrub().await;
+    let table = Arc::clone(&node.archive().tables().messages[1]);
+    corrupt(&node, table.path(), 100);
+    drop(table);
+    assert!(node.read_all().await.is_err());
+
+    let (archive, sources) = (node.archive(), [unscrubbed.as_source()]);
+    let damage = archive.damage().unwrap();
+    let healed = archive.heal(&damage, &sources, false).await.unwrap();
+    archive.adopt(healed).await.unwrap();
+    node.checkpoint();
+    assert!(node.stores("message 14;") && !node.stores("message 15;"));
+}
+
+#[tokio::test]
+async fn rebuilding_rows_brings_back_no_topic_whose_removal_can_be_read() {
+    let (mut node, mut log) = (Node::start(new_disk(), 0), Log::at_level(ON_DISK));
+    log.publish("b.1", "of a deleted topic");
+    write_table(&mut node, &mut log, 1..4).await;
+    log.push(Command::Delete {
+        topic: topic("b.1"),
+        epoch: None,
+    });
+    node.catch_up(&log.entries).await;
+    node.checkpoint();
+    corrupt(&node, &node.files("rows")[0], 0);
+
+    // After a day, the shard no longer remembers that the topic has ended.
+    let rebuilt = node.archive().salvage_rows(&|_| Epoch(0)).unwrap();
+    assert_eq!(rebuilt, 1);
+    node.checkpoint();
+    node.restart();
+    assert_eq!(node.list().await[0].retained(), 3);
 }
 
 #[tokio::test]

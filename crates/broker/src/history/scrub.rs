@@ -61,8 +61,6 @@ pub(crate) async fn scrub_all(shared: &Shared) -> Vec<(ShardId, String)> {
     for (_, local) in &replicas {
         targets.push(catch_up(local).await);
     }
-    // Entries that were applied before this point are in earlier segments.
-    let boundary = log.roll().await;
     let mut failed = Vec::new();
     for ((shard, local), target) in replicas.iter().zip(targets) {
         if let Err(fault) = async { purge(local, target?).await }.await {
@@ -71,7 +69,8 @@ pub(crate) async fn scrub_all(shared: &Shared) -> Vec<(ShardId, String)> {
     }
     replicas.retain(|(shard, _)| failed.iter().all(|(other, _)| other != shard));
     problems.extend(failed);
-    let erased = async { log.erase_below(boundary?).await }.await;
+    // Until an entry is purged, the log may copy it to its newest segment, so that ends only now.
+    let erased = async { log.erase_below(log.roll().await?).await }.await;
     let log_problem = match erased {
         Ok(true) => None,
         Ok(false) => Some("an old segment of the log has a damaged record, and is kept".to_owned()),

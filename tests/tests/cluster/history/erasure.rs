@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use fanfare_server::dev::Act;
-use fanfare_tests::cluster::Cluster;
+use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wire::http;
 
 use super::inboxes::{Inboxes, items, mark, summary, topic};
@@ -47,6 +47,34 @@ fn after_a_scrub_no_file_of_any_node_has_a_deleted_message_or_topic() -> Result<
             assert_eq!(summary(&items(node, &topic(5), "first").await?), [""; 0]);
             inboxes.verify_one(node, 4).await?;
         }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_scrub_erases_the_entries_of_quiet_shards_from_an_old_segment() -> Result<()> {
+    let setup = Setup {
+        shards: 8,
+        history_budget: None,
+        ..setup(1)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let node = cluster.node(0);
+        let quiet: Vec<_> = (0..32).map(|number| format!("quiet.{number}")).collect();
+        for name in &quiet {
+            http::publish(&node.edge, name, UNFLUSHED).await?;
+        }
+        // Once this topic's shard is purged, so little of the first segment is live that the log
+        // copies it to the newest one.
+        for _ in 0..40 {
+            http::publish(&node.edge, "news", &"x".repeat(60_000)).await?;
+        }
+        for name in &quiet {
+            cluster.delete_topic(name).await?;
+        }
+        scrub(cluster).await?;
+        let found = files::search(files::all(&cluster.data(0))?, UNFLUSHED)?;
+        ensure!(found.is_empty(), "deleted messages are in {found:?}");
         Ok(())
     })
 }
