@@ -3,6 +3,7 @@
 
 mod deletion;
 mod describe;
+mod pages;
 mod topics;
 
 use std::sync::Arc;
@@ -33,7 +34,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::archive::{Fault, Reader};
 use crate::deliver::{DeliveryLink, Shards};
-use crate::directory::{Directory, LocalReplica};
+use crate::directory::Directory;
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
 use crate::pending::{Pending, Reply};
@@ -42,6 +43,7 @@ use crate::publish::PublishLink;
 use crate::replica::Replica;
 use crate::shared::Shared;
 use fanfare_host::Gauge;
+use pages::page;
 
 /// The capacity of a link's response channel, in addition to the link's own buffer.
 const LINK_CHANNEL_CAPACITY: usize = 256;
@@ -51,8 +53,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The polling interval while waiting for the head of an ephemeral stream to advance.
 const EPHEMERAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The maximum messages and bytes per page, regardless of the request.
-const MAX_PAGE: (u32, u64) = (1_000, 1 << 20);
 
 /// This node's broker as a peer.
 pub(crate) struct Service {
@@ -362,83 +362,6 @@ async fn query<T: Send + 'static>(
         true => Ok(Err(Unreadable::Ephemeral)),
         false => replica.query(topic, in_memory, on_disk).await,
     }
-}
-
-/// Reads a page from the local replica. Only the leader can tell whether a position that the
-/// replica has not reached exists.
-async fn page(
-    local: &LocalReplica,
-    serving: Option<LeaderHandle>,
-    request: PageRequest,
-    redirect: Redirect,
-) -> Result<Page, ReadError> {
-    let PageRequest { topic, after, .. } = &request;
-    let (limit, bytes) = (request.limit.min(MAX_PAGE.0), request.bytes.min(MAX_PAGE.1));
-    let from = *after;
-    let read = || async {
-        let in_memory = |shard: &Shard| shard.page(topic, from, limit, bytes);
-        let read = query(&local.replica, topic, in_memory, move |reading, files| {
-            reading.page(files, from, limit, bytes)
-        });
-        read.await.map_err(|fault| match (&fault, &serving) {
-            (Fault::Damaged(_), None) => ReadError::Reroute(redirect),
-            // The edge tries the other replicas before it passes this on.
-            _ => fault.to_reader(false),
-        })
-    };
-    let ahead = |page: &Page| page.gap.is_none() && *after > page.head;
-    let leader = || serving.as_ref().ok_or(ReadError::Reroute(redirect));
-    match read().await? {
-        Ok(page) if !ahead(&page) => return Ok(page),
-        Err(Unreadable::Ephemeral) => {
-            let request = PageRequest {
-                limit,
-                bytes,
-                ..request
-            };
-            return ephemeral_page(leader()?, request).await;
-        }
-        Err(Unreadable::NotBegun | Unreadable::NotLoaded | Unreadable::OnDisk) => {
-            return Err(ReadError::Reroute(redirect));
-        }
-        // A lagging replica or a deposed leader may not have the topic or position yet.
-        Ok(_) | Err(Unreadable::TopicNotFound) => {}
-    }
-    let leader = leader()?;
-    confirm(leader).await?;
-    let mut page = read().await?.map_err(|why| match why {
-        Unreadable::TopicNotFound => not_found(topic),
-        Unreadable::Ephemeral
-        | Unreadable::NotBegun
-        | Unreadable::NotLoaded
-        | Unreadable::OnDisk => ReadError::Reroute(redirect),
-    })?;
-    if ahead(&page) {
-        let gap = Gap::new(GapReason::PositionAhead, *after, page.head);
-        record_position_ahead(leader, topic, gap);
-        page.gap = Some(gap);
-    }
-    Ok(page)
-}
-
-/// Reads a page of an ephemeral stream. If the position is ahead of the head, confirms the
-/// leadership with a majority and reads again (C17).
-async fn ephemeral_page(leader: &LeaderHandle, request: PageRequest) -> Result<Page, ReadError> {
-    let once = || read_through_actor(leader, |reply| Pending::Page(request.clone(), reply));
-    let first = once().await?;
-    let ahead = |page: &Page| {
-        page.gap
-            .filter(|gap| gap.reason == GapReason::PositionAhead)
-    };
-    if ahead(&first).is_none() {
-        return Ok(first);
-    }
-    confirm(leader).await?;
-    let page = once().await?;
-    if let Some(gap) = ahead(&page) {
-        record_position_ahead(leader, &request.topic, gap);
-    }
-    Ok(page)
 }
 
 /// Records a request for a position beyond the head of a confirmed leader (C17). Each one is

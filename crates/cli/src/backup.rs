@@ -14,7 +14,7 @@ use crate::ask::count;
 use crate::failure::{Failure, or_usage_error};
 use crate::progress::Progress;
 use crate::scan::{self, Page, Topics};
-use crate::topic::{defaults, rules_json};
+use crate::topic::{default_layer, defaults, rules_json};
 use crate::{connection, output};
 
 pub fn run(args: &Backup) -> Result<(), Failure> {
@@ -58,7 +58,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
 /// Fetches the cluster's defaults and pattern rules.
 pub async fn table(admin: &Admin) -> Result<RuleTable, AdminError> {
     let mut table = RuleTable::default();
-    table.defaults = defaults::current(admin).await?;
+    table.defaults = default_layer::current(admin).await?;
     for (pattern, rules) in admin.patterns().await? {
         // The cluster's table has the same capacity, so every pattern fits.
         let _fits = table.put(pattern, rules);

@@ -1,6 +1,7 @@
 //! `fanfare topic`: manages topics and their rules through the admin API.
 
 mod change;
+pub mod default_layer;
 pub mod defaults;
 mod delete_matching;
 mod rates;

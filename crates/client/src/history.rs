@@ -1,7 +1,7 @@
 //! Reads a topic's history backwards, the newest message first.
 
 use std::future::IntoFuture;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
@@ -15,6 +15,7 @@ use futures_util::future::BoxFuture;
 use crate::error::Error;
 use crate::http::Http;
 use crate::item::Delivery;
+use crate::progress::wall_ms;
 use crate::requester::Requester;
 use crate::transport::malformed;
 
@@ -108,10 +109,4 @@ impl IntoFuture for ReadHistory {
     fn into_future(self) -> Self::IntoFuture {
         self.read().boxed()
     }
-}
-
-/// Converts a time to milliseconds since 1970. No message is older than that.
-pub(crate) fn wall_ms(time: SystemTime) -> u64 {
-    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
 }

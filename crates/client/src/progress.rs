@@ -14,7 +14,13 @@ use fanfare_core::seek::StartAt;
 use fanfare_protocol::json::{Reason, Received};
 use fanfare_protocol::start;
 
-use crate::history::wall_ms;
+/// Converts a time to milliseconds since 1970. No message is older than that.
+pub(crate) fn wall_ms(time: SystemTime) -> u64 {
+    let since_epoch = time
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
+    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
+}
 
 /// How far a subscriber has processed its topics: the last cursor whose items are all processed,
 /// and the highest processed position of each topic.

@@ -101,7 +101,9 @@ fn the_upgrade_to_history_on_disk_is_announced_and_needs_free_space() -> Result<
         wait_for_mib(node, LOG_BUDGET, 2_048.0).await?;
 
         node.env("FANFARE_LOG__RESERVE", Path::new("900TiB"));
-        restart(node).await?;
+        // A node with a full disk never becomes ready.
+        node.stop(TIMEOUT).await?;
+        node.start()?;
         metric_above(node, "fanfare_history_bytes", 0.0).await?;
         let refused = piped(&node.node, UPGRADE).await?.exits(4)?;
         contains(&refused.stderr, &["too little free space", "n1 (0 B free"])?;

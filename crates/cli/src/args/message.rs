@@ -17,8 +17,8 @@ pub enum MessageCommand {
     #[command(after_help = "\
 Examples:
   fanfare message delete chat.7 1042-17
-  fanfare message delete chat.7 1042-17 --announce    # open pages remove it, too
-  fanfare message delete --by anna 'chat.>'           # counts, asks, then deletes
+  fanfare message delete chat.7 1042-17 --announce    # open pages drop it
+  fanfare message delete --by anna 'chat.>'           # counts, then asks
   fanfare message delete --by anna 'chat.>' --yes     # for scripts
 
 Readers get a gap with the reason `deleted` in place of a message. Only messages of durable topics \

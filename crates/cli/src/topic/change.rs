@@ -8,7 +8,7 @@ use fanfare_client::{
 use fanfare_core::rule::RuleTable;
 use serde_json::{Value, json};
 
-use super::{defaults, retention, rule, rules_json};
+use super::{default_layer, retention, rule, rules_json};
 use crate::ask::{confirm, count};
 use crate::failure::{Failure, is_refusal};
 use crate::output;
@@ -54,7 +54,7 @@ async fn set_pattern(
     json: bool,
 ) -> Result<(), Failure> {
     let mut table = RuleTable::default();
-    table.defaults = defaults::current(admin).await?;
+    table.defaults = default_layer::current(admin).await?;
     let existing = admin.patterns().await?;
     let (rules, from) = typed.set_of(pattern, &existing);
     let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));

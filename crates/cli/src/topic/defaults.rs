@@ -5,6 +5,7 @@ use fanfare_core::rule::RuleTable;
 use serde_json::json;
 
 use super::change::{confirm_drop, describe_dropped, dropped};
+use super::default_layer::without_class;
 use super::{retention, rules_json};
 use crate::ask::count;
 use crate::connection::RetryingAdmin;
@@ -47,16 +48,6 @@ pub async fn run(admin: &Admin, typed: &RuleLayer, yes: bool, json: bool) -> Res
     output::result(json, line, format!("defaults: {rules}"))
 }
 
-/// Returns the cluster's defaults as the layer of a rule table.
-pub async fn current(admin: &Admin) -> Result<RuleLayer, AdminError> {
-    match admin.defaults().await {
-        Ok(rules) => Ok(without_class(rules.to_layer())),
-        // Older releases lack this call, and have only the built-in defaults.
-        Err(AdminError::Refused(_)) => Ok(RuleLayer::default()),
-        Err(error) => Err(error),
-    }
-}
-
 /// Returns true unless the defaults are those of a new or of an upgraded cluster.
 pub fn are_changed(defaults: &RuleLayer) -> bool {
     let built_in = Rules::default();
@@ -90,11 +81,4 @@ pub async fn restore(
         PatternRules::from(saved)
     ));
     Ok(())
-}
-
-fn without_class(rules: RuleLayer) -> RuleLayer {
-    RuleLayer {
-        class: None,
-        ..rules
-    }
 }

@@ -9,6 +9,7 @@ mod metadata;
 mod repair;
 mod revoke;
 mod scrub;
+mod scrub_state;
 mod storage;
 mod upgrade;
 
@@ -40,7 +41,7 @@ pub(crate) use changes::leaderless_after_stop;
 pub(crate) use damage::report_damage;
 pub(crate) use metadata::MetadataAccess;
 pub(crate) use revoke::SubjectRevoker;
-pub(crate) use scrub::Scrubs;
+pub(crate) use scrub_state::Scrubs;
 pub(crate) use storage::{StorageAdmin, alive, leaders};
 
 use crate::health::Health;

@@ -11,7 +11,6 @@ use fanfare_core::id::ReplicaId;
 use fanfare_core::level;
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::storage::ScrubStatus;
-use tokio::sync::watch;
 
 use super::storage::StorageAdmin;
 
@@ -20,19 +19,6 @@ const REPLICA_START_TIMEOUT: Duration = Duration::from_secs(30);
 const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum number of problems in a response. The rest are only counted.
 const MAX_PROBLEMS: usize = 100;
-
-/// The requested scrubs of a node. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Scrubs(watch::Sender<State>);
-
-#[derive(Clone, Debug, Default)]
-struct State {
-    requested: u64,
-    finished: u64,
-    /// When the running scrub began.
-    began_wall_ms: Option<u64>,
-    problems: Vec<String>,
-}
 
 impl StorageAdmin {
     /// Requests a scrub. One that is running does not count, because it may have passed a file

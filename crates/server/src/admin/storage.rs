@@ -17,7 +17,7 @@ use fanfare_rpc::members::{Heartbeat, ReplicaStatus};
 use fanfare_rpc::public::{ClusterStatus, Metadata, ShardStatus};
 use fanfare_rpc::storage::NodeStorage;
 
-use super::scrub::Scrubs;
+use super::scrub_state::Scrubs;
 use crate::config::History;
 use crate::gauges::{applied, lags, replica_reports};
 use crate::health::Health;
