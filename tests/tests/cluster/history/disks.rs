@@ -40,8 +40,7 @@ fn a_full_disk_trims_nothing_and_files_can_still_be_shrunk() -> Result<()> {
             inboxes.verify_one(node, inbox).await?;
         }
         faults[0].messages.set_space(None);
-        wait_for_full_nodes(cluster, 0).await?;
-        cluster.publish(0, "news", 1..=1).await
+        until("an ack", TIMEOUT, || cluster.publish(0, "news", 1..=1)).await
     })
 }
 
