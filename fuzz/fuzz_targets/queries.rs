@@ -2,9 +2,7 @@
 #![no_main]
 
 use fanfare_protocol::limit::Limits;
-use fanfare_protocol::query::{
-    DeleteMessageQuery, DeleteTopicQuery, HistoryQuery, PublishQuery, ReadQuery, ReadRoute,
-};
+use fanfare_protocol::query::{PublishQuery, ReadQuery, ReadRoute};
 
 const ROUTES: [ReadRoute; 4] = [
     ReadRoute::Ws,
@@ -21,7 +19,4 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     }
     drop(PublishQuery::read(&query));
     drop(PublishQuery::read_batch(&query));
-    drop(HistoryQuery::read(&query));
-    drop(DeleteMessageQuery::read(&query));
-    drop(DeleteTopicQuery::read(&query));
 });

@@ -7,7 +7,6 @@ export const ROWS = [
   ["docs/concepts.md"],
   ["docs/transports.md"],
   ["docs/recipes.md"],
-  ["docs/moderation.md"],
   ["docs/http-recipes.md"],
   ["docs/presence.md"],
   [

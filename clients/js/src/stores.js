@@ -1,10 +1,8 @@
 // The stores behind `useFold` and `usePresence`. They do not depend on React, and do nothing until they have a listener.
 
 import { needsNewToken, newReader } from "./access.js";
-import { deletedPosition, remember } from "./deletions.js";
 import { guard } from "./failure.js";
 import { coalesced, later, LINGER } from "./feed.js";
-import { above, positionAfter } from "./position.js";
 import { join, members } from "./presence.js";
 
 /**
@@ -43,36 +41,10 @@ export function foldStore(client, topic, from, fold, start, onError) {
   let refused = false;
   /** @type {import("../types/index.js").Position | undefined} */
   let received;
-  /** The first message that `result` includes. @type {import("../types/index.js").Position | undefined} */
-  let firstFolded;
-  /** The deleted messages, which a node may still deliver for a few seconds. @type {Set<import("../types/index.js").Position>} */
-  const deleted = new Set();
-  /** What is shown while the topic is folded again, and up to which position. @type {{ result: any, until: string } | undefined} */
-  let previous;
-  const reset = () => {
-    result = start;
-    received = firstFolded = undefined;
-  };
-  const take = (/** @type {import("./deletions.js").Item} */ item) => {
-    const [position, gone] = [positionAfter(item), deletedPosition(item)];
-    // A message cannot be taken out of a result, so the topic is read again without it.
-    const isFolded = gone && item.type === "message" && !deleted.has(gone) && firstFolded && !above(firstFolded, gone);
-    if (gone) remember(deleted, gone);
-    if (isFolded) {
-      previous ??= { result, until: position };
-      reset();
-      reader.stop();
-      reader.start();
-      return;
-    }
-    received = position;
-    const movesBack = item.type === "gap" && item.reason === "position_ahead";
-    if (movesBack) deleted.clear();
-    if (previous && (movesBack || !above(previous.until, position))) previous = undefined;
-    changed();
-    if (gone || (item.type === "message" && deleted.has(position))) return;
-    if (item.type === "message") firstFolded ??= position;
+  const take = (/** @type {import("../types/index.js").Message | import("../types/index.js").Gap} */ item) => {
+    received = item.type === "gap" ? item.to : item.position;
     result = fold.current(result, item);
+    changed();
   };
   const setHidden = (/** @type {boolean} */ value) => {
     hidden = value;
@@ -96,15 +68,15 @@ export function foldStore(client, topic, from, fold, start, onError) {
     },
     hide: () => setHidden(true),
     discard() {
-      reset();
-      previous = undefined;
+      result = start;
+      received = undefined;
     },
   });
   const { changed, subscribe } = listening(reader);
   return {
     get() {
       reader.sync();
-      return hidden ? start : previous ? previous.result : result;
+      return hidden ? start : result;
     },
     start: () => start,
     subscribe,

@@ -3,7 +3,6 @@
 mod bench;
 mod cluster;
 mod diagnostics;
-mod message;
 mod monitoring;
 mod presence;
 mod token;
@@ -20,7 +19,6 @@ use fanfare_server::config;
 pub use bench::*;
 pub use cluster::*;
 pub use diagnostics::*;
-pub use message::*;
 pub use monitoring::*;
 pub use presence::*;
 pub use token::*;
@@ -54,7 +52,6 @@ pub enum Command {
     Sub(Subscribe),
     Members(Members),
     Topic(Topic),
-    Message(Message),
     Token(Tokens),
     Backup(Backup),
     Restore(Restore),
@@ -355,9 +352,8 @@ pub struct Subscribe {
     #[arg(long, default_value = "ws", value_delimiter = ',')]
     pub transport: Vec<String>,
     /// Start position: `latest`; `first` (the topic's first message, with a gap if it is no longer
-    /// retained); `earliest` (the oldest retained message); `last:N`; a time such as
-    /// `time:2026-03-01T10:15:30Z`; or a position such as `7-42` to start after. Specify it once
-    /// for all topics, or once per topic, in the same order.
+    /// retained); `earliest` (the oldest retained message); `last:N`; or a position such as `7-42`
+    /// to start after. Specify it once for all topics, or once per topic, in the same order.
     #[arg(long, default_value = "latest")]
     pub from: Vec<String>,
     /// Save the position in this file, and resume from it on the next run.

@@ -102,7 +102,6 @@ impl Listeners {
             exists: state.exists,
             policy: state.policy,
             live,
-            last_deletion: state.last_deletion,
         }
     }
 

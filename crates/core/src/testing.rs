@@ -119,7 +119,6 @@ pub fn resumed(answer: Answer, head: Position) -> Resumed {
         exists: true,
         policy: Policy::default(),
         term: Term(1),
-        last_deletion: 0,
     }
 }
 
@@ -201,7 +200,6 @@ pub fn node(id: u64) -> Node {
         state: NodeState::Active,
         addresses: addresses(&name),
         history_budget: 0,
-        history_disk: 0,
         name,
     }
 }

@@ -13,7 +13,7 @@ fn whole_history() -> FetchRequest<'static> {
     FetchRequest {
         topics: vec![TopicStart {
             topic: "news".parse().unwrap(),
-            from: Some(Since::Earliest.into()),
+            from: Some(Since::Earliest),
             min_position: None,
         }],
         limit: 10,

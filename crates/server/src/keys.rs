@@ -235,7 +235,6 @@ pub fn rules(auth: &Auth) -> TokenRules {
         publish,
         history,
         presence,
-        delete,
     } = auth.user.clone();
     TokenRules {
         claim: auth.claim.clone(),
@@ -249,7 +248,6 @@ pub fn rules(auth: &Auth) -> TokenRules {
             publish,
             history,
             presence,
-            delete,
         },
     }
 }

@@ -82,7 +82,6 @@ fn trouble(fault: Fault) -> Option<Trouble> {
         | Fault::SyncError
         | Fault::ReadOnly
         | Fault::BitRot
-        | Fault::HistoryRot
         | Fault::PowerOne
         | Fault::PowerAll
         | Fault::KillEdge

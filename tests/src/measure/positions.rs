@@ -172,6 +172,5 @@ fn resumed() -> Resumed {
         exists: true,
         policy: Policy::default(),
         term: Term(1),
-        last_deletion: 0,
     }
 }

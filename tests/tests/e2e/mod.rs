@@ -3,13 +3,10 @@
 
 mod bodies;
 mod client;
-mod deleting;
 mod durable;
 mod ephemeral;
 mod forgotten;
-mod history;
 mod html;
-mod large;
 mod live;
 mod operators;
 mod poll;

@@ -4,7 +4,6 @@ mod alone;
 mod authors;
 mod closing;
 mod credentials;
-mod deleting;
 mod environment;
 mod exhaustion;
 mod frames;

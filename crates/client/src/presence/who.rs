@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::IntoFuture;
 
+use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_protocol::presence::ReceivedMembers;
@@ -103,7 +104,7 @@ impl Who {
                 }
                 false => over_http(requester, address, token, query).await,
             };
-            response.map_err(|ending| match ending.is_unknown_request() {
+            response.map_err(|ending| match is_too_old(&ending) {
                 true => ServerError::without_presence().into(),
                 false => ending,
             })
@@ -123,6 +124,16 @@ impl Who {
             partial: list.partial,
             more: list.more,
         })
+    }
+}
+
+/// Returns whether a node knows neither the route nor the call. gRPC's `UNIMPLEMENTED` arrives here
+/// only as text.
+fn is_too_old(ending: &Ending) -> bool {
+    match ending {
+        Ending::Told(error) => error.problem.code.known() == Some(Code::NoRoute),
+        Ending::Cut(why) => why.starts_with("Operation is not implemented"),
+        Ending::NotConnected(_) => false,
     }
 }
 

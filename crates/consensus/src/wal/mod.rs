@@ -5,7 +5,6 @@ pub(crate) mod bit_flips;
 mod by_index;
 mod cache;
 mod corrupt_range;
-mod erase;
 mod index;
 mod log;
 pub(crate) mod quarantine;
@@ -111,8 +110,6 @@ impl Reserve {
 
 #[cfg(test)]
 mod crash_tests;
-#[cfg(test)]
-mod erase_tests;
 #[cfg(test)]
 mod fault_tests;
 #[cfg(test)]

@@ -12,7 +12,6 @@ use fanfare_core::coalescing::Coalescing;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
-use super::erase::Erase;
 use super::record::Record;
 
 /// After this long without urgent work, the writer appends a durability mark.
@@ -32,7 +31,6 @@ pub struct Job {
     pub urgent: bool,
     pub done: Option<Done>,
     pub(super) permit: Option<OwnedSemaphorePermit>,
-    pub(super) erase: Option<Erase>,
 }
 
 impl Job {
@@ -45,7 +43,6 @@ impl Job {
             urgent: true,
             done: None,
             permit: None,
-            erase: None,
         }
     }
 

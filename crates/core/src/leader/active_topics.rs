@@ -60,8 +60,6 @@ pub enum TopicRejection {
     /// The leader has reached its limit of active topics. The caller that creates feeds checks
     /// this.
     NoRoom,
-    /// The caller could not load the topic's row.
-    Unreadable,
 }
 
 impl TopicRejection {
@@ -69,7 +67,7 @@ impl TopicRejection {
         match self {
             Self::NoSuchTopic => Ended::TopicNotFound,
             Self::Durable => Ended::StreamEnded,
-            Self::NoRoom | Self::Unreadable => Ended::Overloaded,
+            Self::NoRoom => Ended::Overloaded,
         }
     }
 
@@ -79,7 +77,6 @@ impl TopicRejection {
             // The retry will see the new class.
             Self::Durable => refusals::class_changing(),
             Self::NoRoom => refusals::no_room_for_topics().as_publish(),
-            Self::Unreadable => refusals::row_unreadable(),
         }
     }
 
@@ -95,7 +92,6 @@ impl TopicRejection {
                 ..refusals::no_room_for_topics()
             },
             Self::NoRoom => refusals::no_room_for_topics(),
-            Self::Unreadable => Refusal::new(Code::NotReady, refusals::row_unreadable().detail),
         }
     }
 }

@@ -316,7 +316,6 @@ impl Stream {
                 ..Policy::default()
             },
             term: self.term,
-            last_deletion: 0,
         }
     }
 

@@ -4,8 +4,6 @@
 mod apply;
 mod command;
 mod credentials;
-#[cfg(test)]
-mod defaults_tests;
 mod depart;
 #[cfg(test)]
 mod departure_tests;
@@ -77,9 +75,6 @@ pub struct Node {
     /// The bytes of history that it may hold across all its replicas, or 0 until it has reported
     /// that.
     pub history_budget: u64,
-    /// The bytes of history files that it may hold across all its replicas, or 0 until it has
-    /// reported that.
-    pub history_disk: u64,
 }
 
 /// The addresses of a node, each as `HOST:PORT`.

@@ -3,7 +3,6 @@
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::seek::StartAt;
 use fanfare_edge::auth::Principal;
 use fanfare_edge::session::{Mode, Precedence, SubscribeRequest, TopicStart};
 use fanfare_protocol::header::{LAST_EVENT_ID, last_event_id};
@@ -32,9 +31,9 @@ pub(super) async fn parse(
 
 /// Returns the query's topics. Those without a `from` start at `default`.
 pub(super) fn topics(query: &ReadQuery, default: Since) -> Vec<TopicStart> {
-    let start = |(topic, from): (&TopicName, Option<StartAt>)| TopicStart {
+    let start = |(topic, from): (&TopicName, Option<Since>)| TopicStart {
         topic: topic.clone(),
-        from: from.or(Some(default.into())),
+        from: from.or(Some(default)),
         min_position: query.min_position,
     };
     query.starts().map(start).collect()

@@ -11,15 +11,13 @@ wire! {
     ResumeRequest = pb::StandRequest { topic, since, poll, min_position }
     Since as since = pb::Since { since in Required }
     Result<Resumed, ReadError> as result = pb::StandResult { result in Required }
-    Resumed = pb::Standing {
-        answer in Required, start, head, exists, policy in Required, term, last_deletion
-    }
+    Resumed = pb::Standing { answer in Required, start, head, exists, policy in Required, term }
     Gap = pb::Gap { reason, from, to, missed }
     ReadError as why = pb::NoRead { why in Required }
 
     PageRequest = pb::PageRequest { shard, topic, after, limit, bytes, leader }
     Result<Page, ReadError> as result = pb::PageAnswer { result in Required }
-    Page = pb::Page { gap, messages, head, start, last_deletion, trimmed_wall_ms }
+    Page = pb::Page { gap, messages, head, start }
 }
 
 wire_oneof! {
@@ -34,7 +32,7 @@ wire_inner! { required: Since = pb::Since }
 
 wire_names! {
     GapReason = pb::gap::Reason {
-        DataLoss, EpochChanged, PositionAhead, Conflated, Deleted;
+        DataLoss, EpochChanged, PositionAhead, Conflated;
         Trimmed(TrimmedBy::Age) = TrimmedAge,
         Trimmed(TrimmedBy::Count) = TrimmedCount,
         Trimmed(TrimmedBy::Bytes) = TrimmedBytes,

@@ -40,14 +40,13 @@ use crate::public::{
     Subscribed, Subscriber, TopicAdmin, TopicDump, Upgraded,
 };
 use crate::testing::{Served, serve, view};
-use crate::topics::{Preview, TopicInfo, TopicRow};
+use crate::topics::{TopicInfo, TopicRow};
 
 mod admin;
 mod client;
 mod keys;
 mod operator;
 mod publish;
-mod storage;
 mod subscribe;
 
 const LIMIT: u64 = 1_000;
@@ -82,7 +81,7 @@ fn place(draft: &Draft) -> Result<Receipt, Refusal> {
 }
 
 impl Publisher for Arc<Script> {
-    fn payload_limit(&self, _: &TopicName, _: u64) -> u64 {
+    fn payload_limit(&self) -> u64 {
         LIMIT
     }
 
@@ -226,8 +225,6 @@ impl History for Arc<Script> {
             messages: vec![message(10)],
             head: Position::new(7, 12),
             start: Position::new(7, 10),
-            last_deletion: 0,
-            trimmed_wall_ms: None,
         };
         let page = HistoryPage {
             page,
@@ -280,16 +277,6 @@ impl TopicAdmin for Arc<Script> {
         std::future::ready(Ok(())).boxed()
     }
 
-    fn delete_messages(
-        &self,
-        _caller: Caller,
-        _topic: TopicName,
-        positions: Vec<Position>,
-        _announce: bool,
-    ) -> Reply<u64> {
-        std::future::ready(Ok(positions.len() as u64)).boxed()
-    }
-
     fn set_rules(
         &self,
         _caller: Caller,
@@ -304,12 +291,11 @@ impl TopicAdmin for Arc<Script> {
     }
 
     /// Reports which kind of change it received through the number of topics.
-    fn weigh_rules(&self, _caller: Caller, change: Preview) -> Reply<Toll> {
+    fn weigh_rules(&self, _caller: Caller, change: RuleChange) -> Reply<Toll> {
         let topics = match change {
-            Preview::Rules(RuleChange::Pattern(_, Some(_))) => 1,
-            Preview::Rules(RuleChange::Pattern(_, None)) => 2,
-            Preview::Rules(RuleChange::Own { .. }) => 3,
-            Preview::Defaults(_) => 4,
+            RuleChange::Pattern(_, Some(_)) => 1,
+            RuleChange::Pattern(_, None) => 2,
+            RuleChange::Own { .. } => 3,
         };
         let toll = Toll {
             topics,
@@ -330,14 +316,6 @@ impl TopicAdmin for Arc<Script> {
         std::future::ready(Ok(())).boxed()
     }
 
-    fn defaults(&self, _caller: Caller) -> Reply<Rules> {
-        std::future::ready(Ok(Rules::default())).boxed()
-    }
-
-    fn set_defaults(&self, _caller: Caller, rules: RuleLayer) -> Reply<Rules> {
-        std::future::ready(Ok(rules.over(&Rules::default()))).boxed()
-    }
-
     fn list_rules(&self, _caller: Caller) -> Reply<Vec<(TopicPattern, PatternRules)>> {
         std::future::ready(Ok(self.rules.lock().clone())).boxed()
     }
@@ -354,7 +332,6 @@ fn status() -> ClusterStatus {
         voters: Some(vec![ReplicaId(10)]),
     };
     ClusterStatus {
-        storage: Some(storage::node_storage()),
         edges: Vec::new(),
         view: Arc::new(view),
         shards: vec![led],

@@ -26,7 +26,6 @@ impl Admin {
             publish: request.publish,
             history: request.history,
             presence: request.presence,
-            delete: request.delete,
             admin: request.admin,
             ..Grants::default()
         };
@@ -54,7 +53,6 @@ fn allowed(row: &KeyRow) -> String {
         ("publish", &row.publish),
         ("history", &row.history),
         ("presence", &row.presence),
-        ("delete", &row.delete),
     ];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
     let mut parts: Vec<String> = lists

@@ -26,7 +26,6 @@ impl Log {
             exists: self.exists,
             policy,
             term: Term(1),
-            last_deletion: 0,
         }
     }
 
@@ -63,8 +62,6 @@ impl Log {
                 messages,
                 head: self.head(),
                 start: base.next(),
-                last_deletion: 0,
-                trimmed_wall_ms: None,
             },
             run,
         )

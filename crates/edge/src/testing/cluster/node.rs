@@ -177,10 +177,7 @@ impl Peer for FakeNode {
             }
             let shard = &inner.shards[&request.shard];
             let page = shard.page(&request.topic, request.after, request.limit, request.bytes);
-            let page = page.map_err(unread)?;
-            inner
-                .replicas
-                .serve(self.node, &request.topic, request.after, page)
+            page.map_err(unread)
         });
         std::future::ready(page).boxed()
     }
@@ -206,7 +203,7 @@ impl Peer for FakeNode {
     fn weigh(
         &self,
         shard: ShardId,
-        change: Preview,
+        change: RuleChange,
     ) -> BoxFuture<'static, Result<Toll, ReadError>> {
         let result = self.cluster.with(|inner| {
             inner.reads(self.node, shard)?;
