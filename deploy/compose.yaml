@@ -54,6 +54,9 @@ x-environment: &environment
   FANFARE_EDGE__MAX_SESSIONS: ${FANFARE_MAX_SESSIONS:-15000}
   # A quarter of the memory limit. Use the same value on all nodes.
   FANFARE_HISTORY__BUDGET: ${FANFARE_HISTORY_BUDGET:-536870912}
+  # The size of each node's history files. The default, half of the free space, is too much for three nodes that share a
+  # disk. Remove this line for an image from before feature level 9.
+  FANFARE_HISTORY__DISK: ${FANFARE_HISTORY_DISK:-5GiB}
 
 # An edge node stores nothing, so it has no volume.
 x-edge: &edge

@@ -336,14 +336,43 @@ groups:
           do: "Check the disk. If it happens again, replace the node."
           section: "Checking a data directory"
 
+      - alert: FanfareHistoryDamaged
+        expr: fanfare_history_damaged_replicas > 0
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged history files that are not healed"
+          description: "No other replica has provided a sound copy for ten minutes. Reads of those messages may fail."
+          do: "Start any nodes that are down. `fanfare cluster status` names the shards and the files."
+          section: "A history file is damaged"
+
+      - alert: FanfareHistoryBadBlocks
+        expr: increase(fanfare_history_bad_blocks_total[1h]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has found corrupt blocks in its history files"
+          description: "They are healed from the other replicas. If this happens twice, the disk is failing."
+          do: "Check the disk. If it happens again, replace the node."
+          section: "A history file is damaged"
+
+      - alert: FanfareScrubOverdue
+        expr: fanfare_history_scrub_age_seconds > 14 * 86400
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "a replica on {{ $labels.instance }} has not been scrubbed for two weeks"
+          description: "That is twice the default of history.scrub_every. Damage goes unnoticed, and deleted messages stay on disk."
+          do: "Run `fanfare cluster scrub`, which names any problems. If scrubs take too long, raise `history.copy_rate`."
+          section: "Erasing deleted messages"
+
       - alert: FanfareHistoryNearlyFull
         expr: fanfare_history_shard_bytes > 0.9 * fanfare_history_share_bytes unless increase(fanfare_budget_trims_total[15m]) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "a shard of {{ $labels.instance }} retains {{ $value | humanize1024 }}B, 90 % of its limit"
-          description: "Beyond its share of history.budget, its messages are dropped earlier than their rules say."
-          do: "Raise `history.budget` on all nodes, add a node, or reduce retention: `fanfare topic rules`."
+          description: "Beyond its share of history.disk (for ephemeral topics, of history.budget), its messages are dropped earlier than their rules say."
+          do: "Raise that setting on all nodes, add a node, or reduce retention: `fanfare topic rules`."
           section: "Metrics to watch"
 
       - alert: FanfareHistoryOverBudget
@@ -352,8 +381,8 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "history is trimmed early on {{ $labels.instance }}"
-          description: "history.budget is used up, so topics retain less than their rules say."
-          do: "Raise `history.budget` on all nodes, add a node, or reduce retention: `fanfare topic rules`."
+          description: "history.disk (for ephemeral topics, history.budget) is used up, so topics retain less than their rules say."
+          do: "Raise that setting on all nodes, add a node, or reduce retention: `fanfare topic rules`."
           section: "Metrics to watch"
 
       - alert: FanfareTopicDeleted

@@ -488,8 +488,8 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
               summary: "history is trimmed early on n1"
-              description: "history.budget is used up, so topics retain less than their rules say."
-              do: "Raise `history.budget` on all nodes, add a node, or reduce retention: `fanfare topic rules`."
+              description: "history.disk (for ephemeral topics, history.budget) is used up, so topics retain less than their rules say."
+              do: "Raise that setting on all nodes, add a node, or reduce retention: `fanfare topic rules`."
               section: "Metrics to watch"
   - name: history is trimmed early, once and then for long, scraped every 1m
     interval: 1m
@@ -953,8 +953,8 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
               summary: "a shard of n1 retains 15MiB, 90 % of its limit"
-              description: "Beyond its share of history.budget, its messages are dropped earlier than their rules say."
-              do: "Raise `history.budget` on all nodes, add a node, or reduce retention: `fanfare topic rules`."
+              description: "Beyond its share of history.disk (for ephemeral topics, of history.budget), its messages are dropped earlier than their rules say."
+              do: "Raise that setting on all nodes, add a node, or reduce retention: `fanfare topic rules`."
               section: "Metrics to watch"
       - {eval_time: 30m, alertname: FanfareHistoryNearlyFull, exp_alerts: []}
   - name: "a shard fills its share of history, then drops messages, scraped every 1m"
@@ -964,6 +964,66 @@ tests:
       - {series: 'fanfare_history_shard_bytes{job="fanfare",instance="n1"}', values: '10485760x4 15728640x34'}
       - {series: 'fanfare_budget_trims_total{job="fanfare",instance="n1"}', values: '0x19 1+2x19'}
     alert_rule_test: *history_nearly_full
+  - name: "a damaged file is healed, and another is not, scraped every 15s"
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_history_damaged_replicas{job="fanfare",instance="n1"}', values: '0x7 1x11 0x19 1x99'}
+    alert_rule_test: &history_damaged
+      - {eval_time: 15m, alertname: FanfareHistoryDamaged, exp_alerts: []}
+      - eval_time: 25m
+        alertname: FanfareHistoryDamaged
+        exp_alerts:
+          - exp_labels: {severity: page, job: fanfare, instance: n1}
+            exp_annotations:
+              summary: "n1 has damaged history files that are not healed"
+              description: "No other replica has provided a sound copy for ten minutes. Reads of those messages may fail."
+              do: "Start any nodes that are down. `fanfare cluster status` names the shards and the files."
+              section: "A history file is damaged"
+  - name: "a damaged file is healed, and another is not, scraped every 1m"
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_history_damaged_replicas{job="fanfare",instance="n1"}', values: '0x1 1x2 0x4 1x24'}
+    alert_rule_test: *history_damaged
+  - name: "a bad block is found, scraped every 15s"
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_history_bad_blocks_total{job="fanfare",instance="n1"}', values: '0x39 1x39'}
+    alert_rule_test: &history_bad_blocks
+      - {eval_time: 5m, alertname: FanfareHistoryBadBlocks, exp_alerts: []}
+      - eval_time: 15m
+        alertname: FanfareHistoryBadBlocks
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1}
+            exp_annotations:
+              summary: "n1 has found corrupt blocks in its history files"
+              description: "They are healed from the other replicas. If this happens twice, the disk is failing."
+              do: "Check the disk. If it happens again, replace the node."
+              section: "A history file is damaged"
+  - name: "a bad block is found, scraped every 1m"
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_history_bad_blocks_total{job="fanfare",instance="n1"}', values: '0x9 1x9'}
+    alert_rule_test: *history_bad_blocks
+  - name: "no scrub finishes, scraped every 15s"
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_history_scrub_age_seconds{job="fanfare",instance="n1"}', values: '1209000+15x159'}
+    alert_rule_test: &history_scrub_overdue
+      - {eval_time: 15m, alertname: FanfareScrubOverdue, exp_alerts: []}
+      - eval_time: 35m
+        alertname: FanfareScrubOverdue
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1}
+            exp_annotations:
+              summary: "a replica on n1 has not been scrubbed for two weeks"
+              description: "That is twice the default of history.scrub_every. Damage goes unnoticed, and deleted messages stay on disk."
+              do: "Run `fanfare cluster scrub`, which names any problems. If scrubs take too long, raise `history.copy_rate`."
+              section: "Erasing deleted messages"
+  - name: "no scrub finishes, scraped every 1m"
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_history_scrub_age_seconds{job="fanfare",instance="n1"}', values: '1209000+60x39'}
+    alert_rule_test: *history_scrub_overdue
   - name: "much waits for slow subscribers, scraped every 15s"
     interval: 15s
     input_series:

@@ -2,7 +2,9 @@
 #![no_main]
 
 use fanfare_protocol::limit::Limits;
-use fanfare_protocol::query::{PublishQuery, ReadQuery, ReadRoute};
+use fanfare_protocol::query::{
+    DeleteMessageQuery, DeleteTopicQuery, HistoryQuery, PublishQuery, ReadQuery, ReadRoute,
+};
 
 const ROUTES: [ReadRoute; 4] = [
     ReadRoute::Ws,
@@ -19,4 +21,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     }
     drop(PublishQuery::read(&query));
     drop(PublishQuery::read_batch(&query));
+    drop(HistoryQuery::read(&query));
+    drop(DeleteMessageQuery::read(&query));
+    drop(DeleteTopicQuery::read(&query));
 });

@@ -31,6 +31,27 @@ const becomes = (page, node, wanted) => until(`n${node} to be ${wanted}`, async 
 const where = (page, key) => page.locator(`#${key} .where`).textContent();
 const told = (page, key, words) => until(`${key} to say ${words}`, async () => (await notice(page, key)).includes(words));
 
+test("an announced deletion removes the entry from every card, and a reload shows no gap for it", async () => {
+  const { page, errors, context } = await open(browser, cluster.edges[0]);
+  await live(page);
+  const entries = (text) => page.locator(".list > *", { hasText: text });
+  for (const key of STORIES) {
+    await publish(cluster.edges[0], `demo.${key}`, "regrettable");
+    const position = await page.locator(`#${key}-list > *`, { hasText: "regrettable" }).getAttribute("data-position");
+    const target = `${cluster.edges[0]}/v1/messages?topic=demo.${key}&position=${position}&announce=true`;
+    await until("the deletion", async () => (await fetch(target, { method: "DELETE" })).ok);
+    await entries("regrettable").waitFor({ state: "detached" });
+    await publish(cluster.edges[0], `demo.${key}`, "afterwards");
+  }
+  for (const reload of [false, true]) {
+    if (reload) await page.reload();
+    await until("the later messages", async () => (await entries("afterwards").count()) === STORIES.length);
+    assert.equal(await entries(/regrettable|position|missing/).count(), 0);
+  }
+  assert.deepEqual(errors, []);
+  await context.close();
+});
+
 test("its command publishes into the chat, and the chat answers over its socket", async () => {
   const { page, errors, context } = await open(browser, cluster.edges[1]);
   await live(page);

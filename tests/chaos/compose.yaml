@@ -23,7 +23,7 @@ x-environment: &environment
   FANFARE_CLUSTER: chaos
   FANFARE_SEEDS: 172.30.0.11:7070,172.30.0.12:7070,172.30.0.13:7070
   FANFARE_INSECURE_OPEN: "true"
-  FANFARE_HISTORY__BUDGET: "268435456"
+  FANFARE_HISTORY__BUDGET: "${CHAOS_HISTORY_BUDGET:-268435456}"
   # A debug build on a busy machine falls silent for longer than the default allows.
   FANFARE_RAFT__ELECTION: ${FANFARE_RAFT__ELECTION:-500ms}
   LD_PRELOAD: ${CHAOS_PRELOAD:-}

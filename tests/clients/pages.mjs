@@ -7,6 +7,7 @@ export const ROWS = [
   ["docs/concepts.md"],
   ["docs/transports.md"],
   ["docs/recipes.md"],
+  ["docs/moderation.md"],
   ["docs/http-recipes.md"],
   ["docs/presence.md"],
   [

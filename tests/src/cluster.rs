@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_core::grant::Grants;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::position::Position;
-use fanfare_host::{Clock as _, FailPoints, Faults, RealClock};
+use fanfare_host::{Clock as _, DiskLayer, FailPoints, Faults, RealClock};
 use fanfare_server::barrier::Barriers;
 use fanfare_server::config::{Auth, Edge};
 use fanfare_server::dev::{self, Act, Addresses, Logs, Plan, Times};
@@ -46,6 +46,8 @@ pub struct Setup {
     pub spare: usize,
     /// Each node's history budget in bytes, or `None` for the default.
     pub history_budget: Option<u64>,
+    /// Each node's `history.disk` in bytes, or `None` for the default.
+    pub history_disk: Option<u64>,
     /// The number of shards; 0 means two.
     pub shards: u32,
     /// The number of keys that a shard remembers, or `None` for two million.
@@ -58,6 +60,8 @@ pub struct Setup {
     pub barriers: Vec<Barriers>,
     /// The disk faults of each node. The test keeps clones to control them.
     pub faults: Vec<Faults>,
+    /// An alternative to `faults`, for those that affect only some files.
+    pub disk_layers: Vec<Arc<dyn DiskLayer>>,
     /// The task and actor fail points of each node.
     pub fail_points: Vec<FailPoints>,
     /// Token keys and permissions. By default there is no key.
@@ -161,6 +165,7 @@ impl Cluster {
             workers: 2,
             grace: Duration::from_secs(2),
             history_budget: setup.history_budget,
+            history_disk: setup.history_disk,
             election: process::election(),
             logs: setup.logs,
             spare: setup.spare,
@@ -171,6 +176,7 @@ impl Cluster {
                 .faults
                 .into_iter()
                 .map(|faults| Arc::new(faults) as _)
+                .chain(setup.disk_layers)
                 .collect(),
             fail_points: setup.fail_points,
             auth: setup.auth,

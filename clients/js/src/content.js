@@ -2,8 +2,10 @@
 
 import { failure } from "./failure.js";
 
-/** The node's limits for a payload, and for a frame or the line of a batch. */
-const MAX_PAYLOAD = 65536, MAX_FRAME = 262144 - 128;
+/** The highest limits that a rule can give a payload, and a frame or the line of a batch. */
+const MAX_PAYLOAD = 2 ** 20, MAX_FRAME = 2 ** 21 - 128;
+/** What every topic accepts. Only a node knows whether a topic accepts more. */
+const DEFAULT_PAYLOAD = 65536, DEFAULT_FRAME = 262144 - 128;
 
 /** @param {string} text */
 export const byteLength = (text) => new TextEncoder().encode(text).length;
@@ -39,9 +41,10 @@ export function refuseLossy(_, value) {
 
 /**
  * Copies a message, so that later changes by the application are not published. Throws if no node would accept it. `size` is the
- * size of the frame. A `Blob` cannot be read synchronously, so its frame is complete only when `loading` resolves.
+ * size of the frame, and `large` means that the topic needs a rule for it. A `Blob` cannot be read synchronously, so its frame is
+ * complete only when `loading` resolves.
  * @param {string} topic @param {any} data @param {import("../types/index.js").Draft} [options]
- * @returns {{ frame: any, size: number, loading?: Promise<unknown> }}
+ * @returns {{ frame: any, size: number, large: boolean, loading?: Promise<unknown> }}
  */
 export function toFrame(topic, data, options) {
   /** @param {import("./course.js").End} why */
@@ -57,11 +60,11 @@ export function toFrame(topic, data, options) {
   if (json === undefined) throw refused({ code: "invalid_argument", field: "data", detail: "a message needs data: JSON, a string or bytes" });
 
   const payload = binary ? data.byteLength ?? data.size : byteLength(typeof data === "string" ? data : json);
-  if (payload > MAX_PAYLOAD) throw refused({ code: "payload_too_large", detail: `a payload can have at most 64 KiB (${MAX_PAYLOAD} bytes), and this one has ${payload} bytes` });
+  if (payload > MAX_PAYLOAD) throw refused({ code: "payload_too_large", detail: `a payload can have at most 64 KiB, or 1 MiB with a rule, and this one has ${payload} bytes` });
   const size = byteLength(text) + (binary ? Math.ceil((payload * 4) / 3) : byteLength(json));
-  if (size > MAX_FRAME) throw refused({ code: "payload_too_large", detail: "a message can have at most 256 KiB as JSON, with its tags, and its payload 64 KiB" });
+  if (size > MAX_FRAME) throw refused({ code: "payload_too_large", detail: "a message can have at most 2 MiB as JSON, with its tags" });
 
-  const frame = JSON.parse(text);
-  if (blob) return { frame, size, loading: (data.arrayBuffer ? data : new Response(data)).arrayBuffer().then((/** @type {ArrayBuffer} */ bytes) => (frame.data_base64 = base64(bytes))) };
-  return { frame: Object.assign(frame, binary ? { data_base64: base64(data) } : { data: JSON.parse(json) }), size };
+  const frame = JSON.parse(text), large = payload > DEFAULT_PAYLOAD || size > DEFAULT_FRAME;
+  if (blob) return { frame, size, large, loading: (data.arrayBuffer ? data : new Response(data)).arrayBuffer().then((/** @type {ArrayBuffer} */ bytes) => (frame.data_base64 = base64(bytes))) };
+  return { frame: Object.assign(frame, binary ? { data_base64: base64(data) } : { data: JSON.parse(json) }), size, large };
 }

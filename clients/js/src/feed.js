@@ -3,19 +3,27 @@
 
 import { newReader } from "./access.js";
 import { isBinary, newKey } from "./content.js";
-import { above, distance } from "./position.js";
+import { deletedPosition, remember } from "./deletions.js";
+import { above, distance, positionAfter } from "./position.js";
 
 /** @typedef {import("../types/index.js").Position} Position */
 /** @typedef {import("../types/index.js").Failure} Failure */
 /** @typedef {import("../types/index.js").Draft} Draft */
+/** @typedef {import("./deletions.js").Item} Item */
+/** @typedef {{ items: Item[], more: boolean, before?: Position }} OlderPage The newest item is first. */
 /** @typedef {import("../types/feed.js").Row} Row */
 /** @typedef {import("../types/feed.js").View} View */
 
 /** How long a feed without listeners stays subscribed, so that it survives a route change. */
 export const LINGER = 1000;
+/** The limits of one call of `older()`, which reads on while it finds only deleted messages and their announcements. */
+const MAX_PAGES = 10, MAX_PAGE_SIZE = 1000;
 
 /** Returns the last position that a row covers. @param {Row} row */
 const end = (row) => /** @type {Position} */ (row.type === "gap" ? row.to : row.position);
+
+/** @param {import("../types/index.js").Page} page @returns {OlderPage} */
+const newestFirst = ({ items, more }) => ({ items: [...items].reverse(), more });
 
 /** @param {unknown} data */
 const typeOf = (data) => (typeof data === "string" ? "text/plain; charset=utf-8" : isBinary(data) ? "application/octet-stream" : "application/json");
@@ -62,6 +70,14 @@ class Feed {
   #unsent = [];
   /** Whether older messages exist, once a node has reported that. @type {boolean | undefined} */
   #more;
+  /** The oldest position that was read, with or without a row. Older pages end before it. @type {Position | undefined} */
+  #oldest;
+  /** The number of messages that the subscription has delivered or reported as deleted. */
+  #delivered = 0;
+  /** The positions that get no row: deleted messages, and the announcements of deletions. @type {Set<Position>} */
+  #skipped = new Set();
+  /** Whether a position was skipped since the feed last checked that it has enough rows. */
+  #thinned = false;
   /** The last position received, from which the feed resumes. @type {Position | undefined} */
   #received;
   /** @type {Position | undefined} */
@@ -109,7 +125,7 @@ class Feed {
     });
     if (initial) {
       this.#received = this.#head = this.#firstHead = initial.head;
-      this.#prepend(initial);
+      this.#prepend(newestFirst(initial), Infinity);
     }
     this.#view = this.#snapshot();
   }
@@ -223,7 +239,9 @@ class Feed {
   #discard() {
     this.#rows = [];
     this.#hidden = false;
-    this.#more = this.#received = this.#head = this.#firstHead = undefined;
+    this.#more = this.#oldest = this.#received = this.#head = this.#firstHead = undefined;
+    this.#delivered = 0;
+    this.#skipped = new Set();
   }
 
   /** @param {Position} [position] */
@@ -234,11 +252,32 @@ class Feed {
   /** @param {import("../types/index.js").Message} message */
   #onMessage(message) {
     const { position, tags } = message;
-    this.#received = position;
+    this.#advance(position);
+    if (this.#skip(message)) return;
     const last = this.#rows[this.#indexAfter(position) - 1];
     const acked = last?.state === "sent" && last.position === position;
     const mine = acked ? last : this.#unsent.find((row) => row.id === tags?.echo);
     this.#insert({ ...message, id: mine?.id ?? position, state: "sent" }, mine);
+  }
+
+  /** Records the position of a message from the subscription, even a deleted one. @param {Position} position */
+  #advance(position) {
+    this.#received = position;
+    this.#oldest ??= position;
+    this.#delivered += 1;
+    this.#raiseHead(position);
+  }
+
+  /** If an item reports a deletion, removes the row of that message and returns true. @param {Item} item */
+  #skip(item) {
+    const position = deletedPosition(item);
+    if (!position) return false;
+    remember(this.#skipped, position);
+    remember(this.#skipped, positionAfter(item));
+    this.#rows = this.#rows.filter((row) => row.type === "gap" || row.position !== position);
+    this.#thinned = true;
+    this.#changed();
+    return true;
   }
 
   /** Returns the index for a row with this position, which is after all rows that are not later. @param {Position} position */
@@ -252,17 +291,20 @@ class Feed {
   #insert(row, old) {
     this.#rows = this.#rows.filter((one) => one !== old);
     this.#unsent = this.#unsent.filter((one) => one !== old);
-    this.#rows.splice(this.#indexAfter(end(row)), 0, row);
+    // The ack of an own message may arrive after its deletion.
+    if (row.type === "gap" || !this.#skipped.has(end(row))) this.#rows.splice(this.#indexAfter(end(row)), 0, row);
     this.#raiseHead(end(row));
     this.#changed();
   }
 
   /** @param {import("../types/index.js").Gap} gap */
   #onGap(gap) {
+    if (this.#skip(gap)) return this.#advance(gap.to);
     this.#received = gap.to;
     if (gap.reason === "position_ahead") {
       // The nodes have lost the messages after `to`.
       this.#rows = this.#rows.filter((row) => !above(end(row), gap.to));
+      this.#skipped = new Set([...this.#skipped].filter((position) => !above(position, gap.to)));
       this.#head = gap.to;
     }
     this.#insert({ ...gap, id: `${gap.from} to ${gap.to}` });
@@ -272,10 +314,14 @@ class Feed {
     if (!this.get().more) return;
     const logouts = this.#logouts;
     try {
-      const page = await this.client.page(this.topic, { last: this.last, before: end(this.#rows[0]) });
-      this.#reader.sync();
-      if (logouts !== this.#logouts) return;
-      this.#prepend(page);
+      for (let pages = 0, wanted = this.last; pages < MAX_PAGES && wanted > 0 && this.#hasOlder(); pages += 1) {
+        const before = this.#oldest;
+        const page = await this.#readOlder(before, Math.min(this.last * 4 ** pages, MAX_PAGE_SIZE));
+        this.#reader.sync();
+        if (logouts !== this.#logouts) return;
+        // If rows were dropped in the meantime, the page would leave a hole.
+        if (before === this.#oldest) wanted -= this.#prepend(page, wanted);
+      }
       if (this.#state !== "refused") this.#why = undefined;
     } catch (why) {
       this.#why = /** @type {Failure} */ (why);
@@ -283,12 +329,56 @@ class Feed {
     this.#notify();
   }
 
-  /** @param {import("../types/index.js").Page} page */
-  #prepend({ items, more }) {
-    const rows = items.map((item) => /** @type {Row} */ (item.type === "gap" ? { ...item, id: `${item.from} to ${item.to}` } : { ...item, id: item.position, state: "sent" }));
-    const room = Math.max(0, this.maxRows - this.#rows.length);
-    this.#more = more || rows.length > room;
-    this.#rows.unshift(...rows.slice(Math.max(0, rows.length - room)));
+  /**
+   * Reads the items before a position, the newest first.
+   * @param {Position | undefined} before @param {number} limit @returns {Promise<OlderPage>}
+   */
+  async #readOlder(before, limit) {
+    try {
+      // A mock of the client in an application's tests may have only `page`.
+      if (this.client.history) return await this.client.history(this.topic, { before, limit });
+    } catch (error) {
+      // Older nodes, and proxies that list the routes of older nodes, serve only polls.
+      if (!["unsupported", "http_404"].includes(/** @type {Failure} */ (error).code)) throw error;
+    }
+    return newestFirst(await this.client.page(this.topic, { before, last: limit }));
+  }
+
+  /**
+   * Adds rows for up to `wanted` older messages, and returns their number.
+   * @param {OlderPage} page @param {number} wanted
+   */
+  #prepend({ items, more, before }, wanted) {
+    let added = 0;
+    this.#more = more;
+    for (const item of items) {
+      const position = positionAfter(item);
+      if (!this.#skip(item) && !this.#skipped.has(position)) {
+        if (added >= wanted || this.#rows.length >= this.maxRows) {
+          this.#more = true;
+          return added;
+        }
+        this.#rows.unshift(item.type === "gap" ? { ...item, id: `${item.from} to ${item.to}` } : { ...item, id: position, state: "sent" });
+        if (item.type === "message") added += 1;
+      }
+      this.#oldest = position;
+    }
+    // The node may have skipped deleted messages after the last item.
+    this.#oldest = before ?? this.#oldest;
+    return added;
+  }
+
+  /** Returns whether older messages exist and have room. */
+  #hasOlder() {
+    if (this.#hidden || !this.#oldest || this.#rows.length >= this.maxRows || this.#rows[0]?.type === "gap") return false;
+    return this.#more ?? (this.#delivered >= this.last && !this.#oldest.endsWith("-1"));
+  }
+
+  /** Loads older messages if deletions have left the first page short, or the list empty. @param {boolean} isFirstPage */
+  #refill(isFirstPage) {
+    const short = this.#thinned && this.#rows.length < (isFirstPage ? this.last : 1);
+    this.#thinned = false;
+    if (short && !this.#loading && this.#hasOlder()) queueMicrotask(this.older);
   }
 
   /** Drops excess rows at the start, and leading gaps that predate the feed, which only mean that nothing older exists. */
@@ -297,12 +387,15 @@ class Feed {
     const first = this.#rows.findIndex((row, index) => isRelevant(row) && this.#rows.length - index <= this.maxRows);
     if (first > 0 && this.#rows[0].type === "message") this.#more = true;
     this.#rows.splice(0, first < 0 ? this.#rows.length : first);
+    if (first > 0) this.#oldest = end(this.#rows[0]);
   }
 
   #notify() {
     this.#trim();
     const caughtUp = this.#head?.endsWith("-0") || this.#received === this.#head;
-    if (this.#ready && this.#state === "loading" && caughtUp) this.#state = "live";
+    const goesLive = this.#ready && this.#state === "loading" && Boolean(caughtUp);
+    if (goesLive) this.#state = "live";
+    if (this.#state === "live") this.#refill(goesLive);
     this.#view = this.#snapshot();
     for (const { fn } of this.#listeners) {
       try {
@@ -316,17 +409,21 @@ class Feed {
   /** @returns {View} */
   #snapshot() {
     const [placed, head] = this.#hidden ? [[], undefined] : [this.#rows, this.#head];
-    const [rows, first] = [[...placed, ...this.#unsent], placed[0]];
+    const [rows, skipped] = [[...placed, ...this.#unsent], this.#skipped];
     const sent = placed.filter((row) => row.state === "sent");
     const count = (/** @type {Position | undefined} */ seen) => sent.filter((row) => !seen || above(end(row), seen)).length;
+    const countUnloaded = (/** @type {Position} */ seen, /** @type {Position} */ last) => {
+      const all = distance(seen, last);
+      return all && all - [...skipped].filter((position) => above(position, seen) && !above(position, last)).length;
+    };
     return {
       rows,
       latest: rows.filter(({ state }) => state === "sent" || state === "sending").at(-1)?.data,
       head,
       state: this.#state,
       why: this.#why,
-      unread: (seen) => Math.max(0, (seen && head && distance(seen, head)) ?? count(seen)),
-      more: this.#rows.length < this.maxRows && first?.type === "message" && (this.#more ?? (sent.length >= this.last && !end(first).endsWith("-1"))),
+      unread: (seen) => Math.max(0, (seen && head && countUnloaded(seen, head)) ?? count(seen)),
+      more: this.#hasOlder(),
       older: this.older,
       send: this.send,
     };

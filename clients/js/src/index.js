@@ -185,6 +185,9 @@ export function connect(url, options = {}) {
     publishMany: (messages) => publishMany(publishing, scheduler, messages),
     stream: (topic) => newWriter(publishing, scheduler, topic),
     page: reading.page,
+    history: reading.history,
+    deleteMessage: reading.deleteMessage,
+    deleteTopic: reading.deleteTopic,
     get status() {
       notifyStatus();
       return status;

@@ -28,14 +28,17 @@ export const minPosition = (position) => (position?.endsWith("-0") ? undefined :
 export const valid = (text) => /^(0|[1-9]\d*)-(0|[1-9]\d*)$/.test(text) && !parts(text).some((part) => part >> 64n);
 
 /**
- * Returns the position after an item, or `undefined` if the item is a duplicate. Gaps are never duplicates, and only one with the
- * reason `position_ahead` moves the position back.
+ * Returns the position after an item, or `undefined` if the item is a duplicate. Of the gaps, only one for a deleted message
+ * can be a duplicate, and only one with the reason `position_ahead` moves the position back.
  * @param {Position} position @param {any} item @returns {Position | undefined}
  */
 export function receive(position, { type, position: at, to, reason }) {
-  if (type === "gap") return reason === "position_ahead" || above(to, position) ? to : position;
+  if (type === "gap") return reason === "position_ahead" || above(to, position) ? to : reason === "deleted" ? undefined : position;
   return above(at, position) ? at : undefined;
 }
+
+/** Returns a `Date` of any realm as the protocol writes a time, and other values unchanged. @param {any} start @returns {string} */
+export const withTime = (start) => (start.toJSON ? `time:${start.toJSON()}` : start);
 
 /** Returns the position of a reader that has processed the item. @param {any} item @returns {Position} */
 export const positionAfter = (item) => item.position ?? item.to;

@@ -12,7 +12,7 @@ import { randomInt, clock } from "./wake.js";
  *
  * The messages of one writer or `publishMany` call. `login` identifies the login under which it began, and `sticky` means that
  * any failure stops the later messages. `stopped` returns the failure that blocks further messages to a topic. `gate` is a
- * writer's latest conditional message. A node may refuse that one alone, so later ones wait for its ack.
+ * writer's latest conditional or large message. A node may refuse that one alone, so later ones wait for its ack.
  * @typedef {{ login: number, sticky?: boolean, gate?: Row, stopped(topic: string): Failure | undefined }} Group
  *
  * Receives the result of a message. `hole` is why it failed if the message itself was not at fault.
@@ -152,11 +152,12 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
     if (line.offer || line.token.expires <= clock() || (sent.length && (!ws || sent[0].message.token !== line.token))) return;
     let room = sent.reduce((left, { message }) => left - message.size, bytes);
     /** @param {Row} row */
-    const ready = ({ message }) => message.since < before && !message.loading && !message.group?.gate?.out && message.size <= room
-      && tokens.allows(message.access, line.token);
+    const ready = ({ message }) => message.since < before && !message.loading && !message.group?.gate?.out
+      // A message that is larger than the window would otherwise never be sent.
+      && Math.min(message.size, WINDOW_BYTES / 2) <= room && tokens.allows(message.access, line.token);
     for (let count = sent.length, frame; count < (ws ? WINDOW_WS : WINDOW_HTTP) && (frame = outbox.next(clock(), ready)); count++) {
       const row = /** @type {Row} */ (outbox.rows.get(frame.id)), { message } = row;
-      if (message.conditional && message.group?.sticky) message.group.gate = row;
+      if ((message.conditional || message.large) && message.group?.sticky) message.group.gate = row;
       message.token = line.token;
       room -= message.size;
       if (!line.welcome?.features?.includes("in_order")) delete frame.in_order;
@@ -238,6 +239,8 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
       if (!message) return false;
       if (frame.type === "forwarded") return (message.forwarded = true);
       const isFinal = (/** @type {End} */ why) => tokens.isFinal(message.access, /** @type {any} */ (message.token), why);
+      // A large message gets the same code whether a proxy or a node has refused it.
+      if (message.large && frame.code === "http_413") frame = { ...frame, code: "payload_too_large", detail: "it is too large for a proxy" };
       const row = outbox.answer(frame.id, frame.type === "ack" ? undefined : frame, clock(), randomInt(), isFinal);
       if (row?.why) fail(row);
       else if (row) {

@@ -1,9 +1,9 @@
-// One-off read requests to any node: pages of messages, and member lists.
+// One-off requests to any node: pages of messages, member lists, and deletions.
 
 import { advice, backOff, needsToken, retryAfter } from "./course.js";
 import { failure } from "./failure.js";
 import { tooLong } from "./groups.js";
-import { above, minPosition, positionAfter } from "./position.js";
+import { above, minPosition, positionAfter, withTime } from "./position.js";
 import { ending, request } from "./request.js";
 import { toPublicItem } from "./topic.js";
 import { randomInt, clock } from "./wake.js";
@@ -11,8 +11,8 @@ import { randomInt, clock } from "./wake.js";
 /**
  * @typedef {import("./course.js").End} End @typedef {ReturnType<typeof newReading>} Reading
  *
- * `deadline` is when to give up, and `wanted` returns whether the result is still needed.
- * @typedef {{ deadline?: number, wanted?(): boolean }} Limits
+ * `deadline` is when to give up, and `wanted` returns whether the result is still needed. Without a `method`, it is a read.
+ * @typedef {{ deadline?: number, wanted?(): boolean, method?: "DELETE" }} Limits
  */
 
 /** The bounds of the timeout of one attempt. */
@@ -27,8 +27,11 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
   /** The pending requests, and the time of each one's next attempt. @type {Set<{ topic: string, at: number }>} */
   const pending = new Set();
 
-  /** Makes one attempt, including reading the body. @param {string} path @param {string} token @param {number} deadline */
-  async function attempt(path, token, deadline) {
+  /**
+   * Makes one attempt, including reading the body.
+   * @param {string} path @param {string} token @param {number} deadline @param {Limits["method"]} method
+   */
+  async function attempt(path, token, deadline, method) {
     const abort = new AbortController();
     /** @type {any} */
     let timer;
@@ -37,7 +40,7 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
       timer = setTimeout(reject, Math.min(Math.max(deadline - clock(), MIN_ATTEMPT_TIMEOUT), MAX_ATTEMPT_TIMEOUT), { code: "unreachable", detail: "no node responded in time" });
     });
     try {
-      return await Promise.race([timedOut, request(fetchFn, `${nodes.url()}/v1/${path}`, token, { signal: abort.signal }).then((response) => response.json())]);
+      return await Promise.race([timedOut, request(fetchFn, `${nodes.url()}/v1/${path}`, token, { method, signal: abort.signal }).then((response) => response.json())]);
     } catch (error) {
       abort.abort();
       throw ending(error);
@@ -50,8 +53,8 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
    * Repeats a request about a topic until a node responds.
    * @param {string} route @param {string} topic @param {(last?: End) => string} query Receives the last error. @param {Limits} [limits]
    */
-  async function get(route, topic, query, { deadline = clock() + timeout, wanted = () => true } = {}) {
-    const entry = { topic, at: 0 }, access = tokens.access(topic);
+  async function get(route, topic, query, { deadline = clock() + timeout, wanted = () => true, method } = {}) {
+    const entry = { topic, at: 0 }, access = tokens.access(topic), logouts = tokens.logouts();
     /** @type {import("./credentials.js").Token | undefined} */
     let token;
     /** @type {End | undefined} */
@@ -62,10 +65,12 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
       if (!nodes.url()) throw failure(ended() ?? {});
       for (let tries = 0; (await until(() => !wanted() || ready(), deadline)) && wanted() && token; ) {
         const used = token;
+        // One user's deletion is never sent with another user's token.
+        if (method && logouts !== tokens.logouts()) throw failure({ code: "signed_out", topic });
         try {
-          const body = await attempt(`${route}?${new URLSearchParams({ topic })}&${query(last)}`, used.text, deadline);
+          const body = await attempt(`${route}?${new URLSearchParams({ topic })}&${query(last)}`.replace(/&$/, ""), used.text, deadline, method);
           // This response is for a user who has logged out, so the request is repeated for the current one.
-          if (used.logouts !== tokens.logouts()) continue;
+          if (!method && used.logouts !== tokens.logouts()) continue;
           tokens.accept(used);
           return body;
         } catch (/** @type {any} */ error) {
@@ -103,6 +108,19 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
     return { ...body.topics[topic], items: body.items, more: body.more };
   }
 
+  /**
+   * Requests a route that older nodes do not have. `field` is one that every valid response has.
+   * @param {string} route @param {string} topic @param {Record<string, any>} params @param {string} field @param {Limits["method"]} [method]
+   * @returns {Promise<any>}
+   */
+  async function call(route, topic, params, field, method) {
+    const body = await get(route, topic, () => `${new URLSearchParams(params)}`, { method }).catch((error) => {
+      throw error.code === "no_route" ? failure({ code: "unsupported", topic, detail: "the node is too old for this: upgrade the cluster" }) : error;
+    });
+    if (!body?.[field]) throw failure({ code: "bad_response", topic });
+    return body;
+  }
+
   return {
     get,
     read,
@@ -129,8 +147,25 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
       return {
         items: items.filter((item) => !before || above(before, positionAfter(item))).map((item) => toPublicItem(item, true)),
         head: response.head,
-        more: items.length >= last && !/-1$/.test(items[0].position) && !items.some(({ reason }) => /trimmed|epoch_changed/.test(reason)),
+        more: items.length >= last && !/-1$/.test(positionAfter(items[0])) && !items.some(({ reason }) => /trimmed|epoch_changed/.test(reason)),
       };
     },
+
+    /** @type {import("../types/index.js").Fanfare["history"]} */
+    async history(topic, { limit = 50, before } = {}) {
+      const page = await call("history", topic, { limit, ...(before && { before: withTime(before) }) }, "items");
+      return { items: page.items.map((/** @type {any} */ item) => toPublicItem(item, true)), more: page.more, before: page.before };
+    },
+
+    /** @type {import("../types/index.js").Fanfare["deleteMessage"]} */
+    async deleteMessage(topic, position, { announce } = {}) {
+      await call("messages", topic, { position, ...(announce && { announce: true }) }, "deleted", "DELETE");
+    },
+
+    /** @type {import("../types/index.js").Fanfare["deleteTopic"]} */
+    deleteTopic: (topic) => call("topics", topic, {}, "deleted", "DELETE").then(() => true, (error) => {
+      if (error.code !== "topic_not_found") throw error;
+      return false;
+    }),
   };
 }

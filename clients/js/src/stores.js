@@ -1,8 +1,10 @@
 // The stores behind `useFold` and `usePresence`. They do not depend on React, and do nothing until they have a listener.
 
 import { needsNewToken, newReader } from "./access.js";
+import { deletedPosition, remember } from "./deletions.js";
 import { guard } from "./failure.js";
 import { coalesced, later, LINGER } from "./feed.js";
+import { above, positionAfter } from "./position.js";
 import { join, members } from "./presence.js";
 
 /**
@@ -41,10 +43,36 @@ export function foldStore(client, topic, from, fold, start, onError) {
   let refused = false;
   /** @type {import("../types/index.js").Position | undefined} */
   let received;
-  const take = (/** @type {import("../types/index.js").Message | import("../types/index.js").Gap} */ item) => {
-    received = item.type === "gap" ? item.to : item.position;
-    result = fold.current(result, item);
+  /** The first message that `result` includes. @type {import("../types/index.js").Position | undefined} */
+  let firstFolded;
+  /** The deleted messages, which a node may still deliver for a few seconds. @type {Set<import("../types/index.js").Position>} */
+  const deleted = new Set();
+  /** What is shown while the topic is folded again, and up to which position. @type {{ result: any, until: string } | undefined} */
+  let previous;
+  const reset = () => {
+    result = start;
+    received = firstFolded = undefined;
+  };
+  const take = (/** @type {import("./deletions.js").Item} */ item) => {
+    const [position, gone] = [positionAfter(item), deletedPosition(item)];
+    // A message cannot be taken out of a result, so the topic is read again without it.
+    const isFolded = gone && item.type === "message" && !deleted.has(gone) && firstFolded && !above(firstFolded, gone);
+    if (gone) remember(deleted, gone);
+    if (isFolded) {
+      previous ??= { result, until: position };
+      reset();
+      reader.stop();
+      reader.start();
+      return;
+    }
+    received = position;
+    const movesBack = item.type === "gap" && item.reason === "position_ahead";
+    if (movesBack) deleted.clear();
+    if (previous && (movesBack || !above(previous.until, position))) previous = undefined;
     changed();
+    if (gone || (item.type === "message" && deleted.has(position))) return;
+    if (item.type === "message") firstFolded ??= position;
+    result = fold.current(result, item);
   };
   const setHidden = (/** @type {boolean} */ value) => {
     hidden = value;
@@ -68,15 +96,15 @@ export function foldStore(client, topic, from, fold, start, onError) {
     },
     hide: () => setHidden(true),
     discard() {
-      result = start;
-      received = undefined;
+      reset();
+      previous = undefined;
     },
   });
   const { changed, subscribe } = listening(reader);
   return {
     get() {
       reader.sync();
-      return hidden ? start : result;
+      return hidden ? start : previous ? previous.result : result;
     },
     start: () => start,
     subscribe,

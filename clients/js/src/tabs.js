@@ -19,7 +19,7 @@ const LEADER_TIMEOUT = 2000;
 const LINGER = 5000;
 /** How long a request for older messages may take. */
 const READ_TIMEOUT = 15_000;
-const RIGHTS = ["subscribe", "publish", "history", "presence", "admin", "member_data"];
+const RIGHTS = ["subscribe", "publish", "history", "presence", "delete", "admin", "member_data"];
 
 /**
  * Returns the permissions in a token as a comparable string. The name of their claim is configurable, so all claims are searched.

@@ -22,15 +22,16 @@ function base64(data) {
 }
 
 /** @type {typeof import("../types/testing.js").fakeServer} */
-export function fakeServer({ keep = 1000, auth } = {}) {
-  const node = new Node(keep, auth);
+export function fakeServer({ keep = 1000, auth, maxPayload } = {}) {
+  const node = new Node(keep, auth, maxPayload);
   return {
     options: { WebSocket: socketTo(node), fetch: fetchFrom(node) },
     publish(topic, data, { by, type, ...draft } = {}) {
       const payload = isBinary(data) ? { data_base64: base64(data) } : { data: structuredClone(data) };
       return sent(node.publish({ topic, ...payload, ...draft, ...(type && { content_type: type }) }, by).message);
     },
-    messages: (topic) => node.log(topic).kept.map(sent),
+    messages: (topic) => node.log(topic).kept.filter(({ type }) => type === "message").map(sent),
+    deleteMessage: (topic, position, { announce = false } = {}) => node.deleteMessage(topic, position, announce),
     join(topic, me = {}) {
       const memberships = new Memberships(node);
       memberships.join({ ...me, topic });

@@ -3,7 +3,7 @@
 import { backOff } from "./course.js";
 import { defer, report } from "./failure.js";
 import { keeper } from "./keep.js";
-import { above, distance, positionAfter, receive, valid } from "./position.js";
+import { above, distance, positionAfter, receive, valid, withTime } from "./position.js";
 import { randomInt, clock, sleep } from "./wake.js";
 
 /**
@@ -170,7 +170,7 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
   (async () => {
     if (keep) kept = keeper(keep, name, store);
     const start = (await kept?.load()) ?? (typeof from === "function" ? await load(from) : from);
-    if (!listener.over) attach(listener, start ?? "latest");
+    if (!listener.over) attach(listener, withTime(start ?? "latest"));
   })().catch((error) => queueMicrotask(() => listener.end(error)));
   return listener;
 }

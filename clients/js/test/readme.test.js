@@ -36,7 +36,7 @@ const prints = {
   "publishMany": "10000\n",
   "refreshToken": "no gap\n",
   "const { position }": "",
-  "fanfare.page": "",
+  "fanfare.history": "",
   "feed(fanfare": /^\[\]\n\[ 'hi: sending' \]\n(\[ 'hi: sent' \]\n)+$/,
   "members(fanfare": "here: Anna\nhere: Anna K.\n1\n",
   "await grant": "",

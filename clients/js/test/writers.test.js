@@ -136,7 +136,7 @@ test("publishMany sends 10,000 messages, and leaves room for others", async () =
 
 test("publishMany reports the result of every message", async () => {
   const { client, socket } = await connected();
-  const failed = client.publishMany([{ topic: "a", data: "x".repeat(70_000) }, { topic: "a", data: 1, event: "e" }, null]).catch((error) => error);
+  const failed = client.publishMany([{ topic: "a", data: "x".repeat(1_100_000) }, { topic: "a", data: 1, event: "e" }, null]).catch((error) => error);
   await settle();
   await socket.ack();
   const { code, outcome, results } = await failed;
@@ -166,7 +166,7 @@ test("binary data of every type is sent as bytes, in order", async () => {
 test("what JSON would lose, and what is too large, fails alone and at once", async () => {
   const { client, socket } = await connected();
   const lossy = [new Map([[1, 2]]), { ids: new Set([1]) }, { file: new ArrayBuffer(1) }, 1n].map((data) => codeOf(client.publish("chat", data)));
-  const large = client.publish("chat", "ü".repeat(40_000)).catch(({ message }) => message);
+  const large = client.publish("chat", "ü".repeat(600_000)).catch(({ message }) => message);
   client.publish("chat", "x".repeat(65_536));
   await settle();
   assert.equal((await socket.ack()).length, 1);

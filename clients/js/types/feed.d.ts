@@ -8,7 +8,7 @@ export function feed<T = any>(client: Fanfare, topic: string, options?: FeedOpti
 export interface FeedOptions<T = any> {
   /** The number of messages to load at first, and with each call of `older()`. Default: 50. */
   last?: number;
-  /** The maximum number of rows. Beyond it, the oldest rows are dropped. Default: 1,000. */
+  /** The maximum number of rows. Beyond it, the oldest rows are dropped, and `older()` loads no more. Default: 1,000. */
   maxRows?: number;
   /** @deprecated Use `maxRows`, which takes precedence. */
   most?: number;
@@ -25,7 +25,10 @@ export interface Feed<T = any> {
 }
 
 export interface View<T = any> {
-  /** The rows in topic order. Messages that have not been acknowledged yet come last. */
+  /**
+   * The rows in topic order. Messages that have not been acknowledged yet come last. A deleted message has no row, and an
+   * announced deletion removes its row.
+   */
   rows: Row<T>[];
   /** The data of the last message, even while that message is being sent. */
   latest?: T;
@@ -38,7 +41,10 @@ export interface View<T = any> {
   state: "loading" | "live" | "refused";
   /** Why the topic was refused, or why older messages could not be loaded. */
   why?: Failure;
-  /** Returns the number of messages after `seen`, loaded or not. Without `seen`, it returns the number of loaded messages. */
+  /**
+   * Returns the number of messages after `seen`, loaded or not, without the deletions that the feed has seen. Without `seen`, it
+   * returns the number of loaded messages.
+   */
   unread(seen?: Position): number;
   /** Whether `older()` can load more messages. */
   more: boolean;

@@ -84,8 +84,25 @@ export interface Fanfare {
    * all others were stored.
    */
   stream(topic: string): Writer;
-  /** Reads history: the latest messages, or those before a position. */
+  /** Reads the latest messages, or those before a position, the oldest first, and the topic's head. To scroll back, use `history`. */
   page<T = any>(topic: string, options?: { last?: number; before?: Position; atLeast?: Position }): Promise<Page<T>>;
+  /**
+   * Pages backwards: returns up to `limit` messages (default: 50, at most 1,000), the newest first. `before` is a position or a time,
+   * both exclusive. Without it, the page begins at the head.
+   */
+  history<T = any>(topic: string, options?: { limit?: number; before?: Position | Time }): Promise<HistoryPage<T>>;
+  /**
+   * Deletes a message of a durable topic. Later readers get a gap with the reason `deleted` in its place. With `announce`, the
+   * topic also gets a message with the event `$deleted` and the data `{ position }`, so that open pages can remove it.
+   *
+   * It needs the right `delete`. It also succeeds if the message is already gone, so it is safe to repeat after any error.
+   */
+  deleteMessage(topic: string, position: Position, options?: { announce?: boolean }): Promise<void>;
+  /**
+   * Deletes a topic with all its messages. Subscribers get a gap with the reason `epoch_changed`. It needs the right `delete`.
+   * Resolves with `false` if there was no such topic, which can also follow a retry after a lost response.
+   */
+  deleteTopic(topic: string): Promise<boolean>;
   readonly status: Status;
   /** Calls `fn` now and whenever the status changes, until the returned function is called. */
   watch(fn: (status: Status) => void): () => void;
@@ -121,7 +138,7 @@ export interface Outgoing extends Draft {
 
 /** After any failure nothing more is sent, and `write` and `end` reject with that failure. */
 export interface Writer {
-  /** Queues a message. It waits while the queue is full, but not for the ack. After one with `key` or `expect`, later ones are sent once it is acked. */
+  /** Queues a message. It waits while the queue is full, but not for the ack. After one with `key` or `expect`, or above 64 KiB, later ones are sent once it is acked. */
   write(data: unknown, options?: Draft): Promise<void>;
   /** Waits for the acks of all messages, and then publishes `data` as the last one, if it is given. Resolves with the last ack. */
   end(data?: unknown, options?: Draft): Promise<Ack | undefined>;
@@ -130,10 +147,10 @@ export interface Writer {
 export interface Start {
   /**
    * Where to start. `first` is the topic's first message, or a gap if that is no longer retained; `earliest` is the oldest one
-   * retained. A function is called at the start and again after every gap: load your data in it, and return the position that the
-   * data reflects. Default: `latest`.
+   * retained. A time starts with the first message of that time or later. A function is called at the start and again after every
+   * gap: load your data in it, and return the position that the data reflects. Default: `latest`.
    */
-  from?: "latest" | "earliest" | "first" | `last:${number}` | Position | (() => Promise<Position>);
+  from?: "latest" | "earliest" | "first" | `last:${number}` | Position | Time | (() => Promise<Position>);
   /** A name under which the last processed position of each topic is stored. A stored position takes precedence over `from`. */
   keep?: string;
   /** The storage for `keep`. Default: `localStorage`. Required outside a browser page. */
@@ -172,6 +189,7 @@ export interface Message<T = any> {
 export interface Gap {
   type: "gap";
   topic: string;
+  /** For example `trimmed` or `epoch_changed`. `deleted` stands for one message that was deleted on purpose. */
   reason: string;
   by?: string;
   from: Position;
@@ -208,6 +226,15 @@ export interface Page<T = any> {
   more: boolean;
 }
 
+export interface HistoryPage<T = any> {
+  /** The newest first. Deleted messages are left out, but their announcements are not. */
+  items: Message<T>[];
+  /** Whether there is another page. Even then this one may be short or empty, because of large or deleted messages. */
+  more: boolean;
+  /** The `before` of the next page. */
+  before: Position;
+}
+
 export type Status = { since: number } & (
   | { state: "idle" | "checking" }
   | { state: "live"; via: "ws" | "sse" | "poll"; node?: string; /** The token could not be renewed. */ why?: Failure }
@@ -217,6 +244,9 @@ export type Status = { since: number } & (
 
 /** Epoch and offset: `"7-42"`. */
 export type Position = string & {};
+
+/** A time, as a `Date` or in the form `"time:2026-03-01T10:00:00Z"`. */
+export type Time = Date | `time:${string}`;
 
 /** Returns whether `a` is later than `b`. */
 export function above(a: Position, b: Position): boolean;

@@ -23,6 +23,9 @@ export function useTopic<T = any>(topic: string | null | undefined, options?: Fe
  * Reduces all messages and gaps of a topic with `fold`, starting from `start`. If the topic's first messages are no longer
  * retained, the first item is a gap. With `from: "earliest"` it starts at the oldest retained message, without that gap.
  *
+ * `fold` gets no deleted messages, and no gaps or announcements for them. If the deletion of a message that it has folded is
+ * announced, the topic is read and folded again, and the old result is shown until that is done.
+ *
  * `fold` must not mutate its arguments. `onError` receives the error if the topic is refused, and `undefined` when a later token
  * is accepted or the topic changes, so it can be a state setter.
  */

@@ -8,10 +8,11 @@ import type { Rights } from "./token.js";
  * Creates a node for `connect("http://fake", server.options)`. All clients with the same options share it.
  *
  * `keep` is the number of messages retained per topic (default: 1,000, as on a real node).
+ * `maxPayload` is the limit of every topic in bytes, as the rule `max_payload` sets it (default: 64 KiB).
  * `auth` enforces the rights in tokens from `grant`, and its `anonymous` holds the rights of a client without a token. Signatures
  * and expiry are not checked, and a token without rights allows everything. Without `auth`, everything is allowed.
  */
-export function fakeServer(options?: { keep?: number; auth?: { anonymous?: Rights } }): FakeServer;
+export function fakeServer(options?: { keep?: number; maxPayload?: number; auth?: { anonymous?: Rights } }): FakeServer;
 
 export interface FakeServer {
   /** The options that make `connect` use this node instead of a real one. */
@@ -20,6 +21,8 @@ export interface FakeServer {
   publish<T>(topic: string, data: T, draft?: { event?: string; tags?: Record<string, string>; type?: string; key?: string; by?: string }): Sent<T>;
   /** Returns the retained messages of a topic, from all publishers. */
   messages<T = any>(topic: string): Sent<T>[];
+  /** Deletes a message as a moderator would. */
+  deleteMessage(topic: string, position: Position, options?: { announce?: boolean }): void;
   /** Joins a topic as another client. Each change of members is sent immediately, and lists are never settling or partial. */
   join<D = any>(topic: string, me?: JoinOptions<D>): { update(data: D): void; leave(): void };
   /** Returns the members of a topic, sorted by id. */
@@ -42,7 +45,7 @@ export interface FakeServer {
    * Refuses the next request with an error code of the protocol, such as `forbidden`.
    * `of` selects the kind of request (default: `publish`), and `times` how many are refused (default: 1).
    */
-  refuse(code: string, what?: { of?: "publish" | "subscribe" | "join" | "connect"; topic?: string; times?: number }): void;
+  refuse(code: string, what?: { of?: "publish" | "subscribe" | "join" | "connect" | "delete"; topic?: string; times?: number }): void;
   /**
    * Resolves once nothing is in flight: all dropped clients have reconnected, every request has a response, and every message was
    * received. Rejects after 5 s. It does not wait while the node is stopped.

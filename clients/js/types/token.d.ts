@@ -9,6 +9,8 @@ export interface Rights {
   history?: string[];
   /** Join, and read the member list. */
   presence?: string[];
+  /** Delete any message of these topics, and the topics themselves. Nodes of older releases refuse a token that has this right. */
+  delete?: string[];
   /** The member data that others see for this user: JSON of up to 1 KiB. The client cannot override it. */
   member_data?: unknown;
   /** Administer the cluster and its topics. */

@@ -16,7 +16,7 @@ from .failure import Failure
 from .join import Join
 from .member import Change, Member, MemberPage
 from .members import Members
-from .message import Ack, Gap, Message, Page, Status
+from .message import Ack, Gap, HistoryPage, Message, Page, Status
 from .position import above, distance
 from .publisher import BlockingWriter, Publisher
 from .stream import Writer
@@ -30,6 +30,7 @@ __all__ = [
     "Failure",
     "Fanfare",
     "Gap",
+    "HistoryPage",
     "Join",
     "Member",
     "MemberPage",

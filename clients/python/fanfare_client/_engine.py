@@ -17,7 +17,7 @@ from ._alarm import Alarm
 from ._clock import chance, now
 from ._connection import Connection
 from ._credentials import Effect
-from ._http import AsyncHttp, Ended, Params, ssl_context
+from ._http import AsyncHttp, Ended, Method, Params, ssl_context
 from ._joining import Joins
 from ._paging import Request
 from ._pending import Group, Pending
@@ -86,11 +86,16 @@ class Engine:
         """Returns the response to a poll or to another GET request."""
         return await self._read(params, path, max(_MIN_TIMEOUT, self.settings.timeout))
 
+    async def delete(self, params: Params, path: str) -> Json:
+        """Returns the response to a DELETE request, which is retried like a read."""
+        return await self._read(params, path, max(_MIN_TIMEOUT, self.settings.timeout), "DELETE")
+
     async def _read_until_done(self, params: Params) -> Json:
         return await self._read(params, "/v1/poll", None)
 
-    async def _read(self, params: Params, path: str, timeout: int | None) -> Json:
+    async def _read(self, params: Params, path: str, timeout: int | None, method: Method = "GET") -> Json:
         credentials, urls = self._credentials, self.settings.urls
+        caller, send = credentials.identity, self.http.get if method == "GET" else self.http.delete
         request, url = Request(credentials, params, len(urls), timeout, now()), 0
         self._reading[request.topic] += 1
         try:
@@ -103,14 +108,17 @@ class Engine:
                 if used is None or credentials.is_waiting(request.need):
                     raise request.without_token()
                 identity = credentials.identity
+                if method == "DELETE" and identity != caller:
+                    # One user's deletion is never sent with another user's token.
+                    raise credentials.identity_end.failure(topic=request.topic)
                 try:
                     address = urls[url % len(urls)] + path
-                    body = await self.http.get(address, request.params, used.text, request.timeout(now()))
+                    body = await send(address, request.params, used.text, request.timeout(now()))
                 except Ended as ended:
                     again = request.on_end(used, ended.ending, now(), chance())
                 else:
                     credentials.on_accepted(used)
-                    if credentials.identity == identity:
+                    if credentials.identity == identity or method == "DELETE":
                         return body
                     # The response was for a user who has logged out since.
                     continue

@@ -9,7 +9,7 @@ from ._credentials import Credential, Credentials, Need
 from ._http import Params
 from .course import LAST_ATTEMPT, ReconnectPolicy, Retry
 from .failure import Ending, Failure, Json, awaiting_token
-from .message import Gap, Message, Page, read_item
+from .message import Gap, Message, Page, is_single, read_item
 from .position import above, before, follows_a_message
 
 # How long a node may wait for the position in `at_least`, in seconds.
@@ -42,14 +42,14 @@ def page_of(
                 continue
             start = item.position
             # The page ends at the first message that is not before `before_`.
-            if before_ is not None and isinstance(item, Message) and not above(before_, item.position):
+            if before_ is not None and is_single(item) and not above(before_, item.position):
                 left = 0
                 break
             items.append(item)
-            left -= isinstance(item, Message)
+            left -= is_single(item)
         if left <= 0 or not body["more"]:
             break
-    messages = [item for item in items if isinstance(item, Message)]
+    messages = [item for item in items if is_single(item)]
     ended = any(isinstance(item, Gap) and item.reason in ("trimmed", "epoch_changed") for item in items)
     oldest = messages[0].position if messages else None
     more = (
@@ -62,7 +62,7 @@ def page_of(
 
 
 class Request:
-    """The attempts of one GET. Times are milliseconds. Without a `timeout`, it is retried until it works."""
+    """The attempts of one GET or DELETE. Times are in ms. Without a `timeout`, it never gives up."""
 
     def __init__(
         self, credentials: Credentials, params: Params, addresses: int, timeout: int | None, now: int

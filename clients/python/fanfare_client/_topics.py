@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Literal
 
 from .failure import Failure, Json
-from .message import Gap, Message, after, read_item
+from .message import Gap, Message, after, is_single, read_item
 from .position import above, after_gap, distance, received
 
 # The watermarks of a reader's queue: delivery pauses at the first and resumes at the second.
@@ -52,7 +52,7 @@ class Reader:
 
     def put(self, item: Item) -> None:
         """Queues an item, unless it is a duplicate."""
-        if isinstance(item, Gap):
+        if isinstance(item, Gap) and not is_single(item):
             gap = self._own_part(item)
             if gap is None:
                 return
@@ -108,7 +108,7 @@ class Reader:
 
     def drop_up_to(self, position: str) -> None:
         """Skips the messages up to a position, which the application already has."""
-        waiting = [item for item in self._queue if isinstance(item, Gap) or above(item.position, position)]
+        waiting = [item for item in self._queue if not is_single(item) or above(item.position, position)]
         self._queue = deque(waiting)
         if self.position is None or above(position, self.position):
             self.position = position

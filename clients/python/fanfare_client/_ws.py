@@ -93,7 +93,8 @@ class WsLink:
                 # The node sends pings, and `Session` detects a silent connection.
                 ping_interval=None,
                 close_timeout=1,
-                max_size=2 << 20,
+                # JSON escapes can make a payload of 1 MiB six times as large.
+                max_size=8 << 20,
                 logger=_socket_log,
                 **options,
             )

@@ -5,11 +5,20 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
+from datetime import datetime
 from types import TracebackType
 from typing import Any, Literal
 
 from ._binding import Binding
 from ._engine import Engine
+from ._history import (
+    confirm_deletion,
+    deletion_params,
+    explaining_old_nodes,
+    history_params,
+    read_history,
+    time_text,
+)
 from ._http import AGENT, read_urls
 from ._paging import page_of
 from ._pending import Pending
@@ -22,11 +31,11 @@ from .failure import Failure
 from .join import Join
 from .member import MEMBERS, MemberPage
 from .members import Members
-from .message import Ack, Encoder, Gap, Message, Page, Status, Via, new_draft, new_key
+from .message import Ack, Encoder, Gap, HistoryPage, Message, Page, Status, Via, new_draft, new_key
 from .position import is_position
 from .stream import Writer, publish_many
 
-Start = str | Callable[[], Awaitable[str]]
+Start = str | datetime | Callable[[], Awaitable[str]]
 
 
 def connect(
@@ -77,9 +86,9 @@ class Fanfare:
         """Subscribes to a topic. `async for` yields its messages and gaps, each once and in order.
 
         `from_`: `latest`, `first` (the topic's first message, or a gap), `earliest` (the oldest one
-        retained), `last:50`, the position of the last message that you have processed, or an async function
-        that loads your data and returns the position at which it was read. The function is called at the
-        start, and again after every gap.
+        retained), `last:50`, the position of the last message that you have processed, a `datetime` with a
+        zone (the first message of that time or later), or an async function that loads your data and returns
+        the position at which it was read. The function is called at the start, and again after every gap.
         """
         return Subscription(self._engine, topic, from_)
 
@@ -158,6 +167,46 @@ class Fanfare:
             except StopIteration as end:
                 page: Page = end.value
                 return page
+
+    async def history(
+        self, topic: str, *, limit: int = 50, before: str | datetime | None = None
+    ) -> HistoryPage:
+        """Pages backwards: returns up to `limit` messages (at most 1,000), the newest first.
+
+        `before`: a position, a `datetime` with a zone, or the `before` of the previous page. It is exclusive.
+        Without it, the page begins at the head.
+        """
+        with explaining_old_nodes():
+            body = await self._engine.read(history_params(topic, limit, before), "/v1/history")
+        return read_history(topic, body)
+
+    async def delete_message(self, topic: str, position: str, *, announce: bool = False) -> None:
+        """Deletes a message of a durable topic. Later readers get a gap with the reason `deleted` for it.
+
+        `announce`: also append a message with the event `$deleted` and the data `{"position": position}`, so
+        that open pages can remove it.
+
+        It needs the right `delete`. It also succeeds if the message is already gone, so it is safe to repeat
+        after any error.
+        """
+        with explaining_old_nodes():
+            body = await self._engine.delete(deletion_params(topic, position, announce), "/v1/messages")
+        confirm_deletion(topic, body)
+
+    async def delete_topic(self, topic: str) -> bool:
+        """Deletes a topic with all its messages. Subscribers get a gap with the reason `epoch_changed`.
+
+        It needs the right `delete`. Returns `False` if there was no such topic, which can also follow a retry
+        after a lost response.
+        """
+        try:
+            with explaining_old_nodes():
+                confirm_deletion(topic, await self._engine.delete([("topic", topic)], "/v1/topics"))
+        except Failure as failure:
+            if failure.code != "topic_not_found":
+                raise
+            return False
+        return True
 
     def join(
         self, topic: str, *, member: str | int | None = None, guest: bool = False, data: Any = None
@@ -240,6 +289,8 @@ class Subscription:
     """
 
     def __init__(self, engine: Engine, topic: str, from_: Start) -> None:
+        if isinstance(from_, datetime):
+            from_ = time_text(from_, "from_")
         self.topic = topic
         self._engine = engine
         self._loop = asyncio.get_running_loop()

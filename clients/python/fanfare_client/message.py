@@ -21,9 +21,9 @@ from .position import above, after_gap, received
 Via = Literal["ws", "poll"]
 # Converts values that `json` cannot serialize: a function as for `default=` of `json.dumps`, or a class.
 Encoder = Callable[[Any], Any] | type[json.JSONEncoder] | None
-_MAX_PAYLOAD = 64 << 10
-# A node refuses a longer line or frame.
-_MAX_LINE = 256 << 10
+# The highest limits that a rule can give a payload, and a line or frame.
+_MAX_PAYLOAD = 1 << 20
+_MAX_LINE = 2 << 20
 
 
 @dataclass(frozen=True)
@@ -52,6 +52,7 @@ class Gap:
     data: ClassVar[None] = None
     event: ClassVar[None] = None
     topic: str
+    # For example `trimmed` or `epoch_changed`. `deleted` stands for one message that was deleted on purpose.
     reason: str
     from_: str
     to: str
@@ -85,6 +86,17 @@ class Page:
     head: str
     # Whether older messages exist.
     more: bool
+
+
+@dataclass(frozen=True)
+class HistoryPage:
+    """A page of messages, newest first. Deleted messages are left out, but their announcements are not."""
+
+    items: list[Message]
+    # Whether there is another page. Even then this one may be short or empty.
+    more: bool
+    # The `before` of the next page.
+    before: str
 
 
 @dataclass(frozen=True)
@@ -124,6 +136,11 @@ def read_item(item: Json, backlog_to: str | None = None) -> Message | Gap | None
         by=item.get("by"),
         backlog=backlog_to is not None and not above(item["position"], backlog_to),
     )
+
+
+def is_single(item: Message | Gap) -> bool:
+    """Returns whether an item stands for exactly the message at its position, even a deleted one."""
+    return isinstance(item, Message) or item.reason == "deleted"
 
 
 def after(at: str | None, item: Json) -> str | None:
@@ -179,7 +196,7 @@ def size_failure(draft: Draft) -> Failure | None:
 
 
 def _too_large(draft: Draft) -> Failure:
-    why = "no node accepts a message of more than 64 KiB: publish a link to it"
+    why = "a payload has at most 64 KiB, or 1 MiB with a rule, and 2 MiB as JSON: publish a link to it"
     return Failure("payload_too_large", why, outcome="not_placed", topic=draft.topic)
 
 

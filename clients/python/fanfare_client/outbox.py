@@ -7,7 +7,7 @@ arguments.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from .course import back_off, without_network
 from .failure import Ending, Failure, Json, Verdict, awaiting_token, earlier_failed, not_connected
@@ -16,6 +16,9 @@ from .failure import Ending, Failure, Json, Verdict, awaiting_token, earlier_fai
 _GRACE = 5_000
 # The window grows by one with each ack, so it doubles per round trip. From this size on it is unlimited.
 _UNLIMITED_WINDOW = 256
+# The payload and the line that every topic accepts.
+_DEFAULT_PAYLOAD = 64 << 10
+_DEFAULT_LINE = (256 << 10) - 200
 
 
 @dataclass(frozen=True)
@@ -44,6 +47,11 @@ class Draft:
     # The JSON of its line in `/v1/publish/batch`, without the opening brace.
     rest: str
     payload_size: int = 0
+
+    @property
+    def is_large(self) -> bool:
+        """Whether its topic needs a rule to accept it, which only a node knows."""
+        return self.payload_size > _DEFAULT_PAYLOAD or self.size > _DEFAULT_LINE
 
     @property
     def size(self) -> int:
@@ -211,6 +219,10 @@ class Outbox:
                 lane.window = min(lane.window + 1, _UNLIMITED_WINDOW)
             self._forget(number, row)
             return answer
+        if row.draft.is_large and answer.code == "http_413":
+            # A large message gets the same code whether a proxy or a node has refused it.
+            problem = {"code": "payload_too_large", "outcome": "not_placed"}
+            answer = replace(answer, problem={**problem, "detail": "it is too large for a proxy"})
         unknown = not answer.placed_nothing
         row.unknown |= unknown or answer.code == "idempotency_expired"
         if not row.unknown:

@@ -7,6 +7,7 @@ import os
 import ssl
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime
 from types import TracebackType
 from typing import Any, Literal
 
@@ -14,13 +15,14 @@ from ._blocking_batch import Batch, Nodes
 from ._blocking_tokens import BlockingTokens
 from ._clock import chance, now
 from ._credentials import Credentials
-from ._http import BlockingHttp, Ended, Params, read_urls, ssl_context
+from ._history import confirm_deletion, deletion_params, explaining_old_nodes, history_params, read_history
+from ._http import BlockingHttp, Ended, Method, Params, read_urls, ssl_context
 from ._paging import Request, page_of
 from ._who import explain_unsupported, who_of
 from .bulk import Bulk, Outgoing
 from .failure import Failure, Json
 from .member import MemberPage
-from .message import Ack, Encoder, Page, new_draft, new_key, size_failure
+from .message import Ack, Encoder, HistoryPage, Page, new_draft, new_key, size_failure
 from .stream import ENDED, NOTHING
 
 
@@ -128,6 +130,28 @@ class Publisher:
                 page: Page = end.value
                 return page
 
+    def history(self, topic: str, *, limit: int = 50, before: str | datetime | None = None) -> HistoryPage:
+        """Pages backwards, the newest message first. See `Fanfare.history`."""
+        with explaining_old_nodes():
+            return read_history(topic, self._read("/v1/history", history_params(topic, limit, before)))
+
+    def delete_message(self, topic: str, position: str, *, announce: bool = False) -> None:
+        """Deletes a message of a durable topic. See `Fanfare.delete_message`."""
+        with explaining_old_nodes():
+            body = self._read("/v1/messages", deletion_params(topic, position, announce), "DELETE")
+        confirm_deletion(topic, body)
+
+    def delete_topic(self, topic: str) -> bool:
+        """Deletes a topic, and returns whether it existed. See `Fanfare.delete_topic`."""
+        try:
+            with explaining_old_nodes():
+                confirm_deletion(topic, self._read("/v1/topics", [("topic", topic)], "DELETE"))
+        except Failure as failure:
+            if failure.code != "topic_not_found":
+                raise
+            return False
+        return True
+
     def who(
         self, topic: str, *, limit: int = 100, after: str | None = None, among: Iterable[str] | None = None
     ) -> MemberPage:
@@ -157,11 +181,12 @@ class Publisher:
             self._opened.setdefault(process, Nodes(self._urls, http, BlockingTokens(self._token)))
         return self._opened[process]
 
-    def _read(self, path: str, params: Params) -> Json:
+    def _read(self, path: str, params: Params, method: Method = "GET") -> Json:
         nodes = self._nodes()
         tokens, credentials = nodes.tokens, nodes.tokens.credentials
         request = Request(credentials, params, len(self._urls), self._timeout, now())
         identity, deadline = credentials.identity, now() + self._timeout
+        send = nodes.http.get if method == "GET" else nodes.http.delete
         while True:
             used = tokens.get(
                 [request.topic], identity, deadline, lambda _: not credentials.is_waiting(request.need)
@@ -171,13 +196,13 @@ class Publisher:
             if used is None:
                 raise request.without_token()
             try:
-                body = nodes.http.get(nodes.url + path, request.params, used.text, request.timeout(now()))
+                body = send(nodes.url + path, request.params, used.text, request.timeout(now()))
             except Ended as ended:
                 ending = nodes.fail_over(ended.ending)
             else:
                 with tokens.lock:
                     credentials.on_accepted(used)
-                if credentials.identity != identity:
+                if credentials.identity != identity and method == "GET":
                     raise credentials.identity_end.failure(topic=request.topic)
                 return body
             with tokens.lock:

@@ -36,7 +36,7 @@ class Writer:
         self._failure: BaseException | None = None
         self._last: Ack | None = None
         self._has_ended = False
-        self._last_had_key = False
+        self._last_needs_ack = False
 
     async def write(
         self,
@@ -49,7 +49,8 @@ class Writer:
     ) -> None:
         """Queues a message. It waits while the queue is full, but not for the ack.
 
-        After a message with a `key` it first waits for that ack, because a node may refuse the key alone.
+        After a message with a `key`, or one above 64 KiB, it first waits for that ack, because a node may
+        refuse that message alone.
         """
         async with self._turn:
             await self._queue(data, key, event=event, tags=tags, content_type=content_type)
@@ -88,11 +89,12 @@ class Writer:
             raise ENDED.failure("not_placed", self.topic)
         engine, results = self._get_engine(), self._state.results
         try:
-            if self._last_had_key:
+            if self._last_needs_ack:
                 await self._drain()
-            self._last_had_key = key is not None
+            has_key = key is not None
             key = new_key() if key is None else key
             draft = new_draft(self.topic, data, key=key, encoder=engine.settings.encoder, **options)
+            self._last_needs_ack = has_key or draft.is_large
             await results.changed.until(lambda: self._failure or results.has_room(self._group))
             self._check()
             credentials = self._state.credentials

@@ -33,7 +33,7 @@ def grant(
     `rights`: lists of up to 100 topics and patterns, such as `{"subscribe": ["user.17.>", "chat.*"],
     "publish": ["chat.*"]}`, or `{"admin": True}`. Escape names in them with `segment`, or a user named `*`
     could read everything. `presence` lists the topics that the user may join, and whose members the user may
-    see.
+    see. `delete` lists those whose messages the user may delete, or the topics as a whole.
     `member_data`: the member data that others see for this user, who cannot change it.
     """
     key, subject = _secret(secret), _subject(user)
@@ -97,9 +97,9 @@ def _right(name: str, value: object) -> object:
         if not isinstance(value, bool):
             raise ValueError("admin: give True or False")
         return value
-    if name not in ("subscribe", "publish", "history", "presence"):
+    if name not in ("subscribe", "publish", "history", "presence", "delete"):
         raise ValueError(
-            f"{name}: the rights are subscribe, publish, history, presence, admin and member_data"
+            f"{name}: the rights are subscribe, publish, history, presence, delete, admin and member_data"
         )
     if isinstance(value, str):
         raise ValueError(f"{name}: give a list of patterns, such as [{value!r}]")

@@ -115,8 +115,12 @@ def test_a_writer_sends_nothing_after_a_failure(guarded: ClosedNode) -> None:
         async with connect(guarded.url) as push:
             writer = push.stream(topic)
             await writer.write("first")
-            calls = [writer.write("x" * 70_000), writer.write("third"), writer.end("done")]
+            calls = [writer.write("x" * 1_100_000), writer.write("third"), writer.end("done")]
             assert [await code_of(call) for call in calls] == ["payload_too_large"] * 3
+            # Only the node knows that this topic has no rule for large payloads.
+            large = push.stream(topic)
+            await large.write("x" * 70_000)
+            assert await code_of(large.write("third")) == "payload_too_large"
             refused = push.stream(topic)
             await refused.write("second", event="$reserved")
             assert await code_of(refused.end("done")) == "invalid_argument"
@@ -124,7 +128,7 @@ def test_a_writer_sends_nothing_after_a_failure(guarded: ClosedNode) -> None:
 
     run(story())
     blocking = Publisher(guarded.url, timeout=60).stream(topic)
-    for call, data in ((blocking.write, "x" * 70_000), (blocking.end, "done")):
+    for call, data in ((blocking.write, "x" * 1_100_000), (blocking.end, "done")):
         with pytest.raises(Failure, match="64 KiB"):
             call(data)
     assert stored(guarded, topic) == ["first"]

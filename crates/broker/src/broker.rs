@@ -9,10 +9,12 @@ use fanfare_core::repair::Copy;
 use fanfare_core::shard::{At, TopicDump};
 use fanfare_rpc::peer::Peer;
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use ractor::ACTIVE_STATES;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use crate::archive::Storage;
 use crate::directory::Directory;
 use crate::messages;
 use crate::metrics::Metrics;
@@ -22,6 +24,7 @@ use crate::service::Service;
 use crate::shards::{self, ShardSupervisor, ShardsRef};
 use crate::shared::Shared;
 use crate::successors;
+use crate::{dump, history};
 
 /// An error that prevents the broker from starting.
 #[derive(Debug, thiserror::Error)]
@@ -42,9 +45,15 @@ pub struct ShardStatus {
     pub leads: bool,
     /// Whether the shard has applied its first entry.
     pub begun: bool,
-    /// The number of stored topics. `bytes` is the size of the messages that they retain.
+    /// The number of stored topics. `bytes` is the size of their messages that are in memory.
     pub topics: usize,
     pub bytes: u64,
+    /// The size of the replica's files of rows and messages.
+    pub disk_bytes: u64,
+    /// Damage to one of those files that is not healed yet.
+    pub damage: Option<String>,
+    /// When the last complete scrub of the files began, or else when the first was written.
+    pub scrubbed_wall_ms: Option<u64>,
     /// The number of forgotten topics.
     pub forgotten: usize,
     /// The bytes retained by ephemeral topics, which exist only on the leader.
@@ -62,16 +71,6 @@ pub struct ShardStatus {
 /// A log below this size, in bytes, replays fast enough that it needs no snapshot at shutdown.
 const SMALL_LOG: u64 = 1 << 20;
 
-/// A copy of one replica's state, for the checker.
-#[derive(Clone, Debug)]
-pub struct ShardDump {
-    /// The index of the last applied entry.
-    pub applied: u64,
-    pub chain: u128,
-    /// The topics, sorted by name. Ephemeral streams are not included.
-    pub topics: Vec<TopicDump>,
-}
-
 /// A running broker.
 pub struct Broker {
     shared: Arc<Shared>,
@@ -88,7 +87,11 @@ impl Broker {
 
     async fn start_replicas(deps: BrokerDeps) -> Result<Self, BuildError> {
         let deps = Arc::new(deps);
+        let host = (Arc::clone(&deps.groups.clock), Arc::clone(&deps.rng));
+        let (volume, metrics) = (deps.groups.store.volume(), Arc::clone(&deps.metrics));
         let shared = Arc::new(Shared {
+            storage: Arc::new(Storage::new(volume, host, metrics, &deps.options)),
+            scrubbing: Default::default(),
             directory: Arc::new(Directory::new(Arc::clone(&deps))),
             rounds: Arc::new(Rounds::new(Arc::clone(&deps.groups.clock))),
             deps,
@@ -98,6 +101,8 @@ impl Broker {
             claimants: 1.into(),
         });
         shared.spawn(Arc::clone(&shared.rounds).run());
+        shared.spawn(history::maintain(Arc::clone(&shared)));
+        shared.spawn(history::scrub_when_due(Arc::clone(&shared)));
         let args = Arc::clone(&shared);
         let spawned = ractor::Actor::spawn(None, ShardSupervisor, args).await;
         let (supervisor, running) = spawned.map_err(BuildError::Supervisor)?;
@@ -141,6 +146,7 @@ impl Broker {
             let unlike = lead.map_or_else(Vec::new, |lead| lead.unlike());
             let ledger = local.leader.as_ref().map(|leader| &leader.lead.ledger);
             let ephemeral_bytes = ledger.map_or(0, |ledger| ledger.total());
+            let tables = local.replica.archive.tables();
             let state = local.replica.read();
             // The group's applied index lags slightly behind the state machine.
             group.applied = state.applied().index;
@@ -153,6 +159,9 @@ impl Broker {
                 topics: state.topic_count(),
                 forgotten: state.trace_count(),
                 bytes: state.bytes(),
+                disk_bytes: tables.bytes(),
+                damage: local.replica.archive.damage().map(|damage| damage.why),
+                scrubbed_wall_ms: tables.through.map(|_| tables.scrubbed_wall_ms),
                 ephemeral_bytes,
                 chain: state.chain(),
                 checksums: StateChecksums {
@@ -186,18 +195,28 @@ impl Broker {
         self.shared.directory.all().into_iter().map(copy).collect()
     }
 
-    /// Returns the state of a shard, or `None` if it has no replica on this node.
+    /// Returns the topics of a shard a few at a time, or `None` if it has no replica on this node.
+    /// Entries that are applied meanwhile may be part of later topics only.
     #[must_use]
-    pub fn dump(&self, shard: ShardId) -> Option<ShardDump> {
-        let local = self.shared.directory.get(shard)?;
-        let (applied, chain, frozen) = {
-            let state = local.replica.read();
-            (state.applied().index, state.chain(), state.freeze())
-        };
-        Some(ShardDump {
-            applied,
-            chain,
-            topics: frozen.dump().collect(),
+    pub fn dump(&self, shard: ShardId) -> Option<BoxStream<'static, Result<TopicDump, String>>> {
+        let replica = self.shared.directory.get(shard)?.replica;
+        Some(dump::topics(replica))
+    }
+
+    /// Verifies the files of all local replicas, and erases from them and from the log what was
+    /// deleted or trimmed before the call. Returns the shards for which that failed, with the reasons.
+    pub fn scrub(&self) -> BoxFuture<'_, Vec<(ShardId, String)>> {
+        Box::pin(history::scrub_all(&self.shared))
+    }
+
+    /// Gives up the messages of a shard that no replica can read, so that readers get a `data_loss`
+    /// gap for them. Returns the number of affected topics.
+    pub fn accept_damage(&self, shard: ShardId) -> BoxFuture<'static, Result<u64, String>> {
+        let local = self.shared.directory.get(shard);
+        Box::pin(async move {
+            let local = local.ok_or("this node has no running replica of the shard")?;
+            let accepted = history::accept_damage(&local).await;
+            accepted.map_err(|fault| fault.to_string())
         })
     }
 

@@ -17,11 +17,12 @@ use crate::deliver::{AttachRequest, DeliveryLink, Shards};
 use crate::early::EarlyRequests;
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::{Leadership, redirect};
-use crate::machine::{Replica, ShardMachine};
+use crate::machine::ShardMachine;
 use crate::messages::Msg;
 use crate::options::BrokerDeps;
 use crate::pending::Pending;
 use crate::publish::Work;
+use crate::replica::Replica;
 
 /// A replica running on this node.
 #[derive(Clone)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use fanfare_consensus::{Group, Role};
 use fanfare_core::id::{ReplicaId, ShardId, Term};
-use fanfare_core::leader::Standing;
+use fanfare_core::leader::{Standing, refusals};
 use fanfare_core::link::Redirect;
 use fanfare_core::message::Draft;
 use fanfare_core::receipt::Receipt;
@@ -21,8 +21,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::fast_path::EphemeralFastPath;
 use crate::ledger::Ledger;
-use crate::machine::{Replica, ShardMachine};
+use crate::machine::ShardMachine;
 use crate::options::BrokerDeps;
+use crate::replica::Replica;
 use presence::Presence;
 
 /// A leadership. It starts once the replica has applied an entry of its own term.
@@ -46,6 +47,8 @@ pub(crate) struct Leadership {
     handing_over: AtomicBool,
     /// Set while the shard's replicas differ and no majority agrees. The shard must not serve then.
     halted: AtomicBool,
+    /// Set while the messages that the disk budget cannot trim exceed the shard's share.
+    is_history_full: AtomicBool,
     /// The replicas whose state differs from that of the majority.
     unlike: Mutex<Vec<ReplicaId>>,
     log_throttle: LogThrottle,
@@ -77,6 +80,7 @@ impl Leadership {
             running,
             handing_over: AtomicBool::new(false),
             halted: AtomicBool::new(false),
+            is_history_full: AtomicBool::new(false),
             unlike: Mutex::default(),
             log_throttle: LogThrottle::every(Duration::from_secs(60)),
         }
@@ -165,7 +169,18 @@ impl Leadership {
             has_majority: self.has_quorum_contact(),
             replicas_differ: self.is_halted(),
             has_room: self.has_room(),
+            history_limit: if self.is_history_full.load(Ordering::Relaxed) {
+                Some(refusals::history_full)
+            } else if self.replica.archive.storage.is_overloaded() {
+                Some(refusals::buffers_full)
+            } else {
+                None
+            },
         }
+    }
+
+    pub(crate) fn set_history_full(&self, is_full: bool) {
+        self.is_history_full.store(is_full, Ordering::Relaxed);
     }
 
     /// Returns a redirect to the current leader.

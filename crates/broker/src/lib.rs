@@ -3,13 +3,16 @@
 //!
 //! The algorithms are in `core` and Raft is in `consensus`. This crate carries out their decisions.
 
+mod archive;
 mod broker;
 mod confirm;
 mod deliver;
 mod directory;
+mod dump;
 mod early;
 mod fanout;
 mod fast_path;
+mod history;
 mod injected;
 mod leader_handle;
 mod leadership;
@@ -22,6 +25,7 @@ mod options;
 mod pending;
 mod presence_link;
 mod publish;
+mod replica;
 mod rounds;
 mod served;
 mod service;
@@ -33,6 +37,7 @@ mod successors;
 mod topic;
 mod watched;
 
-pub use broker::{Broker, BuildError, ShardDump, ShardStatus};
+pub use archive::verify_tables;
+pub use broker::{Broker, BuildError, ShardStatus};
 pub use metrics::Metrics;
 pub use options::{BrokerDeps, BrokerOptions};

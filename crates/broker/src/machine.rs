@@ -1,97 +1,32 @@
-//! The Raft state machine of a shard. It keeps `core`'s [`Shard`] behind a lock, encodes snapshots
-//! block by block, and notifies the leader's actor after each entry.
+//! The Raft state machine of a shard. It applies entries to its [`Replica`], encodes snapshots block
+//! by block, and notifies the leader's actor after each entry.
 
-use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_consensus::barrier::Barriers;
-use fanfare_consensus::{Codec, FrozenState, LogPosition, Malformed, StateMachine};
+use fanfare_consensus::{Codec, FrozenState, LogPosition, Malformed, StateFiles, StateMachine};
 use fanfare_core::checksums::{self, Mark};
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::injected::bug;
-use fanfare_core::shard::{At, Entry, Frozen, Outcome, Restore, Shard};
+use fanfare_core::name::TopicName;
+use fanfare_core::shard::{At, Entry, Flush, Frozen, Outcome, Restore};
+use fanfare_host::within;
 use fanfare_rpc::convert::stored;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
-use tokio::sync::watch;
+use fanfare_store::Access;
+use futures_util::future::BoxFuture;
 
+use crate::archive::{Fault, Reader};
 use crate::metrics::Metrics;
-use crate::options::BrokerDeps;
-use crate::watched::WatchedTopics;
-
-/// A replica's state, shared between the task that applies entries and the readers. The writer
-/// holds the lock for one entry, and a reader for one page.
-pub(crate) struct Replica {
-    /// The number of shards in the cluster.
-    shards: u32,
-    /// The maximum number of idempotency keys to remember.
-    keys: usize,
-    shard: RwLock<Shard>,
-    watched: RwLock<Option<Arc<WatchedTopics>>>,
-    applied: watch::Sender<u64>,
-    /// The most recent checksums at the indexes where all replicas record one, newest first.
-    marks: Mutex<VecDeque<Mark>>,
-    /// Set while the state differs from that of the other replicas and must not be read.
-    quarantined: AtomicBool,
-}
+use crate::replica::Replica;
 
 /// The number of checksums that a replica keeps, for comparison with replicas that lag.
 const MAX_MARKS: usize = 64;
-
-impl Replica {
-    /// Creates an empty replica for a cluster of `shards` shards that remembers up to `keys` keys.
-    pub(crate) fn new(shards: u32, keys: usize) -> Self {
-        Self {
-            shards,
-            keys,
-            shard: RwLock::new(Shard::new(shards).with_keys(keys)),
-            watched: RwLock::default(),
-            applied: watch::Sender::new(0),
-            marks: Mutex::default(),
-            quarantined: AtomicBool::new(false),
-        }
-    }
-
-    pub(crate) fn set_quarantined(&self, quarantined: bool) {
-        self.quarantined.store(quarantined, Ordering::Relaxed);
-    }
-
-    /// Returns whether reads should go to another replica.
-    pub(crate) fn is_quarantined(&self) -> bool {
-        self.quarantined.load(Ordering::Relaxed)
-    }
-
-    /// Returns the checksums to compare with other replicas: the current one, and up to `limit` from
-    /// the indexes where all replicas record one.
-    pub(crate) fn chains(&self, shard: &Shard, limit: usize) -> Vec<Mark> {
-        let now = Mark {
-            index: shard.applied().index,
-            chain: shard.chain(),
-        };
-        // Index 0 is reported both before and after the first entry. The chain tells the two apart,
-        // because it is 0 only before.
-        let now = Some(now).filter(|now| now.chain != 0);
-        let marks = self.marks.lock();
-        now.into_iter()
-            .chain(marks.iter().take(limit).copied())
-            .collect()
-    }
-
-    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Shard> {
-        self.shard.read()
-    }
-
-    /// Returns a receiver for the index of the last applied entry.
-    pub(crate) fn applied(&self) -> watch::Receiver<u64> {
-        self.applied.subscribe()
-    }
-
-    /// Sets the observer that is notified of each applied entry, or removes it with `None`.
-    pub(crate) fn watch(&self, watched: Option<Arc<WatchedTopics>>) {
-        *self.watched.write() = watched;
-    }
-}
+/// The longest time for which an entry waits for a flush, while the write buffers are full.
+const FLUSH_WAIT: Duration = Duration::from_secs(1);
 
 /// The state machine that a shard's Raft group replicates.
 pub(crate) struct ShardMachine {
@@ -102,13 +37,43 @@ pub(crate) struct ShardMachine {
 }
 
 impl ShardMachine {
-    pub(crate) fn new(deps: &BrokerDeps, ids: (ShardId, ReplicaId), replica: Arc<Replica>) -> Self {
+    pub(crate) fn new(
+        barriers: &Barriers,
+        ids: (ShardId, ReplicaId),
+        replica: Arc<Replica>,
+    ) -> Self {
         Self {
+            metrics: Arc::clone(&replica.archive.storage.metrics),
             replica,
             ids,
-            metrics: Arc::clone(&deps.metrics),
-            barriers: deps.barriers.clone(),
+            barriers: barriers.clone(),
         }
+    }
+
+    /// Rebuilds the rows that cannot be read, if there are any. This blocks.
+    pub(crate) fn salvage_rows(&self) -> Result<(), Fault> {
+        let archive = &self.replica.archive;
+        if archive
+            .tables()
+            .rows
+            .iter()
+            .any(|rows| rows.verify().is_err())
+        {
+            archive.salvage_rows(&|name| self.replica.read().ended(name))?;
+        }
+        Ok(())
+    }
+
+    /// Loads the rows of an entry. This blocks.
+    fn load(&self, entry: &Entry) -> Result<(), Fault> {
+        let Some((names, tables)) = self.replica.missing(entry.command.topics()) else {
+            return Ok(());
+        };
+        names.into_iter().try_for_each(|name| {
+            let row = Reader(&tables, Access::Disk).row(&name)?;
+            self.replica.shard.write().load(name, row);
+            Ok(())
+        })
     }
 }
 
@@ -160,33 +125,91 @@ impl StateMachine for ShardMachine {
             });
             marks.truncate(MAX_MARKS);
         }
+        self.replica.is_applying.store(false, Ordering::SeqCst);
+        self.replica.evict(&mut shard);
+        self.replica.account(&shard);
+        if bug("B23") {
+            *self.replica.archive.live_header.lock() = Some(Arc::new(shard.header()));
+        }
         drop(shard);
-        self.replica.applied.send_replace(at.index);
+        self.replica.archive.applied.send_replace(at.index);
         outcome
     }
 
+    fn prepare(&mut self, entry: &Entry) -> Option<BoxFuture<'static, io::Result<()>>> {
+        self.replica.is_applying.store(true, Ordering::SeqCst);
+        let missing = self.replica.missing(entry.command.topics());
+        let is_overloaded = self.replica.archive.storage.is_overloaded();
+        if missing.is_none() && !is_overloaded {
+            return None;
+        }
+        let names: Vec<TopicName> = missing.map(|(names, _)| names).unwrap_or_default();
+        let replica = Arc::clone(&self.replica);
+        Some(Box::pin(async move {
+            let storage = &replica.archive.storage;
+            if is_overloaded {
+                // Only a flush that is under way is awaited. The next may need this entry to end.
+                let mut flushes = storage.flushes.subscribe();
+                let ended = async { flushes.wait_for(|count| *count == 0).await.is_ok() };
+                within(&*storage.clock, FLUSH_WAIT, ended).await;
+            }
+            replica.load(names.iter(), true).await?;
+            Ok(())
+        }))
+    }
+
+    fn prepare_to_salvage(&mut self, entry: &Entry) -> io::Result<()> {
+        if let Err(Fault::Damaged(_)) = self.load(entry) {
+            self.salvage_rows()?;
+        }
+        Ok(self.load(entry)?)
+    }
+
+    fn files(&self) -> Option<Arc<dyn StateFiles>> {
+        Some(Arc::clone(&self.replica.archive) as Arc<dyn StateFiles>)
+    }
+
     fn freeze(&self) -> Box<dyn FrozenState> {
-        let blocks = self.replica.read().freeze();
+        let shard = self.replica.read();
         Box::new(FrozenShard {
-            blocks,
+            blocks: shard.freeze(),
+            flush: shard
+                .flush()
+                .map(|flush| (Arc::clone(&self.replica), flush)),
             sound: true,
         })
     }
 
     fn restore(&mut self, blocks: &mut dyn Iterator<Item = Bytes>) -> Result<(), Malformed> {
-        let Replica { shards, keys, .. } = *self.replica;
-        let mut restore = Restore::new(Shard::new(shards).with_keys(keys));
+        let replica = &self.replica;
+        let mut blocks = blocks.peekable();
+        let lists_tables =
+            |block: &Bytes| matches!(stored::tables::decode_tables(block), Ok(Some(_)));
+        let tables = blocks.next_if(lists_tables);
+        let mut restore = Restore::new(replica.empty_shard());
         for block in blocks {
             let block = stored::decode_block(&block).map_err(malformed)?;
             restore.take(&block).map_err(malformed)?;
         }
         let shard = restore.finish().map_err(malformed)?;
-        let index = shard.applied().index;
-        let mut replaced = self.replica.shard.write();
-        *replaced = shard;
-        self.replica.marks.lock().clear();
-        drop(replaced);
-        self.replica.applied.send_replace(index);
+        let (index, header) = (shard.applied().index, shard.header());
+        let commit = |switch_tables: &mut dyn FnMut()| {
+            let mut replaced = replica.shard.write();
+            *replaced = shard;
+            switch_tables();
+            replica.marks.lock().clear();
+            replica.account(&replaced);
+        };
+        match header.paging {
+            None => commit(&mut || ()),
+            Some(_) => {
+                let restored = replica
+                    .archive
+                    .restore(&tables.unwrap_or_default(), header, commit);
+                restored.map_err(malformed)?;
+            }
+        }
+        replica.archive.applied.send_replace(index);
         Ok(())
     }
 }
@@ -211,12 +234,13 @@ fn malformed(error: impl std::fmt::Display) -> Malformed {
 
 struct FrozenShard {
     blocks: Frozen,
+    flush: Option<(Arc<Replica>, Flush)>,
     sound: bool,
 }
 
 impl FrozenState for FrozenShard {
     fn next_block(&mut self) -> Option<Bytes> {
-        let block = self.blocks.next()?;
+        let block = self.blocks.next().filter(|_| self.sound)?;
         self.sound &= block.is_sound();
         self.sound.then(|| stored::encode_block(&block))
     }
@@ -224,20 +248,26 @@ impl FrozenState for FrozenShard {
     fn is_sound(&self) -> bool {
         self.sound
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_empty_replica_reports_no_checksum() {
-        let replica = Replica::new(4, 10);
-        assert_eq!(replica.chains(&replica.read(), 1), []);
-        // Apply the first entry of a log.
-        replica.shard.write().pass(At::default());
-        let marks = replica.chains(&replica.read(), 1);
-        assert_eq!(marks.len(), 1);
-        assert_eq!(marks[0].index, 0);
+    fn take_flush(&mut self) -> Option<fanfare_consensus::Flush> {
+        let (replica, flush) = self.flush.take()?;
+        let mut topics = flush.rows.iter().filter_map(|(_, topic)| topic.as_ref());
+        self.sound = topics.all(|topic| topic.history().is_sound());
+        // Without a flush and without blocks, the checkpoint fails as corrupt.
+        self.sound.then_some(Box::new(move |write_checkpoint| {
+            let flushes = &replica.archive.storage.flushes;
+            flushes.send_modify(|count| *count += 1);
+            let flushed = replica
+                .archive
+                .flush(&flush, write_checkpoint, |switch_tables| {
+                    let mut shard = replica.shard.write();
+                    switch_tables();
+                    shard.flushed(&flush);
+                    replica.evict(&mut shard);
+                    replica.account(&shard);
+                });
+            flushes.send_modify(|count| *count -= 1);
+            flushed
+        }))
     }
 }

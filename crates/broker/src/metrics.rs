@@ -70,6 +70,16 @@ pub struct Metrics {
     pub budget_trims: Counter,
     /// Messages that those trims dropped before their retention rules required it (C16).
     pub budget_trimmed: Counter,
+    /// Bytes written to files of rows and messages.
+    pub history_written: Counter,
+    /// Bytes of rows and messages received from other replicas.
+    pub history_received: Counter,
+    /// Reads that the cache could not serve.
+    pub cold_reads: Counter,
+    /// Damaged places found in those files.
+    pub bad_blocks: Counter,
+    /// Damaged places that were replaced with the data of other replicas.
+    pub healed_blocks: Counter,
     /// Replicas found to differ from their shard's majority.
     pub diverged: Counter,
     /// Local replicas whose retained messages were corrupted in memory.

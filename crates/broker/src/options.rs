@@ -73,8 +73,13 @@ pub struct BrokerOptions {
     /// The maximum bytes of drafts in flight per shard. Further drafts are refused as overloaded.
     /// Default: 8 MiB.
     pub shard_bytes: usize,
-    /// The maximum bytes of history across all shards on this node. Default: 1 GiB.
+    /// The maximum bytes of history in memory, across all shards on this node. Default: 1 GiB.
     pub history_budget: u64,
+    /// The time between scrubs. Default: 7 days.
+    pub scrub_every: Duration,
+    /// The bytes a second that this node fetches from other replicas, and also that it scrubs.
+    /// Default: 64 MiB.
+    pub copy_rate: u64,
     /// The memory limit for presence members in the shards that this node leads. Member lists have
     /// a separate limit of the same size. Default: 64 MiB.
     pub presence_bytes: u64,
@@ -97,6 +102,8 @@ impl Default for BrokerOptions {
         Self {
             shard_bytes: 8 << 20,
             history_budget: 1 << 30,
+            scrub_every: Duration::from_secs(7 * 86_400),
+            copy_rate: 64 << 20,
             presence_bytes: presence::DEFAULT_BYTES,
             shard_keys: Dedup::MAX_ROWS,
             linger: Duration::from_secs(60),

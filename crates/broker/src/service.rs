@@ -1,6 +1,9 @@
 //! The broker's implementation of [`Peer`]. It routes requests from the local edge and from other
 //! nodes to their shards.
 
+mod deletion;
+mod describe;
+mod pages;
 mod topics;
 
 use std::sync::Arc;
@@ -23,20 +26,24 @@ use fanfare_core::position::Position;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_core::shard::{Command, Entry, Outcome, RuleChange, Toll, Unreadable};
+use fanfare_core::shard::{Command, Entry, Outcome, Reading, Shard, Toll, Unreadable};
 use fanfare_rpc::peer::{Peer, Read};
-use fanfare_rpc::topics::{TopicCommand, TopicRow};
+use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::archive::{Fault, Reader};
 use crate::deliver::{DeliveryLink, Shards};
-use crate::directory::{Directory, LocalReplica};
+use crate::directory::Directory;
 use crate::leader_handle::LeaderHandle;
+use crate::leadership::Leadership;
 use crate::pending::{Pending, Reply};
 use crate::presence_link::PresenceLink;
 use crate::publish::PublishLink;
+use crate::replica::Replica;
 use crate::shared::Shared;
 use fanfare_host::Gauge;
+use pages::page;
 
 /// The capacity of a link's response channel, in addition to the link's own buffer.
 const LINK_CHANNEL_CAPACITY: usize = 256;
@@ -46,8 +53,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The polling interval while waiting for the head of an ephemeral stream to advance.
 const EPHEMERAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The maximum messages and bytes per page, regardless of the request.
-const MAX_PAGE: (u32, u64) = (1_000, 1 << 20);
 
 /// This node's broker as a peer.
 pub(crate) struct Service {
@@ -197,16 +202,26 @@ impl Peer for Service {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let leader = local_leader(&shared.directory, shard)?;
-            let payload_limit = shared.deps.view.borrow().payload_limit;
-            topics::execute(&leader, payload_limit, command).await
+            let view = Arc::clone(&shared.deps.view.borrow());
+            let mut rows = topics::execute(&leader, &view, command).await?;
+            topics::add_pattern_rules(&mut rows, &view);
+            Ok(rows)
         })
     }
 
-    fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll> {
+    fn delete_messages(&self, shard: ShardId, deletion: Deletion) -> Read<u64> {
+        let shared = Arc::clone(&self.shared);
+        Box::pin(async move {
+            let leader = local_leader(&shared.directory, shard)?;
+            deletion::execute(&leader, deletion).await
+        })
+    }
+
+    fn weigh(&self, shard: ShardId, change: Preview) -> Read<Toll> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let leader = confirmed_leader(&shared.directory, shard).await?;
-            Ok(topics::weigh(&leader.lead, &change).await)
+            describe::weigh(&leader.lead, &change).await
         })
     }
 }
@@ -264,11 +279,14 @@ async fn resume_one(
         // Polls get an older head for a topic that does not exist, so that caches can share the
         // response. That head would never reach a position that a session was given.
         let cacheable = *poll && request.min_position.is_none();
-        let read = in_shard(topic).and_then(|()| {
-            lead.replica
-                .read()
-                .resume_from(topic, *since, cacheable, lead.term)
-        });
+        let (since, term) = (*since, lead.term);
+        let read = query(
+            &lead.replica,
+            topic,
+            |shard| shard.resume_from(topic, since, cacheable, term),
+            move |reading, files| reading.resume_from(files, since, term),
+        );
+        let read = read.await.map_err(|fault| unreadable(lead, &fault))?;
         // Ephemeral messages do not go through the log, so such a stream must be polled.
         let ephemeral = matches!(read, Err(Unreadable::Ephemeral));
         let resumed = match read {
@@ -278,7 +296,7 @@ async fn resume_one(
                 Some(read_through_actor(leader, |reply| Pending::Resume(request, reply)).await?)
             }
             Err(Unreadable::TopicNotFound) => return Err(not_found(&request.topic)),
-            Err(Unreadable::NotBegun) => None,
+            Err(Unreadable::NotBegun | Unreadable::NotLoaded | Unreadable::OnDisk) => None,
         };
         let low = |head: Position| request.min_position.is_some_and(|min| head < min);
         if let Some(resumed) = resumed.filter(|resumed| !low(resumed.head)) {
@@ -327,75 +345,23 @@ fn read_timed_out() -> ReadError {
     refused(Code::NotReady, "the topic did not respond in time")
 }
 
-/// Treats `$members` topics as ephemeral. The shard's state does not contain them, and would report
-/// them as not created yet.
-fn in_shard(topic: &TopicName) -> Result<(), Unreadable> {
+/// Returns the error for a read that the leader's files could not serve.
+fn unreadable(lead: &Leadership, fault: &Fault) -> ReadError {
+    fault.to_reader(!lead.group.is_alone())
+}
+
+/// Like [`Replica::query`], but treats `$members` topics as ephemeral. The shard's state does not
+/// contain them, and would report them as not created yet.
+async fn query<T: Send + 'static>(
+    replica: &Replica,
+    topic: &TopicName,
+    in_memory: impl FnOnce(&Shard) -> Result<T, Unreadable>,
+    on_disk: impl Fn(&Reading, &Reader<'_>) -> Result<T, Fault> + Send + 'static,
+) -> Result<Result<T, Unreadable>, Fault> {
     match topic.is_members() {
-        true => Err(Unreadable::Ephemeral),
-        false => Ok(()),
+        true => Ok(Err(Unreadable::Ephemeral)),
+        false => replica.query(topic, in_memory, on_disk).await,
     }
-}
-
-/// Reads a page from the local replica. Only the leader can tell whether a position that the
-/// replica has not reached exists.
-async fn page(
-    local: &LocalReplica,
-    serving: Option<LeaderHandle>,
-    request: PageRequest,
-    redirect: Redirect,
-) -> Result<Page, ReadError> {
-    let PageRequest { topic, after, .. } = &request;
-    let (limit, bytes) = (request.limit.min(MAX_PAGE.0), request.bytes.min(MAX_PAGE.1));
-    let read =
-        || in_shard(topic).and_then(|()| local.replica.read().page(topic, *after, limit, bytes));
-    let ahead = |page: &Page| page.gap.is_none() && *after > page.head;
-    let leader = || serving.as_ref().ok_or(ReadError::Reroute(redirect));
-    match read() {
-        Ok(page) if !ahead(&page) => return Ok(page),
-        Err(Unreadable::Ephemeral) => {
-            let request = PageRequest {
-                limit,
-                bytes,
-                ..request
-            };
-            return ephemeral_page(leader()?, request).await;
-        }
-        Err(Unreadable::NotBegun) => return Err(ReadError::Reroute(redirect)),
-        // A lagging replica or a deposed leader may not have the topic or position yet.
-        Ok(_) | Err(Unreadable::TopicNotFound) => {}
-    }
-    let leader = leader()?;
-    confirm(leader).await?;
-    let mut page = read().map_err(|why| match why {
-        Unreadable::TopicNotFound => not_found(topic),
-        Unreadable::Ephemeral | Unreadable::NotBegun => ReadError::Reroute(redirect),
-    })?;
-    if ahead(&page) {
-        let gap = Gap::new(GapReason::PositionAhead, *after, page.head);
-        record_position_ahead(leader, topic, gap);
-        page.gap = Some(gap);
-    }
-    Ok(page)
-}
-
-/// Reads a page of an ephemeral stream. If the position is ahead of the head, confirms the
-/// leadership with a majority and reads again (C17).
-async fn ephemeral_page(leader: &LeaderHandle, request: PageRequest) -> Result<Page, ReadError> {
-    let once = || read_through_actor(leader, |reply| Pending::Page(request.clone(), reply));
-    let first = once().await?;
-    let ahead = |page: &Page| {
-        page.gap
-            .filter(|gap| gap.reason == GapReason::PositionAhead)
-    };
-    if ahead(&first).is_none() {
-        return Ok(first);
-    }
-    confirm(leader).await?;
-    let page = once().await?;
-    if let Some(gap) = ahead(&page) {
-        record_position_ahead(leader, &request.topic, gap);
-    }
-    Ok(page)
 }
 
 /// Records a request for a position beyond the head of a confirmed leader (C17). Each one is
@@ -425,6 +391,9 @@ async fn change(leader: &LeaderHandle, command: Command) -> Result<Outcome, Read
         let code = Code::StorageFull;
         return Err(refused(code, code.title()));
     }
+    // A replica that cannot read the row of an entry stops, so such an entry is not proposed.
+    let loaded = lead.replica.load(command.topics(), false).await.map(drop);
+    loaded.map_err(|fault| unreadable(lead, &fault))?;
     let entry = Entry {
         running_ms: lead.running_ms(),
         command,

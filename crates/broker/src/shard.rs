@@ -12,8 +12,9 @@ mod proposing;
 use std::sync::Arc;
 
 use fanfare_consensus::ProposeError;
-use fanfare_core::leader::{BatchEnd, Decision, Drafts, Handover, Response, Ticket as _};
+use fanfare_core::leader::{BatchEnd, Decision, Drafts, Handover, Response, Ticket as _, refusals};
 use fanfare_core::link::Verdict;
+use fanfare_core::name::TopicName;
 use fanfare_core::shard::Outcome;
 use fanfare_host::Tasks;
 use ractor::{Actor, ActorProcessingErr, SupervisionEvent};
@@ -81,6 +82,7 @@ impl Actor for ShardActor {
             tasks.clone(),
         ));
         tasks.spawn(Arc::clone(&lead).run_presence_timers());
+        tasks.spawn(crate::history::sweep::run(Arc::clone(&lead)));
         let mut state = State {
             drafts: Drafts::new(lead.term, lead.group.largest_entry()),
             topics: ActiveTopics::new(Arc::clone(&lead), watched, tasks.clone()),
@@ -176,6 +178,11 @@ impl State {
     }
 
     async fn on_drafts(&mut self, works: Vec<Work>, me: &ShardRef) {
+        if works.len() > 1 {
+            // This reads the missing rows together. A failure is reported for each draft below.
+            let topics = works.iter().map(topic_of);
+            drop(self.lead.replica.load(topics, true).await);
+        }
         let mut conditions = None;
         for work in works {
             if self.handover.is_under_way() && !work.ticket.must_reroute() {
@@ -186,9 +193,13 @@ impl State {
             let lead = &self.lead;
             let (now, standing) =
                 conditions.get_or_insert_with(|| (lead.clock.now(), lead.standing()));
-            let decision = {
-                let shard = lead.replica.read();
-                self.drafts.admit(work, *now, standing, &shard)
+            let decision = match lead.replica.read_urgently(&work.draft.topic).await {
+                Ok(shard) => self.drafts.admit(work, *now, standing, &shard),
+                Err(_) if work.ticket.must_reroute() => Some(Decision::Reroute(work)),
+                Err(_) => {
+                    work.ticket.refuse(refusals::row_unreadable());
+                    continue;
+                }
             };
             match decision {
                 Some(decision) => {
@@ -352,6 +363,10 @@ impl State {
         self.end_handover(redirect);
         self.topics.close(redirect);
     }
+}
+
+fn topic_of(work: &Work) -> &TopicName {
+    &work.draft.topic
 }
 
 fn end(Response { work, verdict }: Response<Ticket>) {

@@ -27,14 +27,15 @@ use crate::confirm::Confirmer;
 use crate::directory::LocalReplica;
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
-use crate::machine::{EntryCodec, Replica, ShardMachine};
+use crate::machine::{EntryCodec, ShardMachine};
 use crate::messages;
+use crate::replica::Replica;
 use crate::shard::{self, ShardActor};
 use crate::shared::Shared;
 use crate::snapshots::Snapshots;
 use divergence::DivergenceTracker;
 use repair::{create_repaired_replica, drop_source};
-use triggers::{find_stored, follow_role, follow_view, tick};
+use triggers::{find_stored, follow_buffers, follow_role, follow_view, tick};
 
 pub(crate) type ShardsRef = ActorRef<Msg>;
 
@@ -64,6 +65,8 @@ pub(crate) enum Msg {
     Damaged(ShardId, ReplicaId, Option<TopicName>),
     /// The replicas that had data on disk when the node started.
     Stored(Vec<(ShardId, ReplicaId)>),
+    /// The write buffers have reached their limit.
+    BuffersFull,
     /// A snapshot has been written or has failed.
     Written(Result<u64, SnapshotError>),
     /// A replica has stopped permanently.
@@ -121,6 +124,7 @@ impl Actor for ShardSupervisor {
         follow_view(&shared, &me);
         tick(&shared, &me);
         find_stored(&shared, &me);
+        follow_buffers(&shared, &me);
         divergence::verify(&shared, &me);
         let mut state = State {
             shared,
@@ -159,6 +163,7 @@ impl Actor for ShardSupervisor {
             Msg::Moved(shard, taken) => state.on_moved(shard, taken, &me),
             Msg::Damaged(shard, id, topic) => state.on_damaged(shard, id, topic.as_ref(), &me),
             Msg::Stored(replicas) => state.stored = replicas,
+            Msg::BuffersFull => state.on_buffers_full(&me),
             Msg::Written(written) => state.on_written(&written, &me),
             Msg::Retired(shard, id) => state.on_retired(shard, id, &me),
             Msg::Shutdown(done) => state.shutdown(done),
@@ -224,13 +229,14 @@ impl State {
     fn start(&mut self, view: &View, shard: ShardId, id: ReplicaId, me: &ShardsRef) {
         self.placed.insert(shard, id);
         let shards = u32::try_from(view.shards.len()).unwrap_or(u32::MAX);
-        let replica = Arc::new(Replica::new(shards, self.shared.deps.options.shard_keys));
         let (shared, me) = (Arc::clone(&self.shared), me.clone());
+        let keys = shared.deps.options.shard_keys;
+        let replica = Arc::new(Replica::new(shards, keys, &shared.storage));
         let config = GroupConfig::new(GroupId::Shard(shard), id);
         let config = config.with_election_timeout(shared.deps.options.election);
         let repair = view.shard(shard).and_then(|row| row.repaired);
         let repair = repair.filter(|repaired| repaired.to == id);
-        let machine = ShardMachine::new(&shared.deps, (shard, id), Arc::clone(&replica));
+        let machine = ShardMachine::new(&shared.deps.barriers, (shard, id), Arc::clone(&replica));
         let start = async move {
             if let Some(repaired) = repair {
                 create_repaired_replica(&shared, shard, repaired, shards).await?;
@@ -270,7 +276,10 @@ impl State {
     ) {
         let group = match started {
             Ok(group) => group,
-            Err(error) => return self.on_start_failed(shard, id, &error, me),
+            Err(error) => {
+                self.replace_if_rows_are_damaged(shard, id, &replica);
+                return self.on_start_failed(shard, id, &error, me);
+            }
         };
         if self.stopping {
             let tasks = self.shared.deps.tasks();

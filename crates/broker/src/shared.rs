@@ -8,6 +8,7 @@ use fanfare_core::id::NodeId;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::archive::Storage;
 use crate::directory::Directory;
 use crate::options::BrokerDeps;
 use crate::rounds::Rounds;
@@ -16,6 +17,9 @@ use crate::rounds::Rounds;
 pub(crate) struct Shared {
     pub(crate) deps: Arc<BrokerDeps>,
     pub(crate) directory: Arc<Directory>,
+    pub(crate) storage: Arc<Storage>,
+    /// Held during a scrub.
+    pub(crate) scrubbing: tokio::sync::Mutex<()>,
     pub(crate) rounds: Arc<Rounds>,
     /// Cancelled at shutdown, to stop the watch and tick tasks and the readers of publish links.
     pub(crate) stop: CancellationToken,

@@ -174,6 +174,10 @@ impl WatchedTopics {
         self.state.lock().watchers.insert(topic, watcher);
     }
 
+    pub(crate) fn has(&self, topic: &TopicName) -> bool {
+        self.state.lock().watchers.contains_key(topic)
+    }
+
     pub(crate) fn unwatch(&self, topic: &TopicName) {
         self.state.lock().watchers.remove(topic);
     }
@@ -198,6 +202,11 @@ impl WatchedTopics {
                 if let Some(reader) = watcher {
                     reader.notifier.notify();
                 }
+            }
+        }
+        for topic in &effects.erased {
+            if let Some(Some(reader)) = state.watchers.get(topic) {
+                reader.notifier.notify();
             }
         }
         for (topic, messages) in &effects.placed {

@@ -3,6 +3,7 @@
 mod bench;
 mod cluster;
 mod diagnostics;
+mod message;
 mod monitoring;
 mod presence;
 mod token;
@@ -19,6 +20,7 @@ use fanfare_server::config;
 pub use bench::*;
 pub use cluster::*;
 pub use diagnostics::*;
+pub use message::*;
 pub use monitoring::*;
 pub use presence::*;
 pub use token::*;
@@ -52,6 +54,7 @@ pub enum Command {
     Sub(Subscribe),
     Members(Members),
     Topic(Topic),
+    Message(Message),
     Token(Tokens),
     Backup(Backup),
     Restore(Restore),
@@ -352,8 +355,9 @@ pub struct Subscribe {
     #[arg(long, default_value = "ws", value_delimiter = ',')]
     pub transport: Vec<String>,
     /// Start position: `latest`; `first` (the topic's first message, with a gap if it is no longer
-    /// retained); `earliest` (the oldest retained message); `last:N`; or a position such as `7-42`
-    /// to start after. Specify it once for all topics, or once per topic, in the same order.
+    /// retained); `earliest` (the oldest retained message); `last:N`; a time such as
+    /// `time:2026-03-01T10:15:30Z`; or a position such as `7-42` to start after. Specify it once
+    /// for all topics, or once per topic, in the same order.
     #[arg(long, default_value = "latest")]
     pub from: Vec<String>,
     /// Save the position in this file, and resume from it on the next run.

@@ -1,5 +1,5 @@
-//! Asks for confirmation before a destructive operation. Scripts are not prompted; they get a
-//! report afterwards.
+//! Asks for confirmation before a destructive operation. Scripts are not prompted: they get a
+//! report afterwards, or must pass `--yes` to delete in bulk.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -41,6 +41,16 @@ pub async fn confirm(act: &str, yes: bool) -> Result<(), Failure> {
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
         _ => Err(Failure::Unsuccessful("nothing was changed".to_owned())),
+    }
+}
+
+/// Like [`confirm`], for an act that is too large to carry out unasked: it fails without a terminal.
+pub async fn require_confirmation(act: &str) -> Result<(), Failure> {
+    match is_interactive(false) {
+        true => confirm(act, false).await,
+        false => Err(Failure::Usage(format!(
+            "{act}. There is no terminal to confirm that, so nothing was changed: add --yes"
+        ))),
     }
 }
 

@@ -2,7 +2,6 @@
 //! `fanfare restore`.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use fanfare_client::{
     Admin, AdminError, PatternRules, Received, RuleLayer, TopicPattern, TopicRow,
@@ -12,42 +11,36 @@ use serde_json::json;
 
 use crate::args::Backup;
 use crate::ask::count;
-use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, or_usage_error};
-use crate::topic::rules_json;
+use crate::progress::Progress;
+use crate::scan::{self, Page, Topics};
+use crate::topic::{default_layer, defaults, rules_json};
 use crate::{connection, output};
 
 pub fn run(args: &Backup) -> Result<(), Failure> {
     let pattern = args.pattern.as_deref().map(str::parse::<TopicPattern>);
     let pattern = or_usage_error("PATTERN", pattern.transpose())?;
     connection::run_admin(&args.connection, async |machine, admin| {
-        // An export can take hours, so one lost response must not end it.
-        let client = RetryingAdmin {
-            admin,
-            clock: machine.clock,
-            limit: RETRY_TIMEOUT,
-        };
+        let client = scan::client(machine, admin);
         let mut export = Export {
             table: client.call(table).await?,
             ..Export::default()
         };
+        export.defaults()?;
         if pattern.is_none() {
             export.all_rules()?;
         }
-        let mut token = Some(String::new());
-        while let Some(page) = token {
-            let listed = client.call(async |admin| admin.topic_rows(pattern.as_ref(), &page).await);
-            let (rows, next) = listed.await?;
-            for row in rows.iter().filter(|row| !row.info.name.is_system()) {
-                export.topic(&client, row).await?;
-            }
-            token = next;
+        let mut progress = Progress::start(&client.clock);
+        let mut topics = Topics::new(&client, pattern.as_ref());
+        while let Some(rows) = topics.next_page().await? {
+            let write = async |page: Page<'_>| {
+                export.page(&page)?;
+                progress.update(|| export.describe());
+                Ok(())
+            };
+            scan::for_each_page(&client, &rows, write).await?;
         }
-        let (topics, messages) = (
-            count(export.topics, "topic"),
-            count(export.messages, "message"),
-        );
-        output::note(&format!("exported {messages} of {topics}"));
+        output::note(&export.describe());
         let named = pattern.as_ref().and_then(TopicPattern::topic);
         if let (0, Some(name)) = (export.topics, named) {
             return Err(Failure::Unsuccessful(format!(
@@ -62,12 +55,10 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
     })
 }
 
-/// How long a request is retried during an outage.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Fetches the cluster's pattern rules.
+/// Fetches the cluster's defaults and pattern rules.
 pub async fn table(admin: &Admin) -> Result<RuleTable, AdminError> {
     let mut table = RuleTable::default();
+    table.defaults = default_layer::current(admin).await?;
     for (pattern, rules) in admin.patterns().await? {
         // The cluster's table has the same capacity, so every pattern fits.
         let _fits = table.put(pattern, rules);
@@ -87,6 +78,16 @@ struct Export {
 }
 
 impl Export {
+    /// Writes the defaults if an operator has changed them. Other backups stay readable for older
+    /// releases, which do not know this type of line.
+    fn defaults(&self) -> Result<(), Failure> {
+        if !defaults::are_changed(&self.table.defaults) {
+            return Ok(());
+        }
+        let rules = rules_json(&self.table.defaults.clone().into());
+        output::line(&json!({ "type": "defaults", "rules": rules }).to_string())
+    }
+
     fn all_rules(&mut self) -> Result<(), Failure> {
         let patterns = self.table.patterns().map(|(pattern, _)| pattern.clone());
         let patterns: Vec<TopicPattern> = patterns.collect();
@@ -106,7 +107,8 @@ impl Export {
         output::line(&line.to_string())
     }
 
-    async fn topic(&mut self, client: &RetryingAdmin, row: &TopicRow) -> Result<(), Failure> {
+    /// Writes the rules that apply to a topic.
+    fn topic(&mut self, row: &TopicRow) -> Result<(), Failure> {
         let name = &row.info.name;
         self.topics += 1;
         if let Some(pattern) = self.table.pattern_of(name).cloned() {
@@ -117,29 +119,32 @@ impl Export {
             let line = json!({ "type": "topic", "topic": name.as_str(), "own": own });
             output::line(&line.to_string())?;
         }
-        let (mut after, head) = (row.info.start.before(), row.info.head);
-        while after < head {
-            let page = client.call(async |admin| admin.read(name, after, 1_000).await);
-            let (items, next) = page.await?;
-            if items.is_empty() {
-                return Ok(());
-            }
-            for item in items {
-                self.item(&item)?;
-            }
-            after = next;
-        }
         Ok(())
     }
 
-    fn item(&mut self, item: &Received) -> Result<(), Failure> {
-        match item {
-            Received::Message(_) => self.messages += 1,
-            Received::Gap(_) => self.gaps += 1,
-            Received::Other(_) => {}
+    fn page(&mut self, page: &Page<'_>) -> Result<(), Failure> {
+        if page.is_first {
+            self.topic(page.row)?;
         }
-        let mut line = Vec::new();
-        item.put(&mut line);
-        output::line(&String::from_utf8_lossy(&line))
+        let mut lines = Vec::new();
+        for item in &page.items {
+            match item {
+                Received::Message(_) => self.messages += 1,
+                // The gap stays in the backup, so that every position is accounted for.
+                Received::Gap(gap) => self.gaps += u64::from(!gap.reason.is_deleted()),
+                Received::Other(_) => {}
+            }
+            item.put(&mut lines);
+            lines.push(b'\n');
+        }
+        match lines.strip_suffix(b"\n") {
+            Some(lines) => output::line(&String::from_utf8_lossy(lines)),
+            None => Ok(()),
+        }
+    }
+
+    fn describe(&self) -> String {
+        let messages = count(self.messages, "message");
+        format!("exported {messages} of {}", count(self.topics, "topic"))
     }
 }

@@ -1,9 +1,12 @@
 //! `fanfare cluster`: dispatches the subcommands, and implements `init` and `status`.
 
 mod cert;
+mod damage;
 mod nodes;
 mod repair;
+mod scrub;
 mod show;
+mod storage;
 mod upgrade;
 
 use std::time::Duration;
@@ -28,6 +31,7 @@ pub fn run(args: &Cluster) -> Result<(), Failure> {
         ClusterCommand::Transfer(args) => nodes::transfer(args),
         ClusterCommand::Upgrade(args) => upgrade::run(args),
         ClusterCommand::Repair(args) => repair::run(args),
+        ClusterCommand::Scrub(args) => scrub::run(args),
         ClusterCommand::Cert(args) => cert::run(args),
     }
 }

@@ -82,6 +82,18 @@ fn first_problem(survey: &Survey) -> Option<String> {
             let mut shards = overview.shards.iter().enumerate();
             shards.find_map(|(id, shard)| shard_problem(overview, id, shard, wanted))
         })
+        .or_else(|| damage_problem(survey))
+}
+
+/// Checks for damage that is not healed yet, because the next node to stop may have the only sound
+/// copy. A single node has nothing to wait for.
+fn damage_problem(survey: &Survey) -> Option<String> {
+    storage_nodes(&survey.overview).nth(1)?;
+    survey.storage.iter().find_map(|(node, storage)| {
+        let (shard, detail) = storage.damage.first()?;
+        let on = name_of(&survey.overview, *node);
+        Some(format!("shard {shard} on {on} is damaged: {detail}"))
+    })
 }
 
 fn node_problem(survey: &Survey, node: &NodeOverview) -> Option<String> {

@@ -55,6 +55,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         workers: workers(usize::from(args.nodes)),
         grace: Duration::from_secs(3),
         history_budget: None,
+        history_disk: None,
         election: Some(ELECTION_TIMEOUT),
         logs: None,
         spare: 0,

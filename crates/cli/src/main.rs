@@ -24,13 +24,16 @@ mod failure;
 mod health;
 mod manual;
 mod members;
+mod message;
 mod node;
 mod output;
 mod paint;
 mod port;
+mod progress;
 mod publish;
 mod restore;
 mod runtime;
+mod scan;
 mod serve;
 mod sessions;
 mod subscribe;
@@ -78,6 +81,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Sub(args) => subscribe::run(args),
         Command::Members(args) => members::run(&args),
         Command::Topic(args) => topic::run(args.command),
+        Command::Message(args) => message::run(&args.command),
         Command::Token(args) => token::run(args.command),
         Command::Backup(args) => backup::run(&args),
         Command::Restore(args) => restore::run(&args),

@@ -1,6 +1,7 @@
 //! `fanfare restore`: publishes the output of `fanfare backup` or `fanfare sub --json`, skipping
 //! messages that already exist.
 
+mod report;
 mod topic_state;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -10,32 +11,41 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_client::{
-    AdminError, Code, ContentType, Draft, Pending, Position, PublishOptions, Publisher, Received,
+    AdminError, Code, ContentType, Draft, EventName, Pending, PublishOptions, Publisher, Received,
     ReceivedMessage, RuleChange, RuleLayer, TopicName, TopicPattern,
 };
 use fanfare_core::rule::RuleTable;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::io::AsyncRead;
 
 use crate::args::Restore;
 use crate::ask::count;
 use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal, or_usage_error};
+use crate::progress::Progress;
 use crate::text::Lines;
 use crate::{backup, connection, output, token, topic};
+use report::{Report, Row};
 use topic_state::{Decision, TopicState};
 
 /// Maximum number of unacknowledged messages.
 const MAX_PENDING: usize = 256;
+/// The same after a payload above the usual limit, so that a node's queue for a shard holds them.
+const MAX_PENDING_LARGE: usize = 4;
 /// Interval between notes about a stall.
 const STALL_NOTE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of messages at each end of a topic that are compared with the backup.
 const COMPARED_MESSAGES: u32 = 100;
+/// When this many topics, or fingerprints of their messages, are in memory, those topics are
+/// reported and forgotten. A backup has each topic in one piece, and the output of `fanfare sub`
+/// mixes far fewer.
+const MAX_OPEN_TOPICS: usize = 50_000;
+const MAX_FINGERPRINTS: usize = 1_000_000;
 
 pub fn run(args: &Restore) -> Result<(), Failure> {
     let endpoints = connection::endpoints(&args.connection)?;
     let only = args.topic.iter().map(|raw| topic::pattern(raw));
-    let only = only.collect::<Result<_, _>>()?;
+    let only: Vec<_> = only.collect::<Result<_, _>>()?;
     connection::run_admin(&args.connection, async |machine, admin| {
         let by = machine.tokens.token(false).await;
         let clock = machine.clock.clone();
@@ -47,7 +57,9 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         let mut run = Run {
             table: backup::table(&admin).await?,
             args,
+            unmatched: only.clone(),
             only,
+            progress: Progress::start(&clock),
             by,
             client: RetryingAdmin {
                 admin,
@@ -56,6 +68,9 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             },
             publisher,
             topics: BTreeMap::new(),
+            fingerprints: 0,
+            messages: 0,
+            report: Report::default(),
             pending: VecDeque::new(),
         };
         let read = if args.file == "-" {
@@ -72,45 +87,33 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         while !run.pending.is_empty() {
             run.outcome().await;
         }
-        if read.is_err() && run.topics.is_empty() {
+        if read.is_err() && run.topics.is_empty() && run.report.topics == 0 {
             return read;
         }
         // Also report the messages that were restored before an unreadable line.
-        let ended = run.end();
+        let ended = run.end().await;
         read.and(ended)
     })
-}
-
-/// The state and the results of restoring one topic.
-#[derive(Default)]
-struct Row {
-    state: TopicState,
-    /// Messages that were already published.
-    there: u64,
-    /// How many of those have since expired under the topic's retention rules.
-    gone: u64,
-    restored: u64,
-    /// Messages that were skipped, for example because the topic has other messages or no room.
-    left: u64,
-    why: Option<Decision>,
-    /// The error, if a publish failed or the topic could not be created.
-    failed: Option<String>,
-    /// The first and the last new position.
-    at: Option<(Position, Position)>,
-    /// True if a retried message was stored after a later one.
-    mixed: bool,
 }
 
 struct Run<'a> {
     args: &'a Restore,
     /// The topics to restore. If empty, all are restored.
     only: Vec<TopicPattern>,
+    /// Those of `only` that no reported topic has matched.
+    unmatched: Vec<TopicPattern>,
     /// The subject of this command's token, which becomes the author of the messages.
     by: Option<Arc<str>>,
     client: RetryingAdmin,
     publisher: Publisher,
     table: RuleTable,
+    /// The topics that have not been reported yet, and the number of fingerprints that they hold.
     topics: BTreeMap<TopicName, Row>,
+    fingerprints: usize,
+    /// The number of messages that have been read.
+    messages: u64,
+    report: Report,
+    progress: Progress,
     pending: VecDeque<(TopicName, Pending)>,
 }
 
@@ -125,11 +128,20 @@ impl Run<'_> {
             if line.trim_ascii().is_empty() {
                 continue;
             }
+            self.progress.update(|| {
+                let topics = count(self.report.topics + self.topics.len() as u64, "topic");
+                format!("read {} of {topics}", count(self.messages, "message"))
+            });
             let text = String::from_utf8_lossy(&line);
             let read = Received::read(&text);
             let read = read.map_err(|e| Failure::Usage(unreadable(number, &line, &e)))?;
             match read {
                 Received::Message(message) => self.message(message).await?,
+                Received::Gap(gap) if gap.reason.is_deleted() => {
+                    if self.is_wanted(&gap.topic) {
+                        self.report.deleted += gap.missed.unwrap_or(1);
+                    }
+                }
                 Received::Gap(gap) => {
                     let missed = match gap.missed {
                         Some(missed) => count(missed, "message"),
@@ -153,12 +165,16 @@ impl Run<'_> {
         }
     }
 
-    /// Restores the rules on a `rules` or `topic` line, unless that would drop existing messages.
+    /// Restores the rules on a line that has no message, unless that would drop existing messages.
     /// Existing rules are kept, because they may have been changed on purpose.
     async fn rules(&mut self, kind: &str, line: &Value) -> Result<(), Failure> {
         let text = |name: &str| line[name].as_str().unwrap_or_default();
         match kind {
-            "rules" if !self.only.is_empty() => {}
+            "rules" | "defaults" if !self.only.is_empty() => {}
+            "defaults" => {
+                let rules = topic::rules_of(&line["rules"]).rules;
+                topic::defaults::restore(&self.client, &mut self.table.defaults, rules).await?;
+            }
             "rules" => {
                 let pattern = or_usage_error("`pattern`", text("pattern").parse())?;
                 let rules = topic::rules_of(&line["rules"]);
@@ -217,6 +233,7 @@ impl Run<'_> {
                     // Under different rules, the topic might not retain the same messages.
                     Err(AdminError::Refused(server_error)) => {
                         let why = format!("it cannot be created as it was: {server_error}");
+                        self.make_room().await?;
                         self.topics.entry(name).or_default().failed = Some(why);
                     }
                     Err(error) => return Err(error.into()),
@@ -237,14 +254,21 @@ impl Run<'_> {
 
     async fn message(&mut self, mut message: ReceivedMessage) -> Result<(), Failure> {
         let name = message.topic.clone();
-        if !self.is_wanted(&name) {
+        // Only a node can publish `$deleted`, and the position that it names does not survive a
+        // restore.
+        let event = message.message.content.meta.event.as_ref();
+        let is_announcement = event.is_some_and(|event| event.as_str() == EventName::DELETED);
+        if is_announcement || !self.is_wanted(&name) {
             return Ok(());
         }
+        self.messages += 1;
         if !self.topics.contains_key(&name) {
+            self.make_room().await?;
             let row = Row {
                 state: self.read_state(&name).await?,
                 ..Row::default()
             };
+            self.fingerprints += row.state.fingerprints();
             self.topics.insert(name.clone(), row);
         }
         // Set the author first, because it counts towards the size of the message.
@@ -258,10 +282,14 @@ impl Run<'_> {
             Decision::Missing => {
                 let mut draft = Draft::new(name.clone(), ContentType::default(), Bytes::new());
                 draft.content = message.message.content;
+                let max_pending = match draft.content.payload.len() > fanfare_core::limit::PAYLOAD {
+                    true => MAX_PENDING_LARGE,
+                    false => MAX_PENDING,
+                };
                 let taken = self.publisher.submit(draft).await;
                 let taken = taken.map_err(|e| Failure::Unsuccessful(e.to_string()))?;
                 self.pending.push_back((name, taken));
-                while self.pending.len() >= MAX_PENDING {
+                while self.pending.len() >= max_pending {
                     self.outcome().await;
                 }
             }
@@ -327,78 +355,66 @@ impl Run<'_> {
             .0
             .saturating_sub(COMPARED_MESSAGES.into())
             .max(first.offset.0);
-        for after in [first, last] {
-            let read = self
-                .client
-                .call(async |admin| admin.read(name, after, COMPARED_MESSAGES).await);
-            let (items, _) = read.await?;
-            for item in items {
-                if let Received::Message(message) = item {
-                    state.record(&message);
+        for mut after in [first, last] {
+            let end = head
+                .offset
+                .0
+                .min(after.offset.0 + u64::from(COMPARED_MESSAGES));
+            // A page ends early at a deleted message, or if the messages are large.
+            while after.epoch == head.epoch && after.offset.0 < end {
+                let limit = u32::try_from(end - after.offset.0).unwrap_or(COMPARED_MESSAGES);
+                let read = self
+                    .client
+                    .call(async |admin| admin.read(name, after, limit).await);
+                let (items, next) = read.await?;
+                for item in items {
+                    if let Received::Message(message) = item {
+                        state.record(&message);
+                    }
                 }
+                if next <= after {
+                    break;
+                }
+                after = next;
+            }
+            if end == head.offset.0 {
+                break;
             }
         }
         Ok(state)
     }
 
-    /// Reports the result for each topic.
-    fn end(self) -> Result<(), Failure> {
-        let (mut restored, mut there, mut gone, mut left, mut mixed) = (0, 0, 0, 0, 0);
-        for (name, row) in &self.topics {
-            // If no message could be compared with the topic's contents, report them as skipped.
-            let unsure = row.there > 0 && row.restored == 0 && !row.state.is_verified();
-            let (here, missing) = match unsure {
-                true => (0, row.left + row.there),
-                false => (row.there, row.left),
-            };
-            restored += row.restored;
-            there += here;
-            gone += row.gone.min(here);
-            left += missing;
-            if self.args.json {
-                let at = row
-                    .at
-                    .map(|(first, last)| [first.to_string(), last.to_string()]);
-                let line = json!({
-                    "topic": name.as_str(), "restored": row.restored, "there": here,
-                    "gone": row.gone.min(here), "left": missing, "positions": at,
-                });
-                output::line(&line.to_string())?;
-            } else if let Some((first, last)) = row.at {
-                let messages = count(row.restored, "message");
-                output::line(&format!("{name}: {messages}, now {first} to {last}"))?;
-            }
-            if missing > 0 || row.failed.is_some() {
-                output::note(&format!("{name}: {}", skipped_note(name, row, missing)));
-            }
-            if row.mixed {
-                mixed += 1;
-                output::note(&format!(
-                    "{name}: an outage has changed the order of the messages. Delete the topic and run this again"
-                ));
-            }
+    /// Keeps memory bounded before another topic is opened.
+    async fn make_room(&mut self) -> Result<(), Failure> {
+        match self.topics.len() >= MAX_OPEN_TOPICS || self.fingerprints >= MAX_FINGERPRINTS {
+            true => self.close_topics().await,
+            false => Ok(()),
         }
-        let topics = count(self.topics.len() as u64, "topic");
-        output::note(&format!(
-            "{} of {topics} restored, {there} already there",
-            count(restored, "message")
-        ));
-        if gone > 0 {
-            output::note(&format!("{gone} of them have expired since"));
+    }
+
+    /// Waits for the messages in flight, reports the result of each open topic, and forgets it.
+    async fn close_topics(&mut self) -> Result<(), Failure> {
+        while !self.pending.is_empty() {
+            self.outcome().await;
         }
-        let has = |wanted: &&TopicPattern| self.topics.keys().any(|name| wanted.matches(name));
-        if let Some(wanted) = self.only.iter().find(|wanted| !has(wanted)) {
-            let why = format!("the backup has no topic that matches `--topic {wanted}`");
-            return Err(Failure::Unsuccessful(why));
+        self.fingerprints = 0;
+        for (name, row) in std::mem::take(&mut self.topics) {
+            self.unmatched.retain(|wanted| !wanted.matches(&name));
+            self.report.add(&name, &row, self.args.json)?;
         }
-        let failed = self.topics.values().filter(|row| row.failed.is_some());
-        let why = match (left, failed.count(), mixed) {
-            (0, 0, 0) => return Ok(()),
-            (0, 0, mixed) => format!("{} out of order", count(mixed, "topic")),
-            (0, failed, _) => format!("{} skipped", count(failed as u64, "topic")),
-            (left, _, _) => format!("{} skipped", count(left, "message")),
-        };
-        Err(Failure::Unsuccessful(why))
+        Ok(())
+    }
+
+    /// Reports the remaining topics, and the sums.
+    async fn end(mut self) -> Result<(), Failure> {
+        self.close_topics().await?;
+        let result = self.report.finish();
+        match self.unmatched.first() {
+            Some(wanted) => Err(Failure::Unsuccessful(format!(
+                "the backup has no topic that matches `--topic {wanted}`"
+            ))),
+            None => result,
+        }
     }
 }
 
@@ -409,23 +425,5 @@ fn unreadable(number: u64, line: &[u8], why: &dyn fmt::Display) -> String {
             "the file is compressed: use `zcat FILE | fanfare restore`".to_owned()
         }
         _ => format!("line {number}: {why}"),
-    }
-}
-
-/// Explains why messages were skipped, and what to do about it.
-fn skipped_note(name: &TopicName, row: &Row, missing: u64) -> String {
-    let messages = count(missing, "message");
-    if let Some(why) = &row.failed {
-        return format!("{messages} skipped: {why}");
-    }
-    match row.why {
-        Some(Decision::NoRoom) => format!(
-            "{messages} skipped: its rules leave no room. Raise them with `fanfare topic set {name} \
-             --retain-count … --retain-bytes …`, and run this again"
-        ),
-        Some(Decision::Conflict | Decision::Present | Decision::Expired | Decision::Missing)
-        | None => format!(
-            "{messages} skipped: the topic has other messages. `--append --topic {name}` adds the backup after them"
-        ),
     }
 }

@@ -5,6 +5,7 @@ mod joins;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
+use std::time::{Duration, UNIX_EPOCH};
 
 use fanfare_client::{
     AnswerKind, Attached, Client, Code, Event, Item, Progress, Received, ReceivedMessage, Stopped,
@@ -14,6 +15,7 @@ use fanfare_core::gap::Since;
 use fanfare_core::limit::MAX_TOPICS;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Offset, Position};
+use fanfare_core::seek::StartAt;
 use fanfare_server::config::Edge;
 use futures_util::future::FutureExt as _;
 
@@ -59,9 +61,15 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
 }
 
 /// Sets the start position of a topic, unless it already has a saved position.
-fn set_start_if_unset(progress: &mut Progress, topic: &TopicName, since: Since) {
+fn set_start_if_unset(progress: &mut Progress, topic: &TopicName, start: StartAt) {
+    let since = match start {
+        StartAt::Since(since) => since,
+        StartAt::Time(wall_ms) => {
+            return progress.on_wanted_time(topic, UNIX_EPOCH + Duration::from_millis(wall_ms));
+        }
+    };
     match since.position() {
-        Some(_) if progress.holds(topic) || progress.wanted(topic).is_some() => {}
+        Some(_) if progress.holds(topic) || progress.has_start(topic) => {}
         Some(position) => progress.on_attached(topic, position),
         None => progress.on_wanted(topic, since),
     }
@@ -72,8 +80,8 @@ fn is_all_grpc(args: &Subscribe) -> bool {
 }
 
 /// Parses the subscription options. Also returns each topic's start position, if `--from` was given
-/// once per topic.
-fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> {
+/// once per topic or is a time.
+fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<StartAt>), Failure> {
     let wrong = |why: &str| Err(Failure::Usage(why.to_owned()));
     let mut topics: Vec<TopicName> = Vec::new();
     for name in &args.topics {
@@ -98,15 +106,19 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
     let transports = args.transport.iter().map(|name| name.parse());
     let transports: Vec<Transport> =
         or_usage_error("--transport", transports.collect::<Result<_, _>>())?;
-    let from = args.from.iter().map(|from| from.parse());
-    let from: Vec<Since> = or_usage_error("--from", from.collect::<Result<_, _>>())?;
+    let from = args
+        .from
+        .iter()
+        .map(|from| fanfare_client::parse_start(from));
+    let from: Vec<StartAt> = or_usage_error("--from", from.collect::<Result<_, _>>())?;
     let (from, starts) = match from.as_slice() {
         [one] if one.position().is_some() && topics.len() > 1 => {
             return wrong(
                 "--from: a position belongs to one topic; give --from once for each topic, in the same order",
             );
         }
-        [one] => (*one, Vec::new()),
+        [StartAt::Since(since)] => (*since, Vec::new()),
+        [time] => (Since::Latest, vec![*time; topics.len()]),
         each if each.len() != topics.len() => {
             return wrong(
                 "--from: give it once for all topics, or once for each, in the same order",

@@ -114,6 +114,7 @@ fn read_grants(typed: &args::Grants) -> Result<Grants, Failure> {
         publish: patterns("--publish", &typed.publish)?,
         history: patterns("--history", &typed.history)?,
         presence: patterns("--presence", &typed.presence)?,
+        delete: patterns("--delete", &typed.delete)?,
         admin: typed.admin,
         ..Grants::default()
     })
@@ -254,18 +255,19 @@ fn shown(rights: &Rights, now: u64) -> String {
     text
 }
 
-fn granted(grants: &Grants) -> [(&'static str, Vec<&str>); 4] {
+fn granted(grants: &Grants) -> [(&'static str, Vec<&str>); 5] {
     lists([
         &grants.subscribe,
         &grants.publish,
         &grants.history,
         &grants.presence,
+        &grants.delete,
     ])
 }
 
-/// Pairs the name of each permission (subscribe, publish, history and presence) with its patterns.
-fn lists(all: [&[TopicPattern]; 4]) -> [(&'static str, Vec<&str>); 4] {
-    let names = ["subscribe", "publish", "history", "presence"];
+/// Pairs the name of each permission with its patterns.
+fn lists(all: [&[TopicPattern]; 5]) -> [(&'static str, Vec<&str>); 5] {
+    let names = ["subscribe", "publish", "history", "presence", "delete"];
     std::array::from_fn(|at| {
         (
             names[at],

@@ -14,7 +14,7 @@ use crate::args::Top;
 use crate::failure::Failure;
 use crate::node::{current_nodes, name_of, role, state};
 use crate::paint::{Painter, Style};
-use crate::table::{bytes, or_dash, sanitize, table};
+use crate::table::{age, bytes, or_dash, sanitize, table};
 use crate::{connection, output};
 
 pub fn run(args: &Top) -> Result<(), Failure> {
@@ -102,9 +102,16 @@ struct Totals {
     sync: Option<Duration>,
     /// The number of sessions that are behind.
     behind: u64,
-    /// The percentage of the history budget in use, for the node or its fullest shard, whichever is
-    /// higher.
+    /// The highest percentage in use of any history budget: the node's memory, its disk, or a share
+    /// of its fullest shard.
     history: u64,
+    /// The bytes of history files, and their budget, which is 0 below feature level 9.
+    disk: u64,
+    disk_budget: u64,
+    /// The longest time since a replica was scrubbed.
+    scrub_age: Duration,
+    /// The number of replicas with damage that has not been healed.
+    damaged: u64,
 }
 
 /// One update of the display.
@@ -157,13 +164,17 @@ impl Frame {
             sync: sum.sync.max(one.sync),
             behind: sum.behind + one.behind,
             history: sum.history.max(one.history),
+            disk: sum.disk + one.disk,
+            disk_budget: sum.disk_budget.saturating_add(one.disk_budget),
+            scrub_age: sum.scrub_age.max(one.scrub_age),
+            damaged: sum.damaged + one.damaged,
         })
     }
 
     fn text(&self, paint: Painter) -> String {
         let head = "NODE|STATE|>LEADS|>LAG|>SESSIONS|>PUBLISH/s|>DELIVER/s|>REQUESTS/s|>GAPS/s|>BEHIND|>ACK\
-                    |>DELIVERY|>SYNC|>HISTORY|>LOG";
-        let mut rows: Vec<[String; 15]> = self.lines.iter().map(cells).collect();
+                    |>DELIVERY|>SYNC|>HISTORY|>LOG|>DISK|>SCRUB";
+        let mut rows: Vec<[String; 17]> = self.lines.iter().map(cells).collect();
         let (leads, lag) = (
             self.lines.iter().map(|line| line.leads).sum(),
             self.lines.iter().map(|line| line.lag).sum(),
@@ -179,7 +190,7 @@ impl Frame {
         let mut lines = table(head, &rows);
         lines[0] = paint.style(Style::Faint, &lines[0]);
         for (at, line) in self.lines.iter().enumerate() {
-            if line.totals.is_none() || line.state != "active" {
+            if line.totals.is_none_or(|totals| totals.damaged > 0) || line.state != "active" {
                 lines[at + 1] = paint.style(Style::Warn, &lines[at + 1]);
             }
         }
@@ -213,6 +224,10 @@ impl Frame {
                     "sync_ms": totals.sync.map(millis),
                     "sessions_behind": totals.behind,
                     "history_percent": totals.history,
+                    "history_disk_bytes": totals.disk,
+                    "history_disk_budget_bytes": totals.disk_budget,
+                    "scrub_age_s": totals.scrub_age.as_secs(),
+                    "damaged_replicas": totals.damaged,
                 })
             });
             json!({ "name": line.name, "role": line.role, "state": line.state, "leads": line.leads, "lag": line.lag, "counts": totals })
@@ -262,7 +277,12 @@ fn totals(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
         sync: most("log_sync_us_"),
         behind: value(now, "sessions_behind"),
         history: used("history_bytes", "history_budget_bytes")
+            .max(used("history_disk_bytes", "history_disk_budget_bytes"))
             .max(used("history_shard_bytes", "history_share_bytes")),
+        disk: value(now, "history_disk_bytes"),
+        disk_budget: value(now, "history_disk_budget_bytes"),
+        scrub_age: Duration::from_secs(value(now, "history_scrub_age_seconds")),
+        damaged: value(now, "history_damaged_replicas"),
     }
 }
 
@@ -301,9 +321,10 @@ fn took(time: Option<Duration>) -> String {
     }
 }
 
-fn cells(line: &Line) -> [String; 15] {
+fn cells(line: &Line) -> [String; 17] {
     let number = |shown: fn(Totals) -> String| or_dash(line.totals.map(shown));
     let stored = |cell: String| or_dash((line.role != "edge").then_some(cell));
+    let files = line.totals.filter(|totals| totals.disk_budget > 0);
     [
         sanitize(&line.name, 24),
         line.state.to_owned(),
@@ -320,6 +341,11 @@ fn cells(line: &Line) -> [String; 15] {
         number(|totals| took(totals.sync)),
         stored(number(|totals| format!("{}%", totals.history))),
         stored(number(|totals| bytes(totals.log))),
+        or_dash(files.map(|totals| bytes(totals.disk))),
+        or_dash(files.map(|totals| match totals.damaged {
+            0 => age(totals.scrub_age),
+            _ => "damaged".to_owned(),
+        })),
     ]
 }
 
@@ -393,6 +419,9 @@ mod tests {
             delivered: 200.0,
             ack: Some(Duration::from_micros(2_500)),
             sync: Some(Duration::MAX),
+            disk: 7,
+            disk_budget: 100,
+            scrub_age: Duration::from_secs(600),
             ..Totals::default()
         };
         let frame = Frame {
@@ -404,9 +433,10 @@ mod tests {
         let text = frame.text(Painter::plain());
         let words = |row: &str| row.split_whitespace().collect::<Vec<_>>().join(" ");
         let rows: Vec<String> = text.lines().map(words).collect();
-        assert_eq!(rows[2], "n1 active 2 3 7 0 200 0 0 0 2.5ms - >60s 0% 0 B");
-        assert_eq!(rows[3], "n2 active 2 3 - - - - - - - - - - -");
-        assert_eq!(rows[4], "all 4 6 7 0 200 0 0 0 2.5ms - >60s 0% 0 B");
+        let numbers = "7 0 200 0 0 0 2.5ms - >60s 0% 0 B 7 B 10m";
+        assert_eq!(rows[2], format!("n1 active 2 3 {numbers}"));
+        assert_eq!(rows[3], "n2 active 2 3 - - - - - - - - - - - - -");
+        assert_eq!(rows[4], format!("all 4 6 {numbers}"));
         let json = frame.as_json();
         assert_eq!(json["nodes"][1]["counts"], Value::Null);
         assert_eq!(json["nodes"][0]["counts"]["delivered_per_s"], 200.0);

@@ -1,6 +1,9 @@
 //! `fanfare topic`: manages topics and their rules through the admin API.
 
 mod change;
+pub mod default_layer;
+pub mod defaults;
+mod delete_matching;
 mod rates;
 mod retention;
 
@@ -15,7 +18,7 @@ use crate::args::{Rules, TopicCommand};
 use crate::ask::count;
 use crate::failure::{Failure, is_refusal, or_usage_error};
 use crate::table::millis;
-use crate::{connection, output};
+use crate::{connection, output, scan};
 pub use change::{describe_dropped, optional};
 
 pub fn run(command: TopicCommand) -> Result<(), Failure> {
@@ -62,11 +65,14 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
             pattern,
             rules,
             forget_after,
+            retain_last,
+            max_payload,
             yes,
             common,
         } => {
             let pattern = self::pattern(&pattern)?;
-            let rules = PatternRules::new(layer(&rules), forget_after);
+            let mut rules = PatternRules::new(layer(&rules), forget_after);
+            (rules.retain_last, rules.max_payload) = (retain_last, max_payload);
             if rules == PatternRules::default() {
                 let why = "name at least one rule, such as --retain-age 24h; `fanfare topic rules --forget` deletes \
                            rules";
@@ -74,6 +80,11 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
             }
             connection::run_admin(&common.connection, async |_, admin| {
                 change::set(&admin, &pattern, &rules, yes, common.json).await
+            })
+        }
+        TopicCommand::Defaults { rules, yes, common } => {
+            connection::run_admin(&common.connection, async |_, admin| {
+                defaults::run(&admin, &layer(&rules), yes, common.json).await
             })
         }
         TopicCommand::Rules {
@@ -87,6 +98,13 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
                 None => print_rules(&admin.patterns().await?, common.json),
             })
         }
+        TopicCommand::Delete { topic, yes, common } if topic.contains(['*', '>']) => {
+            let pattern = pattern(&topic)?;
+            connection::run_admin(&common.connection, async |machine, admin| {
+                let client = scan::client(machine, admin);
+                delete_matching::run(&client, &pattern, yes, common.json).await
+            })
+        }
         TopicCommand::Delete { topic, yes, common } => {
             let name = name(&topic)?;
             connection::run_admin(&common.connection, async |_, admin| {
@@ -96,7 +114,7 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
     }
 }
 
-fn name(raw: &str) -> Result<TopicName, Failure> {
+pub fn name(raw: &str) -> Result<TopicName, Failure> {
     let name = raw.parse().map_err(|bad: BadTopicName| bad.explain(raw));
     or_usage_error(&format!("TOPIC `{raw}`"), name)
 }
@@ -208,18 +226,9 @@ fn made(info: TopicInfo, new: bool, json: bool) -> String {
 
 /// Returns all effective rules of a topic.
 fn effective_rules(row: &TopicRow) -> PatternRules {
-    let rules = &row.info.rules;
-    let rules = RuleLayer {
-        class: Some(rules.class),
-        retain_count: Some(rules.retain_count),
-        retain_bytes: Some(rules.retain_bytes),
-        retain_age: Some(rules.retain_age),
-        slow: Some(rules.slow),
-        slow_lag: Some(rules.slow_lag),
-        dedup_age: Some(rules.dedup_age),
-        html: Some(rules.html),
-    };
-    PatternRules::new(rules, row.forget_after)
+    let mut rules = PatternRules::new(row.info.rules.to_layer(), row.forget_after);
+    (rules.retain_last, rules.max_payload) = (row.retain_last, row.max_payload);
+    rules
 }
 
 fn info_text(row: &TopicRow) -> String {
@@ -287,6 +296,8 @@ pub fn rules_json(pattern: &PatternRules) -> Value {
         "dedup_age_ms": rules.dedup_age.map(millis),
         "html": rules.html.as_ref().and_then(|html| to_keyword(html, HTML)),
         "forget_after_ms": pattern.forget_after.map(millis),
+        "retain_last": pattern.retain_last,
+        "max_payload": pattern.max_payload,
     });
     if let Some(members) = all.as_object_mut() {
         members.retain(|_, value| !value.is_null());
@@ -309,7 +320,9 @@ pub fn rules_of(json: &Value) -> PatternRules {
         dedup_age: time("dedup_age_ms"),
         html: word("html").map(|word| from_keyword(word, HTML).unwrap_or(Html::Escape)),
     };
-    PatternRules::new(rules, time("forget_after_ms"))
+    let mut rules = PatternRules::new(rules, time("forget_after_ms"));
+    (rules.retain_last, rules.max_payload) = (number("retain_last"), number("max_payload"));
+    rules
 }
 
 #[cfg(test)]
@@ -344,10 +357,9 @@ mod tests {
             dedup_age: Some(Duration::from_secs(30)),
             html: Some(Html::Verbatim),
         };
-        for rules in [
-            PatternRules::new(layer, Some(Duration::from_secs(90))),
-            PatternRules::default(),
-        ] {
+        let mut all = PatternRules::new(layer, Some(Duration::from_secs(90)));
+        (all.retain_last, all.max_payload) = (Some(3), Some(1 << 20));
+        for rules in [all, PatternRules::default()] {
             assert_eq!(rules_of(&rules_json(&rules)), rules);
         }
     }

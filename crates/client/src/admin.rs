@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::level::ON_DISK;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Position};
-use fanfare_core::rule::{PatternRules, RuleLayer};
+use fanfare_core::receipt::Refusal;
+use fanfare_core::rule::{PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{RuleChange, Toll};
 use fanfare_protocol::json::Received;
 use fanfare_rpc::client::{Overviews, PublicClient};
@@ -23,7 +25,7 @@ use parking_lot::Mutex;
 use crate::endpoint::{Address, Endpoints, grpc};
 use crate::failover::Failover;
 use crate::machine::{Machine, authorize};
-use crate::server_error::{AdminError, ServerError, admin_error};
+use crate::server_error::{AdminError, ServerError, UNIMPLEMENTED, admin_error};
 use crate::transport::grpc::received;
 
 /// The number of topics in one page of a list.
@@ -41,6 +43,16 @@ pub struct Admin {
     on_wait: WaitCallback,
     /// Nodes that did not respond to their last request. They get a shorter timeout.
     pub(crate) unresponsive: Mutex<BTreeSet<NodeId>>,
+}
+
+/// Replaces the error for an unknown call with one that says what to do.
+fn explain_older_node(error: CallError) -> CallError {
+    let CallError::Other(_) = error else {
+        return error;
+    };
+    let why = "the node does not know `retain_last` and `max_payload`: install the new version on \
+               every node, and run `fanfare cluster upgrade`";
+    CallError::Refused(Refusal::new(Code::InvalidArgument, why))
 }
 
 /// A callback that runs before each wait for nodes that are starting.
@@ -155,7 +167,7 @@ impl Admin {
     ) -> Result<(Vec<Received>, Position), AdminError> {
         let request = HistoryRequest {
             topic: name.clone(),
-            after: Some(after),
+            range: fanfare_rpc::public::HistoryRange::After(after),
             limit,
             min_position: None,
             wait: Duration::ZERO,
@@ -170,6 +182,26 @@ impl Admin {
     pub async fn delete(&self, name: &TopicName, epoch: Option<Epoch>) -> Result<(), AdminError> {
         self.call_with_retries(async |client| client.delete(name, epoch).await)
             .await
+    }
+
+    /// Deletes up to 1,000 messages of a topic, and returns how many were newly deleted. With
+    /// `announce`, a `$deleted` message is appended for each of those. Repeating the call is safe.
+    pub async fn delete_messages(
+        &self,
+        topic: &TopicName,
+        positions: &[Position],
+        announce: bool,
+    ) -> Result<u64, AdminError> {
+        self.call_with_retries(async |client| {
+            client.delete_messages(topic, positions, announce).await
+        })
+        .await
+        .map_err(|error| match error {
+            AdminError::NoAnswer(why) if why.starts_with(UNIMPLEMENTED) => {
+                AdminError::Refused(ServerError::without_deletion().into())
+            }
+            error => error,
+        })
     }
 
     /// Changes a topic's own rules. With `whole`, `rules` replaces all of them. Otherwise those
@@ -201,8 +233,15 @@ impl Admin {
         of: &TopicPattern,
         rules: &PatternRules,
     ) -> Result<(), AdminError> {
-        self.call_with_retries(async |client| client.put_rule(of, rules.clone()).await)
-            .await
+        self.call_with_retries(async |client| {
+            // An older node would ignore the rules that it does not know, and report success. It
+            // also lacks the call for the defaults.
+            if rules.level() >= ON_DISK {
+                client.defaults().await.map_err(explain_older_node)?;
+            }
+            client.put_rule(of, rules.clone()).await
+        })
+        .await
     }
 
     /// Deletes the rules of a pattern.
@@ -220,6 +259,25 @@ impl Admin {
     /// Like [`rules`](Self::rules), with the settings that only patterns have.
     pub async fn patterns(&self) -> Result<Vec<(TopicPattern, PatternRules)>, AdminError> {
         self.call_with_retries(async |client| client.rules().await)
+            .await
+    }
+
+    /// Returns the rules of a durable topic for which no pattern sets any.
+    pub async fn defaults(&self) -> Result<Rules, AdminError> {
+        self.call_with_retries(async |client| client.defaults().await)
+            .await
+    }
+
+    /// Changes those defaults that are set in `rules`, also for existing topics, and returns all of
+    /// them. Requires feature level 9.
+    pub async fn set_defaults(&self, rules: &RuleLayer) -> Result<Rules, AdminError> {
+        self.call_with_retries(async |client| client.set_defaults(rules.clone()).await)
+            .await
+    }
+
+    /// Returns how [`set_defaults`](Self::set_defaults) would affect existing topics.
+    pub async fn weigh_defaults(&self, rules: &RuleLayer) -> Result<Toll, AdminError> {
+        self.call_with_retries(async |client| client.weigh_defaults(rules.clone()).await)
             .await
     }
 
@@ -281,7 +339,7 @@ impl Admin {
 
     /// Sends a request to the node at `address`. `whose` names that node in the error for an
     /// invalid address.
-    async fn call_node<T>(
+    pub(crate) async fn call_node<T>(
         &self,
         whose: &str,
         address: &str,

@@ -1,6 +1,7 @@
 //! The high-level client. It subscribes and publishes by topic name, and retries temporary
 //! failures. It is built on `Publisher` and `Subscriber`, which have more options.
 
+mod delete;
 mod many;
 mod presence;
 mod publish;
@@ -10,7 +11,7 @@ mod writer;
 use std::fmt;
 use std::future::IntoFuture;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
@@ -23,6 +24,7 @@ use tokio::sync::{mpsc, watch};
 use crate::closing::Closing;
 use crate::endpoint::Endpoints;
 use crate::error::Error;
+use crate::history::ReadHistory;
 use crate::machine::{FixedToken, Machine};
 use crate::operations::Operations;
 use crate::outbox::PublishTimeouts;
@@ -213,12 +215,20 @@ impl Client {
             client: self.clone(),
             topic: parse_topic(topic),
             since: Since::Latest,
+            time: None,
         }
     }
 
     /// Reads a page of a topic's history, by default the last 50 messages.
     pub fn page(&self, topic: impl fmt::Display) -> ReadPage {
         ReadPage::new(self.requester(), parse_topic(topic))
+    }
+
+    /// Reads a topic's history backwards, by default the newest 100 messages. Unlike
+    /// [`page`](Self::page), it returns the newest message first, omits gaps, and can begin at a
+    /// time.
+    pub fn history(&self, topic: impl fmt::Display) -> ReadHistory {
+        ReadHistory::new(self.requester(), parse_topic(topic))
     }
 
     /// Waits until every message submitted so far is acked or has failed. Returns the first failure
@@ -258,14 +268,13 @@ impl Client {
         self.flush().await
     }
 
-    fn subscriber(&self, topic: &TopicName, from: Since, tokens: Arc<Store>) -> Subscriber {
+    fn subscriber(&self, options: SubscribeOptions, tokens: Arc<Store>) -> Subscriber {
         let settings = &self.0.settings;
         let options = SubscribeOptions {
-            from,
             transports: settings.transports.clone(),
             heartbeat: settings.heartbeat,
             first_contact: Some(settings.timeout),
-            ..SubscribeOptions::new(vec![topic.clone()])
+            ..options
         };
         let (machine, endpoints) = (settings.machine.clone(), settings.endpoints.clone());
         Subscriber::with_tokens(machine, endpoints, options, tokens).with_fallback()
@@ -298,6 +307,8 @@ pub struct Subscribe {
     client: Client,
     topic: Result<TopicName, Error>,
     since: Since,
+    /// Replaces `since`.
+    time: Option<SystemTime>,
 }
 
 impl Subscribe {
@@ -305,7 +316,14 @@ impl Subscribe {
     /// messages, at the oldest retained one, or after a position. [`Since::FIRST`] starts at the
     /// topic's first message, or with a gap if that is no longer retained.
     pub fn since(mut self, since: Since) -> Self {
-        self.since = since;
+        (self.since, self.time) = (since, None);
+        self
+    }
+
+    /// Starts at the first message of this time or later, or with a gap if such a message may no
+    /// longer be retained.
+    pub fn since_time(mut self, time: SystemTime) -> Self {
+        self.time = Some(time);
         self
     }
 
@@ -314,9 +332,12 @@ impl Subscribe {
         let inner = &self.client.0;
         let settings = &inner.settings;
         let pending_subscribes = inner.pending_subscribes.begin();
-        let subscriber = self
-            .client
-            .subscriber(&topic, self.since, inner.tokens.clone());
+        let mut options = SubscribeOptions::new(vec![topic.clone()]);
+        match self.time {
+            Some(time) => options.progress.on_wanted_time(&topic, time),
+            None => options.from = self.since,
+        }
+        let subscriber = self.client.subscriber(options, inner.tokens.clone());
         let access = Arc::new(Access {
             topic,
             login: inner.tokens.login(),

@@ -117,6 +117,12 @@ impl Http {
         self.fetch(request.map_err(not_connected)?).await
     }
 
+    /// Sends a `DELETE`, and returns an error unless it succeeds.
+    pub(crate) async fn delete(&mut self, path: &[u8], header: Option<&str>) -> Result<(), Ending> {
+        let request = authorized(Request::delete(path), header)?.body(Full::default());
+        self.fetch(request.map_err(not_connected)?).await.map(drop)
+    }
+
     /// Sends a request, and returns the streaming body if the status is 200.
     pub(crate) async fn open(&mut self, request: Request<Full<Bytes>>) -> Result<Incoming, Ending> {
         let response = self.send(request).await?;

@@ -18,7 +18,8 @@ use crate::error::Error;
 pub enum Item {
     Message(Delivery),
     /// Messages that will never be delivered, because they are no longer retained or were lost.
-    /// Reload your data if you need them.
+    /// Reload your data if you need them. If [`Reason::is_deleted`], the gap replaces one message
+    /// that was deleted.
     Gap(ReceivedGap),
 }
 
@@ -160,6 +161,7 @@ fn show_gap(gap: &ReceivedGap, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, " by {}", by.spelling())?;
     }
     match missed {
+        _ if reason.is_deleted() => Ok(()),
         Some(missed) => write!(f, ", {missed} messages left out"),
         None => f.write_str(", an unknown number of messages left out"),
     }

@@ -65,12 +65,14 @@ mod chain;
 mod client;
 mod closing;
 mod credential;
+mod delete;
 mod deprecated;
 mod endpoint;
 mod error;
 mod everywhere;
 mod failover;
 mod fallback;
+mod history;
 mod http;
 mod item;
 mod line;
@@ -93,6 +95,7 @@ mod sending;
 mod server_error;
 mod socket;
 mod stamp;
+mod storage;
 mod subscriber;
 mod subscription;
 mod survey;
@@ -114,6 +117,7 @@ struct Readme;
 
 pub use admin::Admin;
 pub use client::{Client, IntoPublish, Publish, PublishManyError, Subscribe, Write, Writer};
+pub use delete::DeleteMessage;
 #[expect(deprecated, reason = "the former names stay available")]
 pub use deprecated::{Course, OpsAnswer, Patience, Said, Told};
 pub use endpoint::{Address, BadEndpoint, Endpoints};
@@ -141,6 +145,9 @@ pub use fanfare_protocol::json::problem::Problem;
 pub use fanfare_protocol::json::{Reason, Received, ReceivedGap, ReceivedMessage};
 pub use fanfare_protocol::secret::Secret;
 pub use fanfare_protocol::spelling::{AnswerKind, Named, Spelled};
+/// For `fanfare sub --from`. It is not covered by the compatibility promise.
+#[doc(hidden)]
+pub use fanfare_protocol::start::parse as parse_start;
 pub use fanfare_rpc::client::Overviews;
 pub use fanfare_rpc::keys::{KeyRow, MadeKey, NewKey};
 /// The former name of [`RepairRequest`].
@@ -153,7 +160,9 @@ pub use fanfare_rpc::roster::{
     ClientOrder, ClientRow, ClientsPage, DisconnectWish, NodeCounts, SESSIONS_PAGE, SessionInfo,
     SessionRow, SessionTopic, SessionsAsked, SessionsPage, SessionsWish, Target, Whom,
 };
+pub use fanfare_rpc::storage::{NodeStorage, ScrubStatus};
 pub use fanfare_rpc::topics::{TopicInfo, TopicRow};
+pub use history::{History, ReadHistory};
 pub use item::{Delivery, Item, distance};
 pub use line::Via;
 pub use machine::{FixedToken, Machine, Tokens};

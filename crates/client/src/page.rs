@@ -26,7 +26,7 @@ const MAX_PAGE_SIZE: u32 = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Page {
-    /// The messages in order, with gaps in place of those that are no longer retained.
+    /// The messages in order, with gaps in place of those that are deleted or no longer retained.
     pub items: Vec<Item>,
     /// The position of the topic's last message.
     pub head: Position,
@@ -145,6 +145,14 @@ impl ReadPage {
                         page.items
                             .push(Item::Message(Delivery::new(received, position)));
                     }
+                    // A deleted message keeps its offset, so it takes a place in the page.
+                    Received::Gap(gap) if gap.reason.is_deleted() => {
+                        if left == 0 || self.before.is_some_and(|before| gap.to >= before) {
+                            return Ok(page.finish(count, left));
+                        }
+                        left -= 1;
+                        page.items.push(Item::Gap(gap));
+                    }
                     Received::Gap(gap) => page.items.push(Item::Gap(gap)),
                     Received::Other(_) => {}
                 }
@@ -160,12 +168,13 @@ impl ReadPage {
 }
 
 impl Page {
-    /// Sets `more`. There are no older messages before a gap, or if fewer arrived than were
+    /// Sets `more`. There are no older messages before trimmed ones, or if fewer arrived than were
     /// requested.
     fn finish(mut self, count: u32, left: u32) -> Self {
         self.more = match self.items.first() {
-            Some(Item::Message(first)) => left == 0 && count > 0 && first.position.offset.0 > 1,
-            Some(Item::Gap(_)) | None => false,
+            Some(Item::Gap(gap)) if !gap.reason.is_deleted() => false,
+            Some(first) => left == 0 && count > 0 && first.position().offset.0 > 1,
+            None => false,
         };
         self
     }

@@ -4,12 +4,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
+use std::time::SystemTime;
 
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
+use fanfare_core::seek::StartAt;
 use fanfare_protocol::json::{Reason, Received};
+use fanfare_protocol::start;
+
+/// Converts a time to milliseconds since 1970. No message is older than that.
+pub(crate) fn wall_ms(time: SystemTime) -> u64 {
+    let since_epoch = time
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
+    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
+}
 
 /// How far a subscriber has processed its topics: the last cursor whose items are all processed,
 /// and the highest processed position of each topic.
@@ -22,7 +33,7 @@ pub struct Progress {
     cursor: Option<String>,
     highest: BTreeMap<TopicName, Position>,
     /// The start of each topic that is not attached yet, unless that is `latest`.
-    wanted: BTreeMap<TopicName, Since>,
+    wanted: BTreeMap<TopicName, StartAt>,
 }
 
 impl Progress {
@@ -59,9 +70,17 @@ impl Progress {
         self.highest.contains_key(topic) || in_cursor()
     }
 
-    /// Returns the recorded start of a topic that is not attached yet.
+    /// Returns the recorded start of a topic that is not attached yet, unless it is a time.
     pub fn wanted(&self, topic: &TopicName) -> Option<Since> {
-        self.wanted.get(topic).copied()
+        match self.wanted.get(topic)? {
+            StartAt::Since(since) => Some(*since),
+            StartAt::Time(_) => None,
+        }
+    }
+
+    /// Returns whether a topic that is not attached yet has a recorded start of any kind.
+    pub fn has_start(&self, topic: &TopicName) -> bool {
+        self.wanted.contains_key(topic)
     }
 
     /// Returns whether to deliver an item: every gap, and each message above the highest processed
@@ -81,7 +100,16 @@ impl Progress {
         // `latest` has no position until the topic is attached.
         let from_before = matches!(since, Since::FIRST | Since::Earliest | Since::Last(_));
         if from_before && !self.holds(topic) {
-            self.wanted.entry(topic.clone()).or_insert(since);
+            self.wanted.entry(topic.clone()).or_insert(since.into());
+        }
+    }
+
+    /// Makes a topic start at its first message of this time or later, unless it already has a
+    /// position or a start.
+    pub fn on_wanted_time(&mut self, topic: &TopicName, time: SystemTime) {
+        if !self.holds(topic) {
+            let start = StartAt::Time(wall_ms(time));
+            self.wanted.entry(topic.clone()).or_insert(start);
         }
     }
 
@@ -93,17 +121,19 @@ impl Progress {
         fresh: &BTreeSet<TopicName>,
         since: Since,
         froms: StartMode,
-    ) -> Vec<(TopicName, Since)> {
-        let wanted = |topic| self.wanted(topic).unwrap_or(since);
-        let reach = |since: &Since| match *since {
-            Since::FIRST => u32::MAX,
-            Since::Earliest => u32::MAX - 1,
-            Since::Last(count) => count,
-            Since::Latest | Since::After(_) => 0,
+    ) -> Vec<(TopicName, StartAt)> {
+        let since = StartAt::Since(since);
+        let wanted = |topic| self.wanted.get(topic).copied().unwrap_or(since);
+        let reach = |start: &StartAt| match *start {
+            StartAt::Since(Since::FIRST) => u64::MAX,
+            StartAt::Since(Since::Earliest) => u64::MAX - 1,
+            StartAt::Time(wall_ms) => (u64::MAX - 2).saturating_sub(wall_ms),
+            StartAt::Since(Since::Last(count)) => count.into(),
+            StartAt::Since(Since::Latest | Since::After(_)) => 0,
         };
         let furthest = fresh.iter().map(wanted).max_by_key(reach).unwrap_or(since);
         let start = |topic| match (froms, self.highest(topic)) {
-            (StartMode::Each, Some(highest)) => Since::After(highest),
+            (StartMode::Each, Some(highest)) => Since::After(highest).into(),
             (StartMode::Each, None) => wanted(topic),
             (StartMode::Fresh, _) if fresh.contains(topic) => wanted(topic),
             (StartMode::Fresh | StartMode::One, _) => furthest,
@@ -267,7 +297,7 @@ impl fmt::Display for Progress {
             writeln!(f, "{position} {topic}")?;
         }
         for (topic, since) in &self.wanted {
-            writeln!(f, "{since} {topic}")?;
+            writeln!(f, "{} {topic}", start::format(*since))?;
         }
         Ok(())
     }
@@ -289,14 +319,15 @@ impl FromStr for Progress {
                 continue;
             };
             let topic = topic.trim().parse().map_err(|_| bad)?;
-            match place.parse().map_err(|_| bad)? {
-                since @ (Since::FIRST | Since::Earliest | Since::Last(_)) => {
+            match start::parse(place).map_err(|_| bad)? {
+                since @ (StartAt::Since(Since::FIRST | Since::Earliest | Since::Last(_))
+                | StartAt::Time(_)) => {
                     progress.wanted.insert(topic, since);
                 }
-                Since::After(position) => {
+                StartAt::Since(Since::After(position)) => {
                     progress.highest.insert(topic, position);
                 }
-                Since::Latest => return Err(bad),
+                StartAt::Since(Since::Latest) => return Err(bad),
             }
         }
         Ok(progress)
@@ -375,6 +406,20 @@ mod tests {
         assert_eq!(progress.to_string(), "first news\n");
         let read: Progress = "first news\n".parse().unwrap();
         assert_eq!((read.highest(&news), read), (None, progress));
+    }
+
+    #[test]
+    fn a_time_is_saved_until_its_topic_is_attached() {
+        let news = "news".parse().unwrap();
+        let mut progress = Progress::default();
+        let time = std::time::Duration::from_micros(1_772_360_130_123_900);
+        progress.on_wanted_time(&news, SystemTime::UNIX_EPOCH + time);
+        progress.on_wanted(&news, Since::Earliest);
+        let text = "time:2026-03-01T10:15:30.123Z news\n";
+        assert_eq!(progress.to_string(), text);
+        assert_eq!(text.parse(), Ok(progress.clone()));
+        progress.on_attached(&news, Position::new(7, 41));
+        assert!(!progress.has_start(&news));
     }
 
     #[test]

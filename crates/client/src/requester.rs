@@ -1,4 +1,5 @@
-//! Sends a read-only request to one node after another, until one responds or the timeout expires.
+//! Sends a request that can be repeated to one node after another, until one responds or the
+//! timeout expires.
 
 use std::sync::Arc;
 use std::time::Duration;

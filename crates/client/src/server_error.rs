@@ -18,6 +18,8 @@ pub(crate) const NO_TOKEN: &str = "the function that fetches the token has not r
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 /// The code for a feature that the cluster is too old for. Only the library creates it.
 const UNSUPPORTED: &str = "unsupported";
+/// The text of gRPC's `UNIMPLEMENTED`, whose code does not arrive here.
+pub(crate) const UNIMPLEMENTED: &str = "Operation is not implemented";
 
 /// The reason why a connection, session or request has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +30,17 @@ pub enum Ending {
     Cut(String),
     /// The server sent an error.
     Told(Box<ServerError>),
+}
+
+impl Ending {
+    /// Returns whether a node knows neither the route nor the call.
+    pub(crate) fn is_unknown_request(&self) -> bool {
+        match self {
+            Self::Told(error) => error.is(Code::NoRoute),
+            Self::Cut(why) => why.starts_with(UNIMPLEMENTED),
+            Self::NotConnected(_) => false,
+        }
+    }
 }
 
 /// An error from a node or a proxy. The library also uses it for its own refusals, such as
@@ -88,6 +101,13 @@ impl ServerError {
     /// Returns the error that replaces an older cluster's response to a join or a member query.
     pub(crate) fn without_presence() -> Self {
         let detail = "this cluster has no presence: upgrade all its nodes, then run `fanfare cluster upgrade`";
+        Self::local(UNSUPPORTED, detail)
+    }
+
+    /// Returns the error that replaces an older node's response to a deletion.
+    pub(crate) fn without_deletion() -> Self {
+        let detail =
+            "this node cannot delete: upgrade all nodes, then run `fanfare cluster upgrade`";
         Self::local(UNSUPPORTED, detail)
     }
 

@@ -73,6 +73,7 @@ impl Admin {
                 };
                 survey.readiness.extend(response.readiness);
                 survey.remarks.extend(response.remarks);
+                survey.storage.extend(response.storage);
                 survey.views.insert(node, response.overview.version);
                 // An edge node knows nothing about the cluster that the storage nodes do not.
                 if node.is_edge() {

@@ -15,10 +15,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::{Advice, Code};
-use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::presence::Join;
+use fanfare_core::seek::StartAt;
 use fanfare_host::Clock;
 use fanfare_protocol::json::Received;
 use fanfare_protocol::json::server_frame::{ServerFrame, Unsubscribed};
@@ -87,7 +87,7 @@ pub struct BadTransport(String);
 #[derive(Clone)]
 pub(crate) struct SessionRequest {
     /// The topics in order, each with the start that applies if the cursor lacks it.
-    pub(crate) topics: Vec<(TopicName, Since)>,
+    pub(crate) topics: Vec<(TopicName, StartAt)>,
     pub(crate) cursor: Option<String>,
     pub(crate) heartbeat: Duration,
     /// Topics that are not in any cursor yet.

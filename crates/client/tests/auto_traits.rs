@@ -26,7 +26,7 @@ assert_impl!([Send + Sync + Unpin + UnwindSafe + RefUnwindSafe]
 );
 assert_impl!([Send + Sync + Unpin]
     Admin, Client, Everywhere, Join, Machine, Members, Pending, Probe, Publish, Publisher, ReadPage,
-    Subscribe, Subscriber, Subscription, Who,
+    Subscribe, Subscriber, Subscription, Who, fanfare_client::DeleteMessage,
 );
 assert_impl!([Send + Unpin] Live);
 

@@ -56,7 +56,8 @@ impl Cluster {
         let join_error = shared.join_error.borrow().clone().filter(|_| waits);
         let foreign_seeds = shared.foreign_seeds.borrow().clone();
         let (access, views) = (shared.access_warning(), shared.view_warning());
-        let all = [full, join_error, foreign_seeds, access, views];
+        let moves = shared.blocked_moves.borrow().clone();
+        let all = [full, join_error, foreign_seeds, access, views, moves];
         all.into_iter().flatten().collect()
     }
 

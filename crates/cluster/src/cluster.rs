@@ -123,6 +123,7 @@ impl Cluster {
         shared.run(losses::report(Arc::clone(shared), identity));
         if shared.config.history_budget > 0 {
             shared.run(budget::report(Arc::clone(shared), identity));
+            shared.run(budget::report_disk(Arc::clone(shared), identity));
         }
         shared.run(renew::renew(Arc::clone(shared), identity));
         shared.run(renew::learn(Arc::clone(shared)));

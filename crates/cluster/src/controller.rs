@@ -67,6 +67,7 @@ pub(crate) async fn control(shared: Arc<Shared>) {
             led_since = None;
             balance.reset();
             shared.hand_over.send_replace(None);
+            shared.blocked_moves.send_replace(None);
             continue;
         }
         shared.record_begun(&view).await;
@@ -159,9 +160,16 @@ impl Shared {
         let silent = self.silent(view);
         let plan = placement::plan_around(view, away, &silent);
         if plan.is_empty() {
+            self.blocked_moves.send_replace(None);
             return;
         }
-        let rows = moves::due(view, plan, &self.reports(), away);
+        let reports = self.reports();
+        let (plan, warning) = moves::fitting(view, plan, &reports);
+        let before = self.blocked_moves.send_replace(warning.clone());
+        if let (None, Some(warning)) = (before, warning) {
+            tracing::warn!("{warning}");
+        }
+        let rows = moves::due(view, plan, &reports, away);
         if rows.is_empty() {
             return;
         }

@@ -162,6 +162,7 @@ impl Shared {
             renewals: self.renewals.count(),
             access: (self.deps.access)(),
             view_hash: self.view_hash(),
+            free_bytes: self.deps.groups.store.free_bytes(),
         }
     }
 

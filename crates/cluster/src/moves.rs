@@ -1,11 +1,12 @@
 //! Limits the rate of replica moves to one at a time for each shard and two for each node. The
-//! shard leaders carry out the moves.
+//! shard leaders carry out the moves. A shard does not move to a node that has no room for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::view::{NodeState, Placement, ShardRow, StoreState, View};
+use fanfare_core::{budget, level};
 use fanfare_rpc::members::ReplicaStatus;
 
 use crate::balance::leaders;
@@ -21,6 +22,56 @@ enum Progress {
     Moving,
     /// The shard has no known leader, so nothing can be changed.
     Unknown,
+}
+
+/// Removes the rows of `plan` that would give a shard a disk share below its size, because the move
+/// would trim its history. Also returns a warning about the first of them.
+pub(crate) fn fitting(
+    view: &View,
+    mut plan: Vec<Placement>,
+    reports: &[ReplicaStatus],
+) -> (Vec<Placement>, Option<String>) {
+    if view.level < level::ON_DISK {
+        return (plan, None);
+    }
+    let leaders = leaders(reports);
+    let mut held = budget::replica_counts(view);
+    let mut warning = None;
+    plan.retain(|next| {
+        let (Some(row), Some(leader)) = (view.shard(next.shard), leaders.get(&next.shard)) else {
+            return true;
+        };
+        // A leaving replica that is taken back has its files already.
+        let is_new = |id: &&NodeId| row.present().all(|r| r.node != **id);
+        let targets = next.nodes.iter().filter(is_new);
+        for node in targets.clone().filter_map(|id| view.nodes.get(id)) {
+            // A node reports its budget right after it has joined.
+            if node.history_disk == 0 && leader.bytes > 0 {
+                return false;
+            }
+            let replicas = held.get(&node.id).copied().unwrap_or(0) + 1;
+            let share = budget::disk_share_on(node, replicas);
+            if share < leader.bytes {
+                warning.get_or_insert_with(|| {
+                    format!(
+                        "shard {} cannot move to {}: it has {} MiB of history, and its share there \
+                         would be {} MiB. Raise `history.disk` on that node, add a node, or retain \
+                         less",
+                        row.id,
+                        node.name,
+                        leader.bytes.div_ceil(1 << 20),
+                        share >> 20,
+                    )
+                });
+                return false;
+            }
+        }
+        for node in targets {
+            *held.entry(*node).or_default() += 1;
+        }
+        true
+    });
+    (plan, warning)
 }
 
 /// Returns the rows of `plan` that may be placed now.
@@ -268,6 +319,28 @@ mod tests {
         let dead = BTreeSet::from([node]);
         assert!(place(&mut view, &reports, &dead).contains(&old.id));
         assert_eq!(view.shard(old.id).unwrap().replica_on(node), None);
+    }
+
+    #[test]
+    fn a_node_gets_only_as_many_shards_as_its_disk_budget_holds() {
+        let mut view = cluster(3, 8);
+        join(&mut view, "new");
+        let mut reports = settled(&view);
+        for report in &mut reports {
+            report.bytes = 10 << 20;
+        }
+        let mut moves_with = |history_disk| {
+            view.nodes.get_mut(&NodeId(4)).unwrap().history_disk = history_disk;
+            let (rows, warning) = fitting(&view, placement::plan(&view, &NONE), &reports);
+            (moving(&view, &rows).len(), warning)
+        };
+        assert_eq!(moves_with(0), (0, None), "it has not reported yet");
+        assert_eq!(moves_with(60 << 20), (6, None));
+        let (moves, warning) = moves_with(25 << 20);
+        assert_eq!(moves, 2);
+        let why =
+            "cannot move to new: it has 10 MiB of history, and its share there would be 8 MiB";
+        assert!(warning.unwrap().contains(why));
     }
 
     #[test]

@@ -46,6 +46,8 @@ pub struct Config {
     /// The bytes of history that this node may hold across all its replicas. If this is 0, it
     /// reports no budget.
     pub history_budget: u64,
+    /// The bytes of history files that this node may hold, or 0 for the default.
+    pub history_disk: u64,
     pub admission: Admission,
     /// The maximum number of edge nodes that this node accepts.
     pub max_edges: usize,
@@ -70,6 +72,7 @@ impl Config {
             version: String::new(),
             payload_limit: 64 << 10,
             history_budget: 0,
+            history_disk: 0,
             admission: Admission::Closed,
             max_edges: Self::MAX_EDGES,
             group: GroupConfig::new(GroupId::Meta, ReplicaId(0)),

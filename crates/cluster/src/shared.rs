@@ -70,6 +70,8 @@ pub(crate) struct Shared {
     pub(crate) address_warning: watch::Sender<Option<String>>,
     /// A warning about seeds that belong to another cluster.
     pub(crate) foreign_seeds: watch::Sender<Option<String>>,
+    /// On the metadata leader, a warning about moves that wait for disk space.
+    pub(crate) blocked_moves: watch::Sender<Option<String>>,
     /// The reason why the cluster has not admitted this node yet.
     pub(crate) join_error: watch::Sender<Option<String>>,
     /// How many milliseconds each other node's wall clock is ahead of this one's.
@@ -105,6 +107,7 @@ impl Shared {
         Self {
             history_budget: watch::Sender::new(config.history_budget),
             edges: Mutex::new(Registry::new(config.max_edges, deps.clock().now())),
+            blocked_moves: watch::Sender::new(None),
             edges_refused: Counter::default(),
             edge_status: watch::Sender::default(),
             changes: Arc::default(),

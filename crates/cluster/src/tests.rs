@@ -44,5 +44,7 @@ pub(crate) fn leader_report(
         behind: behind.into_iter().collect(),
         checksums: StateChecksums::default(),
         voters: None,
+        bytes: 0,
+        damaged: false,
     }
 }

@@ -43,6 +43,8 @@ pub struct ReplicaReport {
     pub committed: Option<LogPosition>,
     /// The last entry in the snapshot, and the size of the snapshot file.
     pub snapshot: Option<(Option<LogPosition>, u64)>,
+    /// The replica's directory and the first block of its snapshot, which may list files there.
+    pub checkpoint: Option<(PathBuf, bytes::Bytes)>,
     /// The number of log bytes that the replica still needs.
     pub bytes: u64,
     /// Whether its data is corrupt. A lost replica never runs again, and the cluster replaces it.
@@ -154,6 +156,7 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
             last: extent.last,
             committed: extent.committed,
             snapshot: None,
+            checkpoint: None,
             bytes: found.live.get(&replica.0).copied().unwrap_or(0),
             lost: is_lost,
         };
@@ -181,6 +184,8 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
                     let last = file.meta.last_log_id;
                     let last = last.map(|id| crate::raft_types::position(&id));
                     facts.snapshot = Some((last, file.length));
+                    let first = file.first_block().map_err(OpenError::at(&path))?;
+                    facts.checkpoint = first.map(|block| (home.clone(), block));
                 }
                 Err(error) => faults.push(Fault::new(&path, error.to_string(), advice)),
             }

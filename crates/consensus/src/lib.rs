@@ -9,6 +9,7 @@ pub mod barrier;
 mod context;
 mod dirs;
 mod failover;
+mod files;
 mod format;
 #[cfg(test)]
 mod golden_tests;
@@ -37,6 +38,7 @@ mod testing;
 pub mod wal;
 mod wire;
 
+pub use files::{Flush, OtherReplica, StateFiles, Volume};
 pub use group::{
     ChangeError, Due, Group, GroupConfig, GroupDeps, HandOverError, InitializeError, Proposal,
     SnapshotError, StartError,

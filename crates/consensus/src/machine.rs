@@ -1,7 +1,7 @@
 //! Adapts the caller's state machine to openraft, and tracks the last applied entry and the
 //! membership.
 //!
-//! The state lives in memory. A restart restores the latest snapshot and replays the log after it.
+//! A restart restores the latest snapshot and replays the log after it.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -71,12 +71,12 @@ impl<M: StateMachine> Machine<M> {
     }
 
     /// Returns a copy of the current state that can be written while entries are applied, or `None`
-    /// if the latest snapshot is up to date.
-    pub(crate) fn freeze(&self) -> io::Result<Option<Frozen>> {
+    /// if the latest snapshot is up to date and `even_if_known` is false.
+    pub(crate) fn freeze(&self, even_if_known: bool) -> io::Result<Option<Frozen>> {
         let growth = self.snapshots.growth();
         let current = self.snapshots.current();
         let known = current.is_some_and(|file| file.meta.last_log_id >= self.applied);
-        if self.applied.is_none() || (known && !growth.is_damaged()) {
+        if self.applied.is_none() || (known && !even_if_known && !growth.is_damaged()) {
             return Ok(None);
         }
         Ok(Some(Frozen {
@@ -145,6 +145,10 @@ impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {
                     self.snapshots.growth().add(encoded.bytes.len() as u64);
                     let command = encoded.parse(self.codec.as_ref());
                     let command = command.map_err(io::Error::other)?;
+                    let work = caught(|| self.machine.lock().prepare(command))?;
+                    if let Some(work) = work {
+                        work.await?;
+                    }
                     caught(|| self.machine.lock().apply(at, Some(command)))
                 }
                 EntryPayload::Membership(members) => {

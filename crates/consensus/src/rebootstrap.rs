@@ -74,14 +74,18 @@ pub async fn rebootstrap<M: StateMachine>(
     if deps.server.is_here(group, from) {
         return Err(RebootstrapError::Running(from));
     }
-    let store = deps.store.clone();
+    let (store, files) = (deps.store.clone(), machine.files());
     let replayed = blocking(deps.store.disk(), move || {
         let mut machine = machine;
         if !store.holds(group, from)? {
             return Ok(None);
         }
         let mut last = None;
-        if let Some(file) = store.snapshots(group, from)?.current() {
+        let snapshots = store.snapshots(group, from)?;
+        if let Some(files) = machine.files() {
+            snapshots.open_files(&*files)?;
+        }
+        if let Some(file) = snapshots.current() {
             file.restore(&mut machine)?;
             last = file.meta.last_log_id;
         }
@@ -115,6 +119,9 @@ pub async fn rebootstrap<M: StateMachine>(
             last_membership: StoredMembership::new(Some(log_id(at)), members),
         };
         let snapshots = store.snapshots(group, replica)?;
+        if let Some(files) = files {
+            files.copy_to(snapshots.dir())?;
+        }
         snapshots.write(&meta, state.as_mut(), WriteSpeed::Unthrottled)
     });
     written.await.map_err(stored)?;
@@ -150,7 +157,11 @@ fn replay<M: StateMachine>(
                 }
                 EntryPayload::Blank | EntryPayload::Membership(_) => None,
             };
-            machine.apply(position(&entry.log_id), command.map(|command| &**command));
+            let command = command.map(|command| &**command);
+            if let Some(command) = command {
+                machine.prepare_to_salvage(command)?;
+            }
+            machine.apply(position(&entry.log_id), command);
             last = Some(entry.log_id);
         }
     }

@@ -1,10 +1,14 @@
 //! The interface between a group and its user: the state machine, the command codec, group ids and
 //! log positions. It exposes no openraft types.
 
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use fanfare_core::id::{ShardId, Term};
+use futures_util::future::BoxFuture;
+
+use crate::files::{Flush, StateFiles};
 
 /// Identifies the metadata group or the group of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,6 +45,23 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Replaces the state with a snapshot, given as the blocks that `FrozenState` produced. On
     /// error, the state is unchanged.
     fn restore(&mut self, blocks: &mut dyn Iterator<Item = Bytes>) -> Result<(), Malformed>;
+
+    /// Returns the work that has to finish before `command` can be applied, such as reading the part
+    /// of the state that it needs. If that fails, the replica stops.
+    fn prepare(&mut self, _command: &Self::Command) -> Option<BoxFuture<'static, io::Result<()>>> {
+        None
+    }
+
+    /// Like [`Self::prepare`], but blocks. It is only called for a [`rebootstrap`](crate::rebootstrap),
+    /// so it may give up data that cannot be read.
+    fn prepare_to_salvage(&mut self, _command: &Self::Command) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Returns the files that hold part of the state, in addition to the snapshot.
+    fn files(&self) -> Option<Arc<dyn StateFiles>> {
+        None
+    }
 }
 
 /// A state to be written out as a snapshot.
@@ -52,6 +73,11 @@ pub trait FrozenState: Send + 'static {
     /// snapshot is then discarded.
     fn is_sound(&self) -> bool {
         true
+    }
+
+    /// Takes the work that writes this state's files, if it has any.
+    fn take_flush(&mut self) -> Option<Flush> {
+        None
     }
 }
 

@@ -260,6 +260,10 @@ impl<M: StateMachine> RaftHandler<M> {
                 let response = response.map_err(|error| halted::<M>(&error))?;
                 Ok(format::transfer_response(&response))
             }
+            Kind::Fetch => {
+                let files = self.receiver.files.clone().ok_or(TransportError::NotHere)?;
+                files.serve(body).await.map_err(TransportError::Unreachable)
+            }
             Kind::Snapshot => Err(TransportError::Unreachable(
                 "a snapshot must come in pieces".to_owned(),
             )),
@@ -289,6 +293,9 @@ impl<M: StateMachine> ReplicaHandler for RaftHandler<M> {
             self.receiver.stop().await;
             if let Err(error) = self.raft.shutdown().await {
                 tracing::warn!(%error, replica = %self.replica, "a replica did not stop cleanly");
+            }
+            if let Some(files) = self.receiver.files.clone() {
+                files.close().await;
             }
         })
     }

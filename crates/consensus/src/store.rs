@@ -4,18 +4,19 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use fanfare_core::id::ReplicaId;
 use fanfare_host::{Clock, Disk, Rng};
 
 use crate::context::StoreContext;
 use crate::dirs::{name, parse};
-use crate::lost::LostReplicas;
+use crate::lost::{LostReplicas, QUARANTINE, UNKNOWN};
 use crate::machine::blocking;
 use crate::markers::{Dirs, MarkerState, has_log};
 use crate::snapshot::{self, Snapshots};
 use crate::wal::{Job, Record, RecordKind, WalOptions, create_dir};
-use crate::{GroupId, Log, Metrics, OnPoison, OpenError, Reserve, StoreMismatch};
+use crate::{GroupId, Log, Metrics, OnPoison, OpenError, Reserve, StoreMismatch, Volume};
 
 /// The size limits and host dependencies of a store.
 #[derive(Clone)]
@@ -37,7 +38,7 @@ pub struct StoreOptions {
     /// last snapshot if that is larger.
     pub snapshot_after: u64,
     /// When the log's segments exceed this size, the group that holds the oldest one writes a
-    /// snapshot.
+    /// snapshot. [`Store::set_log_budget`] changes it later.
     pub log_budget: u64,
     /// When the log's index exceeds this much memory, the groups that use most of it write
     /// snapshots.
@@ -80,6 +81,8 @@ pub struct Store {
     losses: LostReplicas,
     share: StoreContext,
     options: Arc<StoreOptions>,
+    /// The current log budget, which the log's thread also reads.
+    log_budget: Arc<AtomicU64>,
 }
 
 impl Store {
@@ -113,12 +116,13 @@ impl Store {
         metrics.log_cache_budget.set(bytes(options.cache_bytes));
         create_dir(disk.as_ref(), &dir).map_err(failed)?;
         create_dir(disk.as_ref(), &replicas).map_err(failed)?;
+        let log_budget = Arc::new(AtomicU64::new(options.log_budget));
         let wal = WalOptions {
             segment_bytes: options.segment_bytes,
             cache_bytes: options.cache_bytes,
             carry_bytes: options.segment_bytes / 64,
             ahead: disk.lag().is_none(),
-            budget: options.log_budget,
+            budget: Arc::clone(&log_budget),
             ..WalOptions::new(Arc::clone(&options.rng))
         };
         let losses = LostReplicas::open(Arc::clone(&disk), &dir, Arc::clone(&options.metrics))
@@ -133,6 +137,7 @@ impl Store {
             losses,
             share,
             options: Arc::new(options),
+            log_budget,
         })
     }
 
@@ -149,7 +154,9 @@ impl Store {
         &*self.share.disk
     }
 
-    fn replica_dir(&self, group: GroupId, replica: ReplicaId) -> PathBuf {
+    /// Returns the directory of a replica.
+    #[must_use]
+    pub fn replica_dir(&self, group: GroupId, replica: ReplicaId) -> PathBuf {
         self.replicas.join(name(group, replica))
     }
 
@@ -162,6 +169,39 @@ impl Store {
 
     pub(crate) fn options(&self) -> &StoreOptions {
         &self.options
+    }
+
+    pub(crate) fn log_budget(&self) -> u64 {
+        self.log_budget.load(Ordering::Relaxed)
+    }
+
+    /// Changes the size above which snapshots replace the oldest part of the log.
+    pub fn set_log_budget(&self, bytes: u64) {
+        self.log_budget.store(bytes, Ordering::Relaxed);
+        self.options.metrics.log_budget.set(bytes);
+    }
+
+    /// Returns the free space above the reserve at the log's last check, or `None` before the
+    /// first.
+    #[must_use]
+    pub fn free_bytes(&self) -> Option<u64> {
+        let metrics = &self.options.metrics;
+        let (free, reserve) = (metrics.free_bytes.get(), metrics.reserve_bytes.get());
+        (free > 0 || reserve > 0).then(|| free.saturating_sub(reserve))
+    }
+
+    /// Returns those of the directories `quarantine` and `unknown` that have files. This blocks.
+    pub fn set_aside_dirs(&self) -> io::Result<Vec<PathBuf>> {
+        let mut found = Vec::new();
+        for name in [QUARANTINE, UNKNOWN] {
+            let dir = self.replicas.with_file_name(name);
+            match self.disk().list(&dir) {
+                Ok(files) => found.extend((!files.is_empty()).then_some(dir)),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(found)
     }
 
     /// Returns the sorted replicas that were started in this store and have not been removed. This
@@ -199,7 +239,7 @@ impl Store {
     #[must_use]
     pub fn is_over_budget_due_to(&self, replica: ReplicaId) -> bool {
         let (_, all) = self.log.bytes();
-        all > self.options.log_budget && self.log.oldest_holder() == Some(replica.0)
+        all > self.log_budget() && self.log.oldest_holder() == Some(replica.0)
     }
 
     /// Returns the sorted replicas whose data is lost. They never run again, and each must be
@@ -242,6 +282,17 @@ impl Store {
         self.run_blocking(remove).await?;
         self.losses.forget(group, replica);
         Ok(())
+    }
+
+    /// Returns the volume that the store is on.
+    #[must_use]
+    pub fn volume(&self) -> Volume {
+        Volume {
+            disk: Arc::clone(&self.share.disk),
+            dir: self.replicas.clone(),
+            reserve: self.share.reserve,
+            on_poison: Arc::clone(&self.share.on_poison),
+        }
     }
 
     /// Returns the node's log.

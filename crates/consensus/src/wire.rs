@@ -22,6 +22,8 @@ pub enum Kind {
     Transfer,
     /// A snapshot, which is sent in chunks.
     Snapshot,
+    /// A request for data from the files of a state machine. The response may have a few MiB.
+    Fetch,
 }
 
 /// One Raft request from one replica to another.

@@ -102,6 +102,7 @@ impl Listeners {
             exists: state.exists,
             policy: state.policy,
             live,
+            last_deletion: state.last_deletion,
         }
     }
 

@@ -2,14 +2,15 @@
 //!
 //! Each shard gets a share of the history budgets of the nodes that hold it in the target
 //! placement. Its leader trims what exceeds the share, and no rule may grant a topic more than the
-//! share.
+//! share. There are two budgets: one for memory, and from level 9 one for files.
 
 use std::collections::BTreeMap;
 
 use crate::id::{NodeId, ShardId};
 use crate::rule::{BadRule, RuleLayer};
-use crate::view::View;
+use crate::view::{Node, View};
 
+pub mod disk;
 mod order;
 
 #[cfg(test)]
@@ -36,19 +37,78 @@ pub fn smallest_share(view: &View, default_budget: u64) -> u64 {
         .unwrap_or(default_budget)
 }
 
-/// Given the bytes that each shard retains, returns the bytes and the share of the shard that uses
-/// the largest fraction of its share.
+/// Returns the bytes that a shard's files may take: the minimum, over its nodes, of the node's
+/// `history.disk` divided by its number of replicas. Nodes that have not reported it limit nothing,
+/// so this is `u64::MAX` until one has.
+#[must_use]
+pub fn disk_share(view: &View, shard: ShardId) -> u64 {
+    disk_share_of(view, shard, &replica_counts(view))
+}
+
+/// Returns the [`disk_share`] of every shard, indexed by ID.
+#[must_use]
+pub fn disk_shares(view: &View) -> Vec<u64> {
+    let replica_counts = replica_counts(view);
+    let shards = view.shards.iter();
+    shards
+        .map(|row| disk_share_of(view, row.id, &replica_counts))
+        .collect()
+}
+
+/// Returns the smallest [`disk_share`] of any shard.
+#[must_use]
+pub fn smallest_disk_share(view: &View) -> u64 {
+    disk_shares(view).into_iter().min().unwrap_or(u64::MAX)
+}
+
+/// Returns the share that `node` gives each shard while it holds `replicas` replicas, or `u64::MAX`
+/// if it has not reported its `history.disk`.
+#[must_use]
+pub fn disk_share_on(node: &Node, replicas: u64) -> u64 {
+    match node.history_disk {
+        0 => u64::MAX,
+        bytes => bytes / replicas.max(1),
+    }
+}
+
+/// Returns the `history.disk` of a node that has not configured it. `recorded` is the value in the
+/// view, or 0 if there is none yet. It is kept, because the free space shrinks as history grows.
+#[must_use]
+pub fn default_disk_budget(recorded: u64, free: u64, memory_budget: u64) -> u64 {
+    match recorded {
+        0 => memory_budget.max(free / 2),
+        recorded => memory_budget.max(recorded),
+    }
+}
+
+fn disk_share_of(view: &View, shard: ShardId, replica_counts: &BTreeMap<NodeId, u64>) -> u64 {
+    let replicas = view.shard(shard).into_iter().flat_map(|row| &row.replicas);
+    let nodes = replicas.filter_map(|replica| view.nodes.get(&replica.node));
+    let held = |node: &Node| replica_counts.get(&node.id).copied().unwrap_or(1);
+    let shares = nodes.map(|node| disk_share_on(node, held(node)));
+    shares.min().unwrap_or(u64::MAX)
+}
+
+/// The bytes of a shard that count against each of its two shares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Usage {
+    pub shard: ShardId,
+    pub memory: u64,
+    pub disk: u64,
+}
+
+/// Returns the bytes and the share of the shard that uses the largest fraction of one of its shares.
 pub fn fullest(
     view: &View,
-    shards: impl Iterator<Item = (ShardId, u64)>,
+    shards: impl Iterator<Item = Usage>,
     default_budget: u64,
 ) -> Option<(u64, u64)> {
     let replica_counts = replica_counts(view);
-    let rows = shards.map(|(shard, bytes)| {
-        (
-            bytes,
-            share_of(view, shard, &replica_counts, default_budget),
-        )
+    let rows = shards.flat_map(|used| {
+        let memory = share_of(view, used.shard, &replica_counts, default_budget);
+        let disk = disk_share_of(view, used.shard, &replica_counts);
+        let disk = (disk < u64::MAX).then_some((used.disk, disk));
+        [(used.memory, memory)].into_iter().chain(disk)
     });
     rows.max_by(|(a, of_a), (b, of_b)| {
         let parts = |bytes: u64, share: u64| u128::from(bytes) * u128::from(share);
@@ -69,7 +129,8 @@ pub fn fits(rules: &RuleLayer, share: u64) -> Result<(), BadRule> {
 }
 
 /// Returns the number of replicas that each node holds in the target placement.
-fn replica_counts(view: &View) -> BTreeMap<NodeId, u64> {
+#[must_use]
+pub fn replica_counts(view: &View) -> BTreeMap<NodeId, u64> {
     let mut replica_counts = BTreeMap::new();
     for replica in view.shards.iter().flat_map(|row| &row.replicas) {
         *replica_counts.entry(replica.node).or_default() += 1;

@@ -49,6 +49,7 @@ impl ApiKey {
             &grants.publish,
             &grants.history,
             &grants.presence,
+            &grants.delete,
         ];
         if lists.iter().any(|list| list.len() > Self::MAX_PATTERNS) {
             return Err("a key can have at most 64 patterns of each kind");

@@ -94,6 +94,8 @@ pub enum GapReason {
     PositionAhead,
     Trimmed(TrimmedBy),
     Conflated,
+    /// One message was deleted.
+    Deleted,
 }
 
 /// Which limit removed messages.
@@ -145,7 +147,8 @@ pub enum Answer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resumed {
     pub answer: Answer,
-    /// The lowest retained position, or the one after the head if nothing is retained.
+    /// A lower bound for the lowest retained position, which is the one after the head if nothing
+    /// is retained. It is exact for [`Since::Earliest`] and with a `trimmed` gap.
     pub start: Position,
     pub head: Position,
     /// False if the topic does not exist (yet). The head is then derived from a counter (C27).
@@ -153,6 +156,8 @@ pub struct Resumed {
     pub policy: Policy,
     /// The leader's term. A response from an older term is dropped.
     pub term: Term,
+    /// The log index of the topic's last message deletion, or 0 if there was none (C36).
+    pub last_deletion: u64,
 }
 
 impl Resumed {
@@ -194,8 +199,57 @@ pub struct Page {
     pub messages: Vec<Arc<Message>>,
     /// The head as this replica knows it. Only the leader's is authoritative.
     pub head: Position,
-    /// The lowest retained position, or the one after the head if nothing is retained.
+    /// A lower bound for the lowest retained position, which is the one after the head if nothing
+    /// is retained. It is exact with a `trimmed` gap.
     pub start: Position,
+    /// The log index of the topic's last message deletion that this replica has applied, or 0.
+    pub last_deletion: u64,
+    /// With a `trimmed` or `deleted` gap, the time of its last message, if that is known.
+    pub trimmed_wall_ms: Option<u64>,
+}
+
+impl Page {
+    /// Returns true if the page has neither a gap nor a message.
+    pub fn is_empty(&self) -> bool {
+        self.gap.is_none() && self.messages.is_empty()
+    }
+}
+
+/// A topic's last message deletion, as its leader reported it together with a head. A copy of the
+/// topic that is older than the deletion must not serve the messages up to that head (C36).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastDeletion {
+    /// The log index, or 0 if no message was deleted.
+    pub index: u64,
+    pub head: Position,
+}
+
+impl LastDeletion {
+    pub const NONE: Self = Self {
+        index: 0,
+        head: Position::NONE,
+    };
+
+    /// Returns true if a copy that knows the deletions up to index `known` may wrongly have the
+    /// message after `at`. Messages above the head are newer than the deletion.
+    pub fn outdates(self, known: u64, at: Position) -> bool {
+        known < self.index && at < self.head
+    }
+
+    /// Returns true if a page may contain a deleted message.
+    pub fn outdates_page(self, page: &Page) -> bool {
+        let first = page.messages.first();
+        first.is_some_and(|first| self.outdates(page.last_deletion, first.position.before()))
+    }
+}
+
+impl From<&Resumed> for LastDeletion {
+    fn from(resumed: &Resumed) -> Self {
+        Self {
+            index: resumed.last_deletion,
+            head: resumed.head,
+        }
+    }
 }
 
 /// An item of a topic's stream.

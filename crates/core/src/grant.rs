@@ -37,6 +37,8 @@ pub struct Grants {
     pub history: Vec<TopicPattern>,
     /// Topics that may be joined, and whose members may be seen.
     pub presence: Vec<TopicPattern>,
+    /// Topics that may be deleted, and whose messages may be deleted, whoever wrote them.
+    pub delete: Vec<TopicPattern>,
     /// Member data set by the token's issuer. If present, the client cannot supply different data.
     pub member_data: Option<MemberData>,
     pub admin: bool,
@@ -62,6 +64,8 @@ pub enum Act {
     Publish,
     /// Join it, and see its members.
     Presence,
+    /// Delete it, or any of its messages.
+    Delete,
 }
 
 impl Act {
@@ -71,6 +75,7 @@ impl Act {
             Self::Read => "read this topic",
             Self::Publish => "publish to this topic",
             Self::Presence => "join this topic or see its members (grant `presence`)",
+            Self::Delete => "delete this topic or its messages (grant `delete` or `admin`)",
         }
     }
 }
@@ -113,7 +118,13 @@ impl Grants {
             Act::Read => any(&self.subscribe) || any(&self.history),
             Act::Publish => !topic.is_system() && any(&self.publish),
             Act::Presence => !topic.is_system() && any(&self.presence),
+            Act::Delete => self.admin || (!topic.is_system() && any(&self.delete)),
         }
+    }
+
+    /// Returns true if publishing is allowed to at least one topic that matches the pattern.
+    pub fn may_publish_within(&self, pattern: &TopicPattern) -> bool {
+        self.open.now || self.publish.iter().any(|one| one.overlaps(pattern))
     }
 
     /// Returns true if the operation will be refused once authentication is enforced.
@@ -173,6 +184,7 @@ impl Rights {
         grants.publish.extend_from_slice(&others.publish);
         grants.history.extend_from_slice(&others.history);
         grants.presence.extend_from_slice(&others.presence);
+        grants.delete.extend_from_slice(&others.delete);
         self
     }
 
@@ -297,6 +309,28 @@ mod tests {
         };
         assert!(grants.may(Act::Read, &topic("news")));
         assert!(!grants.may(Act::Subscribe, &topic("news")));
+    }
+
+    #[test]
+    fn deleting_needs_its_own_grant_or_admin() {
+        let all = || vec![">".parse().unwrap()];
+        let member = Grants {
+            subscribe: all(),
+            publish: all(),
+            ..Grants::default()
+        };
+        assert!(!member.may(Act::Delete, &topic("chat.7")));
+        let moderator = Grants {
+            delete: vec!["chat.*".parse().unwrap(), "$sys.*".parse().unwrap()],
+            ..Grants::default()
+        };
+        assert!(moderator.may(Act::Delete, &topic("chat.7")));
+        assert!(!moderator.may(Act::Read, &topic("chat.7")));
+        assert!(!moderator.may(Act::Delete, &topic("news")));
+        assert!(!moderator.may(Act::Delete, &topic("$sys.probe")));
+        let closing = Grants::open_until(member);
+        assert!(closing.may(Act::Delete, &topic("news")));
+        assert!(closing.will_deny(Act::Delete, &topic("news")));
     }
 
     #[test]

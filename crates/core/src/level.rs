@@ -13,13 +13,14 @@
 //! | 6 | changing a topic's own rules |
 //! | 7 | API keys, token revocation, message authors, the log index of each message |
 //! | 8 | presence, and API keys that allow it |
+//! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 
 #[cfg(test)]
 mod tests;
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
-pub const KNOWN: u32 = 8;
+pub const KNOWN: u32 = 9;
 
 /// From this level, a snapshot may replace the log. Older binaries cannot receive snapshots, so
 /// until then the logs must keep every entry that their replicas lack.
@@ -65,3 +66,7 @@ pub(crate) const INDEXES: u32 = 7;
 /// From this level, clients can join topics. Older binaries would not report their members, and
 /// would close a whole delivery link on the first member list.
 pub const PRESENCE: u32 = 8;
+
+/// From this level, the rows and messages of durable topics are kept in files, and single messages
+/// can be deleted.
+pub const ON_DISK: u32 = 9;

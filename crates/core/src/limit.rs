@@ -4,6 +4,11 @@ use std::time::Duration;
 
 /// The default maximum of bytes in a payload.
 pub const PAYLOAD: usize = 64 << 10;
+/// The largest payload that the rule `max_payload` can allow.
+pub const MAX_PAYLOAD: usize = 1 << 20;
+/// The maximum of bytes in a WebSocket message or a line of a batch, for a client that may publish
+/// to a pattern with a raised `max_payload`. The largest payload fits as base64.
+pub const LARGE_FRAME: usize = 2 << 20;
 /// The default maximum of topics in a session or poll.
 pub const TOPICS: usize = 100;
 /// The default maximum of bytes in a WebSocket message or a line of a batch. Text can triple in

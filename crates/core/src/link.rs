@@ -116,6 +116,8 @@ pub struct Attached {
     pub exists: bool,
     pub policy: Policy,
     pub live: Live,
+    /// The log index of the topic's last message deletion, or 0 if there was none (C36).
+    pub last_deletion: u64,
 }
 
 /// Whether runs follow an [`Attached`].

@@ -185,17 +185,23 @@ impl EventName {
     /// The events of a member list and of a change to it. Clients cannot publish them.
     pub const MEMBERS: &'static str = "$members";
     pub const CHANGE: &'static str = "$change";
+    /// The event that announces the deletion of a message.
+    pub const DELETED: &'static str = "$deleted";
 
     /// Parses the event of a delivered message, which may be a system event. Drafts use `parse`.
     pub fn of_message(raw: &str) -> Result<Self, BadField> {
         match raw {
-            Self::MEMBERS | Self::CHANGE => Ok(Self(raw.into())),
+            Self::MEMBERS | Self::CHANGE | Self::DELETED => Ok(Self(raw.into())),
             _ => raw.parse(),
         }
     }
 
     pub(crate) fn members() -> Self {
         Self(Self::MEMBERS.into())
+    }
+
+    pub(crate) fn deleted() -> Self {
+        Self(Self::DELETED.into())
     }
 
     pub(crate) fn change() -> Self {

@@ -160,6 +160,11 @@ impl BadTopicName {
 pub struct TopicPattern(Arc<str>);
 
 impl TopicPattern {
+    /// Returns `>`, which matches all topics except those of the system.
+    pub fn all() -> Self {
+        Self(">".into())
+    }
+
     /// Returns true if the pattern matches `name`. It takes time linear in the length of the name.
     pub fn matches(&self, name: &TopicName) -> bool {
         self.matches_text(name.as_str())
@@ -168,6 +173,21 @@ impl TopicPattern {
     /// Returns true if the pattern matches every topic that `other` matches.
     pub fn covers(&self, other: &Self) -> bool {
         self.matches_text(&other.0)
+    }
+
+    /// Returns true if some topic matches both patterns.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        if self.0.starts_with('$') != other.0.starts_with('$') {
+            return false;
+        }
+        let (mut mine, mut theirs) = (self.0.split('.'), other.0.split('.'));
+        loop {
+            match (mine.next(), theirs.next()) {
+                (None, None) | (Some(">"), Some(_)) | (Some(_), Some(">")) => return true,
+                (Some(one), Some(two)) if one == two || one == "*" || two == "*" => {}
+                _ => return false,
+            }
+        }
     }
 
     /// Implements both `matches` and `covers`, since a name is a pattern that matches only itself.

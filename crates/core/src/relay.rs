@@ -170,6 +170,13 @@ impl<R: Clone> Tail<R> {
         self.counter = None;
     }
 
+    /// Drops all blocks, but stays at the same position.
+    pub fn clear(&mut self) {
+        self.base = self.last();
+        self.blocks.clear();
+        self.bytes = 0;
+    }
+
     /// Records an attach response saying that the topic does not exist and has no new messages.
     pub fn absent(&mut self, head: Position) {
         let waits = |at: Position| at.offset == Offset(0);
@@ -238,8 +245,11 @@ impl<R: Clone> Tail<R> {
             return None;
         }
         match self.next(at) {
-            Next::Block(Block::Gap(gap)) => Some(Answer::Gap(gap)),
-            Next::Block(Block::Run(..)) => Some(Answer::Recovered(at)),
+            // A leader does not report a deleted message as the result of a resume either.
+            Next::Block(Block::Gap(gap)) if gap.reason != GapReason::Deleted => {
+                Some(Answer::Gap(gap))
+            }
+            Next::Block(_) => Some(Answer::Recovered(at)),
             Next::Head if Some(self.join_point(at)) == self.last() => Some(Answer::Recovered(at)),
             Next::Head | Next::Ahead | Next::Below | Next::Unknown => None,
         }

@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
+use crate::level;
 use crate::name::{TopicName, TopicPattern};
 
+mod ranges;
 mod text;
 
 pub use text::size;
@@ -78,6 +80,22 @@ impl Default for Rules {
     }
 }
 
+impl Rules {
+    /// Returns these rules as a layer that sets every rule.
+    pub fn to_layer(&self) -> RuleLayer {
+        RuleLayer {
+            class: Some(self.class),
+            retain_count: Some(self.retain_count),
+            retain_bytes: Some(self.retain_bytes),
+            retain_age: Some(self.retain_age),
+            slow: Some(self.slow),
+            slow_lag: Some(self.slow_lag),
+            dedup_age: Some(self.dedup_age),
+            html: Some(self.html),
+        }
+    }
+}
+
 /// One layer of rules. The fields that are set override the layers below.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleLayer {
@@ -135,32 +153,10 @@ impl RuleLayer {
             || both(&self.dedup_age, &other.dedup_age)
             || both(&self.html, &other.html)
     }
-
-    /// Checks that every rule is in range. `payload_limit` is the cluster's maximum payload size.
-    pub fn check(&self, payload_limit: u64) -> Result<(), BadRule> {
-        let within = |value: Option<u64>, low: u64, high: u64, rule: &'static str| match value {
-            Some(v) if v < low || v > high => Err(BadRule { rule, low, high }),
-            _ => Ok(()),
-        };
-        within(self.retain_count, 1, 1_000_000, "retain_count")?;
-        within(self.retain_bytes, payload_limit, 1 << 30, "retain_bytes")?;
-        check_duration(self.retain_age, 30 * DAY, "retain_age")?;
-        within(self.slow_lag, 1, 1_000_000, "slow_lag")?;
-        check_duration(self.dedup_age, DAY, "dedup_age")
-    }
 }
 
 /// A day, in seconds.
 const DAY: u64 = 86_400;
-
-/// Rejects a duration below one second or above `high` seconds.
-fn check_duration(age: Option<Duration>, high: u64, rule: &'static str) -> Result<(), BadRule> {
-    let range = Duration::from_secs(1)..=Duration::from_secs(high);
-    match age {
-        Some(age) if !range.contains(&age) => Err(BadRule { rule, low: 1, high }),
-        _ => Ok(()),
-    }
-}
 
 /// The rules of a pattern: a layer for matching topics, plus settings that only a pattern can have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -170,6 +166,10 @@ pub struct PatternRules {
     /// The running time without a publish after which an automatically created topic is removed,
     /// once it retains nothing.
     pub forget_after: Option<Duration>,
+    /// The number of newest messages that outlive `retain_age` and the disk budget.
+    pub retain_last: Option<u64>,
+    /// The maximum size of a payload, in bytes.
+    pub max_payload: Option<u64>,
 }
 
 impl PatternRules {
@@ -178,6 +178,8 @@ impl PatternRules {
         Self {
             rules,
             forget_after,
+            retain_last: None,
+            max_payload: None,
         }
     }
 
@@ -200,14 +202,21 @@ impl PatternRules {
         let whole = Self {
             rules: self.rules.with(&before.rules),
             forget_after: self.forget_after.or(before.forget_after),
+            retain_last: self.retain_last.or(before.retain_last),
+            max_payload: self.max_payload.or(before.max_payload),
         };
         (whole, Some(from).filter(|from| *from != pattern))
     }
 
-    /// Checks that every rule is in range. `payload_limit` is the cluster's maximum payload size.
-    pub fn check(&self, payload_limit: u64) -> Result<(), BadRule> {
-        self.rules.check(payload_limit)?;
-        check_duration(self.forget_after, 3_650 * DAY, "forget_after")
+    /// Returns the lowest feature level whose binaries know all the rules that are set.
+    pub fn level(&self) -> u32 {
+        if self.retain_last.is_some() || self.max_payload.is_some() {
+            level::ON_DISK
+        } else if self.forget_after.is_some() {
+            level::FORGETS
+        } else {
+            1
+        }
     }
 }
 
@@ -231,8 +240,10 @@ pub struct BadRule {
 pub struct RuleTable {
     pub version: u64,
     pub create: CreatePolicy,
-    /// The maximum number of topics in the cluster. 0 means the default, 1,000,000.
+    /// The maximum number of topics in the cluster. 0 means the default of the feature level.
     pub max_topics: u64,
+    /// The layer below all patterns. It applies only to durable topics, and never sets the class.
+    pub defaults: RuleLayer,
     /// Sorted by [`TopicPattern::cmp_specific`] and then by text, so the last match wins.
     rows: Vec<(TopicPattern, PatternRules)>,
 }
@@ -242,6 +253,15 @@ impl RuleTable {
     pub const MAX_ROWS: usize = 1_000;
     /// The default of [`PatternRules::forget_after`].
     pub const FORGET_AFTER: Duration = Duration::from_secs(7 * DAY);
+
+    /// Returns the defaults of a new cluster, whose history is on disk. An upgraded cluster has
+    /// none, so that an upgrade does not keep messages for longer than its users expect.
+    pub fn initial_defaults() -> RuleLayer {
+        RuleLayer {
+            retain_age: Some(Duration::from_secs(7 * DAY)),
+            ..RuleLayer::default()
+        }
+    }
 
     /// Sets the rules of a pattern. Returns false if the table is full.
     #[must_use]
@@ -283,6 +303,24 @@ impl RuleTable {
         configured.unwrap_or(Self::FORGET_AFTER)
     }
 
+    /// Returns how many of the topic's newest messages outlive its age limit and the disk budget.
+    pub fn retain_last(&self, topic: &TopicName) -> u64 {
+        let configured = self.row(topic).and_then(|(_, rules)| rules.retain_last);
+        configured.unwrap_or(0)
+    }
+
+    /// Returns the topic's maximum payload size, if its pattern overrides the cluster's.
+    pub fn max_payload(&self, topic: &TopicName) -> Option<u64> {
+        self.row(topic).and_then(|(_, rules)| rules.max_payload)
+    }
+
+    /// Returns the largest `max_payload` of the patterns for which `allowed` is true.
+    pub fn largest_payload(&self, allowed: impl Fn(&TopicPattern) -> bool) -> Option<u64> {
+        let rows = self.rows.iter();
+        rows.filter_map(|(pattern, rules)| rules.max_payload.filter(|_| allowed(pattern)))
+            .max()
+    }
+
     /// Returns the most specific pattern that matches the topic.
     pub fn pattern_of(&self, topic: &TopicName) -> Option<&TopicPattern> {
         self.row(topic).map(|(pattern, _)| pattern)
@@ -296,11 +334,29 @@ impl RuleTable {
 
     /// Returns the effective rules of a topic whose own rules are `own`.
     pub fn resolve(&self, topic: &TopicName, own: &RuleLayer) -> Rules {
+        match self.row(topic) {
+            Some((_, configured)) => self.over_defaults(&own.with(&configured.rules)),
+            None => self.over_defaults(own),
+        }
+    }
+
+    /// Like [`resolve`](Self::resolve), for an existing topic. Its class is fixed, whatever its
+    /// pattern says now, and decides whether the cluster's defaults apply.
+    pub fn resolve_as(&self, class: Class, topic: &TopicName, own: &RuleLayer) -> Rules {
+        let own = RuleLayer {
+            class: Some(class),
+            ..own.clone()
+        };
+        self.resolve(topic, &own)
+    }
+
+    /// Returns the effective rules of a topic for which only `layer` is set.
+    pub fn over_defaults(&self, layer: &RuleLayer) -> Rules {
         let base = Rules::default();
-        let ruled = self
-            .row(topic)
-            .map_or(base.clone(), |(_, configured)| configured.rules.over(&base));
-        own.over(&ruled)
+        match layer.class.unwrap_or_default() {
+            Class::Durable => layer.over(&self.defaults.over(&base)),
+            Class::Ephemeral => layer.over(&base),
+        }
     }
 
     fn find(&self, pattern: &TopicPattern) -> Result<usize, usize> {
@@ -312,96 +368,4 @@ impl RuleTable {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{retain, retain_age};
-
-    #[test]
-    fn the_most_specific_pattern_wins_and_create_wins_over_it() {
-        let mut table = RuleTable::default();
-        assert!(table.put(">".parse().unwrap(), retain(1)));
-        assert!(table.put("chat.*".parse().unwrap(), retain(2)));
-        assert!(table.put("chat.7".parse().unwrap(), retain(3)));
-        let resolved =
-            |topic: &str, own: &RuleLayer| table.resolve(&topic.parse().unwrap(), own).retain_count;
-        assert_eq!(resolved("news", &RuleLayer::default()), 1);
-        assert_eq!(resolved("chat.8", &RuleLayer::default()), 2);
-        assert_eq!(resolved("chat.7", &RuleLayer::default()), 3);
-        assert_eq!(resolved("chat.7", &retain(4)), 4);
-        assert_eq!(resolved("$sys", &RuleLayer::default()), 1_000);
-    }
-
-    #[test]
-    fn a_pattern_sets_the_idle_expiry_of_its_topics_until_its_rules_are_replaced() {
-        let days = |days: u64| Duration::from_secs(days * DAY);
-        let mut table = RuleTable::default();
-        let after = |table: &RuleTable, topic: &str| table.forget_after(&topic.parse().unwrap());
-        let put = |table: &mut RuleTable, pattern: &str, time: Option<Duration>| {
-            let rules = PatternRules::new(retain(5), time);
-            assert!(table.put(pattern.parse().unwrap(), rules));
-        };
-        assert_eq!(after(&table, "user.7"), days(7));
-        put(&mut table, "user.*", Some(days(30)));
-        put(&mut table, "user.8", None);
-        assert_eq!(after(&table, "user.7"), days(30));
-        assert_eq!(after(&table, "user.8"), days(7), "the most specific rules");
-        let configured = table.patterns().find(|(of, _)| of.as_str() == "user.*");
-        assert_eq!(
-            configured.unwrap().1,
-            PatternRules::new(retain(5), Some(days(30)))
-        );
-        assert!(table.put("user.*".parse().unwrap(), retain(6)));
-        assert_eq!(after(&table, "user.7"), days(7));
-        put(&mut table, "user.*", Some(days(30)));
-        assert!(table.remove(&"user.*".parse().unwrap()));
-        assert_eq!(after(&table, "user.7"), days(7));
-        let never = PatternRules::new(RuleLayer::default(), Some(days(3_651)));
-        assert_eq!(never.check(65_536).unwrap_err().rule, "forget_after");
-    }
-
-    #[test]
-    fn setting_one_rule_leaves_the_others() {
-        let age = |hours: u64| retain_age(hours * 3_600);
-        let both = |n, hours| retain(n).with(&age(hours));
-        let configured = [
-            (">".parse().unwrap(), retain(9).into()),
-            ("audit.>".parse().unwrap(), retain(50_000).into()),
-        ];
-        let set = |pattern: &str| {
-            let rules = PatternRules::from(age(24));
-            let (whole, from) = rules.set_of(&pattern.parse().unwrap(), &configured);
-            (whole.rules, from.map(TopicPattern::as_str))
-        };
-        assert_eq!(set("audit.>"), (both(50_000, 24), None));
-        assert_eq!(set("audit.a"), (both(50_000, 24), Some("audit.>")));
-        assert_eq!(set("news"), (both(9, 24), Some(">")));
-        assert_eq!(set("$sys.a"), (age(24), None));
-        assert!(both(1, 1).meets(&age(2)) && !retain(1).meets(&age(2)));
-    }
-
-    #[test]
-    fn a_time_below_a_second_or_a_little_too_long_is_refused() {
-        let (ms, day) = (Duration::from_millis(1), Duration::from_secs(86_400));
-        let second = Duration::from_secs(1);
-        let keys = |age| RuleLayer {
-            dedup_age: Some(age),
-            ..RuleLayer::default()
-        };
-        let messages = |age| RuleLayer {
-            retain_age: Some(age),
-            ..RuleLayer::default()
-        };
-        for bad in [second - ms, day + ms] {
-            let why = keys(bad).check(65_536).unwrap_err();
-            assert_eq!((why.rule, why.low, why.high), ("dedup_age", 1, 86_400));
-        }
-        for bad in [second - ms, 30 * day + ms] {
-            let why = messages(bad).check(65_536).unwrap_err();
-            assert_eq!(why.rule, "retain_age");
-        }
-        for good in [second, second + ms, day] {
-            assert_eq!(keys(good).check(65_536), Ok(()));
-            assert_eq!(messages(good).check(65_536), Ok(()));
-        }
-    }
-}
+mod tests;

@@ -119,6 +119,7 @@ pub fn resumed(answer: Answer, head: Position) -> Resumed {
         exists: true,
         policy: Policy::default(),
         term: Term(1),
+        last_deletion: 0,
     }
 }
 
@@ -200,6 +201,7 @@ pub fn node(id: u64) -> Node {
         state: NodeState::Active,
         addresses: addresses(&name),
         history_budget: 0,
+        history_disk: 0,
         name,
     }
 }

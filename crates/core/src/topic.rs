@@ -1,6 +1,8 @@
 //! One topic of a shard: its stream, its own rules and the shard's bookkeeping for it. Appending
 //! and trimming are deterministic, so the same commands give the same offsets on every replica.
 
+mod paged;
+
 use std::sync::Arc;
 
 use crate::budget::Rank;
@@ -12,6 +14,7 @@ use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::rule::{Class, RuleLayer, RuleTable, Rules};
 use crate::trace::Trace;
+pub use paged::{Body, Filed, Row};
 
 /// A topic's row. It is small while the topic retains nothing, as most topics of a cluster may.
 #[derive(Clone, Debug)]
@@ -30,6 +33,7 @@ pub struct Topic {
     rare: Option<Box<RareFields>>,
     /// The effective rules and their table version, cached while the topic retains messages.
     resolved: Option<(u64, Box<Rules>)>,
+    pub(crate) paged: Option<Box<paged::Paged>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -56,6 +60,7 @@ impl Topic {
             used_ms: 0,
             rare: None,
             resolved: None,
+            paged: None,
         };
         topic.set_rare(|rare| rare.own = own);
         topic
@@ -85,7 +90,7 @@ impl Topic {
         self.class
     }
 
-    /// Returns the retained messages.
+    /// Returns the retained messages. For a paged topic, these are only the ones in memory.
     pub fn history(&self) -> &History {
         &self.history
     }
@@ -162,10 +167,7 @@ impl Topic {
     fn resolve(&self, name: &TopicName, table: &RuleTable) -> Rules {
         let none = RuleLayer::default();
         let own = self.rare.as_ref().map_or(&none, |rare| &rare.own);
-        Rules {
-            class: self.class,
-            ..table.resolve(name, own)
-        }
+        table.resolve_as(self.class, name, own)
     }
 
     /// Appends a message for the log entry at `index` and trims to `limits`. Returns the message
@@ -198,7 +200,7 @@ impl Topic {
 }
 
 /// This is the memory of an empty topic, excluding its name and its map entry.
-const _: () = assert!(size_of::<Topic>() <= 96);
+const _: () = assert!(size_of::<Topic>() <= 112);
 
 impl From<&Rules> for Policy {
     fn from(rules: &Rules) -> Self {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::grant::Rights;
+use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::escape_controls;
 use fanfare_rpc::public::Caller;
@@ -13,6 +14,9 @@ use crate::auth::client::Client;
 
 /// Checks that a gRPC caller may use the admin services, and identifies it for the audit log.
 pub type AdminGate = Arc<dyn Fn(&Caller) -> Result<Operator, Refusal> + Send + Sync>;
+
+/// Checks that a gRPC caller may delete a topic and its messages, and identifies it.
+pub type DeleteGate = Arc<dyn Fn(&Caller, &TopicName) -> Result<Operator, Refusal> + Send + Sync>;
 
 /// A caller that is allowed to change the cluster.
 #[derive(Clone, Debug, Default)]

@@ -267,6 +267,11 @@ impl Access {
         Ok(())
     }
 
+    /// Checks that a principal may delete a topic and its messages now.
+    pub fn check_delete(&self, principal: &Principal, topic: &TopicName) -> Result<(), Refusal> {
+        self.authorize(principal, Act::Delete, topic)
+    }
+
     fn count_as_open(&self, client: &Client) {
         self.metrics.open_requests.inc();
         if self.callers.is_due(self.clock.now()) {

@@ -3,6 +3,7 @@
 //! A fetch is a subscription that ends. A short one returns what is there, and a long one waits for
 //! the first item.
 
+mod backward;
 mod snapshot;
 pub(crate) mod waits;
 mod wire;
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::{Answer, Item, Resumed};
+use fanfare_core::gap::{Answer, GapReason, Item, Resumed, Since};
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::Join;
@@ -34,6 +35,8 @@ use crate::session::delivery::{Delivery, SessionOutput as _, Taken};
 use crate::session::registry::Sessions;
 use crate::session::sink::Source;
 use crate::state::{EdgeState, OnDrain};
+pub(crate) use backward::fetch_backward;
+pub use backward::{BackwardRequest, BackwardResult};
 pub use snapshot::PollSnapshot;
 use waits::{Role, Wait};
 use wire::PollWire;
@@ -51,11 +54,13 @@ pub struct FetchRequest<'a> {
     pub limit: usize,
     /// How long to wait for the first item.
     pub wait: Duration,
-    /// Makes a long fetch ask the leader for the topic's start, and wait for all of `wait`.
+    /// Asks the leader for the topic's exact start, and makes a long fetch wait for all of `wait`.
     ///
-    /// Otherwise the start may be as old as the relay, fetches at the same position share one
-    /// wait, and the wait is shortened at random.
+    /// Otherwise the start is a lower bound, fetches at the same position share one wait, and the
+    /// wait is shortened at random.
     pub exact: bool,
+    /// Ends the page before any gap that would not be its first item.
+    pub ends_at_gap: bool,
     /// The topics in which the client is a member during the fetch, and for `stay` afterwards.
     pub joins: &'a [Join],
     pub stay: Duration,
@@ -118,8 +123,12 @@ pub(crate) async fn fetch(
     }
     let requests = request.attach_requests();
     let resuming = in_batches(requests.map(|request| resume(sessions, request)));
-    let attached = state.guarded(rights, OnDrain::Continue, resuming).await?;
-    let result = gather(sessions, rights, attached, request.limit, None).await?;
+    let mut attached = state.guarded(rights, OnDrain::Continue, resuming).await?;
+    if request.exact {
+        let refining = Box::pin(find_exact_starts(sessions, request, &mut attached));
+        state.guarded(rights, OnDrain::Continue, refining).await?;
+    }
+    let result = gather(sessions, rights, attached, request, None).await?;
     Ok(Arc::new(result))
 }
 
@@ -134,9 +143,12 @@ async fn fetch_long(
     let until = state.deps.clock.now() + wait_time(state, request);
     let attaching = attach_all(sessions.common(), request.attach_requests().collect());
     let mut attached = state.guarded(rights, OnDrain::Refuse, attaching).await?;
-    let role = match request.exact {
-        true => Role::Alone,
-        false => sessions.waits().role(&attached, request.limit),
+    let role = if request.exact {
+        let refining = Box::pin(find_exact_starts(sessions, request, &mut attached));
+        state.guarded(rights, OnDrain::Refuse, refining).await?;
+        Role::Alone
+    } else {
+        sessions.waits().role(&attached, request.limit)
     };
     let mut first = None;
     match role {
@@ -150,7 +162,7 @@ async fn fetch_long(
         }
     }
     // Boxed, so that the futures of fetches that share another's wait stay small.
-    let gathered = gather(sessions, rights, attached, request.limit, Some(until));
+    let gathered = gather(sessions, rights, attached, request, Some(until));
     let found = Arc::new(Box::pin(gathered).await?);
     if let Some(first) = first {
         first.share(&found);
@@ -193,6 +205,30 @@ async fn resume(sessions: &Sessions, request: AttachRequest) -> Result<Attached,
     })
 }
 
+/// Replaces the lower bounds of the topics' starts. This is a request of its own, because a leader
+/// may have to read many files for it.
+async fn find_exact_starts(
+    sessions: &Sessions,
+    request: &FetchRequest<'_>,
+    attached: &mut [Attached],
+) -> Result<(), Refusal> {
+    for (request, Attached { resumed, .. }) in request.attach_requests().zip(attached) {
+        let is_trimmed = match resumed.answer {
+            Answer::Gap(gap) => matches!(gap.reason, GapReason::Trimmed(_)),
+            Answer::Recovered(_) | Answer::Latest => false,
+        };
+        let since = Since::Earliest.into();
+        if request.since == since || is_trimmed || resumed.start > resumed.head {
+            continue;
+        }
+        let earliest = resume_from(sessions.common(), &AttachRequest { since, ..request }).await?;
+        if earliest.head.epoch == resumed.head.epoch {
+            resumed.start = earliest.start;
+        }
+    }
+    Ok(())
+}
+
 /// Returns the wait, shortened by up to 10% so that polls that began together do not end together.
 fn wait_time(state: &EdgeState, request: &FetchRequest<'_>) -> Duration {
     if request.exact {
@@ -210,12 +246,12 @@ async fn recheck_stalled(clock: &dyn Clock, delivery: &Delivery<PollWire>) -> In
     }
 }
 
-/// Collects at most `limit` items. If there are none, it waits for the first one until `until`.
+/// Collects the items of a request. If there are none, it waits for the first one until `until`.
 async fn gather(
     sessions: &Sessions,
     rights: &Rights,
     attached: Vec<Attached>,
-    limit: usize,
+    request: &FetchRequest<'_>,
     until: Option<Duration>,
 ) -> Result<FetchResult, Refusal> {
     let deps = &sessions.state.deps;
@@ -225,7 +261,7 @@ async fn gather(
         sender.0.get_or_init(|| why.clone());
         sender.1.notify_one();
     };
-    let wire = PollWire::new(limit);
+    let wire = PollWire::new(request.limit, request.ends_at_gap);
     let delivery = Delivery::new(wire, Cursor::default(), &sessions.state, on_lost);
     let mut topics = Vec::new();
     for Attached {
@@ -241,11 +277,13 @@ async fn gather(
     }
     let mut pager = sessions.pager();
     let long = until.is_some();
+    let mut unreadable = None;
     let done = poll_fn(|cx| {
         delivery.poll_pump(cx, &mut pager);
         let (any, full) = delivery.with_wire(|wire| (wire.any(), wire.is_full()));
         let enough = full || (delivery.is_at_head() && (any || !long));
-        if enough {
+        unreadable = delivery.unreadable();
+        if enough || unreadable.is_some() {
             Poll::Ready(())
         } else {
             Poll::Pending
@@ -282,6 +320,11 @@ async fn gather(
         if topic.resumed.answer != Answer::Latest {
             topic.resumed.head = topic.resumed.head.max(at);
         }
+    }
+    if let Some((topic, code)) = unreadable.filter(|_| items.is_empty()) {
+        let detail = "no replica can read this part of the topic's history now: try again later, \
+                      and run `fanfare cluster status` if the error persists";
+        return Err(Refusal::new(code, detail).retry_after(1_000).topic(topic));
     }
     if !in_time && items.is_empty() {
         let detail = "the topic's history could not be read in time: try another node";

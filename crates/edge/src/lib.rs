@@ -8,8 +8,10 @@
 mod audit;
 pub mod auth;
 pub mod config;
+mod deletion;
 pub mod directory;
 pub mod fetch;
+mod leader_call;
 pub mod limits;
 mod metrics;
 mod presence;
@@ -24,7 +26,7 @@ pub mod topics;
 #[cfg(test)]
 mod tests;
 
-pub use audit::{AdminGate, Operator};
+pub use audit::{AdminGate, DeleteGate, Operator};
 pub use auth::token;
 pub use metrics::{Metrics, Refusals};
 pub use relay::{EdgeRun, Encoder};
@@ -36,15 +38,18 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::grant::Act;
 use fanfare_core::message::Draft;
+use fanfare_core::name::TopicName;
+use fanfare_core::position::Epoch;
 use fanfare_core::presence::{MemberList, MemberQuery, members_of};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_rpc::public::TopicAdmin;
+use fanfare_rpc::topics::Deletion;
 use tokio::sync::watch;
 
 use auth::{Access, Client, Principal};
 use config::{EdgeConfig, EdgeDeps};
 use directory::Directory;
-use fetch::{FetchRequest, FetchResult, PollSnapshot};
+use fetch::{BackwardRequest, BackwardResult, FetchRequest, FetchResult, PollSnapshot};
 use limits::{Admission, Limiter};
 use presence::Presence;
 use publish::publishers::PublisherId;
@@ -141,6 +146,15 @@ impl Edge {
         fetch::fetch(&self.sessions, principal, request).await
     }
 
+    /// Reads one page of messages backwards, the newest first.
+    pub async fn fetch_backward(
+        &self,
+        principal: &Principal,
+        request: &BackwardRequest,
+    ) -> Result<BackwardResult, Refusal> {
+        fetch::fetch_backward(&self.sessions, principal, request).await
+    }
+
     /// Returns a cheap way to check whether a fetch that found nothing would still find nothing.
     ///
     /// Returns `None` if the result cannot be reused, or if this node cannot check it on its own.
@@ -188,14 +202,57 @@ impl Edge {
         state.guarded(rights, OnDrain::Continue, listing).await
     }
 
-    /// Returns the `fanfare.v1.TopicAdmin` service for callers that pass `gate`.
+    /// Deletes messages, and returns how many were newly deleted. `request_id` is for the audit
+    /// log.
+    pub async fn delete_messages(
+        &self,
+        principal: &Principal,
+        request_id: &str,
+        deletion: Deletion,
+    ) -> Result<u64, Refusal> {
+        let operator = self.deleter(principal, request_id, &deletion.topic)?;
+        deletion::delete_messages(self.state(), &operator, deletion).await
+    }
+
+    /// Deletes a topic. If `epoch` is given, the topic must be in that epoch.
+    pub async fn delete_topic(
+        &self,
+        principal: &Principal,
+        request_id: &str,
+        topic: TopicName,
+        epoch: Option<Epoch>,
+    ) -> Result<(), Refusal> {
+        let operator = self.deleter(principal, request_id, &topic)?;
+        deletion::delete_topic(self.state(), &operator, topic, epoch).await
+    }
+
+    /// Identifies a principal for the audit log, if it may delete in `topic`.
+    fn deleter(
+        &self,
+        principal: &Principal,
+        request_id: &str,
+        topic: &TopicName,
+    ) -> Result<Operator, Refusal> {
+        self.access().check_delete(principal, topic)?;
+        let (rights, id) = (principal.rights.clone(), request_id.to_owned());
+        Ok(Operator::from_client(&principal.client, rights, id))
+    }
+
+    /// Returns the `fanfare.v1.TopicAdmin` service. Deletions must pass `delete_gate`, and all other
+    /// calls `gate`.
     pub fn topic_admin(
         &self,
         gate: AdminGate,
+        delete_gate: DeleteGate,
         rules: Arc<dyn RuleProposer>,
     ) -> Arc<dyn TopicAdmin> {
         let state = self.sessions.state.clone();
-        Arc::new(Topics { state, gate, rules })
+        Arc::new(Topics {
+            state,
+            gate,
+            delete_gate,
+            rules,
+        })
     }
 
     /// Refuses new publishes and sessions, and disconnects existing sessions at random times within

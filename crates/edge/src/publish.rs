@@ -5,6 +5,7 @@
 mod budget;
 mod dispatcher;
 mod in_flight;
+mod payload_limit;
 pub(crate) mod publishers;
 
 use std::future::Future;
@@ -37,6 +38,7 @@ use budget::ByteBudget;
 pub use budget::BytePermit;
 use dispatcher::{Inbox, Input};
 use in_flight::InFlight;
+pub use payload_limit::SizeLimits;
 use publishers::{PublisherId, Publishers, Sent};
 
 /// Opens publish streams. Cheap to clone.
@@ -104,11 +106,6 @@ impl Publisher {
         }
     }
 
-    /// Returns the cluster's payload limit in bytes, or the default while this node has no view.
-    pub fn payload_limit(&self) -> u64 {
-        self.shared.payload_limit()
-    }
-
     /// Returns the recent publishers with their rates.
     pub(crate) fn active(&self) -> Vec<(PublisherId, Pace)> {
         self.shared.publishers.active(self.shared.deps.clock.now())
@@ -122,17 +119,6 @@ impl Publisher {
     /// Completes once nothing is in flight. This is meant for a node that accepts no new messages.
     pub async fn idle(&self) {
         self.shared.budget.empty().await;
-    }
-}
-
-impl Shared {
-    fn payload_limit(&self) -> u64 {
-        let view = self.deps.view.borrow();
-        if view.is_bootstrapped() {
-            view.payload_limit
-        } else {
-            fanfare_core::limit::PAYLOAD as u64
-        }
     }
 }
 
@@ -363,8 +349,9 @@ impl PublishStream {
         let access = &self.shared.access;
         let allowed = access.check(rights, &self.client, Act::Publish, topic);
         allowed.map_err(Refusal::as_publish)?;
-        let limit = self.shared.payload_limit();
-        if draft.content.payload.len() as u64 > limit {
+        let size = draft.content.payload.len() as u64;
+        let limit = self.shared.payload_limit_for(topic, size);
+        if size > limit {
             let why = format!("a payload can have at most {limit} bytes");
             return Err(refuse(Code::PayloadTooLarge, &why));
         }

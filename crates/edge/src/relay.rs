@@ -52,6 +52,17 @@ pub(crate) struct Relays {
     reading: Arc<Reading>,
     state: Arc<EdgeState>,
     room: TailBudget,
+    sweeps: Mutex<Sweeps>,
+}
+
+/// After this long without a sweep, for example in a paused process, links may have gone silent
+/// unnoticed. The sweeps then get as long again to find them.
+const MAX_SWEEP_PAUSE: Duration = Duration::from_secs(5);
+
+/// When the last sweep ran, and from when on the tails can be trusted.
+struct Sweeps {
+    last: Duration,
+    trusted_from: Duration,
 }
 
 /// The relays and inbox of one `RelayActor`. They are kept here so that they survive its failure.
@@ -104,6 +115,10 @@ impl Relays {
             attacher: Attacher::default(),
             reading,
             room: TailBudget::new(state.config.sessions.tail_bytes),
+            sweeps: Mutex::new(Sweeps {
+                last: state.deps.clock.now(),
+                trusted_from: Duration::ZERO,
+            }),
             state,
         })
     }
@@ -128,6 +143,14 @@ impl Relays {
         drop(rows);
         self.queue_attach(&relay);
         lease
+    }
+
+    /// Returns true if a live tail is known to be at most a few seconds behind its leader, so that
+    /// it cannot contain a message that was deleted long ago (C36).
+    pub(crate) fn are_current(&self) -> bool {
+        let now = self.state.deps.clock.now();
+        let sweeps = self.sweeps.lock();
+        (sweeps.trusted_from..sweeps.last + MAX_SWEEP_PAUSE).contains(&now)
     }
 
     /// Returns the number of relays.
@@ -156,6 +179,7 @@ impl Relays {
     /// Removes relays that have been unused for [`LINGER`], frees idle tails if memory is scarce,
     /// and checks for silent links.
     pub(crate) fn sweep(self: &Arc<Self>, now: Duration) {
+        self.record_sweep(now);
         self.measure();
         let scarce = self.room.scarce.swap(false, Ordering::Relaxed);
         for worker in &self.workers {
@@ -201,6 +225,14 @@ impl Relays {
                 self.push(&relay, Work::Lost(link.clone(), relay.clone(), id));
             }
         }
+    }
+
+    fn record_sweep(&self, now: Duration) {
+        let mut sweeps = self.sweeps.lock();
+        if now >= sweeps.last + MAX_SWEEP_PAUSE {
+            sweeps.trusted_from = now + MAX_SWEEP_PAUSE;
+        }
+        sweeps.last = now;
     }
 
     /// Updates the gauges of this edge's memory budgets.

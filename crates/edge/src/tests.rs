@@ -13,7 +13,7 @@ fn whole_history() -> FetchRequest<'static> {
     FetchRequest {
         topics: vec![TopicStart {
             topic: "news".parse().unwrap(),
-            from: Some(Since::Earliest),
+            from: Some(Since::Earliest.into()),
             min_position: None,
         }],
         limit: 10,

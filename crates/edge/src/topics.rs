@@ -3,35 +3,33 @@
 //! Commands for a topic run on the leader of its shard. Rules for patterns belong to the cluster,
 //! and are proposed through a [`RuleProposer`].
 
+mod limits;
+mod listing;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::budget;
 use fanfare_core::code::Code;
 use fanfare_core::id::ShardId;
 use fanfare_core::level::OWN_RULES;
-use fanfare_core::link::ReadError;
 use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::Epoch;
+use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::{PatternRules, RuleLayer, size};
+use fanfare_core::rule::{Class, PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{RuleChange, Toll};
 use fanfare_host::within;
 use fanfare_rpc::peer::Peer;
 use fanfare_rpc::public::Reply;
 use fanfare_rpc::public::{Caller, ListTopics, TopicAdmin};
-use fanfare_rpc::topics::{TopicCommand, TopicRow};
+use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::try_join_all;
 
-use crate::audit::{AdminGate, Operator};
+use crate::audit::{AdminGate, DeleteGate, Operator};
+use crate::deletion::{delete_messages, delete_topic};
 use crate::directory::no_shards;
+use crate::leader_call::{at_leader, no_leader, outcome_unknown};
 use crate::state::EdgeState;
-
-/// How long a command tries to find a leader that accepts it.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay before searching for a leader again.
-const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// How long a change waits to learn its impact for the audit log.
 const IMPACT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,6 +41,9 @@ pub trait RuleProposer: Send + Sync + 'static {
 
     /// Deletes the rules of a pattern. It is not an error if there are none.
     fn delete(&self, pattern: TopicPattern) -> Reply<()>;
+
+    /// Changes those defaults that are set in `rules`, and completes once the change is committed.
+    fn set_defaults(&self, rules: RuleLayer) -> Reply<()>;
 }
 
 /// The `TopicAdmin` service of this edge.
@@ -50,6 +51,7 @@ pub trait RuleProposer: Send + Sync + 'static {
 pub(crate) struct Topics {
     pub(crate) state: Arc<EdgeState>,
     pub(crate) gate: AdminGate,
+    pub(crate) delete_gate: DeleteGate,
     pub(crate) rules: Arc<dyn RuleProposer>,
 }
 
@@ -71,29 +73,28 @@ impl Topics {
         .boxed()
     }
 
-    /// Refuses rules that are invalid, or that retain more than a shard's share of the history
-    /// budget. `name` selects the shard if the rules are for one topic.
-    fn check(&self, name: Option<&TopicName>, rules: &PatternRules) -> Result<(), Refusal> {
-        let payload = self.state.publisher.payload_limit();
-        rules
-            .check(payload)
-            .map_err(|bad| Refusal::new(Code::InvalidArgument, bad.to_string()).field(bad.rule))?;
-        // A node that has not reported its budget yet imposes no limit.
-        const UNREPORTED: u64 = u64::MAX;
+    /// Refuses rules that are invalid, or that retain more than a shard's share of history. `name`
+    /// selects the shard if the rules are for one topic, and `class` is that of their topics.
+    fn check(
+        &self,
+        name: Option<&TopicName>,
+        class: Class,
+        rules: &PatternRules,
+    ) -> Result<(), Refusal> {
+        limits::check(&self.state.deps.view.borrow(), name, class, rules)
+    }
+
+    /// Returns the rules of a durable topic for which no pattern sets any.
+    fn current_defaults(&self) -> Result<Rules, Refusal> {
         let view = self.state.deps.view.borrow();
-        let shard = name.and_then(|name| view.shard_of(name));
-        let share = match shard {
-            Some(shard) => budget::share(&view, shard, UNREPORTED),
-            None => budget::smallest_share(&view, UNREPORTED),
-        };
-        budget::fits(&rules.rules, share).map_err(|bad| {
-            let why = format!(
-                "`{}` must be at most {}: a shard's share of the nodes' budgets of history",
-                bad.rule,
-                size(bad.high)
-            );
-            Refusal::new(Code::InvalidArgument, why).field(bad.rule)
-        })
+        match view.is_bootstrapped() {
+            true => Ok(view.rules.over_defaults(&RuleLayer::default())),
+            false => Err(no_shards()),
+        }
+    }
+
+    fn check_defaults(&self, rules: &RuleLayer) -> Result<(), Refusal> {
+        limits::check_defaults(&self.state.deps.view.borrow(), rules)
     }
 
     /// Refuses to change a topic's own rules while a node may run a release that cannot apply that.
@@ -130,56 +131,17 @@ impl Topics {
     ) -> Result<Vec<TopicRow>, Refusal> {
         let ask = |peer: Arc<dyn Peer>| peer.topics(shard, command.clone());
         let no_response = || no_response(&command);
-        self.at_leader(shard, ask, no_response).await
-    }
-
-    /// Sends a request to the leader of a shard, following leader changes.
-    async fn at_leader<T>(
-        &self,
-        shard: ShardId,
-        ask: impl Fn(Arc<dyn Peer>) -> BoxFuture<'static, Result<T, ReadError>>,
-        no_response: impl Fn() -> Refusal,
-    ) -> Result<T, Refusal> {
-        let clock = &self.state.deps.clock;
-        let directory = &self.state.directory;
-        let end = clock.now().saturating_add(LEADER_TIMEOUT);
-        // The search comes first, because a former leader that hangs would accept the request and
-        // never respond.
-        let found = directory.seek(shard).await.and_then(|found| found.leader);
-        let mut leader = found.or_else(|| directory.leader(shard));
-        let mut first = true;
-        while clock.now() < end {
-            if let Some(peer) = leader.and_then(|node| directory.peer(node)) {
-                let response = tokio::select! {
-                    biased;
-                    response = ask(peer) => response,
-                    () = clock.sleep_until(end) => return Err(no_response()),
-                };
-                match response {
-                    Ok(response) => return Ok(response),
-                    Err(ReadError::Refused(refusal)) => return Err(refusal),
-                    Err(ReadError::Reroute(redirect)) => {
-                        directory.learn(shard, redirect);
-                        let other = redirect.leader.filter(|_| first);
-                        if other.is_some() && other != leader {
-                            leader = other;
-                            first = false;
-                            continue;
-                        }
-                    }
-                }
-            }
-            first = false;
-            clock.sleep(RETRY_DELAY).await;
-            leader = directory.seek(shard).await.and_then(|found| found.leader);
-        }
-        Err(no_leader())
+        at_leader(&self.state, shard, ask, no_response).await
     }
 
     /// Returns the impact that a change of rules would have on existing topics.
-    async fn weigh(&self, change: &RuleChange) -> Result<Toll, Refusal> {
+    async fn weigh(&self, change: &Preview) -> Result<Toll, Refusal> {
         let directory = &self.state.directory;
-        let shards = match change.topic() {
+        let topic = match change {
+            Preview::Rules(change) => change.topic(),
+            Preview::Defaults(_) => None,
+        };
+        let shards = match topic {
             Some(topic) => directory.shard_of(&topic).into_iter().collect(),
             None => directory.shards(),
         };
@@ -188,7 +150,7 @@ impl Topics {
         }
         let calls = shards.into_iter().map(|shard| {
             let ask = move |peer: Arc<dyn Peer>| peer.weigh(shard, change.clone());
-            self.at_leader(shard, ask, no_leader)
+            at_leader(&self.state, shard, ask, no_leader)
         });
         let mut all = Toll::default();
         for toll in try_join_all(calls).await? {
@@ -198,7 +160,7 @@ impl Topics {
     }
 
     /// Describes the impact of a change for the audit log, if it can be determined quickly.
-    async fn touches(&self, change: &RuleChange) -> String {
+    async fn touches(&self, change: &Preview) -> String {
         let toll = within(&*self.state.deps.clock, IMPACT_TIMEOUT, self.weigh(change)).await;
         match toll.and_then(Result::ok) {
             Some(Toll {
@@ -218,18 +180,11 @@ impl Topics {
     }
 }
 
-fn no_leader() -> Refusal {
-    let why = "this node finds no leader for the shard";
-    Refusal::new(Code::NoQuorum, why).retry_after(1_000)
-}
-
 /// Returns the refusal for a command that timed out. A change may still be committed.
 fn no_response(command: &TopicCommand) -> Refusal {
     match command {
         TopicCommand::Create { .. } | TopicCommand::SetOwn { .. } | TopicCommand::Delete { .. } => {
-            let why = "the shard's leader did not respond in time: check the topic to see whether \
-                       this was done";
-            Refusal::new(Code::OutcomeUnknown, why).as_publish()
+            outcome_unknown()
         }
         TopicCommand::Get { .. } | TopicCommand::List { .. } => no_leader(),
     }
@@ -242,7 +197,9 @@ impl TopicAdmin for Topics {
                 let why = "topics that begin with `$` are reserved for the system";
                 return Err(Refusal::new(Code::InvalidTopic, why).field("name"));
             }
-            topics.check(Some(&name), &rules.clone().into())?;
+            let view = Arc::clone(&topics.state.deps.view.borrow());
+            let class = view.rules.resolve(&name, &rules).class;
+            topics.check(Some(&name), class, &rules.clone().into())?;
             let own = PatternRules::from(rules.clone());
             let command = TopicCommand::Create {
                 name: name.clone(),
@@ -260,53 +217,35 @@ impl TopicAdmin for Topics {
         })
     }
 
-    fn list(
-        &self,
-        caller: Caller,
-        ListTopics {
-            pattern,
-            after,
-            limit,
-        }: ListTopics,
-    ) -> Reply<Vec<TopicRow>> {
+    fn list(&self, caller: Caller, request: ListTopics) -> Reply<Vec<TopicRow>> {
         self.run(caller, move |topics, _| async move {
-            let shards = topics.state.directory.shards();
-            if shards.is_empty() {
-                return Err(no_shards());
-            }
-            let command = TopicCommand::List {
-                pattern,
-                after,
-                limit,
-            };
-            let pages = shards
-                .into_iter()
-                .map(|shard| topics.of_shard(shard, command.clone()));
-            let mut rows: Vec<TopicRow> =
-                try_join_all(pages).await?.into_iter().flatten().collect();
-            rows.sort_by(|a, b| a.info.name.cmp(&b.info.name));
-            rows.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
-            Ok(rows)
+            listing::list(&topics, request).await
         })
     }
 
     fn delete(&self, caller: Caller, name: TopicName, epoch: Option<Epoch>) -> Reply<()> {
-        self.run(caller, move |topics, operator| async move {
-            let get = TopicCommand::Get { name: name.clone() };
-            let get = topics.clone().one(name.clone(), get);
-            let held = within(&*topics.state.deps.clock, IMPACT_TIMEOUT, get).await;
-            let command = TopicCommand::Delete {
-                name: name.clone(),
-                epoch,
-            };
-            let deleted = topics.of_topic(name.clone(), command).await.map(drop);
-            let touched = held.and_then(Result::ok).map_or_else(
-                || "not known".to_owned(),
-                |row| format!("{} messages, up to {}", row.retained(), row.head),
-            );
-            operator.log_action("topic deleted", &name, &touched, &deleted);
-            deleted
-        })
+        let topics = self.clone();
+        async move {
+            let operator = (topics.delete_gate)(&caller, &name)?;
+            delete_topic(&topics.state, &operator, name, epoch).await
+        }
+        .boxed()
+    }
+
+    fn delete_messages(
+        &self,
+        caller: Caller,
+        topic: TopicName,
+        positions: Vec<Position>,
+        announce: bool,
+    ) -> Reply<u64> {
+        let topics = self.clone();
+        async move {
+            let operator = (topics.delete_gate)(&caller, &topic)?;
+            let deletion = Deletion::new(topic, &positions, announce, "positions")?;
+            delete_messages(&topics.state, &operator, deletion).await
+        }
+        .boxed()
     }
 
     fn set_rules(
@@ -317,14 +256,22 @@ impl TopicAdmin for Topics {
         whole: bool,
     ) -> Reply<TopicRow> {
         self.run(caller, move |topics, operator| async move {
-            topics.check(Some(&name), &rules.clone().into())?;
+            // The limit of `retain_bytes` depends on the class, which only the leader knows.
+            let class = match rules.retain_bytes {
+                Some(_) => {
+                    let get = TopicCommand::Get { name: name.clone() };
+                    topics.clone().one(name.clone(), get).await?.info.class
+                }
+                None => Class::Durable,
+            };
+            topics.check(Some(&name), class, &rules.clone().into())?;
             topics.check_level()?;
             let change = RuleChange::Own {
                 topic: name.clone(),
                 own: rules.clone(),
                 whole,
             };
-            let touched = topics.touches(&change).await;
+            let touched = topics.touches(&Preview::Rules(change)).await;
             let command = TopicCommand::SetOwn {
                 name: name.clone(),
                 rules,
@@ -339,18 +286,21 @@ impl TopicAdmin for Topics {
         })
     }
 
-    fn weigh_rules(&self, caller: Caller, change: RuleChange) -> Reply<Toll> {
+    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<Toll> {
         self.run(caller, move |topics, _| async move {
+            if let Preview::Defaults(rules) = &change {
+                topics.check_defaults(rules)?;
+            }
             topics.weigh(&change).await
         })
     }
 
     fn put_rule(&self, caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
         self.run(caller, move |topics, operator| async move {
-            topics.check(None, &rules)?;
+            topics.check(None, rules.rules.class.unwrap_or_default(), &rules)?;
             let what = format!("{pattern}: {rules}");
             let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
-            let touched = topics.touches(&change).await;
+            let touched = topics.touches(&Preview::Rules(change)).await;
             let put = topics.rules.put(pattern, rules).await;
             operator.log_action("rules set", &what, &touched, &put);
             put
@@ -360,10 +310,27 @@ impl TopicAdmin for Topics {
     fn delete_rule(&self, caller: Caller, pattern: TopicPattern) -> Reply<()> {
         self.run(caller, move |topics, operator| async move {
             let change = RuleChange::Pattern(pattern.clone(), None);
-            let touched = topics.touches(&change).await;
+            let touched = topics.touches(&Preview::Rules(change)).await;
             let deleted = topics.rules.delete(pattern.clone()).await;
             operator.log_action("rules forgotten", &pattern, &touched, &deleted);
             deleted
+        })
+    }
+
+    fn defaults(&self, caller: Caller) -> Reply<Rules> {
+        self.run(caller, |topics, _| async move { topics.current_defaults() })
+    }
+
+    fn set_defaults(&self, caller: Caller, rules: RuleLayer) -> Reply<Rules> {
+        self.run(caller, move |topics, operator| async move {
+            topics.check_defaults(&rules)?;
+            let touched = topics.touches(&Preview::Defaults(rules.clone())).await;
+            let set = topics.rules.set_defaults(rules.clone()).await;
+            let what = PatternRules::from(rules.clone());
+            operator.log_action("default rules set", &what, &touched, &set);
+            set?;
+            // This node's view may not have the change yet.
+            Ok(rules.over(&topics.current_defaults()?))
         })
     }
 

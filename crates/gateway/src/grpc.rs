@@ -10,7 +10,7 @@ use fanfare_core::code::Code;
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::auth::{Client, Principal};
-use fanfare_edge::{AdminGate, Edge, Operator};
+use fanfare_edge::{AdminGate, DeleteGate, Edge, Operator};
 use fanfare_protocol::header::bearer;
 use fanfare_protocol::secret::Secret;
 use fanfare_rpc::public::{Caller, Gate, Presence, Purpose, Reply};
@@ -52,6 +52,16 @@ impl GrpcApi {
         Arc::new(move |caller| {
             let principal = api.authenticate_now(caller)?;
             api.edge.access().check_admin(&principal)?;
+            Ok(Operator::from_caller(caller, principal.rights))
+        })
+    }
+
+    /// Returns the check for deletions, which require the grant `admin`, or `delete` for the topic.
+    pub fn delete_gate(&self) -> DeleteGate {
+        let api = self.clone();
+        Arc::new(move |caller, topic| {
+            let principal = api.authenticate_now(caller)?;
+            api.edge.access().check_delete(&principal, topic)?;
             Ok(Operator::from_caller(caller, principal.rights))
         })
     }

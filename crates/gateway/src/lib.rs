@@ -25,6 +25,7 @@ pub use v1::PollShortcut;
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
+use fanfare_core::grant::Grants;
 use fanfare_edge::Edge;
 use fanfare_edge::config::EdgeConfig;
 use fanfare_protocol::limit::Limits;
@@ -117,5 +118,17 @@ impl Gateway {
             limits.payload = usize::try_from(payload).unwrap_or(usize::MAX);
         }
         limits
+    }
+
+    /// Like [`limits`](Self::limits), raised for a client that may publish to a pattern with
+    /// `max_payload`. The edge still checks each payload against the limit of its topic.
+    fn limits_for(&self, grants: &Grants) -> Limits {
+        let limits = self.0.limits;
+        let sizes = self.edge().publisher().size_limits(grants, limits.frame);
+        Limits {
+            payload: usize::try_from(sizes.payload).unwrap_or(usize::MAX),
+            frame: sizes.frame,
+            ..limits
+        }
     }
 }

@@ -37,6 +37,10 @@ impl Route {
         Self::allowing("POST, OPTIONS")
     }
 
+    pub(crate) fn delete() -> Self {
+        Self::allowing("DELETE, OPTIONS")
+    }
+
     /// Returns the policy of a stream, which does not support HEAD.
     pub(crate) fn stream() -> Self {
         Self {

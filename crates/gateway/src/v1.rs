@@ -2,7 +2,9 @@
 //! [`add_routes`].
 
 mod batch;
+mod delete;
 mod encode;
+mod history;
 mod htmx;
 mod members;
 mod ndjson;
@@ -22,6 +24,8 @@ pub use poll::PollShortcut;
 
 pub(crate) fn add_routes(routes: &mut Routes) {
     batch::add_routes(routes);
+    delete::add_routes(routes);
+    history::add_routes(routes);
     members::add_routes(routes);
     ndjson::add_routes(routes);
     pages::add_routes(routes);

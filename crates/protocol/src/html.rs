@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fanfare_core::gap::{Gap, Item};
+use fanfare_core::gap::{Gap, GapReason, Item};
 use fanfare_core::message::{Content, Message};
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
@@ -95,6 +95,9 @@ pub fn put_gap(out: &mut Vec<u8>, topic: &TopicName, gap: &Gap) {
     put_attribute(out, "data-reason", &Reason::from(*reason).to_string());
     put_plain(out, format_args!(" data-from=\"{from}\" data-to=\"{to}\""));
     match missed {
+        _ if *reason == GapReason::Deleted => {
+            out.extend_from_slice(b" data-missed=\"1\">Message deleted");
+        }
         Some(1) => out.extend_from_slice(b" data-missed=\"1\">1 message left out"),
         Some(n) => put_plain(
             out,

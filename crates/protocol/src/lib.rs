@@ -7,6 +7,7 @@
 pub mod chunk;
 mod field;
 pub mod header;
+pub mod history;
 pub mod html;
 pub mod json;
 pub mod limit;
@@ -18,6 +19,7 @@ pub mod run;
 pub mod secret;
 pub mod spelling;
 pub mod sse;
+pub mod start;
 pub mod stream;
 pub mod ws;
 

@@ -1,8 +1,9 @@
 //! The JSON body of a poll, its `ETag`, and the URL of the next one (protocol section 6).
 
-use fanfare_core::gap::{Item, Since};
+use fanfare_core::gap::Item;
 use fanfare_core::limit::MAX_TOPICS;
 use fanfare_core::name::{BadTopicName, TopicName};
+use fanfare_core::seek::StartAt;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::json::server_frame::{Subscribed, read_items};
@@ -117,7 +118,7 @@ pub fn next_url(base: &str, query: &ReadQuery, cursor: Option<&str>) -> String {
     let mut out = Vec::new();
     put_plain(&mut out, base);
     put_plain(&mut out, "/v1/poll");
-    let mut starts: Vec<(&TopicName, Option<Since>)> = query.starts().collect();
+    let mut starts: Vec<(&TopicName, Option<StartAt>)> = query.starts().collect();
     starts.sort_unstable_by_key(|(topic, _)| *topic);
     let mut mark = '?';
     let mut put = |name: &str, value: &str| {
@@ -148,7 +149,7 @@ pub fn next_url(base: &str, query: &ReadQuery, cursor: Option<&str>) -> String {
             // A single `from` for all topics is not repeated.
             let from = starts.iter().filter_map(|(_, from)| *from);
             for from in from.take(query.from.len()) {
-                put("from", &from.to_string());
+                put("from", &crate::start::format(from));
             }
             if let Some(least) = query.min_position {
                 put("min_position", &least.to_string());

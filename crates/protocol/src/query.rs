@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::{BadSince, Since};
+use fanfare_core::gap::Since;
 use fanfare_core::message::{Ack, EventName, Tags};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
+use fanfare_core::seek::StartAt;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::field::{
@@ -21,11 +22,15 @@ use crate::header::prefers_html;
 use crate::limit::Limits;
 use crate::secret::Secret;
 
+mod delete;
 mod extra;
+mod history;
 mod joins;
 mod members;
 mod start;
 
+pub use delete::{DeleteMessageQuery, DeleteTopicQuery};
+pub use history::HistoryQuery;
 pub use joins::UrlJoins;
 pub use members::MembersQuery;
 
@@ -80,7 +85,7 @@ pub struct ReadQuery {
     pub cursor: Option<Cursor>,
     /// The start of topics that are not in the cursor: one for all of them, one for each, or none
     /// for the default.
-    pub from: Vec<Since>,
+    pub from: Vec<StartAt>,
     /// Allowed only with one topic.
     pub min_position: Option<Position>,
     pub format: BodyFormat,
@@ -137,7 +142,7 @@ impl ReadQuery {
             if name == "topic" {
                 add_topic(&mut topics, &value, limits).map_err(|why| why.topic_as_sent(&value))?;
             } else if name == "from" {
-                from.push(read_since(&value)?);
+                from.push(read_start(&value)?);
             } else if name == "join" && route != ReadRoute::Ws {
                 joins.push(value.into_owned());
             } else if route.parameters().any(|known| *known == name) {
@@ -176,7 +181,7 @@ impl ReadQuery {
     fn of(
         route: ReadRoute,
         topics: Vec<TopicName>,
-        from: Vec<Since>,
+        from: Vec<StartAt>,
         given: &SingleParameters<'_>,
         accept: Option<&str>,
     ) -> Result<Self, Refusal> {
@@ -399,8 +404,8 @@ pub(crate) fn read_position(text: &str, field: &str) -> Result<Position, Refusal
 }
 
 /// Reads `from`.
-pub(crate) fn read_since(text: &str) -> Result<Since, Refusal> {
-    text.parse().map_err(|why: BadSince| refused("from", why))
+pub(crate) fn read_start(text: &str) -> Result<StartAt, Refusal> {
+    crate::start::parse(text).map_err(|why| refused("from", why))
 }
 
 /// Returns the decoded pairs of a query in order, without those that third parties add. `+` is a

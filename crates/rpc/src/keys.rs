@@ -34,6 +34,8 @@ pub struct NewKey {
     pub history: Vec<TopicPattern>,
     /// Topics that may be joined, and whose members may be listed.
     pub presence: Vec<TopicPattern>,
+    /// Topics that may be deleted, and whose messages may be deleted.
+    pub delete: Vec<TopicPattern>,
     pub admin: bool,
     /// `None` if the key never expires.
     pub lifetime: Option<Duration>,
@@ -48,6 +50,7 @@ impl NewKey {
             publish: Vec::new(),
             history: Vec::new(),
             presence: Vec::new(),
+            delete: Vec::new(),
             admin: false,
             lifetime: None,
         }
@@ -63,6 +66,7 @@ pub struct KeyRow {
     pub publish: Vec<TopicPattern>,
     pub history: Vec<TopicPattern>,
     pub presence: Vec<TopicPattern>,
+    pub delete: Vec<TopicPattern>,
     pub admin: bool,
     /// The creation time in Unix milliseconds.
     pub made_ms: u64,

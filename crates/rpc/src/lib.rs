@@ -20,6 +20,7 @@ pub mod raft;
 pub mod received;
 pub mod roster;
 pub mod server;
+pub mod storage;
 #[cfg(test)]
 mod testing;
 pub mod topics;

@@ -155,6 +155,8 @@ pub struct Heartbeat {
     pub access: u32,
     /// `None` while its view is changing, and from older versions.
     pub view_hash: Option<ViewHash>,
+    /// The free space of its volume above the reserve. `None` if unknown, and from older versions.
+    pub free_bytes: Option<u64>,
 }
 
 /// A checksum of one version of the view.
@@ -195,6 +197,10 @@ pub struct ReplicaStatus {
     /// On the leader, the voters, which is empty during a membership change. `None` if they are
     /// unknown, or from older versions.
     pub voters: Option<Vec<ReplicaId>>,
+    /// The size of its durable history, in files and in memory, or 0 from older versions.
+    pub bytes: u64,
+    /// Whether it has a damaged file that has not been healed.
+    pub damaged: bool,
 }
 
 /// A membership call that did not get a proper response.

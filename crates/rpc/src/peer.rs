@@ -13,11 +13,11 @@ use fanfare_core::message::Draft;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
-use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_core::shard::Toll;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
-use crate::topics::{TopicCommand, TopicRow};
+use crate::topics::{Deletion, Preview, TopicCommand, TopicRow};
 
 /// The future result of a request to a shard's replica. The error may redirect to another node.
 pub type Read<T> = BoxFuture<'static, Result<T, ReadError>>;
@@ -85,8 +85,16 @@ pub trait Peer: Send + Sync + 'static {
     /// Creates, deletes or describes topics of one shard, on its leader.
     fn topics(&self, shard: ShardId, command: TopicCommand) -> Read<Vec<TopicRow>>;
 
+    /// Deletes messages of a topic, on its leader, and returns how many were newly deleted.
+    /// Repeating the request is safe.
+    fn delete_messages(&self, _shard: ShardId, _deletion: Deletion) -> Read<u64> {
+        Box::pin(std::future::ready(Err(ReadError::Reroute(
+            Redirect::default(),
+        ))))
+    }
+
     /// Returns the impact of a rule change on the topics of one shard, from its leader.
-    fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll>;
+    fn weigh(&self, shard: ShardId, change: Preview) -> Read<Toll>;
 }
 
 /// Finds the peer for a node: the local broker for this node's ID, and a gRPC client for others.

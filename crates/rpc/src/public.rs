@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fanfare_core::code::{Advice, Code};
 use fanfare_core::cursor::Cursor;
 use fanfare_core::edge_nodes::EdgeStatus;
-use fanfare_core::gap::{Answer, Page, Since};
+use fanfare_core::gap::{Answer, Page};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::message::Draft;
 use fanfare_core::name::{TopicName, TopicPattern};
@@ -18,8 +18,9 @@ use fanfare_core::presence::{Join, MemberList, MemberQuery};
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::Findings;
-use fanfare_core::rule::{Class, PatternRules, RuleLayer};
-use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_core::rule::{Class, PatternRules, RuleLayer, Rules};
+use fanfare_core::seek::{Before, StartAt};
+use fanfare_core::shard::Toll;
 use fanfare_core::view::View;
 use tokio::sync::mpsc;
 
@@ -28,13 +29,14 @@ use crate::keys::KeyAdmin;
 use crate::roster::{
     ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsAsked, SessionsPage, Target,
 };
-use crate::topics::TopicRow;
+use crate::storage::{HistoryAdmin, NodeStorage};
+use crate::topics::{Preview, TopicRow};
 
 /// `fanfare.v1.Publisher`.
 pub trait Publisher: Send + Sync + 'static {
-    /// Returns the cluster's current payload limit in bytes. Larger payloads are rejected before
-    /// they reach this trait.
-    fn payload_limit(&self) -> u64;
+    /// Returns the limit in bytes against which a payload of `size` bytes for `topic` is checked.
+    /// Larger payloads are rejected before they reach this trait.
+    fn payload_limit(&self, topic: &TopicName, size: u64) -> u64;
 
     /// Publishes one draft. A refusal gives the reason and what is known about the outcome.
     /// `within` is the time remaining until the caller's deadline.
@@ -114,7 +116,7 @@ pub struct SubscribeRequest {
 pub struct Start {
     pub topic: TopicName,
     /// Overrides the cursor. With `None`, the cursor applies, or else the head.
-    pub since: Option<Since>,
+    pub since: Option<StartAt>,
     /// Attach only once the head is at or above this position (C23).
     pub min_position: Option<Position>,
 }
@@ -173,13 +175,25 @@ pub trait History: Send + Sync + 'static {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryRequest {
     pub topic: TopicName,
-    /// `None` starts at the oldest retained message. [`Position::NONE`] acts like [`Since::FIRST`].
-    pub after: Option<Position>,
+    pub range: HistoryRange,
     /// The maximum number of items, 1–1000.
     pub limit: u32,
     pub min_position: Option<Position>,
     /// How long to wait for a first item or for `min_position`, at most 50 s.
     pub wait: Duration,
+}
+
+/// The part of a topic's history that a page is read from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HistoryRange {
+    /// Forwards from the oldest retained message.
+    Earliest,
+    /// Forwards after a position. [`Position::NONE`] starts at the topic's first message.
+    After(Position),
+    /// Forwards from a time, in milliseconds since 1970.
+    Time(u64),
+    /// Backwards, so the page has the newest message first.
+    Before(Before),
 }
 
 /// A page, and the position at which the next one starts.
@@ -211,6 +225,15 @@ pub trait TopicAdmin: Send + Sync + 'static {
     /// Deletes a topic. If `epoch` is given, the topic must be in that epoch.
     fn delete(&self, caller: Caller, name: TopicName, epoch: Option<Epoch>) -> Reply<()>;
 
+    /// Deletes messages of a topic, and returns how many were newly deleted.
+    fn delete_messages(
+        &self,
+        caller: Caller,
+        topic: TopicName,
+        positions: Vec<Position>,
+        announce: bool,
+    ) -> Reply<u64>;
+
     /// Changes a topic's own rules. With `whole`, replaces all of them, and otherwise only those
     /// that are set in `rules`.
     fn set_rules(
@@ -222,7 +245,7 @@ pub trait TopicAdmin: Send + Sync + 'static {
     ) -> Reply<TopicRow>;
 
     /// Returns the impact that a rule change would have on existing topics.
-    fn weigh_rules(&self, caller: Caller, change: RuleChange) -> Reply<Toll>;
+    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<Toll>;
 
     /// Sets the rules for all topics that match `pattern`.
     fn put_rule(&self, caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()>;
@@ -232,6 +255,12 @@ pub trait TopicAdmin: Send + Sync + 'static {
 
     /// Returns all patterns and their rules, from the least to the most specific.
     fn list_rules(&self, caller: Caller) -> Reply<Vec<(TopicPattern, PatternRules)>>;
+
+    /// Returns the rules of a durable topic for which no pattern sets any.
+    fn defaults(&self, caller: Caller) -> Reply<Rules>;
+
+    /// Changes those defaults that are set in `rules`, and returns all of them.
+    fn set_defaults(&self, caller: Caller, rules: RuleLayer) -> Reply<Rules>;
 }
 
 /// A request to list topics.
@@ -249,7 +278,7 @@ pub struct ListTopics {
 pub type Statuses = mpsc::Receiver<Result<ClusterStatus, Refusal>>;
 
 /// `fanfare.v1.ClusterAdmin`. The implementation must check that the caller has the `admin` grant.
-pub trait ClusterAdmin: KeyAdmin {
+pub trait ClusterAdmin: KeyAdmin + HistoryAdmin {
     /// Returns the cluster as this node sees it.
     fn view(&self, caller: Caller) -> Reply<ClusterStatus>;
 
@@ -375,6 +404,8 @@ pub struct ClusterStatus {
     pub remarks: Vec<String>,
     /// The edge nodes, which are not in the view.
     pub edges: Vec<EdgeStatus>,
+    /// The history on the responding node, or `None` on an edge node.
+    pub storage: Option<NodeStorage>,
 }
 
 /// The status of the metadata group, as one node sees it.

@@ -14,6 +14,7 @@ use fanfare_core::rule::Class;
 use fanfare_core::view::{Addresses, NodeState, StoreState};
 
 pub use crate::public::Metadata;
+use crate::storage::NodeStorage;
 
 /// The reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -164,6 +165,8 @@ pub struct Survey {
     pub metadata: Option<Metadata>,
     /// Problems that an operator should look at, as each responding node reports them.
     pub remarks: BTreeMap<NodeId, Vec<String>>,
+    /// The history on each responding storage node. Older versions do not report it.
+    pub storage: BTreeMap<NodeId, NodeStorage>,
 }
 
 /// One node.

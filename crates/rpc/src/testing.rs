@@ -185,8 +185,11 @@ pub(crate) fn heartbeat() -> Heartbeat {
             behind: vec![(ReplicaId(5), 6), (ReplicaId(7), 0)],
             checksums: StateChecksums::default(),
             voters: None,
+            bytes: 0,
+            damaged: false,
         }],
         full: true,
+        free_bytes: None,
         hand_over: Some(HandOver {
             shard: ShardId(11),
             term: Term(12),

@@ -3,9 +3,20 @@
 use std::ops::Deref;
 use std::time::Duration;
 
+use fanfare_core::code::Code;
 use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::{Epoch, Position};
+use fanfare_core::position::{Epoch, Offset, Position};
+use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{Class, RuleLayer, Rules};
+use fanfare_core::shard::RuleChange;
+
+/// A change whose impact on existing topics is to be estimated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Preview {
+    Rules(RuleChange),
+    /// Changes those defaults of durable topics that the layer sets.
+    Defaults(RuleLayer),
+}
 
 /// An administrative command for a shard's topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +49,55 @@ pub enum TopicCommand {
     },
 }
 
+/// A request to delete messages of one topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Deletion {
+    pub topic: TopicName,
+    pub epoch: Epoch,
+    /// In ascending order, without duplicates.
+    pub offsets: Vec<Offset>,
+    /// Whether to append a `$deleted` message for each message that is deleted.
+    pub announce: bool,
+}
+
+impl Deletion {
+    /// The maximum number of messages in one request.
+    pub const MAX_MESSAGES: usize = 1_000;
+
+    /// Validates a client's request. Errors name `field` as the source of the positions.
+    pub fn new(
+        topic: TopicName,
+        positions: &[Position],
+        announce: bool,
+        field: &str,
+    ) -> Result<Self, Refusal> {
+        let invalid = |why: &str| Err(Refusal::new(Code::InvalidArgument, why).field(field));
+        if topic.is_system() {
+            let why = "topics that begin with `$` are reserved for the system";
+            return Err(Refusal::new(Code::InvalidTopic, why).field("topic"));
+        }
+        if !(1..=Self::MAX_MESSAGES).contains(&positions.len()) {
+            return invalid("a request deletes 1 to 1,000 messages");
+        }
+        let epoch = positions[0].epoch;
+        if positions.iter().any(|position| position.epoch != epoch) {
+            return invalid("all positions must have the same epoch");
+        }
+        let mut offsets: Vec<_> = positions.iter().map(|position| position.offset).collect();
+        offsets.sort_unstable();
+        offsets.dedup();
+        if epoch == Epoch(0) || offsets[0] == Offset(0) {
+            return invalid("this is not the position of a message: epochs and offsets begin at 1");
+        }
+        Ok(Self {
+            topic,
+            epoch,
+            offsets,
+            announce,
+        })
+    }
+}
+
 /// A topic with all its details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -50,6 +110,10 @@ pub struct TopicRow {
     pub own: RuleLayer,
     /// The time since the last message, if the topic was forgotten.
     pub forgotten: Option<Duration>,
+    /// How many of the newest messages outlive the age limit, if the topic's pattern sets that.
+    pub retain_last: Option<u64>,
+    /// The maximum size of a payload, if the topic's pattern sets one.
+    pub max_payload: Option<u64>,
 }
 
 impl TopicRow {
@@ -75,6 +139,8 @@ impl From<TopicInfo> for TopicRow {
             forget_after: None,
             own: RuleLayer::default(),
             forgotten: None,
+            retain_last: None,
+            max_payload: None,
         }
     }
 }

@@ -13,9 +13,9 @@ use fanfare_core::message::Draft;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
-use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_core::shard::Toll;
 use fanfare_rpc::peer::{Peer, Read};
-use fanfare_rpc::topics::{TopicCommand, TopicRow};
+use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use tokio::sync::mpsc;
 
@@ -110,7 +110,11 @@ impl Peer for DeferredPeer {
         self.read(|peer| peer.topics(shard, command))
     }
 
-    fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll> {
+    fn delete_messages(&self, shard: ShardId, deletion: Deletion) -> Read<u64> {
+        self.read(|peer| peer.delete_messages(shard, deletion))
+    }
+
+    fn weigh(&self, shard: ShardId, change: Preview) -> Read<Toll> {
         self.read(|peer| peer.weigh(shard, change))
     }
 }

@@ -59,7 +59,7 @@ pub(crate) struct NodeGauges {
     pub(crate) shards_led: Gauge,
     /// The largest number of entries that any replica is missing in a shard led here.
     pub(crate) replica_lag: Gauge,
-    /// Bytes of messages retained by this node's replicas and by the ephemeral topics led here.
+    /// Bytes of messages kept in memory by this node's replicas and by the ephemeral topics led here.
     pub(crate) history: Gauge,
     /// The budget for `history`.
     pub(crate) history_budget: Gauge,
@@ -117,6 +117,8 @@ pub(crate) fn replica_report(status: ShardStatus) -> ReplicaStatus {
         false => Vec::new(),
     };
     ReplicaStatus {
+        bytes: status.disk_bytes + status.bytes,
+        damaged: status.damage.is_some(),
         shard: status.shard,
         replica: status.replica,
         term: status.group.role.term,
@@ -150,6 +152,8 @@ mod tests {
             behind: lags.iter().map(|lag| (ReplicaId(*lag), *lag)).collect(),
             checksums: StateChecksums::default(),
             voters: None,
+            bytes: 0,
+            damaged: false,
         }
     }
 

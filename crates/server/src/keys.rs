@@ -235,6 +235,7 @@ pub fn rules(auth: &Auth) -> TokenRules {
         publish,
         history,
         presence,
+        delete,
     } = auth.user.clone();
     TokenRules {
         claim: auth.claim.clone(),
@@ -248,6 +249,7 @@ pub fn rules(auth: &Auth) -> TokenRules {
             publish,
             history,
             presence,
+            delete,
         },
     }
 }

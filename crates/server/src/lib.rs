@@ -7,6 +7,7 @@ mod deferred_peer;
 mod deps;
 mod descriptors;
 pub mod dev;
+pub mod doctor;
 mod gauges;
 pub mod health;
 pub mod keys;
@@ -34,9 +35,4 @@ pub use fanfare_consensus::barrier;
 /// Signing and verification of tokens.
 pub mod token {
     pub use fanfare_edge::token::{BadToken, Claims, read};
-}
-
-/// Inspection of the data directory of a stopped node.
-pub mod doctor {
-    pub use fanfare_consensus::{Fault, GroupId, LogPosition, ReplicaReport, Report, inspect};
 }

@@ -23,10 +23,13 @@ use fanfare_http::ConnectionMetrics;
 
 mod capacity;
 mod edge_nodes;
+mod files;
 mod rows;
 
 use capacity::CapacityGauges;
 use edge_nodes::EdgeNodeGauges;
+use files::FileGauges;
+pub(crate) use files::scrub_age;
 
 /// All metrics of a node.
 #[derive(Debug, Default)]
@@ -36,6 +39,7 @@ pub(crate) struct Metrics {
     pub(crate) store: Arc<fanfare_consensus::Metrics>,
     pub(crate) gauges: NodeGauges,
     pub(crate) capacity: CapacityGauges,
+    pub(crate) files: FileGauges,
     pub(crate) edge_nodes: EdgeNodeGauges,
     /// The duration of each process pause.
     pub(crate) pauses: Histogram,

@@ -47,7 +47,7 @@ impl Transport for RaftTransport {
             let call = RaftCall {
                 route: to_rpc(route, kind),
                 body,
-                bulk: false,
+                bulk: kind == Kind::Fetch,
             };
             self.clients.raft(&at, call, CALL_TIMEOUT)
         });
@@ -185,7 +185,7 @@ impl RaftHandler for RaftService {
             let serve = async {
                 match kind {
                     Kind::Snapshot => server.serve_snapshot(route, bodies, inner).await,
-                    Kind::Append | Kind::Vote | Kind::PreVote | Kind::Transfer => {
+                    Kind::Append | Kind::Vote | Kind::PreVote | Kind::Transfer | Kind::Fetch => {
                         server.serve_appends(route, bodies, inner).await;
                     }
                 }
@@ -207,6 +207,7 @@ fn to_rpc(route: Route, kind: Kind) -> RaftRoute {
         Kind::PreVote => 3,
         Kind::Transfer => 4,
         Kind::Snapshot => SNAPSHOT_KIND,
+        Kind::Fetch => 6,
     };
     RaftRoute {
         shard,
@@ -223,6 +224,7 @@ fn from_route(route: RaftRoute) -> Result<(Route, Kind), RaftError> {
         3 => Kind::PreVote,
         4 => Kind::Transfer,
         SNAPSHOT_KIND => Kind::Snapshot,
+        6 => Kind::Fetch,
         other => return Err(RaftError::Failed(format!("unknown kind of call: {other}"))),
     };
     let group = route
@@ -276,6 +278,7 @@ mod tests {
                 Kind::PreVote,
                 Kind::Transfer,
                 Kind::Snapshot,
+                Kind::Fetch,
             ] {
                 let route = Route {
                     group,

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use fanfare_host::{Disk, Rng};
+use fanfare_host::{Disk, Open, Rng};
 use parking_lot::Mutex;
 
 use crate::cache::Cache;
@@ -79,6 +79,18 @@ impl Directory {
             entries,
         };
         Writer::create(listing, location)
+    }
+
+    /// Durably copies a table from another directory, with any damage that it has. This blocks.
+    pub fn import(&self, table: &Table) -> io::Result<Arc<Table>> {
+        let (number, location) = self.locate(table.listing().kind, None);
+        table.copy_to(&*self.disk.open(&location.path, Open::Create)?)?;
+        self.disk.sync_dir(&self.path)?;
+        let listing = Listing {
+            number,
+            ..table.listing().clone()
+        };
+        Ok(Table::new(listing, location))
     }
 
     /// Calls `write`, which must durably replace the checkpoint by one with these listings.

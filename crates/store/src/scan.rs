@@ -112,6 +112,25 @@ impl Table {
         Ok(record.and_then(|record| (record.key == key).then_some(record.value)))
     }
 
+    /// Returns the first record of up to `count` blocks that are spread evenly over the table. This
+    /// reads the whole index from the disk.
+    pub fn sample(&self, count: u64) -> Result<Vec<Record>, Error> {
+        let access = Access::Uncached;
+        let spacing = self.listing().length / count.max(1);
+        let (mut root, mut records) = (Level::root(self, access)?, Vec::new());
+        let mut next_offset = 0;
+        while let Some(index) = root.next_child(self, &[])? {
+            let mut index = index.load(self, access)?;
+            while let Some(data) = index.next_child(self, &[])? {
+                if data.block.offset >= next_offset {
+                    next_offset = data.block.offset + spacing.max(1);
+                    records.extend(data.load(self, access)?.next_record(self, &[])?);
+                }
+            }
+        }
+        Ok(records)
+    }
+
     /// Iterates over the records whose keys are at least `from`, in ascending order.
     pub fn scan(self: &Arc<Self>, from: &[u8], access: Access) -> Scan {
         Scan {

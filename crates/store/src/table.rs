@@ -1,7 +1,7 @@
 //! Reads and verifies the blocks of a complete table.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -39,16 +39,43 @@ impl Table {
         })
     }
 
+    /// Opens a table of a directory that is not in use, without changing anything there.
+    pub fn inspect(disk: Arc<dyn Disk>, dir: &Path, listing: Listing) -> Arc<Self> {
+        let path = dir.join(listing.kind.file_name(listing.number));
+        let cache = Arc::new(Cache::new(0));
+        Self::new(listing, Arc::new(Location { disk, cache, path }))
+    }
+
     pub fn listing(&self) -> &Listing {
         &self.listing
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.location.path
+    }
+
+    /// Closes the file. An open handle would hide that it has been deleted or replaced.
+    pub fn reopen(&self) {
+        self.location.cache.close(self.key);
+    }
+
+    /// Copies the file to `target`, with zeros for the parts that cannot be read.
+    pub(crate) fn copy_to(&self, target: &dyn File) -> io::Result<()> {
+        let (all, length) = (KeyRange::default(), self.listing.length);
+        let found = self.file().and_then(|file| file.len()).unwrap_or(0);
+        for offset in (0..found.min(length)).step_by(VERIFY_CHUNK as usize) {
+            let len = VERIFY_CHUNK.min(found.min(length) - offset) as usize;
+            let bytes = self.read(offset, len, &all);
+            target.write_all_at(&bytes.unwrap_or_else(|_| vec![0; len]), offset)?;
+        }
+        target.sync()
     }
 
     /// Reads the whole file from the disk, and compares it with its listing. This blocks.
     ///
     /// The damage that it reports covers all keys. A scan finds the affected ones.
     pub fn verify(&self) -> Result<(), Error> {
-        // An open handle would hide that the file has been deleted or replaced.
-        self.location.cache.close(self.key);
+        self.reopen();
         let (all, length) = (KeyRange::default(), self.listing.length);
         let mut hash = Xxh3::new();
         for offset in (0..length).step_by(VERIFY_CHUNK as usize) {

@@ -48,15 +48,20 @@ tls:
 settings: {}
   # edge.allowed_origins: https://app.example
   # auth.user.subscribe: "user.{sub}.>"
+  # history.disk: 16GiB
 
 # Listen on `[::]` instead of `0.0.0.0`, for pods with IPv6 addresses.
 ipv6: false
 
-# The memory budgets of a node follow its limit: `history.budget` is a quarter of it, and at most 1 GiB.
+# The memory budgets of a node follow its limit: `history.budget` is a quarter of it, and at most 1 GiB. It is for
+# buffers, caches and ephemeral topics, so a longer retention needs larger volumes, not more memory.
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}
 
+# The history is stored on these volumes (docs/deploy.md, "Disk"). It may take half of a new volume, so about 10 GiB of
+# the default size, unless `settings` has `history.disk`. That limit does not grow with the volume: set it then.
+#
 # Kubernetes rejects an upgrade that changes these. To grow the volumes, raise the size in each claim (`data-fanfare-0`
 # and so on), run `kubectl delete statefulset fanfare --cascade=orphan`, and upgrade with the new size.
 storage:

@@ -17,6 +17,7 @@ const KINDS = new Map([
   ["nginx", "file"],
   ["page", "page"],
   ["type", "type"],
+  ["act", "act"],
 ]);
 
 /**
@@ -38,7 +39,7 @@ export function steps(path, text = readFileSync(path, "utf8")) {
     const known = KINDS.get(language);
     if (!known && !idle) throw new Error(`${path}:${begin}: nobody knows how to prove a block of \`${language}\``);
     const named = options(rest);
-    const kind = idle ? "idle" : named.name && !["page", "type"].includes(known) ? "file" : known;
+    const kind = idle ? "idle" : named.name && !["page", "type", "act"].includes(known) ? "file" : known;
     const step = { line: begin, end: at, kind, language, options: named, body: lines.slice(begin, at).join("\n") };
     idle = false;
     const before = all.at(-1);

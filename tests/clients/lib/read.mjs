@@ -76,6 +76,8 @@ async function prove(step, state) {
       return pageShows(step, state);
     case "type":
       return pageTakes(step, state);
+    case "act":
+      return pageActs(step, state);
   }
 }
 
@@ -145,6 +147,17 @@ async function pageTakes(step, { desk }) {
     const [selector, text] = line.split(" = ");
     await tab.page.fill(selector, text);
     await tab.page.press(selector, "Enter");
+  }
+}
+
+/** `<!-- act FILE at=URL` and lines `click SELECTOR` or `scroll SELECTOR`: clicks the element, or scrolls it into view. */
+async function pageActs(step, { desk }) {
+  const { name, at } = step.options;
+  const tab = await desk.tab(`${at}/${name}`);
+  for (const line of step.body.split("\n").filter(Boolean)) {
+    const [, action, selector] = line.match(/^(click|scroll) (.*)$/);
+    const element = tab.page.locator(selector);
+    await (action === "click" ? element.click() : element.evaluate((found) => found.scrollIntoView()));
   }
 }
 

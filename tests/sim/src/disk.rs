@@ -14,11 +14,42 @@ use fanfare_host::{
 };
 use parking_lot::Mutex;
 
+use crate::history::Activity;
+
 /// The bytes of log that must follow a corrupted spot. They include a list of the replicas that had
 /// records there. Without it the damage cannot be attributed, and the whole node must be replaced.
 const MIN_TAIL: usize = 40 << 10;
 /// A log with fewer matching messages than this is not corrupted.
 const MIN_MATCHES: usize = 20;
+
+/// The extensions of the files of messages and of rows.
+pub const MESSAGES: &str = "msgs";
+pub const ROWS: &str = "rows";
+
+/// How full a disk is. A node reserves 256 MiB for its log, of which flushes may use half.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Fullness {
+    #[default]
+    Roomy,
+    /// Publishes and merges are refused, but flushes continue.
+    WithinReserve,
+    /// Flushes are refused too.
+    BelowHalfReserve,
+    /// The disk reports room, but writes to history files fail, as they do when it fills between
+    /// two checks.
+    FailingWrites,
+}
+
+/// The state of the history files that persists across restarts.
+#[derive(Default)]
+struct Tables {
+    fullness: Fullness,
+    activity: Activity,
+}
+
+fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|own| own == extension)
+}
 
 /// The disk of one machine, which persists across restarts.
 pub struct SimDisk {
@@ -35,6 +66,7 @@ pub struct SimDisk {
     of_all: Faults,
     blocking_call: BlockingCall,
     chance: Arc<SeededRng>,
+    tables: Arc<Mutex<Tables>>,
 }
 
 impl SimDisk {
@@ -51,6 +83,7 @@ impl SimDisk {
             of_all: Faults::default(),
             blocking_call: BlockingCall::default(),
             chance: Arc::new(SeededRng::new(seed)),
+            tables: Arc::default(),
         }
     }
 
@@ -63,6 +96,7 @@ impl SimDisk {
             lag: Arc::clone(&self.lag),
             blocking_call: self.blocking_call.clone(),
             chance: Arc::clone(&self.chance),
+            tables: Arc::clone(&self.tables),
         };
         let disk = FaultyDisk::of(Arc::new(disk), ".wal", self.of_log.clone());
         Arc::new(FaultyDisk::new(Arc::new(disk), self.of_all.clone()))
@@ -149,6 +183,44 @@ impl SimDisk {
         true
     }
 
+    /// Flips a random byte in about one of `one_in` history files with this extension, and returns
+    /// their number. The power must be off.
+    pub fn rot_tables(&self, replicas: &Path, extension: &str, one_in: u64) -> u64 {
+        let dirs = self.durable.list(replicas).unwrap_or_default();
+        let files = dirs
+            .iter()
+            .flat_map(|dir| self.durable.list(dir).unwrap_or_default());
+        let mut corrupted = 0;
+        for path in files.filter(|path| has_extension(path, extension)) {
+            let bytes = read(&self.durable, &path).expect("a file");
+            if bytes.is_empty() || self.chance.below(one_in) > 0 {
+                continue;
+            }
+            let at = self.chance.below(bytes.len() as u64);
+            let file = self.durable.open(&path, Open::Write);
+            let written = file.and_then(|file| file.write_all_at(&[!bytes[at as usize]], at));
+            written.expect("a disk in memory does not fail");
+            corrupted += 1;
+        }
+        self.tables.lock().activity.corrupted += corrupted;
+        corrupted
+    }
+
+    /// Fills the disk, or frees it again.
+    pub fn set_fullness(&self, fullness: Fullness) {
+        self.tables.lock().fullness = fullness;
+    }
+
+    /// Returns whether the disk lacks room for anything.
+    pub fn is_full(&self) -> bool {
+        self.tables.lock().fullness != Fullness::Roomy
+    }
+
+    /// Returns what has happened to the history files, as far as the disk can tell.
+    pub fn activity(&self) -> Activity {
+        self.tables.lock().activity
+    }
+
     /// Sets the maximum latency of calls, and removes any extra latency.
     pub fn set_lag(&self, lag: Duration) {
         self.lag.store(micros(lag), Ordering::Relaxed);
@@ -225,6 +297,7 @@ struct Lagging {
     lag: Arc<AtomicU64>,
     blocking_call: BlockingCall,
     chance: Arc<SeededRng>,
+    tables: Arc<Mutex<Tables>>,
 }
 
 impl Disk for Lagging {
@@ -234,8 +307,13 @@ impl Disk for Lagging {
     }
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>> {
         self.blocking_call.see("opening", path);
+        let inner = self.inner.open(path, how)?;
+        let is_messages = has_extension(path, MESSAGES);
+        self.tables.lock().activity.created += u64::from(is_messages && how == Open::Create);
+        let is_table = is_messages || has_extension(path, ROWS);
         Ok(Box::new(Opened {
-            inner: self.inner.open(path, how)?,
+            inner,
+            tables: is_table.then(|| Arc::clone(&self.tables)),
             path: path.to_path_buf(),
             blocking_call: self.blocking_call.clone(),
         }))
@@ -246,7 +324,9 @@ impl Disk for Lagging {
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.blocking_call.see("removing", path);
-        self.inner.remove(path)
+        self.inner.remove(path)?;
+        self.tables.lock().activity.deleted += u64::from(has_extension(path, MESSAGES));
+        Ok(())
     }
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
         self.blocking_call.see("removing", path);
@@ -264,7 +344,14 @@ impl Disk for Lagging {
         self.inner.list(path)
     }
     fn space(&self, path: &Path) -> io::Result<Space> {
-        self.inner.space(path)
+        let space = self.inner.space(path)?;
+        let free = match self.tables.lock().fullness {
+            Fullness::Roomy | Fullness::FailingWrites => return Ok(space),
+            Fullness::WithinReserve => 200 << 20,
+            Fullness::BelowHalfReserve => 100 << 20,
+        };
+        let total = 8 << 30;
+        Ok(Space { free, total })
     }
     fn lock(&self, dir: &Path, make: bool) -> io::Result<DirLock> {
         self.inner.lock(dir, make)
@@ -273,6 +360,8 @@ impl Disk for Lagging {
 
 struct Opened {
     inner: Box<dyn File>,
+    /// Set for a history file.
+    tables: Option<Arc<Mutex<Tables>>>,
     path: PathBuf,
     blocking_call: BlockingCall,
 }
@@ -284,6 +373,12 @@ impl File for Opened {
     }
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
         self.blocking_call.see("writing", &self.path);
+        if let Some(mut tables) = self.tables.as_ref().map(|tables| tables.lock())
+            && tables.fullness == Fullness::FailingWrites
+        {
+            tables.activity.refused_writes += 1;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         self.inner.write_all_at(buf, at)
     }
     fn sync(&self) -> io::Result<()> {

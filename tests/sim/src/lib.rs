@@ -5,6 +5,7 @@ pub mod client;
 pub mod clock;
 pub mod disk;
 mod fault_tracker;
+pub mod history;
 pub mod logs;
 pub mod net;
 pub mod peer_proxy;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use fanfare_sim::history::{Activity, History};
 use fanfare_sim::logs::{DEFAULT, Logs};
 use fanfare_sim::plan::Plan;
 use fanfare_sim::run::run;
@@ -64,6 +65,7 @@ fn several(first: u64, count: u64, jobs: usize) -> ExitCode {
     let own = std::env::current_exe().expect("this program has a path");
     let next = AtomicU64::new(first);
     let failed = Mutex::new(Vec::new());
+    let histories = Mutex::new(Vec::new());
     let work = || loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed >= first + count {
@@ -71,6 +73,9 @@ fn several(first: u64, count: u64, jobs: usize) -> ExitCode {
         }
         let ran = Command::new(&own).arg(seed.to_string()).output();
         let ran = ran.expect("this program can be started");
+        histories
+            .lock()
+            .extend(History::find_in(&String::from_utf8_lossy(&ran.stdout)));
         if !ran.status.success() {
             let mut failed = failed.lock();
             failed.push(seed);
@@ -83,6 +88,11 @@ fn several(first: u64, count: u64, jobs: usize) -> ExitCode {
             scope.spawn(work);
         }
     });
+    let (histories, mut activity) = (histories.into_inner(), Activity::default());
+    histories.iter().for_each(|one| activity += one.activity);
+    let large = histories.iter().filter(|one| one.ratio >= 10).count();
+    println!("{large} of {count} seeds had a history of at least ten times the memory budget");
+    println!("in all: {activity}");
     let failed = failed.into_inner();
     if !failed.is_empty() {
         println!("failed seeds: {failed:?}");

@@ -1,6 +1,7 @@
 //! A simulated host with its disk and clock, on which a node is started, killed, stopped and
 //! restarted.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,6 +16,7 @@ use tokio::sync::watch;
 
 use crate::clock::SimClock;
 use crate::disk::{SimDisk, Taken};
+use crate::history::Activity;
 use crate::net::{SimConnector, SimListener};
 use crate::peer_proxy::PeerProxy;
 use crate::plan::Plan;
@@ -54,6 +56,8 @@ pub struct Place {
     ended: Mutex<Option<String>>,
     /// A handle for inspecting the running node.
     inspector: Mutex<Option<NodeInspector>>,
+    /// What the node's metrics had counted when they were last read, for each start.
+    counted: Mutex<BTreeMap<u64, Activity>>,
     /// The data that is temporarily missing from the disk. The node may refuse to run without it.
     taken: Mutex<Option<Taken>>,
 }
@@ -85,6 +89,8 @@ impl Place {
         config.log.segment = plan.segment;
         config.log.snapshot_after = plan.snapshot_after;
         config.log.budget = plan.segment * 16;
+        config.history.budget = plan.history_budget;
+        config.history.scrub_every = plan.scrub_every;
         config.raft.election = plan.election;
         config.shutdown.grace = Duration::from_secs(2);
         let seed = plan.seed ^ (at as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
@@ -101,6 +107,7 @@ impl Place {
             desired: watch::Sender::new(Desired::Off),
             ended: Mutex::default(),
             inspector: Mutex::default(),
+            counted: Mutex::default(),
             taken: Mutex::default(),
             name,
         }
@@ -168,6 +175,36 @@ impl Place {
     /// Returns a handle for inspecting the node, if it is running.
     pub fn inspector(&self) -> Option<NodeInspector> {
         self.inspector.lock().clone()
+    }
+
+    /// Reads the running node's metrics, which are lost when it stops.
+    pub(crate) fn read_metrics(&self) {
+        let Some(metrics) = self.inspector().and_then(|node| node.broker_metrics()) else {
+            return;
+        };
+        let counted = Activity {
+            cold_reads: metrics.cold_reads.get(),
+            received: metrics.history_received.get(),
+            found: metrics.bad_blocks.get(),
+            healed: metrics.healed_blocks.get(),
+            ..Activity::default()
+        };
+        self.counted
+            .lock()
+            .insert(self.starts.load(Ordering::Relaxed), counted);
+    }
+
+    /// Returns what has happened to the history files on this host, over all starts.
+    pub fn activity(&self) -> Activity {
+        let mut all = self.disk.activity();
+        self.counted.lock().values().for_each(|one| all += *one);
+        all
+    }
+
+    /// Returns the size of the running node's history files.
+    pub fn history_bytes(&self) -> u64 {
+        let replicas = self.inspector().map(|node| node.replicas());
+        replicas.iter().flatten().map(|one| one.disk_bytes).sum()
     }
 
     /// Takes the reason why the node exited by itself.

@@ -6,6 +6,14 @@ use std::time::Duration;
 
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
+/// The smallest `history.budget` that a node accepts.
+pub const MIN_HISTORY_BUDGET: u64 = 64 << 10;
+/// The durable bytes that a node is offered, as a multiple of a small history budget. Faults cause
+/// many publishes to be refused, and the history should still reach ten times the budget.
+const OFFERED_PER_BUDGET: u64 = 40;
+/// The largest payload to which a light load is raised.
+const MAX_PAYLOAD: u64 = 16 << 10;
+
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -35,6 +43,12 @@ pub enum Kind {
     NoDisk,
     /// Two bits of a message flip on one disk, so the replica is given up and rebuilt.
     Rot,
+    /// Bytes flip in files of messages on one disk, which are then healed from other replicas.
+    RotMessages,
+    /// Bytes flip in files of rows on one disk, so those replicas are given up and rebuilt.
+    RotRows,
+    /// A disk is full, to one of the degrees of [`Fullness`](crate::disk::Fullness).
+    FullDisk,
     /// Connections between nodes work, but calls on them are dropped or get no response. This
     /// requires proxies.
     Calls,
@@ -42,7 +56,7 @@ pub enum Kind {
 
 impl Kind {
     /// The faults that work with any plan.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 16] = [
         Self::Kill,
         Self::KillAll,
         Self::Restart,
@@ -56,6 +70,9 @@ impl Kind {
         Self::NoLog,
         Self::NoDisk,
         Self::Rot,
+        Self::RotMessages,
+        Self::RotRows,
+        Self::FullDisk,
     ];
 }
 
@@ -82,6 +99,11 @@ pub struct Plan {
     pub snapshot_after: u64,
     /// The bytes of log cached in memory. The rest is read from disk.
     pub log_cache: usize,
+    /// The memory for history on each node. With a small one, nearly all history is in files.
+    pub history_budget: u64,
+    /// Whether durable topics retain everything, apart from [`Self::trimmed_topic`].
+    pub retains_all: bool,
+    pub scrub_every: Duration,
     /// The kinds of faults that may occur in this run.
     pub faults: Vec<Kind>,
     /// How long faults are injected. `settle` is how long the load continues after them.
@@ -120,6 +142,9 @@ impl Plan {
             segment: 1 << 20,
             snapshot_after: 256 << 10,
             log_cache: 64 << 20,
+            history_budget: 1 << 30,
+            retains_all: false,
+            scrub_every: Duration::from_secs(7 * 86_400),
             faults: Vec::new(),
             fault_time: Duration::ZERO,
             settle: Duration::from_secs(5),
@@ -172,13 +197,45 @@ impl Plan {
         let proxies = rng.random_bool(0.3);
         let mut faults = plan.faults.clone();
         faults.extend(proxies.then_some(Kind::Calls));
-        Self {
+        let plan = Self {
             proxies,
             faults,
             member_data: [8, 8, 500][rng.random_range(0..3)],
             frozen_time: ms([0, 0, 25_000][rng.random_range(0..3)]),
+            scrub_every: ms([5_000, 20_000, 3_600_000][rng.random_range(0..3)]),
+            ..plan
+        };
+        match rng.random_bool(0.9) {
+            true => plan.with_history_in_files(),
+            false => plan,
+        }
+    }
+
+    /// Chooses a history budget far below what the load publishes. A light load gets larger payloads,
+    /// because the budget has a minimum.
+    fn with_history_in_files(self) -> Self {
+        let plan = Self {
+            retains_all: true,
+            ..self
+        };
+        let rounds = (plan.fault_time + plan.settle).div_duration_f64(plan.pace);
+        let retaining = plan.topics - plan.ephemeral - usize::from(plan.trimmed_topic().is_some());
+        let share = retaining as f64 / plan.topics as f64 * (3.0 / plan.nodes as f64).min(1.0);
+        let messages = (rounds * plan.publishers as f64 * share) as u64;
+        let needed = (OFFERED_PER_BUDGET * MIN_HISTORY_BUDGET / messages).min(MAX_PAYLOAD);
+        let payload = needed.max(plan.payload as u64);
+        Self {
+            payload: payload as usize,
+            history_budget: (messages * payload / OFFERED_PER_BUDGET).max(MIN_HISTORY_BUDGET),
             ..plan
         }
+    }
+
+    /// Returns the durable topic that retains only a few messages while the others retain all, so
+    /// that merges have something to drop.
+    pub fn trimmed_topic(&self) -> Option<String> {
+        let has_several = self.retains_all && self.topics - self.ephemeral > 2;
+        has_several.then(|| self.topic(self.topics - 1))
     }
 
     /// Returns the name of topic `n`.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
+use crate::disk::{Fullness, MESSAGES, ROWS};
 use crate::peer_proxy::Rule;
 use crate::plan::Kind;
 use crate::world::{DATA, LOG, World};
@@ -45,6 +46,16 @@ pub fn inject(world: &mut World) -> Result<()> {
 fn begin(world: &mut World, rng: &mut StdRng, kind: Kind) {
     let nodes = world.places.len();
     let (one, other) = (rng.random_range(0..nodes), rng.random_range(0..nodes));
+    // Damage to a history file stays unnoticed until the file is read. Together with a later
+    // corruption on another node it could destroy a majority, so all corruption then hits one node.
+    let rots_tables = |kind: &Kind| matches!(kind, Kind::RotMessages | Kind::RotRows);
+    let is_confined =
+        (kind == Kind::Rot || rots_tables(&kind)) && world.plan.faults.iter().any(rots_tables);
+    let one = if is_confined {
+        world.plan.seed as usize % nodes
+    } else {
+        one
+    };
     let is_whole = world.places[one].is_on() && !world.places[one].lacks_data();
     match kind {
         Kind::Kill if world.places[one].is_on() => world.kill(one),
@@ -61,7 +72,27 @@ fn begin(world: &mut World, rng: &mut StdRng, kind: Kind) {
         Kind::NoDisk if is_whole && nodes > 1 => world.start_without(one, DATA),
         // With fewer than three copies, none may be corrupted.
         Kind::Rot if is_whole && nodes > 2 => drop(world.rot(one, "kept.")),
-        Kind::Kill | Kind::Restart | Kind::NoLog | Kind::NoDisk | Kind::Rot => {}
+        Kind::RotRows if is_whole && nodes > 2 => drop(world.rot_tables(one, ROWS, 2)),
+        // One other copy is enough to heal messages.
+        Kind::RotMessages if is_whole && nodes > 1 => drop(world.rot_tables(one, MESSAGES, 3)),
+        Kind::Kill
+        | Kind::Restart
+        | Kind::NoLog
+        | Kind::NoDisk
+        | Kind::Rot
+        | Kind::RotRows
+        | Kind::RotMessages => {}
+        Kind::FullDisk => {
+            use Fullness::{BelowHalfReserve, FailingWrites, WithinReserve};
+            let fullness = [WithinReserve, BelowHalfReserve, FailingWrites][rng.random_range(0..3)];
+            let place = &world.places[one];
+            place.disk.set_fullness(fullness);
+            world.fault(
+                "full disk",
+                &format!("{} {fullness:?}", place.name),
+                "installed",
+            );
+        }
         Kind::Cut => {
             // Cut one node off from all others, or two nodes from each other.
             let all = rng.random_bool(0.6);
@@ -122,6 +153,7 @@ pub fn heal(world: &mut World) -> Result<()> {
     for at in 0..world.places.len() {
         let place = world.places[at].clone();
         place.disk.set_lag(world.plan.disk_lag);
+        place.disk.set_fullness(Fullness::Roomy);
         if place.lacks_data() {
             world.put_back(at);
         }

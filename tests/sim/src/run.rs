@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_checker::{Event, Report, Run};
+use fanfare_checker::{Event, Line, Report, Run};
 use fanfare_client::Transport;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::{Class, RuleLayer};
@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::{connector, machine, node};
 use crate::clock::true_ms;
+use crate::history::History;
 use crate::plan::Plan;
 use crate::random_faults;
 use crate::users::{self, ROOMS};
@@ -36,20 +37,24 @@ const RELINK_MS: u64 = 8_500;
 const GRACE: Duration = Duration::from_secs(15);
 /// The number of subscribers to each room's member list.
 const FOLLOWERS: usize = 2;
+/// The number of messages that a plan's trimmed topic retains.
+const FEW: u64 = 100;
 
 /// The result of a run.
 pub struct Outcome {
     pub report: Report,
     /// The simulated duration.
     pub lasted: Duration,
+    pub history: History,
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{:.1} simulated seconds\n{}",
+            "{:.1} simulated seconds\n{}\n{}",
             self.lasted.as_secs_f64(),
+            self.history,
             self.report
         )
     }
@@ -91,16 +96,7 @@ pub(crate) fn start(plan: Plan) -> Result<(World, Load)> {
 impl Load {
     /// Sets the topic rules and starts the plan's clients.
     pub fn begin(world: &mut World) -> Result<Self> {
-        if world.plan.ephemeral > 0 {
-            let layer = RuleLayer {
-                class: Some(Class::Ephemeral),
-                ..RuleLayer::default()
-            };
-            let pattern = "brief.>".parse().expect("a pattern");
-            world.administer(0, async move |admin| admin.put_rule(&pattern, &layer).await)?;
-            // Wait until every shard has the rule.
-            world.pass(Duration::from_secs(1))?;
-        }
+        put_rules(world)?;
         let (stop_publishing, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         Ok(Self {
             publishers: publishers(world, &stop_publishing),
@@ -127,7 +123,9 @@ impl Load {
             relink_ms: RELINK_MS,
             ..Run::with_replicas(replicas)
         };
-        let report = verify(&world.events.take(), run);
+        let lines = world.events.take();
+        let report = verify(&lines, run);
+        ensure_untrimmed(&world.plan, &lines)?;
         if report.is_clean() && world.plan.users > 0 {
             let lacks = report.presence.lacks().unwrap_or_default();
             ensure!(lacks.is_empty(), "no {lacks} were verified\n{report}");
@@ -135,8 +133,56 @@ impl Load {
         Ok(Outcome {
             report,
             lasted: world.now(),
+            history: world.history(),
         })
     }
+}
+
+fn put_rules(world: &mut World) -> Result<()> {
+    let ephemeral = RuleLayer {
+        class: Some(Class::Ephemeral),
+        ..RuleLayer::default()
+    };
+    let retain = |count| RuleLayer {
+        retain_count: Some(count),
+        retain_bytes: Some(1 << 30),
+        ..RuleLayer::default()
+    };
+    let (plan, mut rules) = (&world.plan, Vec::new());
+    rules.extend((plan.ephemeral > 0).then(|| ("brief.>".to_owned(), ephemeral)));
+    rules.extend(
+        plan.retains_all
+            .then(|| ("kept.>".to_owned(), retain(1_000_000))),
+    );
+    rules.extend(plan.trimmed_topic().map(|topic| (topic, retain(FEW))));
+    if rules.is_empty() {
+        return Ok(());
+    }
+    for (pattern, layer) in rules {
+        let pattern = pattern.parse().expect("a pattern");
+        world.administer(0, async move |admin| admin.put_rule(&pattern, &layer).await)?;
+    }
+    // Wait until every shard has the rules.
+    world.pass(Duration::from_secs(1))
+}
+
+/// Fails if a topic that retains everything has lost its beginning. The checker would accept that,
+/// because a budget may trim any topic.
+fn ensure_untrimmed(plan: &Plan, lines: &[Line]) -> Result<()> {
+    let mut whole: Vec<_> = (plan.ephemeral..plan.topics)
+        .map(|n| plan.topic(n))
+        .collect();
+    whole.retain(|topic| plan.retains_all && plan.trimmed_topic().as_ref() != Some(topic));
+    for line in lines {
+        if let Event::Final {
+            node, topic, start, ..
+        } = &line.event
+            && whole.contains(topic)
+        {
+            ensure!(*start == 1, "{topic} begins at offset {start} on {node}");
+        }
+    }
+    Ok(())
 }
 
 /// Records the state of all nodes once they have converged. Returns the number of replicas per

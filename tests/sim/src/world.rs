@@ -15,6 +15,7 @@ use turmoil::{Builder, Sim};
 use crate::client::{connector, endpoints, machine};
 use crate::clock::SimClock;
 use crate::fault_tracker::FaultTracker;
+use crate::history::History;
 use crate::pb;
 use crate::peer_proxy::Rule;
 use crate::place::{GRPC, Place};
@@ -23,9 +24,10 @@ use crate::safety::{self, Safety};
 
 /// How long a host runs before the next one does.
 const TICK: Duration = Duration::from_millis(1);
-/// The data and log directories of every node.
+/// The directories of every node.
 pub const DATA: &str = "/data";
 pub const LOG: &str = "/data/log";
+const REPLICAS: &str = "/data/replicas";
 /// The number of ticks between invariant checks.
 const CHECK_TICKS: u64 = 10;
 
@@ -96,6 +98,7 @@ impl World {
         self.ticks += 1;
         if self.ticks.is_multiple_of(CHECK_TICKS) {
             for place in &self.places {
+                place.read_metrics();
                 if let Some(inspector) = place.inspector() {
                     self.safety
                         .see(&place.name, &safety::replicas(&inspector))?;
@@ -291,6 +294,29 @@ impl World {
         let place = Arc::clone(&self.places[at]);
         self.fault("rot", &place.name, "installed");
         place.disk.rot(std::path::Path::new(LOG), topic)
+    }
+
+    /// Cuts the power of node `at`, and flips a byte in about one of `one_in` of its history files
+    /// with this extension. Returns their number.
+    pub fn rot_tables(&mut self, at: usize, extension: &str, one_in: u64) -> u64 {
+        self.kill(at);
+        let place = Arc::clone(&self.places[at]);
+        self.fault("rot", &format!("{} {extension}", place.name), "installed");
+        place
+            .disk
+            .rot_tables(std::path::Path::new(REPLICAS), extension, one_in)
+    }
+
+    /// Returns the size of the history now, and what has happened to its files so far.
+    pub fn history(&self) -> History {
+        let mut history = History::default();
+        for place in &self.places {
+            history.ratio = history
+                .ratio
+                .max(place.history_bytes() / self.plan.history_budget);
+            history.activity += place.activity();
+        }
+        history
     }
 
     /// Asks node `at` to shut down gracefully. `is_off` shows when it has finished.

@@ -11,6 +11,11 @@ use fanfare_tests::load::{self, Plan};
 #[tokio::main]
 async fn main() -> anyhow::Result<ExitCode> {
     let plan = Plan::parse();
+    if let Some(old) = &plan.stored_by {
+        let text = Box::pin(load::reopen(&plan, old)).await?;
+        writeln!(std::io::stdout(), "{text}")?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let outcome = Box::pin(load::run(&plan)).await?;
     let text = if plan.json {
         outcome.json().to_string()

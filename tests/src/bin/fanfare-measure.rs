@@ -4,8 +4,9 @@ use std::io::Write as _;
 
 use clap::Parser;
 use fanfare_tests::measure::{
-    self, AbusePlan, AckPlan, EdgesPlan, FailoverPlan, HeadersPlan, HistoryPlan, IdleClusterPlan,
-    IdlePlan, MembersPlan, PositionsPlan, ReturnsPlan, StalledPlan, TopicsPlan,
+    self, AbusePlan, AckPlan, CapacityPlan, CatchUpPlan, EdgesPlan, FailoverPlan, HeadersPlan,
+    HistoryPlan, IdleClusterPlan, IdlePlan, InboxesPlan, MembersPlan, MovePlan, PositionsPlan,
+    ReturnsPlan, StalledPlan, TopicsPlan,
 };
 
 /// Measure performance on this machine. Only a --release build gives meaningful figures.
@@ -15,6 +16,7 @@ use fanfare_tests::measure::{
 ///     fanfare-measure idle --subscribers 10000
 ///     fanfare-measure returns --tls
 ///     fanfare-measure acks --rate 1000
+///     fanfare-measure capacity --scale 0.1
 #[derive(Parser)]
 #[command(name = "fanfare-measure", verbatim_doc_comment)]
 enum Command {
@@ -31,6 +33,10 @@ enum Command {
     History(HistoryPlan),
     Members(MembersPlan),
     Edges(EdgesPlan),
+    Inboxes(InboxesPlan),
+    Capacity(CapacityPlan),
+    Move(MovePlan),
+    CatchUp(CatchUpPlan),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -51,6 +57,10 @@ fn main() -> anyhow::Result<()> {
         Command::History(plan) => runtime.block_on(measure::history(&plan))?,
         Command::Members(plan) => runtime.block_on(measure::members(&plan))?,
         Command::Edges(plan) => runtime.block_on(measure::edges(&plan))?,
+        Command::Inboxes(plan) => runtime.block_on(measure::inboxes(&plan))?,
+        Command::Capacity(plan) => runtime.block_on(measure::capacity(&plan))?,
+        Command::Move(plan) => runtime.block_on(measure::move_shard(&plan))?,
+        Command::CatchUp(plan) => runtime.block_on(measure::catch_up(&plan))?,
         Command::Positions(plan) => measure::positions(&plan)?,
     };
     writeln!(std::io::stdout(), "{text}")?;

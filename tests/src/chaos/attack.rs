@@ -38,7 +38,7 @@ pub(super) struct Active {
     pub(super) fault: Fault,
     /// Indices of the affected nodes.
     pub(super) targets: Vec<usize>,
-    rot: Option<Rot>,
+    rots: Vec<Rot>,
     strobe: Option<tokio::task::JoinHandle<()>>,
     links: Option<Links>,
 }
@@ -114,7 +114,7 @@ impl Injector {
         let mut active = Active {
             fault,
             targets: targets.to_vec(),
-            rot: None,
+            rots: Vec::new(),
             strobe: None,
             links: None,
         };
@@ -188,7 +188,11 @@ impl Injector {
             }
             Fault::ReadOnly => storage::read_only(&mut cluster.nodes[first]).await,
             Fault::BitRot => {
-                active.rot = Some(storage::rot(cluster, first, &mut self.rng).await?);
+                active.rots = vec![storage::rot(cluster, first, &mut self.rng).await?];
+                Ok(())
+            }
+            Fault::HistoryRot => {
+                active.rots = storage::rot_history(cluster, first, &mut self.rng).await?;
                 Ok(())
             }
             Fault::PowerOne | Fault::PowerAll => {
@@ -277,7 +281,8 @@ impl Active {
                 life::start(cluster, &self.targets).await
             }
             Fault::ReadOnly => storage::writable(&mut cluster.nodes[first]).await,
-            Fault::BitRot => storage::restore(&mut cluster.nodes[first], self.rot.as_ref()).await,
+            Fault::BitRot => storage::restore(&mut cluster.nodes[first], self.rots.first()).await,
+            Fault::HistoryRot => storage::scrub(cluster, first, &self.rots).await,
             Fault::Clock => clock::reset(&cluster.nodes[first]),
             Fault::ClockStrobe => {
                 if let Some(strobe) = self.strobe.take() {

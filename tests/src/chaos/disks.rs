@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
 
 use super::docker::run;
 use crate::wait;
@@ -139,19 +140,28 @@ impl Disk {
         segments.sort();
         ensure!(!segments.is_empty(), "there is no segment");
         let path = segments.swap_remove(rng.random_range(0..segments.len()));
-        let mut file = File::options().read(true).write(true).open(&path)?;
-        // A segment file can be longer than the data written to it.
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
-        let written = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-        ensure!(written > 64, "{} is empty", path.display());
-        let at = rng.random_range(32..written - 16);
-        let was = bytes[at..at + 16].to_vec();
-        let flipped: Vec<u8> = was.iter().map(|byte| !byte).collect();
-        file.seek(SeekFrom::Start(at as u64))?;
-        file.write_all(&flipped)?;
-        file.sync_all()?;
-        Ok(Rot { path, at, was })
+        Rot::flip(path, rng)
+    }
+
+    /// Flips 16 bytes in the oldest file of messages of each replica, and in the oldest file of rows
+    /// of one. Newer files may be missing from the checkpoint, and would be deleted unread.
+    pub(super) fn rot_history(&self, rng: &mut StdRng) -> Result<Vec<Rot>> {
+        let (mut messages, mut rows) = (Vec::new(), Vec::new());
+        for replica in sorted_paths(&self.mount.join("replicas"))? {
+            let files = sorted_paths(&replica)?;
+            let oldest = |wanted: &str| {
+                let has_extension =
+                    |path: &&PathBuf| path.extension().is_some_and(|own| own == wanted);
+                let is_written =
+                    |path: &&PathBuf| path.metadata().is_ok_and(|file| file.len() > 128);
+                files.iter().filter(has_extension).find(is_written).cloned()
+            };
+            messages.extend(oldest("msgs"));
+            rows.extend(oldest("rows"));
+        }
+        ensure!(!messages.is_empty(), "there is no file of messages");
+        let all = messages.into_iter().chain(rows.choose(rng).cloned());
+        all.map(|path| Rot::flip(path, rng)).collect()
     }
 }
 
@@ -164,6 +174,27 @@ pub(super) struct Rot {
 }
 
 impl Rot {
+    fn flip(path: PathBuf, rng: &mut StdRng) -> Result<Self> {
+        let mut file = File::options().read(true).write(true).open(&path)?;
+        // A segment file can be longer than the data written to it.
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
+        let written = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+        ensure!(written > 64, "{} is empty", path.display());
+        let at = rng.random_range(32..written - 16);
+        let was = bytes[at..at + 16].to_vec();
+        let flipped: Vec<u8> = was.iter().map(|byte| !byte).collect();
+        file.seek(SeekFrom::Start(at as u64))?;
+        file.write_all(&flipped)?;
+        file.sync_all()?;
+        Ok(Self { path, at, was })
+    }
+
+    /// Returns the corrupted file, unless it has been deleted.
+    pub(super) fn remaining_file(&self) -> Option<&Path> {
+        self.path.exists().then_some(&self.path)
+    }
+
     /// Writes the original bytes back, as if restoring from a copy of the disk.
     pub(super) fn undo(&self) -> Result<()> {
         let mut file = File::options().write(true).open(&self.path)?;
@@ -179,4 +210,11 @@ fn has_records(path: &Path) -> Result<bool> {
     File::open(path)?.read_exact(&mut start)?;
     let is_segment = path.extension().is_some_and(|extension| extension == "wal");
     Ok(is_segment && start[65..].iter().any(|byte| *byte != 0))
+}
+
+fn sorted_paths(dir: &Path) -> Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(dir)?.map(|entry| Ok(entry?.path()));
+    let mut paths = entries.collect::<Result<Vec<_>>>()?;
+    paths.sort();
+    Ok(paths)
 }

@@ -78,6 +78,8 @@ faults! {
     ReadOnly "read-only" 5..=20;
     /// Bytes of a stopped node's log are flipped.
     BitRot "bit-rot" 1..=5;
+    /// Bytes of a stopped node's history files are flipped, and a scrub must repair that.
+    HistoryRot "history-rot" 1..=5;
     /// One volume loses what was not flushed, and its node dies.
     PowerOne "power-one" 1..=10;
     /// All volumes lose what was not flushed within a moment, and all nodes die.
@@ -128,9 +130,9 @@ impl Fault {
     }
 
     /// Returns true if no other fault may run concurrently: losing a second disk would lose acked
-    /// messages, and a rolling restart waits for a healthy cluster.
+    /// messages, and a rolling restart and a scrub need a healthy cluster.
     pub fn is_exclusive(self) -> bool {
-        matches!(self, Self::Wipe | Self::Roll)
+        matches!(self, Self::Wipe | Self::Roll | Self::HistoryRot)
     }
 
     /// Returns true if it affects an edge node.
@@ -240,7 +242,12 @@ impl Mix {
                 Fault::SyncError,
                 Fault::ReadOnly,
             ],
-            Self::Power => &[Fault::PowerAll, Fault::PowerOne, Fault::BitRot],
+            Self::Power => &[
+                Fault::PowerAll,
+                Fault::PowerOne,
+                Fault::BitRot,
+                Fault::HistoryRot,
+            ],
             Self::Clock => &[Fault::Clock, Fault::ClockStrobe, Fault::Cpu],
             Self::Members => &[Fault::Join, Fault::Wipe, Fault::Roll, Fault::Kill],
             Self::Everything => Fault::ALL,

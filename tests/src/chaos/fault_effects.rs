@@ -82,6 +82,7 @@ fn trouble(fault: Fault) -> Option<Trouble> {
         | Fault::SyncError
         | Fault::ReadOnly
         | Fault::BitRot
+        | Fault::HistoryRot
         | Fault::PowerOne
         | Fault::PowerAll
         | Fault::KillEdge

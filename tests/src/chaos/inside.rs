@@ -21,7 +21,7 @@ use super::fault_effects::FaultEffects;
 use super::members::ClusterError;
 use super::outcome::{Figures, Span};
 use super::plan::Plan;
-use super::report::{Attempts, Colour, Report, Usage};
+use super::report::{Attempts, Colour, History, Report, Usage};
 use super::sampler::{LeaderChanges, sample_forever};
 use super::schedule::{Step, alone, schedule};
 use super::screen::Screen;
@@ -30,6 +30,7 @@ use crate::load::Window;
 use crate::load::clients::record_replicas;
 use crate::load::pauses::pauses;
 use crate::process;
+use crate::wire::grpc;
 
 /// The label for concurrent faults, whose pauses cannot be attributed to one of them.
 const SEVERAL: &str = "several";
@@ -163,7 +164,12 @@ async fn execute(
     if let Err(why) = record_replicas(&events, &nodes[0], durable).await {
         runner.violations.push(format!("no final dump: {why:#}"));
     }
+    let history = history(plan, &runner.cluster).await;
     let lines = events.take();
+    // An older binary keeps its history in memory, where the budget may trim it.
+    if old.is_none() {
+        runner.violations.extend(traffic::trimmed_early(&lines));
+    }
     screen.print_line(&format!("verifying {} observations", lines.len()));
     save(dir, &lines, &traffic::setup())?;
     let usage = runner.usage(dir).await?;
@@ -185,8 +191,25 @@ async fn execute(
         leader_changes: changes.len() as u64,
         terms: changes.iter().map(|change| change.terms).sum(),
         usage,
+        history,
         violations: runner.violations,
         run_errors: Vec::new(),
+    })
+}
+
+/// Measures the history on the nodes. One that does not respond counts as having none.
+async fn history(plan: &Plan, cluster: &Cluster) -> Option<History> {
+    let memory_budget = plan.memory_budget()?;
+    let mut bytes = u64::MAX;
+    for node in &cluster.nodes {
+        let view = grpc::view(&node.node.grpc).await;
+        let storage = view.ok().and_then(|view| view.storage);
+        bytes = bytes.min(storage.map_or(0, |storage| storage.disk_bytes));
+    }
+    Some(History {
+        bytes,
+        memory_budget,
+        is_default_budget: plan.history_budget.is_none(),
     })
 }
 

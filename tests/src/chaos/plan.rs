@@ -5,8 +5,12 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use super::fault::{Fault, Mix};
+use super::schedule::schedule;
+use super::traffic::RETAINED_PER_PUBLISH;
 
 const DEFAULT_USERS: usize = 48;
+/// The smallest `history.budget` that a node accepts.
+const MIN_HISTORY_BUDGET: u64 = 64 << 10;
 
 const EXAMPLES: &str = "Tiers:
   smoke            leader killed twice, a pause, a partition, a power cut of all nodes (4 min)
@@ -55,6 +59,9 @@ pub struct Plan {
     /// Simulated users who join and leave a few topics; 0 disables the presence checks.
     #[arg(long, default_value_t = DEFAULT_USERS)]
     pub people: usize,
+    /// Bytes of `history.budget`; default: a twentieth of the history that the run is expected to write.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(MIN_HISTORY_BUDGET..), conflicts_with = "old_binary")]
+    pub history_budget: Option<u64>,
     /// Directory for the report, observations and logs; default: `target/chaos/TIER-SEED`.
     #[arg(long)]
     pub dir: Option<PathBuf>,
@@ -136,6 +143,20 @@ impl Plan {
         self.old_binary.is_none() && (is_long || self.faults.iter().any(|f| f.is_for_edge()))
     }
 
+    /// Returns the nodes' memory for history, or `None` if they keep their default because they
+    /// start with an older binary.
+    pub fn memory_budget(&self) -> Option<u64> {
+        let seconds: u64 = schedule(self)
+            .iter()
+            .map(|step| (step.rest + step.hold).as_secs())
+            .sum();
+        // The history must reach ten times the budget, although faults cause publishes to be refused.
+        let fitting = (self.rate * seconds * RETAINED_PER_PUBLISH / 20).max(MIN_HISTORY_BUDGET);
+        self.old_binary
+            .is_none()
+            .then(|| self.history_budget.unwrap_or(fitting))
+    }
+
     /// The name of the run's directory.
     pub fn name(&self) -> String {
         format!("{}-{}", self.tier, self.seed).replace(':', "-")
@@ -149,6 +170,9 @@ impl Plan {
         }
         if self.people != DEFAULT_USERS {
             command.push_str(&format!(" --people {}", self.people));
+        }
+        if let Some(bytes) = self.history_budget {
+            command.push_str(&format!(" --history-budget {bytes}"));
         }
         if !self.faults.is_empty() {
             let names: Vec<&str> = self.faults.iter().map(|fault| fault.as_str()).collect();
@@ -174,6 +198,20 @@ mod tests {
         }
         let wrong = "standard:rain".parse::<Tier>().unwrap_err();
         assert!(wrong.starts_with("no such mix: rain; there are nothing, kill"));
+    }
+
+    #[test]
+    fn the_memory_budget_follows_the_load_unless_it_is_given() {
+        let budget = |args: &[&str]| {
+            Plan::parse_from([&["chaos", "smoke", "1"], args].concat()).memory_budget()
+        };
+        assert_eq!(budget(&["--rate", "1"]), Some(MIN_HISTORY_BUDGET));
+        assert_eq!(
+            budget(&["--rate", "400"]),
+            budget(&["--rate", "200"]).map(|half| 2 * half)
+        );
+        assert_eq!(budget(&["--history-budget", "70000"]), Some(70_000));
+        assert_eq!(budget(&["--old-binary", "old"]), None);
     }
 
     #[test]

@@ -16,6 +16,8 @@ use crate::load::{Pauses, Table};
 const MIN_ACKS: u64 = 5_000;
 /// The minimum number of member changes for a conclusive run.
 const MIN_CHANGES: u64 = 100;
+/// The minimum size of the history for a conclusive run, as a multiple of the default memory budget.
+const MIN_HISTORY_RATIO: u64 = 10;
 
 /// How a run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +70,22 @@ pub(super) struct Usage {
     pub(super) errors: u64,
 }
 
+/// The size of the history at the end of a run.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct History {
+    /// The bytes of files on the node that has the fewest.
+    pub(super) bytes: u64,
+    pub(super) memory_budget: u64,
+    /// False if the user has chosen the budget, in which case any ratio is conclusive.
+    pub(super) is_default_budget: bool,
+}
+
+impl History {
+    fn ratio(self) -> u64 {
+        self.bytes / self.memory_budget
+    }
+}
+
 /// The results of a run.
 pub(super) struct Report {
     pub(super) command: String,
@@ -86,6 +104,8 @@ pub(super) struct Report {
     pub(super) leader_changes: u64,
     pub(super) terms: u64,
     pub(super) usage: Vec<Usage>,
+    /// `None` if the run began with an older binary.
+    pub(super) history: Option<History>,
     /// Violated guarantees that do not show in the clients' observations.
     pub(super) violations: Vec<String>,
     /// What went wrong with the run itself.
@@ -132,6 +152,15 @@ impl Report {
                 "{unknown} of {drafts} outcomes unknown, over a fifth"
             ));
         }
+        if let Some(history) = self.history
+            && history.is_default_budget
+            && history.ratio() < MIN_HISTORY_RATIO
+        {
+            let ratio = history.ratio();
+            lacks.push(format!(
+                "a history of {ratio} times the memory budget, less than {MIN_HISTORY_RATIO}"
+            ));
+        }
         if self.verifies_presence {
             let presence = self.checked.presence;
             if let Some(what) = presence.lacks() {
@@ -166,6 +195,9 @@ impl Report {
                 "panics": u.panics, "errors": u.errors,
             })
         });
+        let history = self
+            .history
+            .map(|h| json!({"bytes": h.bytes, "memory_budget": h.memory_budget}));
         let ms: Vec<u128> = self.recoveries.iter().map(Duration::as_millis).collect();
         json!({
             "colour": self.colour().to_string(),
@@ -181,6 +213,7 @@ impl Report {
             "leader_changes": self.leader_changes,
             "terms": self.terms,
             "nodes": usage.collect::<Vec<_>>(),
+            "history": history,
             "wrongs": self.violations,
             "lacks": self.lacks(),
         })
@@ -227,6 +260,14 @@ impl fmt::Display for Report {
             "{} leader changes over {} terms; {} epoch changes in ephemeral topics, {} of them without a fault",
             self.leader_changes, self.terms, self.figures.epochs, self.figures.unexpected_epochs
         )?;
+        if let Some(history) = self.history {
+            let (files, memory) = (history.bytes >> 10, history.memory_budget >> 10);
+            let ratio = history.ratio();
+            writeln!(
+                f,
+                "history: {files} KiB or more on each node, {ratio} times the memory budget of {memory} KiB"
+            )?;
+        }
         self.verdicts(f)?;
         self.resumes(f)?;
         for (when, h) in [
@@ -372,6 +413,11 @@ mod tests {
             leader_changes: 3,
             terms: 4,
             usage: Vec::new(),
+            history: Some(History {
+                bytes: 2 << 20,
+                memory_budget: 64 << 10,
+                is_default_budget: true,
+            }),
             violations: Vec::new(),
             run_errors: Vec::new(),
         }
@@ -420,6 +466,11 @@ mod tests {
         assert_eq!(idle, "no resume over ws under a fault");
         let few = lacks(|report| report.figures.outcomes = Outcomes::default());
         assert_eq!(few, "0 acks, fewer than 5000");
+        let small = lacks(|report| report.history.as_mut().unwrap().bytes = 600 << 10);
+        assert_eq!(
+            small,
+            "a history of 9 times the memory budget, less than 10"
+        );
         let stayed = lacks(|report| report.checked.presence.departures = 0);
         assert_eq!(stayed, "no presence departures were verified");
         let quiet = lacks(|report| report.checked.presence.changes = 7);

@@ -9,9 +9,12 @@ use super::cluster::{Cluster, Container};
 use super::disks::Rot;
 use super::docker::run;
 use super::life;
+use super::members::ClusterError;
 use crate::wait;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The time for scrubs to find and repair all damage to history files.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Simulates a power loss: discards unflushed writes, then kills the nodes. Their volumes are
 /// remounted, but the caller must restart the nodes.
@@ -133,4 +136,43 @@ pub(super) async fn restore(node: &mut Container, rot: Option<&Rot>) -> Result<(
         rot.undo()?;
     }
     node.start().await
+}
+
+/// Kills a node, flips bytes of its history files, and starts it.
+pub(super) async fn rot_history(
+    cluster: &mut Cluster,
+    at: usize,
+    rng: &mut StdRng,
+) -> Result<Vec<Rot>> {
+    life::kill(cluster, &[at]).await?;
+    let node = &mut cluster.nodes[at];
+    let rots = node.disk.rot_history(rng);
+    node.start().await?;
+    rots
+}
+
+/// Scrubs until the corrupted files are gone. Damage that stayed unnoticed could add up with that
+/// of later faults to more than three replicas can survive.
+pub(super) async fn scrub(cluster: &Cluster, at: usize, rots: &[Rot]) -> Result<()> {
+    let command = [
+        "exec",
+        &cluster.nodes[at].name,
+        "/usr/bin/fanfare",
+        "cluster",
+        "scrub",
+    ];
+    let (what, every) = ("the damaged files to be replaced", Duration::from_secs(2));
+    let repaired = wait::until_every(what, REPAIR_TIMEOUT, every, || async {
+        // The command fails while a replica is being replaced, and if files are in quarantine.
+        let scrubbed = run("docker", &command).await;
+        let remaining = rots.iter().find_map(Rot::remaining_file);
+        ensure!(
+            remaining.is_none(),
+            "{remaining:?} remains after {scrubbed:?}"
+        );
+        Ok(())
+    });
+    repaired
+        .await
+        .map_err(|why| ClusterError(format!("{why:#}")).into())
 }

@@ -168,6 +168,12 @@ fn start(plan: &Plan, scratch: &Path, binary: &Path) -> Result<Child> {
         let names: Vec<&str> = plan.faults.iter().map(|fault| fault.as_str()).collect();
         command.args(["--faults", &names.join(",")]);
     }
+    if let Some(bytes) = plan.history_budget {
+        command.args(["--history-budget", &bytes.to_string()]);
+    }
+    if let Some(bytes) = plan.memory_budget() {
+        command.env("CHAOS_HISTORY_BUDGET", bytes.to_string());
+    }
     if let Some(old) = &plan.old_binary {
         command.arg("--old-binary").arg(std::path::absolute(old)?);
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fanfare_checker::{Rule, Run};
+use fanfare_checker::{Event, Line, Rule, Run};
 use fanfare_client::Machine;
 use fanfare_workload::{Node, PublisherOptions, Start};
 
@@ -22,7 +22,10 @@ const EPHEMERAL: usize = 4;
 const FEW: u64 = 200;
 const MANY: u64 = 1_000_000;
 /// Bytes that each topic retains, which is more than a run publishes to it.
-const BYTES: u64 = 16 << 20;
+const BYTES: u64 = 1 << 30;
+/// The bytes of history files for each publish, on average. Seven of twelve topics retain everything,
+/// and a message takes about 720 bytes.
+pub(super) const RETAINED_PER_PUBLISH: u64 = 420;
 /// The number of gRPC streams, which send half of all drafts, and of HTTP publishers, two of which
 /// are pinned to a node.
 const STREAMS: usize = 3;
@@ -65,6 +68,23 @@ pub(super) fn setup() -> Run {
         Some(_) => users::with_slow_nodes(run),
         None => run,
     }
+}
+
+/// Describes the replicas that have lost the beginning of a topic that retains everything. The
+/// checker would accept that, because a budget may trim any topic.
+pub(super) fn trimmed_early(lines: &[Line]) -> Vec<String> {
+    let whole = &topics()[1..DURABLE];
+    let describe = |line: &Line| {
+        let Event::Final {
+            node, topic, start, ..
+        } = &line.event
+        else {
+            return None;
+        };
+        (*start > 1 && whole.contains(topic))
+            .then(|| format!("{topic} begins at offset {start} on {node}"))
+    };
+    lines.iter().filter_map(describe).collect()
 }
 
 /// Sets the topic rules and starts the clients. `accepted_invalid` counts the drafts that were

@@ -9,6 +9,7 @@ mod operation;
 pub(crate) mod pauses;
 mod plan;
 mod promises;
+mod reopen;
 mod report;
 pub(crate) mod restart;
 mod run;
@@ -22,12 +23,13 @@ pub(crate) use fanfare_bench::histogram;
 pub use operation::{Operation, Operations};
 pub use pauses::{Pauses, Table, Window};
 pub use plan::Plan;
+pub use reopen::reopen;
 pub use report::Outcome;
 pub use run::run;
 pub use traffic::Traffic;
 
 /// Prints a line to stderr. Progress output is optional, so a closed stderr is ignored.
-fn print_progress(line: impl std::fmt::Display) {
+pub(crate) fn print_progress(line: impl std::fmt::Display) {
     use std::io::Write as _;
     drop(writeln!(std::io::stderr(), "{line}"));
 }

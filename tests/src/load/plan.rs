@@ -91,6 +91,10 @@ pub struct Plan {
     /// must still exist, and its CLI must work with the new nodes.
     #[arg(long, requires = "old_binary")]
     pub keeps_programs: bool,
+    /// Run no load. Store data with this binary of an older release, and verify that it stays whole
+    /// through kills, a rollback and `cluster upgrade`.
+    #[arg(long, value_name = "BINARY", conflicts_with_all = ["operations", "watch_data", "json"])]
+    pub stored_by: Option<PathBuf>,
     /// Use TLS between nodes and for clients. Only for transfer and restart, because a node that is
     /// added later would have no certificate.
     #[arg(long, requires = "operations", conflicts_with = "old_binary")]

@@ -7,6 +7,7 @@ mod edges;
 mod headers;
 mod history;
 mod idle;
+mod inboxes;
 mod members;
 mod positions;
 mod returns;
@@ -20,6 +21,9 @@ pub use edges::{EdgesPlan, edges};
 pub use headers::{HeadersPlan, headers};
 pub use history::{HistoryPlan, history};
 pub use idle::{IdlePlan, idle};
+pub use inboxes::{
+    CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, capacity, catch_up, inboxes, move_shard,
+};
 pub use members::{MembersPlan, members};
 pub use positions::{PositionsPlan, positions};
 pub use returns::{ReturnsPlan, returns};

@@ -172,5 +172,6 @@ fn resumed() -> Resumed {
         exists: true,
         policy: Policy::default(),
         term: Term(1),
+        last_deletion: 0,
     }
 }

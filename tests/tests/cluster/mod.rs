@@ -7,6 +7,7 @@ mod disks;
 mod failing_disks;
 mod failing_parts;
 mod full_disks;
+mod history;
 mod membership;
 mod moving;
 mod pager;

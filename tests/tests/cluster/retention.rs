@@ -1,4 +1,4 @@
-//! A cluster with a small history budget: all replicas trim the same messages, and a reader from an
+//! A cluster with small history budgets: all replicas trim the same messages, and a reader from an
 //! older position learns how much it missed and why.
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -8,18 +8,24 @@ use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::TRANSPORTS;
 
-use crate::support::{TIMEOUT, contains, metric_total, next_gap, next_message, subscribe};
+use super::history::files::shard_bytes;
+use crate::support::{
+    TIMEOUT, contains, metric_total, next_gap, next_message, subscribe, succeeds,
+};
 
-/// The budget of each node. With four shards per node, each shard gets a quarter.
+/// The budgets of each node. With four shards per node, each shard gets a quarter.
 const BUDGET: u64 = 256 << 10;
 const SHARE: u64 = BUDGET / 4;
+const DISK: u64 = 1 << 20;
+const DISK_SHARE: u64 = DISK / 4;
 const MESSAGES: u64 = 200;
 /// The payload size. With its overhead, a message counts for more.
-const PAYLOAD: usize = 512;
+const PAYLOAD: usize = 2_048;
 
 fn small_history() -> Setup {
     Setup {
         history_budget: Some(BUDGET),
+        history_disk: Some(DISK),
         shards: 4,
         ..Setup::of(3)
     }
@@ -42,15 +48,13 @@ async fn dump(cluster: &Cluster, at: usize, topic: &str) -> Result<pb::TopicDump
 /// The replicas' rows once they are equal and within the shard's share.
 async fn settled(cluster: &Cluster, topic: &str) -> Result<pb::TopicDump> {
     until("equal replicas within the share", TIMEOUT, || async {
-        // Use the leader's accounting, so that it has nothing left to trim.
+        for at in 0..3 {
+            let bytes = shard_bytes(&cluster.data(at), cluster.shard_of(topic).await?)?;
+            ensure!(bytes <= DISK_SHARE, "node {at} has {bytes} bytes");
+        }
         let mut admin = cluster.topic_admin(0).await?;
         let name = topic.to_owned();
         let response = admin.get(pb::GetTopicRequest { name }).await?.into_inner();
-        ensure!(
-            response.bytes <= SHARE,
-            "{} bytes are retained",
-            response.bytes
-        );
         let first = dump(cluster, 0, topic).await?;
         ensure!(first.start == response.start, "node 0 has yet to trim");
         for at in 1..3 {
@@ -73,11 +77,13 @@ fn messages_beyond_the_budget_are_dropped_everywhere_and_reported() -> Result<()
         for _ in 0..MESSAGES {
             http::publish(&cluster.node(0).edge, "news", &payload).await?;
         }
+        // Only what is in files counts, and a scrub writes the buffers.
+        succeeds(cluster.node(0), &["cluster", "scrub"]).await?;
         let kept = settled(cluster, "news").await?;
         let start = grpc::position(kept.start)?.offset.0;
         ensure!(start > 1, "nothing was trimmed");
         ensure!(
-            (kept.rows.len() * PAYLOAD) as u64 > SHARE / 2,
+            (kept.rows.len() * PAYLOAD) as u64 > DISK_SHARE / 2,
             "far more was trimmed than needed"
         );
         let from = cluster.position("news", 0).await?;
@@ -94,15 +100,15 @@ fn messages_beyond_the_budget_are_dropped_everywhere_and_reported() -> Result<()
             let next = next_message(&mut session).await?;
             assert_eq!(next.position.offset.0, start, "{transport}");
         }
-        counted(cluster, start - 1).await
+        counted(cluster).await
     })
 }
 
-/// Waits until the leaders have counted what was trimmed, which is after the replicas have trimmed.
-async fn counted(cluster: &Cluster, messages: u64) -> Result<()> {
+/// Waits until the leaders have counted a trim, which is after the replicas have trimmed.
+async fn counted(cluster: &Cluster) -> Result<()> {
     until("the trims to be counted", TIMEOUT, || async {
-        let sum = metric_total(cluster, "fanfare_budget_trimmed_total").await?;
-        ensure!(sum == messages as f64, "{sum} counted, {messages} missed");
+        let sum = metric_total(cluster, "fanfare_budget_trims_total").await?;
+        ensure!(sum > 0.0, "none is counted");
         Ok(())
     })
     .await
@@ -113,7 +119,7 @@ fn a_rule_too_large_for_any_shard_is_refused_with_the_limit() -> Result<()> {
     Cluster::run_with(small_history(), async |cluster| {
         let rules = |retain_bytes| pb::Rules {
             retain_bytes: Some(retain_bytes),
-            ..pb::Rules::default()
+            ..crate::support::ephemeral()
         };
         // The budgets are in the view soon after the nodes have started.
         until("a refusal", TIMEOUT, || async {

@@ -1,5 +1,6 @@
 //! The current binary opens the data directories of older releases, returns everything that their
-//! clients read, and accepts their cursors. `.ci/stored` records the data of a release.
+//! clients read, and accepts their cursors, before and after the feature level is raised.
+//! `.ci/stored` records the data of a release.
 
 use std::fs;
 use std::path::Path;
@@ -7,8 +8,14 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::process::Processes;
+use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
+use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
-use serde_json::Value;
+use fanfare_tests::wire::session::Node;
+use fanfare_tests::{operator, wait};
+use serde_json::{Map, Value};
+
+use crate::support::TIMEOUT;
 
 const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/stored");
 const BASELINE: &str = include_str!("../../../.ci/baseline");
@@ -35,10 +42,44 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(packed).arg("-C").arg(dir.path());
     ensure!(tar.status().context("running tar")?.success(), "tar failed");
-    let node = Processes::single(dir.path()).await?;
-    let edge = &node.nodes[0].node.edge;
-    let expected: Value = serde_json::from_slice(expected)?;
-    for (topic, expected) in expected.as_object().context("topics by name")? {
+    let mut cluster = Processes::single(dir.path()).await?;
+    let Node { edge, grpc } = cluster.nodes[0].node.clone();
+    let mut expected: Map<String, Value> = serde_json::from_slice(expected)?;
+    let before = verify_and_publish(&edge, &mut expected, &["old level"]).await;
+    before.context("before the upgrade")?;
+
+    let admin = ClusterAdminClient::new(grpc::channel(&grpc).await?);
+    let mut raised = true;
+    while raised {
+        // Old levels are not raised while a shard has no leader.
+        let step = wait::until("the next level", TIMEOUT, || {
+            let mut admin = admin.clone();
+            async move { admin.upgrade_cluster(pb::UpgradeClusterRequest {}).await }
+        });
+        raised = step.await?.into_inner().raised;
+    }
+    let after = verify_and_publish(&edge, &mut expected, &["old level", "new level"]).await;
+    after.context("after the upgrade")?;
+
+    // After a scrub the log has no messages, so the restarted node reads them from its files.
+    let scrub = operator::fanfare(&["cluster", "scrub"], &[grpc], TIMEOUT).await?;
+    scrub.done()?;
+    cluster.kill_all()?;
+    cluster.nodes[0].start()?;
+    cluster.ready().await?;
+    let all = ["old level", "new level", "from files"];
+    let restarted = verify_and_publish(&edge, &mut expected, &all).await;
+    restarted.context("after kill -9")
+}
+
+/// Verifies the messages of each topic, and publishes the last of `news`. The recorded cursor must
+/// then lead to exactly these news. Updates the expected messages.
+async fn verify_and_publish(
+    edge: &str,
+    expected: &mut Map<String, Value>,
+    news: &[&str],
+) -> Result<()> {
+    for (topic, expected) in expected {
         let path = format!("/v1/poll?topic={topic}&from=earliest");
         let now = http::get(edge, &path).await?.json()?;
         let (now, then) = (items(&now)?, items(expected)?);
@@ -49,11 +90,17 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
             let same = then.iter().all(|(name, value)| now[name] == *value);
             ensure!(same, "{topic} has {now}, not {then:?}");
         }
-        http::publish(edge, topic, "now").await?;
+        http::publish(edge, topic, news.last().context("no news")?).await?;
         let next = expected["next"].as_str().context("a cursor")?;
-        let news = http::get(edge, next).await?.json()?;
-        let news: Vec<&Value> = items(&news)?.iter().map(|item| &item["data"]).collect();
-        ensure!(news == ["now"], "{topic} from its cursor: {news:?}");
+        let found = http::get(edge, next).await?.json()?;
+        let texts = items(&found)?
+            .iter()
+            .map(|item| item["data"].as_str().unwrap_or_default());
+        ensure!(
+            texts.eq(news.iter().copied()),
+            "{topic} from its cursor: {found}"
+        );
+        expected["items"] = http::get(edge, &path).await?.json()?["items"].take();
     }
     Ok(())
 }

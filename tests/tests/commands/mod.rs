@@ -2,13 +2,17 @@
 //! killed. Also tests the measurements of `fanfare bench`, and that it reports no false violations.
 
 mod addresses;
+mod backups;
 mod bench;
+mod deleting;
 mod looks;
 mod members;
 mod operator;
+mod rules;
 mod running_nodes;
 mod runs;
 mod saved;
 mod starting;
+mod storage;
 mod sub;
 mod visits;

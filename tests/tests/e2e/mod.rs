@@ -3,10 +3,13 @@
 
 mod bodies;
 mod client;
+mod deleting;
 mod durable;
 mod ephemeral;
 mod forgotten;
+mod history;
 mod html;
+mod large;
 mod live;
 mod operators;
 mod poll;

@@ -37,6 +37,40 @@ fn what_is_published_at_one_edge_node_is_read_at_another_on_every_transport() ->
 }
 
 #[test]
+fn an_edge_node_deletes_messages_and_topics_and_writes_the_audit_log() -> Result<()> {
+    with_edges(1, async |_, edges| {
+        let edge = &edges[0].node.edge;
+        let position = http::publish(edge, "news", "1").await?;
+        let message = format!("/v1/messages?topic=news&position={position}");
+        for path in [message.as_str(), "/v1/topics?topic=news"] {
+            let response = send_as(edge, Method::DELETE, path, None, &[], "").await?;
+            expect_status(&response, 200)?;
+        }
+        until("the audit log", TIMEOUT, || async {
+            let log = std::fs::read_to_string(edges[0].log())?;
+            let lines = ["messages deleted", &position, "topic deleted"];
+            ensure!(lines.iter().all(|line| log.contains(line)), "{log}");
+            Ok(())
+        })
+        .await
+    })
+}
+
+#[test]
+fn an_edge_node_accepts_the_payloads_that_a_rule_allows() -> Result<()> {
+    with_edges(2, async |_, edges| {
+        let args = ["topic", "set", "files", "--max-payload=1MiB"];
+        piped_with(&edges[0].node, &args, &[]).await?.done()?;
+        let text = "x".repeat(1 << 20);
+        http::publish(&edges[0].node.edge, "files", &text).await?;
+        let mut session = subscribe(TRANSPORTS[0], &edges[1].node, "files", "earliest").await?;
+        let message = crate::support::next_message(&mut session).await?;
+        ensure!(message.text() == text, "another payload");
+        Ok(())
+    })
+}
+
+#[test]
 fn a_leader_sends_a_message_once_to_each_edge_node_with_subscribers() -> Result<()> {
     with_edges(3, async |cluster, edges| {
         let (leader, mut sessions) = (&cluster.nodes[0], Vec::new());

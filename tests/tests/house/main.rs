@@ -15,7 +15,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("rpc", &["core", "host"]),
     ("consensus", &["core", "host"]),
     ("cluster", &["core", "host", "consensus", "rpc"]),
-    ("broker", &["core", "host", "consensus", "rpc"]),
+    ("broker", &["core", "host", "consensus", "rpc", "store"]),
     ("http", &["host"]),
     ("store", &["host"]),
     ("edge", &["core", "host", "rpc"]),

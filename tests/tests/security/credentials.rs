@@ -109,6 +109,11 @@ fn request(path: &str) -> Vec<u8> {
             ..pb::DeleteTopicRequest::default()
         }
         .encode_to_vec(),
+        "DeleteMessage" => pb::DeleteMessageRequest {
+            topic: topic(),
+            ..pb::DeleteMessageRequest::default()
+        }
+        .encode_to_vec(),
         "SetRules" => pb::SetRulesRequest {
             name: topic(),
             rules: Some(pb::Rules::default()),

@@ -4,6 +4,7 @@ mod alone;
 mod authors;
 mod closing;
 mod credentials;
+mod deleting;
 mod environment;
 mod exhaustion;
 mod frames;

@@ -3,7 +3,7 @@
 import { Refusal } from "./refusal.js";
 import { PREFIX } from "./room.js";
 
-/** @typedef {Record<string, any>} Json @typedef {"subscribe" | "history" | "publish" | "presence"} Right */
+/** @typedef {Record<string, any>} Json @typedef {"subscribe" | "history" | "publish" | "presence" | "delete"} Right */
 
 /** @param {string} token @returns {Json} */
 function claimsOf(token) {
@@ -37,6 +37,7 @@ export class Access {
   allows(right, topic) {
     if (!this.rights) return true;
     if (topic.startsWith(PREFIX)) return this.allows("presence", topic.slice(PREFIX.length));
+    if (right === "delete" && this.rights.admin) return true;
     if (right === "history" && this.allows("subscribe", topic)) return true;
     return (this.rights[right] ?? []).some((/** @type {string} */ pattern) => matches(pattern, topic));
   }

@@ -1,4 +1,4 @@
-// The `fetch` of a fake node: batches, polls, event streams and member lists.
+// The `fetch` of a fake node: batches, polls, event streams, history, deletions and member lists.
 
 import { Refusal, invalid, refusal } from "./refusal.js";
 import { Memberships } from "./room.js";
@@ -175,11 +175,48 @@ function stream(node, request) {
   return new Response(body, { headers: { "Content-Type": "text/event-stream" } });
 }
 
+/** @param {Json} body */
+const json = (body) => new Response(`${JSON.stringify(body)}\n`, { headers: JSON_TYPE });
+
+/** @param {Node} node @param {RequestContext} request */
+function history(node, { url: { searchParams }, access }) {
+  const log = node.log(searchParams.get("topic") ?? ""), limit = Number(searchParams.get("limit") ?? 100);
+  if (!(limit >= 1 && limit <= 1000)) throw invalid("limit", "1 to 1000");
+  access.require("history", log.topic);
+  node.check("subscribe", log.topic);
+  return json(log.history(searchParams.get("before"), limit));
+}
+
+/** Returns the topic of a deletion, if the request is allowed. @param {Node} node @param {RequestContext} request */
+function deletable(node, { url: { searchParams }, access }) {
+  const log = node.log(searchParams.get("topic") ?? "");
+  access.require("delete", log.topic);
+  node.check("delete", log.topic);
+  return log;
+}
+
+/** @param {Node} node @param {RequestContext} request */
+function deleteMessage(node, request) {
+  const { topic } = deletable(node, request), { searchParams } = request.url, position = searchParams.get("position") ?? "";
+  node.deleteMessage(topic, position, searchParams.get("announce") === "true");
+  return json({ topic, position, deleted: true });
+}
+
+/** @param {Node} node @param {RequestContext} request */
+function deleteTopic(node, request) {
+  const log = deletable(node, request);
+  node.broadcast(log.clear());
+  return json({ topic: log.topic, deleted: true });
+}
+
 const ROUTES = /** @type {Record<string, (node: Node, asked: RequestContext) => Response | Promise<Response>>} */ ({
   "POST /v1/publish/batch": batch,
   "GET /v1/poll": poll,
   "GET /v1/members": members,
   "GET /v1/sse": stream,
+  "GET /v1/history": history,
+  "DELETE /v1/messages": deleteMessage,
+  "DELETE /v1/topics": deleteTopic,
 });
 
 /** @param {Node} node @returns {typeof fetch} */

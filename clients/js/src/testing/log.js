@@ -9,9 +9,9 @@ export const MAX_PAYLOAD = 65_536;
 const MAX_KEYS = 10_000;
 const utf8 = new TextEncoder();
 
-/** @param {string} position */
-export function parsed(position) {
-  if (!/^\d{1,20}-\d{1,20}$/.test(position)) throw invalid("from", `${position} is not a position such as 7-42`);
+/** @param {string} position @param {string} [field] */
+export function parsed(position, field = "from") {
+  if (!/^\d{1,20}-\d{1,20}$/.test(position)) throw invalid(field, `${position} is not a position such as 7-42`);
   return position.split("-").map(BigInt);
 }
 
@@ -22,18 +22,18 @@ export function checkTopic(name) {
   return /** @type {string} */ (name);
 }
 
-/** Returns the payload of a draft as subscribers receive it. @param {Json} draft */
-function payload({ data, data_base64: raw, content_type: named }) {
+/** Returns the payload of a draft as subscribers receive it. @param {Json} draft @param {number} limit */
+function payload({ data, data_base64: raw, content_type: named }, limit) {
   if ((data === undefined) === (raw === undefined)) throw invalid("data", "one of data and data_base64 is required");
   if (raw !== undefined) {
-    if (atob(raw).length > MAX_PAYLOAD) throw new Refusal("payload_too_large", `a payload has at most ${MAX_PAYLOAD} bytes`);
+    if (atob(raw).length > limit) throw new Refusal("payload_too_large", `a payload has at most ${limit} bytes`);
     return { content_type: named ?? "application/octet-stream", data_base64: raw };
   }
   const content_type = named ?? (typeof data === "string" ? "text/plain; charset=utf-8" : "application/json");
   const json = /^(application\/json|[^;]+\+json)\s*(;|$)/.test(content_type);
   if (!json && typeof data !== "string") throw new Refusal("invalid_payload", "data of a type that is not JSON is a string", { field: "data" });
   const size = utf8.encode(json ? JSON.stringify(data) : data).length;
-  if (size > MAX_PAYLOAD) throw new Refusal("payload_too_large", `a payload has at most ${MAX_PAYLOAD} bytes`, { field: "data" });
+  if (size > limit) throw new Refusal("payload_too_large", `a payload has at most ${limit} bytes`, { field: "data" });
   return { content_type, data };
 }
 
@@ -48,13 +48,16 @@ function meta({ event, tags = {} }, by) {
 
 /** The messages of one topic. */
 export class Log {
-  /** @param {string} topic */
-  constructor(topic) {
+  /** @param {string} topic @param {number} [maxPayload] */
+  constructor(topic, maxPayload = MAX_PAYLOAD) {
     this.topic = topic;
+    this.maxPayload = maxPayload;
+    /** The time of each message that the topic has had, in milliseconds. @type {number[]} */
+    this.times = [];
     this.epoch = 7;
     this.head = 0;
     this.trimmed = 0;
-    /** The messages after `trimmed`. @type {Json[]} */
+    /** The messages after `trimmed`, with a gap in place of each deleted one. @type {Json[]} */
     this.kept = [];
     /** @type {Map<string, { position: string, fingerprint: string }>} */
     this.keys = new Map();
@@ -77,6 +80,56 @@ export class Log {
     this.trimmed = to;
   }
 
+  /** Returns the offset of the last message before a time. @param {string} text Such as `time:2026-03-01T10:00:00Z`. @param {string} field */
+  offsetBefore(text, field) {
+    const time = /^time:\d{4}-\d\d-\d\dT.+(Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text.slice(5)) : NaN;
+    if (Number.isNaN(time)) throw invalid(field, `${text} is not a time such as time:2026-03-01T10:00:00Z`);
+    const first = this.times.findIndex((one) => one >= time);
+    return first < 0 ? this.head : first;
+  }
+
+  /** Returns the response of `/v1/history`. @param {string | null} before @param {number} limit */
+  history(before, limit) {
+    let last = this.head;
+    if (before?.startsWith("time:")) last = this.offsetBefore(before, "before");
+    else if (before) {
+      const [epoch, offset] = parsed(before, "before").map(Number);
+      if (epoch <= this.epoch) last = epoch < this.epoch ? 0 : Math.min(last, offset - 1);
+    }
+    const older = this.kept.slice(0, Math.max(0, last - this.trimmed)), page = older.slice(-limit);
+    const items = page.filter(({ type }) => type === "message").reverse();
+    return { topic: this.topic, items, more: older.length > limit, before: page[0]?.position ?? page[0]?.to ?? this.at(this.trimmed) };
+  }
+
+  /** Deletes a message. Returns the announcement, if it has added one. @param {string} position @param {boolean} announce */
+  delete(position, announce) {
+    const [epoch, offset] = parsed(position, "position").map(Number), { topic } = this, head = this.at(this.head);
+    if (!offset) throw invalid("position", "no message has the offset 0");
+    if (!this.head) throw new Refusal("topic_not_found", `there is no topic ${topic}`, { topic });
+    if (epoch !== this.epoch || offset > this.head) throw new Refusal("expectation_failed", `the head is ${head}`, { topic, head });
+    const index = offset - this.trimmed - 1;
+    if (this.kept[index]?.type !== "message") return undefined;
+    this.kept[index] = { type: "gap", topic, reason: "deleted", from: this.at(offset - 1), to: position, missed: 1 };
+    return announce ? this.append({ event: "$deleted", content_type: "application/json", data: { position } }) : undefined;
+  }
+
+  /** Deletes the topic, and returns the gap for its subscribers. */
+  clear() {
+    const { topic } = this, from = this.at(this.head);
+    if (!this.head) throw new Refusal("topic_not_found", `there is no topic ${topic}`, { topic });
+    Object.assign(this, { epoch: this.epoch + 1, head: 0, trimmed: 0, kept: [], times: [], keys: new Map() });
+    return { type: "gap", topic, reason: "epoch_changed", from, to: this.at(0), missed: null };
+  }
+
+  /** @param {Json} content @returns {Json} */
+  append(content) {
+    const now = new Date();
+    const message = { type: "message", topic: this.topic, position: this.at((this.head += 1)), time: now.toISOString(), ...content };
+    this.kept.push(message);
+    this.times.push(now.getTime());
+    return message;
+  }
+
   /** Resolves a start position. Returns the response and the items that follow it. @param {string} from */
   read(from) {
     const [topic, head] = [this.topic, this.at(this.head)];
@@ -86,6 +139,7 @@ export class Log {
     const last = /^last:([1-9]\d{0,2}|1000)$/.exec(from)?.[1];
     if (from === "latest" || (this.head === 0 && (last || from === "earliest" || from === "first"))) return answer("latest", undefined, []);
     if (from === "first") from = this.at(0);
+    if (from.startsWith("time:")) from = this.at(this.offsetBefore(from, "from"));
     if (last || from === "earliest") {
       const offset = Math.max(this.trimmed, last ? this.head - Number(last) : 0);
       return answer("recovered", this.at(offset), this.after(offset));
@@ -106,7 +160,7 @@ export class Log {
   /** @param {Json} draft @param {string} [by] */
   place(draft, by) {
     const { key, expect, ack } = draft;
-    const content = { ...meta(draft, by), ...payload(draft) };
+    const content = { ...meta(draft, by), ...payload(draft, this.maxPayload) };
     const fingerprint = JSON.stringify(content);
     const known = this.keys.get(key);
     if (known && known.fingerprint !== fingerprint) throw new Refusal("idempotency_mismatch", "the key was used for another content", { topic: this.topic });
@@ -115,10 +169,8 @@ export class Log {
       throw new Refusal("expectation_failed", `the head is ${head}`, { topic: this.topic, head });
     }
     const position = known?.position ?? this.at(this.head + 1);
-    const message = { type: "message", topic: this.topic, position, time: new Date().toISOString(), ...content };
+    const message = known ? { type: "message", topic: this.topic, position, time: new Date().toISOString(), ...content } : this.append(content);
     if (!known) {
-      this.head += 1;
-      this.kept.push(message);
       if (key) this.keys.set(key, { position, fingerprint });
       if (this.keys.size > MAX_KEYS) this.keys.delete(/** @type {string} */ (this.keys.keys().next().value));
     }

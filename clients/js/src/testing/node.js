@@ -14,9 +14,10 @@ const realTimeout = globalThis.setTimeout;
 
 /** The topics and the connections to them. */
 export class Node {
-  /** @param {number} keep @param {{ anonymous?: Json }} [auth] */
-  constructor(keep, auth) {
+  /** @param {number} keep @param {{ anonymous?: Json }} [auth] @param {number} [maxPayload] */
+  constructor(keep, auth, maxPayload) {
     this.keep = keep;
+    this.maxPayload = maxPayload;
     this.auth = auth;
     this.up = true;
     /** Counts the frames and requests sent and received. */
@@ -52,7 +53,7 @@ export class Node {
 
   /** @param {string} topic */
   log(topic) {
-    const log = this.logs.get(checkTopic(topic)) ?? new Log(topic);
+    const log = this.logs.get(checkTopic(topic)) ?? new Log(topic, this.maxPayload);
     this.logs.set(topic, log);
     return log;
   }
@@ -93,6 +94,13 @@ export class Node {
     log.trim(log.head - this.keep);
     if (!placed.duplicate) this.broadcast(placed.message);
     return placed;
+  }
+
+  /** @param {string} topic @param {string} position @param {boolean} announce */
+  deleteMessage(topic, position, announce) {
+    const log = this.log(topic), announcement = log.delete(position, announce);
+    log.trim(log.head - this.keep);
+    if (announcement) this.broadcast(announcement);
   }
 
   /** Returns the permissions of a token. @param {string | null | undefined} token */

@@ -1,12 +1,14 @@
 // Real nodes that require tokens.
 
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { until } from "../../../../tests/browser/cluster.js";
 import { reservePorts } from "../../../../tests/browser/ports.js";
+import { grant } from "../../src/token.js";
 
 export const SECRET = "correct horse battery staple, and more";
 
@@ -35,5 +37,10 @@ export async function startClosed(count, settings = {}) {
     await stop();
     throw error;
   }
-  return { edges: edges.map((edge) => `http://${edge}`), stop };
+  /** Runs a command of the binary as an operator. */
+  async function command(...words) {
+    const operator = { FANFARE_URL: `http://${edges[0]}`, FANFARE_GRPC: `http://${grpcs[0]}`, FANFARE_TOKEN: await grant(SECRET, "operator", { admin: true }) };
+    await promisify(execFile)(process.env.FANFARE_BIN, words, { env: { ...process.env, ...operator } });
+  }
+  return { edges: edges.map((edge) => `http://${edge}`), command, stop };
 }

@@ -12,6 +12,18 @@ after(async () => {
   site?.close();
 });
 
+test("an announced deletion removes the message from a list and from a fold", async () => {
+  const { page, said, context } = await open(browser, `${site.url}/hooks.jsx`);
+  await page.evaluate(() => ["chat.1", "run.1"].forEach((topic) => ["a", "b", "c"].forEach((data) => server.publish(topic, data))));
+  await page.locator("#all", { hasText: "abc" }).waitFor();
+  await page.locator("li").nth(2).waitFor();
+  await page.evaluate(() => ["chat.1", "run.1"].forEach((topic) => server.deleteMessage(topic, "7-2", { announce: true })));
+  await page.locator("#all", { hasText: /^ac$/ }).waitFor();
+  await page.locator("li").nth(2).waitFor({ state: "detached" });
+  assert.deepEqual([await page.locator("li").allTextContents(), said], [["a", "c"], []]);
+  await context.close();
+});
+
 test("mounting twice, sharing a topic and moving on subscribe once", async () => {
   const { page, said, context } = await open(browser, `${site.url}/hooks.jsx`);
   const settled = () => page.evaluate(() => server.settled());

@@ -96,9 +96,9 @@ impl ActiveTopics {
         }
         let topic = request.topic().clone();
         let has_rules = self.cluster_has_rules();
-        let access = {
-            let shard = self.lead.replica.read();
-            self.value.access(&topic, request.to(), has_rules, &shard)
+        let access = match self.lead.replica.read_urgently(&topic).await {
+            Ok(shard) => self.value.access(&topic, request.to(), has_rules, &shard),
+            Err(_) => Err(Blocked::Refused(TopicRejection::Unreadable)),
         };
         let served = match access {
             Ok(Access::Feed) => Ok(()),
@@ -157,9 +157,12 @@ impl ActiveTopics {
         // Watch before reading the topic's state, so that no change in between is missed.
         self.watched.watch(topic.clone(), watcher);
         let (begun, is_absent) = {
-            // A deletion is seen either by the watcher or here.
-            let shard = self.lead.replica.read();
-            let is_absent = class == Class::Durable && shard.get(topic).is_none();
+            // A deletion is seen either by the watcher or here. The row then stays in memory.
+            let Ok(shard) = self.lead.replica.read_urgently(topic).await else {
+                self.watched.unwatch(topic);
+                return Err(Blocked::Refused(TopicRejection::Unreadable));
+            };
+            let is_absent = class == Class::Durable && shard.epoch(topic).is_none();
             let (now, epoch) = (self.lead.running_ms(), || self.watched.next_epoch());
             let begun = match self.has_room(is_absent) {
                 true => self.value.new_feed(topic, class, &shard, now, epoch),
@@ -296,7 +299,7 @@ impl ActiveTopics {
         let Some(Feed::Absent(fanout)) = self.value.get_mut(topic) else {
             return;
         };
-        if self.lead.replica.read().get(topic).is_none() {
+        if self.lead.replica.read().epoch(topic).is_none() {
             fanout.send_new_messages();
             return self.forget_if_idle(topic);
         }

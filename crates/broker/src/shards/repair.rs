@@ -18,7 +18,8 @@ use fanfare_core::view::{Repaired, View};
 
 use super::{Msg, ShardsRef, State};
 use crate::directory::LocalReplica;
-use crate::machine::{EntryCodec, Replica, ShardMachine};
+use crate::machine::{EntryCodec, ShardMachine};
+use crate::replica::Replica;
 use crate::shared::Shared;
 
 /// The delay before a replica that could not run is restarted.
@@ -42,14 +43,16 @@ pub(super) async fn create_repaired_replica(
     if found.map_err(|error| stored(error.to_string()))? {
         return Ok(());
     }
-    let replica = Arc::new(Replica::new(shards, shared.deps.options.shard_keys));
-    let machine = ShardMachine::new(&shared.deps, (shard, to), replica);
+    let keys = shared.deps.options.shard_keys;
+    let replica = Arc::new(Replica::new(shards, keys, &shared.storage));
+    let machine = ShardMachine::new(&shared.deps.barriers, (shard, to), replica);
     // This is the new group's first entry, so that subscribers are notified of the loss.
     let repair = move |machine: &mut ShardMachine, at: LogPosition| {
         let entry = Entry {
             running_ms: 0,
             command: Command::Repair,
         };
+        machine.salvage_rows()?;
         machine.apply(at, Some(&entry));
         Ok(to)
     };
@@ -134,6 +137,23 @@ impl State {
                 %shard, replica = %id, ?lasts,
                 "a replica cannot run: another one will replace it"
             );
+            self.shared.deps.mark_lost(node, vec![id]);
+        }
+    }
+
+    /// Asks for a successor if a replica cannot read its rows. The shard gets one if it has a
+    /// majority without this replica, whose files are kept until then.
+    pub(super) fn replace_if_rows_are_damaged(
+        &self,
+        shard: ShardId,
+        id: ReplicaId,
+        replica: &Replica,
+    ) {
+        let (view, node) = (self.shared.deps.view(), self.shared.deps.node);
+        let row = view.shard(shard).filter(|row| row.replicas.len() > 1);
+        if row.is_some_and(|row| row.replica_on(node) == Some(id))
+            && replica.archive.has_damaged_rows()
+        {
             self.shared.deps.mark_lost(node, vec![id]);
         }
     }

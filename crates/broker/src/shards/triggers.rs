@@ -66,3 +66,16 @@ pub(super) fn tick(shared: &Shared, me: &ShardsRef) {
         }
     });
 }
+
+/// Tells the supervisor whenever the write buffers reach their limit.
+pub(super) fn follow_buffers(shared: &Shared, me: &ShardsRef) {
+    let (storage, me) = (Arc::clone(&shared.storage), me.clone());
+    shared.spawn(async move {
+        loop {
+            storage.full.notified().await;
+            if me.cast(Msg::BuffersFull).is_err() {
+                return;
+            }
+        }
+    });
+}

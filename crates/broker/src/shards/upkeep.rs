@@ -40,6 +40,9 @@ impl State {
         self.restart_failed(&view, now, me);
         self.snapshot(now, me);
         self.report_losses(&view);
+        for (shard, local) in self.shared.directory.all() {
+            self.replace_if_rows_are_damaged(shard, local.id, &local.replica);
+        }
         self.compare(&view, now);
         self.move_replicas(&view, me);
         self.shed_leaderships(&view, now);
@@ -50,7 +53,7 @@ impl State {
         if self.shared.deps.view.borrow().level < level::SNAPSHOTS {
             return;
         }
-        let due = self.snapshots.next(&self.shared.directory, now);
+        let due = self.snapshots.next(&self.shared, now);
         if let Some((shard, local, why)) = due {
             let (me, replica) = (me.clone(), local.id);
             let write = async move { local.group.snapshot(why).await };
@@ -68,6 +71,12 @@ impl State {
                 me.cast(Msg::Written(written)).ok();
             });
             self.snapshots.begun(shard, why, now);
+        }
+    }
+
+    pub(super) fn on_buffers_full(&mut self, me: &ShardsRef) {
+        if !self.stopping {
+            self.snapshot(self.shared.deps.now(), me);
         }
     }
 

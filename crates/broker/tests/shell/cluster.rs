@@ -12,7 +12,7 @@ use fanfare_core::view::Replica;
 use fanfare_host::{Disk as _, Open, RealDisk};
 
 use crate::clients::{Edge, Publisher, draft, first_page, keyed, not_placed, refused};
-use crate::world::{N1, SHARD, World, eventually, retry_transfer};
+use crate::world::{N1, SHARD, World, eventually, eventually_async, retry_transfer};
 
 /// Publishes with a key, trying each node until the message is acknowledged.
 async fn publish_until_acked(world: &World, topic: &str, text: &str) -> Position {
@@ -28,9 +28,9 @@ async fn publish_until_acked(world: &World, topic: &str, text: &str) -> Position
 }
 
 /// Returns the messages that a node's replica retains of its only topic.
-fn retained(world: &World, node: NodeId) -> BTreeMap<Position, String> {
-    let dump = world.dump(node);
-    let records = dump.topics.iter().flat_map(|topic| &topic.records);
+async fn retained(world: &World, node: NodeId) -> BTreeMap<Position, String> {
+    let dump = world.dump(node).await;
+    let records = dump.iter().flat_map(|topic| &topic.records);
     let text = |payload: &[u8]| String::from_utf8(payload.to_vec()).unwrap();
     records
         .map(|r| (r.message.position, text(&r.message.content.payload)))
@@ -61,8 +61,8 @@ async fn nothing_acked_is_lost_when_the_leader_stops() {
     assert_eq!(acked.len(), 80);
     world.start(old).await;
     for node in [1, 2, 3].map(NodeId) {
-        eventually("the replica has caught up", || {
-            world.nodes[&node].broker.dump(SHARD).is_some() && retained(&world, node) == acked
+        eventually_async("the replica has caught up", async || {
+            world.status(node).is_some() && retained(&world, node).await == acked
         })
         .await;
     }
@@ -87,8 +87,8 @@ async fn a_follower_redirects_to_the_leader_and_serves_pages() {
     let mut edge = Edge::of(peer);
     edge.request("news", None).await;
     assert!(matches!(edge.ended().await.1, Ended::NotLeader(to) if to.leader == Some(leader)));
-    eventually("the follower has applied it", || {
-        retained(&world, follower).contains_key(&position)
+    eventually_async("the follower has applied it", async || {
+        retained(&world, follower).await.contains_key(&position)
     })
     .await;
     assert_eq!(first_page(peer, "news", position).await.head, position);
@@ -153,8 +153,8 @@ async fn streams_continue_after_a_shard_moves_to_another_node() {
     .await;
     let after = publish_until_acked(&world, "news", "b").await;
     assert_eq!(after, before.next());
-    eventually("the new replica has it all", || {
-        world.chain(NodeId(4)).is_some() && retained(&world, NodeId(4)).len() == 2
+    eventually_async("the new replica has it all", async || {
+        world.chain(NodeId(4)).is_some() && retained(&world, NodeId(4)).await.len() == 2
     })
     .await;
 }
@@ -258,7 +258,7 @@ async fn a_stream_keeps_its_order_over_handovers() {
         );
         slots.extend(positions);
     }
-    let head = world.dump(world.leader().await).topics[0].head;
+    let head = world.dump(world.leader().await).await[0].head;
     assert_eq!(slots.len(), sent, "no two drafts share a slot");
     assert_eq!(slots.last(), Some(&head), "no draft took two slots");
     assert_eq!(head.offset.0, sent as u64, "no slot was skipped");

@@ -32,7 +32,8 @@ async fn cluster(nodes: u64) -> (World, Vec<NodeId>) {
     all.sort_by_key(|node| *node != leader);
     // A follower is corrupted at its next entry, which must not be one before the message.
     eventually("every replica has the message", || {
-        all.iter().all(|node| !world.dump(*node).topics.is_empty())
+        all.iter()
+            .all(|node| world.status(*node).is_some_and(|now| now.topics > 0))
     })
     .await;
     (world, all)

@@ -148,11 +148,11 @@ async fn a_log_that_has_grown_is_replaced_by_a_snapshot_and_nothing_is_lost() {
         world.status(N1).unwrap().group.snapshot > 0
     })
     .await;
-    let dump = world.dump(N1);
+    let dump = world.dump(N1).await;
     world.restart(N1).await;
-    let again = world.dump(N1);
-    assert_eq!(again.topics[0].records, dump.topics[0].records);
-    assert_eq!(again.topics[0].chain, dump.topics[0].chain);
+    let again = world.dump(N1).await;
+    assert_eq!(again[0].records, dump[0].records);
+    assert_eq!(again[0].chain, dump[0].chain);
     let mut alice = world.publisher(N1);
     let repeat = alice.publish_committed(keyed("news", &text, "7")).await;
     assert!(repeat.duplicate);

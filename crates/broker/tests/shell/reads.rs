@@ -10,7 +10,7 @@ use fanfare_core::testing::{ephemeral, retain};
 use fanfare_rpc::topics::TopicCommand;
 
 use crate::clients::{Edge, Publisher, code, page, request, resume, resume_from};
-use crate::world::{N1, SHARD, World, eventually, with_timeout};
+use crate::world::{N1, SHARD, World, eventually_async, with_timeout};
 
 #[tokio::test]
 async fn a_resume_waits_for_its_minimum_position_until_the_timeout() {
@@ -147,8 +147,8 @@ async fn topic_rules_can_change_once_every_replica_supports_it() {
         ..RuleLayer::default()
     };
     assert_eq!(code(set(&few).await.unwrap_err()), Code::NotReady);
-    let retained = || world.dump(N1).topics[0].records.len();
-    assert_eq!(retained(), 10);
+    let retained = async || world.dump(N1).await[0].records.len();
+    assert_eq!(retained().await, 10);
     world.change(|view| view.level = OWN_RULES);
     // The shard learns the new level through an entry in its own log.
     let changed = async {
@@ -161,7 +161,7 @@ async fn topic_rules_can_change_once_every_replica_supports_it() {
         }
     };
     let changed = with_timeout("the shard's level", changed).await;
-    assert_eq!((changed[0].own.clone(), retained()), (few, 3));
+    assert_eq!((changed[0].own.clone(), retained().await), (few, 3));
     assert_eq!(edge.ended().await, (attached.id, Ended::StreamEnded));
     for bad in [retain(0), ephemeral()] {
         assert_eq!(code(set(&bad).await.unwrap_err()), Code::InvalidArgument);
@@ -173,9 +173,8 @@ async fn new_rules_of_the_view_reach_the_shard() {
     let (world, mut alice) = World::single().await;
     alice.commit_numbers("news", 10).await;
     world.put_rule("news", retain(3));
-    eventually("the history is trimmed", || {
-        let dump = world.dump(N1);
-        dump.topics[0].records.len() == 3
+    eventually_async("the history is trimmed", async || {
+        world.dump(N1).await[0].records.len() == 3
     })
     .await;
 }

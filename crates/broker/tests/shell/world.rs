@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fanfare_broker::{Broker, BrokerDeps, BrokerOptions, Metrics, ShardDump, ShardStatus};
+use fanfare_broker::{Broker, BrokerDeps, BrokerOptions, Metrics, ShardStatus};
 use fanfare_consensus::barrier::{Barrier, Barriers};
 use fanfare_consensus::{
     GroupDeps, RaftServer, Reserve, Route, StoreOptions, TransportError, loopback,
@@ -15,11 +15,12 @@ use fanfare_consensus::{
 use fanfare_core::checksums::{RULES, Reports};
 use fanfare_core::id::{ClusterId, NodeId, ReplicaId, ShardId};
 use fanfare_core::rule::{RuleLayer, RuleTable};
-use fanfare_core::shard::Shard;
+use fanfare_core::shard::{Shard, TopicDump};
 use fanfare_core::testing::{ephemeral, shard_row};
 use fanfare_core::view::{Command, ShardRow, View};
 use fanfare_host::{RealClock, Rng, SeededRng};
 use fanfare_rpc::peer::Peer;
+use futures_util::TryStreamExt as _;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::watch;
@@ -32,8 +33,13 @@ pub(crate) const N1: NodeId = NodeId(1);
 
 /// Waits for a condition, and panics after 30 seconds.
 pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+    eventually_async(what, async || holds()).await;
+}
+
+/// Like [`eventually`], for a condition that has to read.
+pub(crate) async fn eventually_async(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let met = async {
-        while !holds() {
+        while !holds().await {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -250,8 +256,8 @@ impl World {
 
     /// Returns a node's applied index and hash chain for the shard.
     pub(crate) fn chain(&self, node: NodeId) -> Option<(u64, u128)> {
-        let dump = self.nodes[&node].broker.dump(SHARD)?;
-        Some((dump.applied, dump.chain))
+        let status = self.status(node)?;
+        Some((status.group.applied, status.chain))
     }
 
     /// Replaces a replica with a new one on the same node.
@@ -401,8 +407,9 @@ impl World {
         self.nodes[&node].broker.status().pop()
     }
 
-    pub(crate) fn dump(&self, node: NodeId) -> ShardDump {
-        self.nodes[&node].broker.dump(SHARD).unwrap()
+    pub(crate) async fn dump(&self, node: NodeId) -> Vec<TopicDump> {
+        let topics = self.nodes[&node].broker.dump(SHARD).unwrap();
+        topics.try_collect().await.unwrap()
     }
 
     pub(crate) fn metrics(&self, node: NodeId) -> Arc<Metrics> {

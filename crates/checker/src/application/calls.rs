@@ -302,8 +302,8 @@ impl Calls {
         }
     }
 
-    /// Returns true if an earlier valid message on the same topic failed, and the application did
-    /// not know that at `began`.
+    /// Returns true if an earlier message on the same topic failed, but not for its size, and the
+    /// application did not know that at `began`.
     fn follows_failure(&self, draft: &Draft, began: Duration) -> bool {
         let unseen = self
             .all
@@ -312,7 +312,10 @@ impl Calls {
         let outcomes = unseen.flat_map(Record::outcomes);
         let mut earlier = outcomes.take_while(|(other, _)| other.id != draft.id);
         earlier.any(|(other, outcome)| {
-            other.topic == draft.topic && !other.oversized && outcome.is_err()
+            // Only a node can refuse a payload that a rule may allow, so it can time out as well.
+            let is_hole =
+                matches!(outcome, Err(Failure { code, .. }) if code != "payload_too_large");
+            other.topic == draft.topic && is_hole
         })
     }
 }

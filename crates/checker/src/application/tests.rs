@@ -354,6 +354,7 @@ fn a_valid_message_fails_only_after_its_timeout_or_behind_one_that_did() {
         })
     };
     assert_eq!(behind("a", "unreachable", "earlier_failed"), []);
+    assert_eq!(behind("huge", "unreachable", "earlier_failed"), []);
     for (id, code, own) in [
         ("a", "unreachable", "unreachable"),
         ("huge", "payload_too_large", "earlier_failed"),

@@ -25,6 +25,7 @@ pub enum ClusterCommand {
     Transfer(Transfer),
     Upgrade(Upgrade),
     Repair(Repair),
+    Scrub(Scrub),
     Cert(Cert),
 }
 
@@ -62,7 +63,10 @@ Example:
   fanfare cluster upgrade
 
 Run this after every node has been restarted with the new release. Until then you can roll back; \
-afterwards the old release will no longer start.")]
+afterwards the old release will no longer start.
+
+Level 9 moves the history to disk. The command first shows how much disk each node may use, and \
+fails if a node has less free space than history.")]
 pub struct Upgrade {
     /// Do not ask for confirmation.
     #[arg(long)]
@@ -71,7 +75,28 @@ pub struct Upgrade {
     pub common: CommonArgs,
 }
 
-/// Recover a shard, or the metadata, that has lost the majority of its replicas.
+/// Verify all history files now, and erase deleted and trimmed messages from them.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  fanfare cluster scrub
+  fanfare cluster scrub --timeout 6h --json
+
+Exit code 0 means that every replica is sound, and that nothing deleted or trimmed before the \
+command is in any file of a node. With exit code 1, the command names the nodes that are down, \
+have damage, or have files that a scrub does not reach, such as those in `quarantine`.
+
+Each node reads its files at `history.copy_rate`, which can take hours. If you interrupt the \
+command, the scrub continues.")]
+pub struct Scrub {
+    /// Stop waiting after this long, such as 90s or 6h, and exit with code 1.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub timeout: Option<Duration>,
+    #[command(flatten)]
+    pub common: CommonArgs,
+}
+
+/// Recover a shard, or the metadata, that has lost its majority or has no sound copy of a file.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -83,13 +108,16 @@ If the missing nodes still have their data, restart them instead, so that nothin
 
 If two of three disks are destroyed, recover the metadata first, then all shards, then replace \
 the lost nodes. The metadata and each shard are recovered from their most up-to-date surviving \
-replica.")]
+replica.
+
+A damaged history file is healed from the other replicas. If every replica of the shard reports \
+damage, --accept-data-loss gives up the messages that none of them can read.")]
 pub struct Repair {
-    /// Shard number, `all` for every shard without a leader, or `metadata`.
+    /// Shard number, `all` for every shard that has no leader or is damaged, or `metadata`.
     #[arg(value_name = "SHARD", value_parser = repair_target)]
     pub target: RepairTarget,
-    /// Accept the loss of messages that only the lost replicas had. Subscribers receive a
-    /// `data_loss` gap.
+    /// Accept the loss of messages that only the lost replicas had, or that no replica can read.
+    /// Subscribers receive a `data_loss` gap.
     #[arg(long)]
     pub accept_data_loss: bool,
     /// Nodes whose data is permanently lost (names or IDs, separated by commas). If one of them

@@ -121,6 +121,9 @@ pub struct Grants {
     /// Allow joining these topics and listing their members. Separate patterns with commas.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub presence: Vec<String>,
+    /// Allow deleting these topics, and any message in them. Separate patterns with commas.
+    #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
+    pub delete: Vec<String>,
     /// Allow administration of the cluster and its topics.
     #[arg(long)]
     pub admin: bool,
@@ -134,6 +137,7 @@ pub enum KeyCommand {
 Examples:
   fanfare token key create billing --publish 'orders.>'
   fanfare token key create reports --history 'orders.>' --expires 90d
+  fanfare token key create moderation --delete 'chat.*'
   export FANFARE_TOKEN=$(fanfare token key create ci --admin --expires 1h)
 
 Send the key in an `Authorization: Bearer KEY` header. For fanfare commands, set FANFARE_TOKEN.

@@ -63,6 +63,8 @@ Publishing creates a topic automatically, so you need this only for topic-specif
 Examples:
   fanfare topic set 'chat.>' --retain-age 24h --retain-count 10000
   fanfare topic set 'user.*' --forget-after 30d
+  fanfare topic set 'profile.*' --retain-last 1
+  fanfare topic set 'documents.>' --max-payload 1MiB --retain-bytes 64MiB
 
 Rules that you omit are unchanged. If the change would drop messages, the command prints how \
 many and asks for confirmation.
@@ -78,6 +80,31 @@ applied to its topics before.")]
         /// recreates the topic.
         #[arg(long, value_parser = age)]
         forget_after: Option<Duration>,
+        /// Keep the newest N messages of each durable topic however old they are, up to 1000
+        /// [default: 0]. --retain-count and --retain-bytes still apply.
+        #[arg(long, value_name = "N")]
+        retain_last: Option<u64>,
+        /// Maximum size of a payload, from 64KiB to 1MiB [default: 64KiB].
+        #[arg(long, value_name = "SIZE", value_parser = size)]
+        max_payload: Option<u64>,
+        /// Do not ask for confirmation before messages are dropped.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
+    /// Show or change the default rules of durable topics.
+    #[command(mut_arg("class", |class| class.hide(true)), after_help = "\
+Examples:
+  fanfare topic defaults
+  fanfare topic defaults --retain-age 30d
+
+The defaults apply wherever neither a pattern nor the topic sets a rule, also to existing topics. \
+Rules that you omit are unchanged. If the change would drop messages, the command prints how many \
+and asks for confirmation.")]
+    Defaults {
+        #[command(flatten)]
+        rules: Rules,
         /// Do not ask for confirmation before messages are dropped.
         #[arg(long)]
         yes: bool,
@@ -98,15 +125,18 @@ applied to its topics before.")]
         #[command(flatten)]
         common: CommonArgs,
     },
-    /// Delete a topic and its messages.
+    /// Delete a topic and its messages, or all topics that match a pattern.
     #[command(after_help = "\
 Examples:
   fanfare topic delete news
-  fanfare topic delete news --yes    # for scripts
+  fanfare topic delete news --yes       # for scripts
+  fanfare topic delete 'user.anna.>'    # counts, asks, then deletes
 
-Subscribers are notified that the topic has ended.")]
+Subscribers are notified that the topic has ended.
+
+With a pattern, a script must pass --yes. If the command is interrupted, run it again.")]
     Delete {
-        /// Name of the topic.
+        /// Name of a topic, or a pattern such as `chat.>`.
         topic: String,
         /// Do not ask for confirmation before messages are dropped.
         #[arg(long)]

@@ -1,5 +1,6 @@
 //! `fanfare cluster repair`: shows the surviving replicas of a shard, or of the metadata, that has
 //! lost its majority. If the data loss is accepted, restarts the group from the best replica.
+//! `damage` handles the shards that have a majority, but damaged files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,7 @@ use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::view::StoreState;
 use serde_json::{Value, json};
 
+use super::damage;
 use crate::args::{Repair, RepairTarget};
 use crate::failure::Failure;
 use crate::node::name_of;
@@ -21,6 +23,16 @@ use crate::{connection, health, output};
 struct RepairState {
     printed: BTreeMap<Option<ShardId>, String>,
     repaired: BTreeSet<ShardId>,
+}
+
+impl RepairState {
+    fn print(&mut self, shard: Option<ShardId>, text: String) -> Result<(), Failure> {
+        if self.printed.get(&shard) != Some(&text) {
+            output::line(&text)?;
+        }
+        self.printed.insert(shard, text);
+        Ok(())
+    }
 }
 
 pub fn run(args: &Repair) -> Result<(), Failure> {
@@ -41,14 +53,67 @@ pub fn run(args: &Repair) -> Result<(), Failure> {
 /// Inspects the groups once, and repairs those that can be repaired.
 async fn attempt(admin: &Admin, args: &Repair, state: &mut RepairState) -> Result<(), Failure> {
     let overview = admin.overview().await?;
-    let mut groups: Vec<Option<ShardId>> = match args.target {
+    let unavailable = unavailable(&overview, &args.lost);
+    let (damaged, unhealed) = repair_damage(admin, args, &unavailable, state).await?;
+    let groups = match args.target {
         RepairTarget::Metadata => vec![None],
+        RepairTarget::Shard(_) if damaged > 0 => Vec::new(),
         RepairTarget::Shard(shard) => vec![Some(ShardId(shard))],
-        RepairTarget::All => unavailable(&overview, &args.lost),
+        RepairTarget::All => unavailable,
     };
-    if groups.is_empty() {
+    if groups.is_empty() && damaged == 0 {
         return output::line("every shard has a leader: there is nothing to repair");
     }
+    repair_groups(admin, args, &overview, groups, state).await?;
+    match unhealed {
+        0 => Ok(()),
+        1 => Err(Failure::Unsuccessful("it is still damaged".to_owned())),
+        left => Err(Failure::Unsuccessful(format!(
+            "{left} shards are still damaged"
+        ))),
+    }
+}
+
+/// Reports the requested shards that are available but damaged, and repairs them if the loss is
+/// accepted. Returns their number, and how many of them are still damaged.
+async fn repair_damage(
+    admin: &Admin,
+    args: &Repair,
+    unavailable: &[Option<ShardId>],
+    state: &mut RepairState,
+) -> Result<(usize, usize), Failure> {
+    let only = match args.target {
+        RepairTarget::Metadata => return Ok((0, 0)),
+        RepairTarget::Shard(shard) => Some(ShardId(shard)),
+        RepairTarget::All => None,
+    };
+    let survey = admin.survey().await?;
+    let mut found = damage::find(&survey);
+    found.retain(|damage| {
+        only.is_none_or(|only| only == damage.shard) && !unavailable.contains(&Some(damage.shard))
+    });
+    for damage in &mut found {
+        if args.accept_data_loss {
+            damage.accept(admin, &survey).await?;
+        }
+        let text = match args.json {
+            true => damage.json().to_string(),
+            false => damage.text(&survey),
+        };
+        state.print(Some(damage.shard), text)?;
+    }
+    let unhealed = found.iter().filter(|damage| damage.topics.is_none());
+    Ok((found.len(), unhealed.count()))
+}
+
+/// Inspects groups that may have lost their majority, and repairs those that can be repaired.
+async fn repair_groups(
+    admin: &Admin,
+    args: &Repair,
+    overview: &Overview,
+    mut groups: Vec<Option<ShardId>>,
+    state: &mut RepairState,
+) -> Result<(), Failure> {
     // Skip shards that were just repaired: until the new replica has loaded its data, no node
     // appears to have a copy.
     let unavailable = groups.len();
@@ -78,12 +143,9 @@ async fn attempt(admin: &Admin, args: &Repair, state: &mut RepairState) -> Resul
         state.repaired.extend(shard.filter(|_| report.done));
         let text = match args.json {
             true => report_json(&report, shard).to_string(),
-            false => report_text(&overview, &report, shard),
+            false => report_text(overview, &report, shard),
         };
-        let before = state.printed.insert(shard, text.clone());
-        if before.as_ref() != Some(&text) {
-            output::line(&text)?;
-        }
+        state.print(shard, text)?;
     }
     match left {
         // With `--wait`, keep going until the repaired shards have leaders.

@@ -9,6 +9,7 @@ use fanfare_core::clocks;
 use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
+use super::storage::{usage_json, usage_text};
 use crate::node::{name_of, reports_draining, role, state};
 use crate::table::{age, or_dash, table};
 
@@ -41,6 +42,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     }
     let mut text = table("NODE|NAME|GEN|STATE|EDGE|GRPC|PEER|VERSION", &rows).join("\n");
     text.push_str(&edges_text(survey));
+    text.push_str(&usage_text(survey));
     let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
     text.push_str("\n\n");
     for (node, why) in &survey.readiness {
@@ -177,6 +179,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
             "ready": reported.map(Option::is_none),
             "not_ready": reported.cloned().flatten(),
             "remarks": survey.remarks.get(&node.id).cloned().unwrap_or_default(),
+            "history": survey.storage.get(&node.id).and_then(usage_json),
             "meta_voter": node.meta_voter,
             "heir": node.heir.map(|id| id.0),
             "addresses": { "peer": at.peer, "edge": at.edge, "grpc": at.grpc, "ops": at.ops },

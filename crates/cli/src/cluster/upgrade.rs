@@ -5,12 +5,16 @@ use fanfare_client::Upgraded;
 use fanfare_core::level::KNOWN;
 use serde_json::json;
 
+use super::storage::upgrade_plan;
 use crate::args::Upgrade;
 use crate::failure::Failure;
 use crate::{ask, connection, output};
 
 pub fn run(args: &Upgrade) -> Result<(), Failure> {
     connection::run_admin(&args.common.connection, async |_, admin| {
+        if let Some(plan) = upgrade_plan(&admin.survey().await?) {
+            output::note(&plan);
+        }
         let act =
             "this raises the feature level: older releases will no longer start in this cluster";
         ask::confirm(act, args.yes).await?;

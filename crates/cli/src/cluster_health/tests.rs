@@ -1,7 +1,7 @@
 //! Tests for the conditions that make a cluster unhealthy.
 
 use fanfare_client::Metadata;
-use fanfare_core::id::NodeId;
+use fanfare_core::id::{NodeId, ShardId};
 
 use super::*;
 use crate::testing;
@@ -69,6 +69,15 @@ fn a_healthy_shard_has_three_caught_up_voters() {
     assert_eq!(why, "shard 0 has 2 of 3 replicas");
     let why = problem_after(|survey| n3(survey).state = Some(NodeState::Gone));
     assert_eq!(why, "shard 0 has 3 of 2 replicas");
+}
+
+#[test]
+fn damage_is_waited_for_until_it_is_healed() {
+    let why = problem_after(|survey| {
+        let storage = survey.storage.entry(NodeId(2)).or_default();
+        storage.damage = vec![(ShardId(0), "7.msgs is missing".to_owned())];
+    });
+    assert_eq!(why, "shard 0 on n2 is damaged: 7.msgs is missing");
 }
 
 #[test]

@@ -2,8 +2,9 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
-use fanfare_host::{Disk as _, RealDisk};
+use fanfare_host::{Disk, RealDisk};
 use fanfare_server::doctor::{Fault, GroupId, LogPosition, ReplicaReport, Report, inspect};
 use serde_json::{Value, json};
 
@@ -14,7 +15,8 @@ use crate::output;
 use crate::table::or_dash;
 
 pub(super) fn run(args: &Doctor) -> Result<(), Failure> {
-    let (disk, dir) = (RealDisk, Path::new(&args.target));
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let dir = Path::new(&args.target);
     let shown = dir.display();
     let entries = disk.list(dir);
     let entries = entries.map_err(|e| Failure::Usage(format!("cannot read {shown}: {e}")))?;

@@ -33,6 +33,8 @@ pub struct TopicState {
     /// True if the topic has the same offsets as the backup, as after an accepted data loss. False
     /// if its offsets have restarted.
     same_offsets: Option<bool>,
+    /// True if the backup begins at offset 1, where both cases look the same.
+    is_whole: bool,
     /// If the offsets have restarted, the number of other messages before those of the backup.
     before: u64,
     /// True if the backup is being appended after other messages.
@@ -74,6 +76,11 @@ impl TopicState {
         let ReceivedMessage { topic, message } = message;
         let print = fingerprint(topic, &message.content);
         self.known.insert(message.position.offset.0, print);
+    }
+
+    /// Returns the number of messages that were recorded.
+    pub fn fingerprints(&self) -> usize {
+        self.known.len()
     }
 
     /// Decides what to do with the next message of the backup. With `append`, the backup is added
@@ -123,8 +130,7 @@ impl TopicState {
             };
         }
         let print = print();
-        let same = || at.offset.0 > 1 && self.known.get(&at.offset.0) == Some(&print);
-        let same = *self.same_offsets.get_or_insert_with(same);
+        let same = self.has_same_offsets(at.offset.0, print);
         if !same && self.seen == 1 && self.known.get(&1) != Some(&print) {
             // An earlier restore may have appended the backup after other messages.
             let mut known = self.known.iter();
@@ -145,6 +151,23 @@ impl TopicState {
             None if self.compared => Decision::Missing,
             None => Decision::Conflict,
         }
+    }
+
+    /// Returns whether the topic has the offsets of the backup, as far as is known by now.
+    fn has_same_offsets(&mut self, offset: u64, print: u64) -> bool {
+        self.is_whole |= self.seen == 1 && offset == 1;
+        let has = |offset: u64| self.known.get(&offset).map(|have| *have == print);
+        if self.same_offsets.is_none() {
+            self.same_offsets = match self.is_whole {
+                false => Some(has(offset) == Some(true)),
+                // A restore closes the holes of deleted messages, so only a message after a hole
+                // can tell the cases apart.
+                true if offset == self.seen => None,
+                true if has(self.seen + self.before) == Some(true) => Some(false),
+                true => has(offset),
+            };
+        }
+        self.same_offsets.unwrap_or(false)
     }
 
     fn present_or_expired(&self, offset: u64) -> Decision {
@@ -272,6 +295,26 @@ mod tests {
         let left: Vec<_> = (3..=4).map(|n| message(9, n, &format!("m{n}"))).collect();
         let result = decided(place(&left, 9), &backup(3, 5));
         assert_eq!(result, (vec![Present, Present, Missing], true));
+    }
+
+    #[test]
+    fn a_backup_with_a_deleted_message_is_recognized_with_and_without_its_hole() {
+        let all = [1, 3, 4].map(|n| message(7, n, &format!("m{n}")));
+        let restored = [message(9, 1, "m1"), message(9, 2, "m3")];
+        let result = decided(place(&restored, 9), &all);
+        assert_eq!(result, (vec![Present, Present, Missing], true));
+        let repaired = [message(9, 1, "m1"), message(9, 3, "m3")];
+        let result = decided(place(&repaired, 9), &all);
+        assert_eq!(result, (vec![Present, Present, Missing], true));
+    }
+
+    #[test]
+    fn a_message_that_was_deleted_after_a_restore_does_not_come_back() {
+        let head = Position::new(9, 3);
+        let mut state = TopicState::held(&rules(9), head, 3, 0);
+        state.record(&message(9, 1, "m1"));
+        state.record(&message(9, 3, "m3"));
+        assert_eq!(decided(state, &backup(1, 3)), (vec![Present; 3], true));
     }
 
     #[test]

@@ -50,8 +50,15 @@ fn first_is_a_start_for_any_number_of_topics() {
     let (all, _) = options(&args(&["news", "chat", "--from", "first"])).unwrap();
     assert_eq!(all.from, Since::FIRST);
     let mut progress = Progress::default();
-    set_start_if_unset(&mut progress, &all.topics[0], Since::FIRST);
+    set_start_if_unset(&mut progress, &all.topics[0], Since::FIRST.into());
     assert_eq!(progress.to_string(), "first news\n");
+}
+
+#[test]
+fn one_time_is_the_start_of_every_topic() {
+    let line = ["news", "chat", "--from", "time:2026-03-01T11:15:30+01:00"];
+    let (_, starts) = options(&args(&line)).unwrap();
+    assert_eq!(starts, [StartAt::Time(1_772_360_130_000); 2]);
 }
 
 #[test]
@@ -76,6 +83,7 @@ fn wrong_usage_names_the_flag() {
         (&["news", "news"], "TOPIC"),
         (&[".chat"], "TOPIC `.chat`: a topic does not begin"),
         (&["news", "--from", "last:0"], "--from"),
+        (&["news", "--from", "time:2026-03-01"], "--from"),
         (&["news", "chat", "--from", "7-42"], "--from"),
         (&["news", "--from", "7-42", "--from", "7-43"], "--from"),
         (&["news", "--transport", "ws,pigeon"], "--transport"),
@@ -120,6 +128,6 @@ fn each_topic_can_have_its_own_start_position() {
     assert_eq!(progress.highest(news), Some(Position::new(7, 42)));
     assert_eq!(progress.wanted(chat), Some(Since::Earliest));
     assert_eq!(progress.highest(log), Some(Position::new(9, 5)));
-    set_start_if_unset(&mut progress, log, Since::After(Position::new(1, 1)));
+    set_start_if_unset(&mut progress, log, Since::After(Position::new(1, 1)).into());
     assert_eq!(progress.highest(log), Some(Position::new(9, 5)));
 }

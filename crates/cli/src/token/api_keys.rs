@@ -26,7 +26,7 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
             let grants = read_grants(&grants)?;
             (request.subscribe, request.publish) = (grants.subscribe, grants.publish);
             (request.history, request.presence) = (grants.history, grants.presence);
-            request.admin = grants.admin;
+            (request.delete, request.admin) = (grants.delete, grants.admin);
             request.lifetime = expires;
             if expires == Some(Duration::ZERO) {
                 let why = "--expires: must be above 0";
@@ -34,6 +34,13 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
             }
             connection::run_admin(&connection, async |_, admin| {
                 let made: MadeKey = admin.create_key(&request).await?;
+                // An older node ignores the field, and creates a key that cannot delete.
+                if made.row.delete != request.delete {
+                    admin.revoke_key(&request.name).await?;
+                    let why = "--delete: this node does not support it. Upgrade all nodes, then \
+                               run `fanfare cluster upgrade`";
+                    return Err(Failure::Unsuccessful(why.to_owned()));
+                }
                 if json {
                     let mut object = shown_json(&made.row);
                     object["key"] = json!(made.text);
@@ -110,6 +117,16 @@ fn until_valid_again(revoked_ms: u64, local_ms: u64) -> Duration {
     Duration::from_millis(next_second_ms - revoked_ms.min(local_ms)).min(MAX_WAIT)
 }
 
+fn granted(key: &KeyRow) -> [(&'static str, Vec<&str>); 5] {
+    lists([
+        &key.subscribe,
+        &key.publish,
+        &key.history,
+        &key.presence,
+        &key.delete,
+    ])
+}
+
 fn shown_json(key: &KeyRow) -> Value {
     let mut object = json!({
         "name": key.name,
@@ -117,14 +134,14 @@ fn shown_json(key: &KeyRow) -> Value {
         "made_ms": key.made_ms,
         "expires_ms": key.expires_ms,
     });
-    for (name, patterns) in lists([&key.subscribe, &key.publish, &key.history, &key.presence]) {
+    for (name, patterns) in granted(key) {
         object[name] = json!(patterns);
     }
     object
 }
 
 fn cells(key: &KeyRow, now: u64) -> [String; 4] {
-    let lists = lists([&key.subscribe, &key.publish, &key.history, &key.presence]).into_iter();
+    let lists = granted(key).into_iter();
     let described = lists.filter(|(_, patterns)| !patterns.is_empty());
     let described = described.map(|(name, patterns)| format!("{name} {}", patterns.join(" ")));
     let admin = key.admin.then(|| "admin".to_owned());

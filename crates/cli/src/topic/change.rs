@@ -5,10 +5,10 @@ use fanfare_client::{
     Admin, AdminError, Code, PatternRules, RuleChange, RuleLayer, Toll, TopicName, TopicPattern,
     TopicRow,
 };
-use fanfare_core::rule::Rules;
+use fanfare_core::rule::RuleTable;
 use serde_json::{Value, json};
 
-use super::{retention, rule, rules_json};
+use super::{default_layer, retention, rule, rules_json};
 use crate::ask::{confirm, count};
 use crate::failure::{Failure, is_refusal};
 use crate::output;
@@ -29,8 +29,32 @@ pub async fn set(
             );
             return Err(Failure::Usage(why));
         }
+        // Only a pattern can have the other settings, so the topic's name becomes one.
+        let mut others = typed.clone();
+        others.rules = RuleLayer::default();
+        if others != PatternRules::default() {
+            let own = typed.rules.with(&row.own);
+            set_pattern(admin, pattern, &others, &own, yes, json).await?;
+        }
+        if typed.rules == RuleLayer::default() {
+            return Ok(());
+        }
         return own(admin, &row.info.name, &typed.rules, false, yes, json).await;
     }
+    set_pattern(admin, pattern, typed, &RuleLayer::default(), yes, json).await
+}
+
+/// Sets the rules of a pattern. `own` has the rules that override it, if it names one topic.
+async fn set_pattern(
+    admin: &Admin,
+    pattern: &TopicPattern,
+    typed: &PatternRules,
+    own: &RuleLayer,
+    yes: bool,
+    json: bool,
+) -> Result<(), Failure> {
+    let mut table = RuleTable::default();
+    table.defaults = default_layer::current(admin).await?;
     let existing = admin.patterns().await?;
     let (rules, from) = typed.set_of(pattern, &existing);
     let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
@@ -40,7 +64,9 @@ pub async fn set(
     if let Some(from) = from {
         output::note(&format!("the other rules are those of `{from}`"));
     }
-    retention::warn(&typed.rules, &rules.rules.over(&Rules::default()));
+    let effective = table.over_defaults(&own.with(&rules.rules));
+    retention::warn(&typed.rules, &effective);
+    retention::warn_about_pattern(typed, &rules, &effective);
     print_result(impact, &rule(pattern, &rules, json), json)
 }
 
@@ -145,7 +171,7 @@ async fn estimate_impact(admin: &Admin, change: &RuleChange) -> Result<Option<To
     }
 }
 
-async fn confirm_drop(impact: Option<Toll>, yes: bool) -> Result<(), Failure> {
+pub(super) async fn confirm_drop(impact: Option<Toll>, yes: bool) -> Result<(), Failure> {
     match impact {
         Some(impact) if impact.messages == 0 => Ok(()),
         Some(impact) => confirm(&format!("this drops {}", describe_dropped(impact)), yes).await,
@@ -162,7 +188,7 @@ pub fn describe_dropped(impact: Toll) -> String {
     format!("{messages} of {topics}")
 }
 
-fn dropped(impact: Toll) -> Value {
+pub(super) fn dropped(impact: Toll) -> Value {
     json!({ "topics": impact.losing, "messages": impact.messages })
 }
 

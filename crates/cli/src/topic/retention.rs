@@ -1,19 +1,66 @@
-//! Warns when a topic's size limit prevents it from ever reaching its message count limit.
+//! Warns about rules that defeat each other, such as a size limit that keeps a topic from ever
+//! reaching its message count limit.
 
 use fanfare_core::message::Content;
-use fanfare_core::rule::{RuleLayer, Rules};
+use fanfare_core::rule::{Class, PatternRules, RuleLayer, Rules};
 
 use crate::output;
 use crate::table::bytes;
 
 /// The size of the messages that the advice assumes.
 const TYPICAL_PAYLOAD: u64 = 100;
+/// The number of messages of the largest size that a topic should be able to retain.
+const MIN_LARGE_MESSAGES: u64 = 16;
 
 /// Prints the warning for the `rules` that apply after a change, if the change (`typed`) set one of
 /// the two limits.
 pub fn warn(typed: &RuleLayer, rules: &Rules) {
     if let Some(warning) = warning(typed, rules) {
         output::note(&warning);
+    }
+}
+
+/// Like [`warn`], for the settings that only patterns have. `pattern` has all of them.
+pub fn warn_about_pattern(typed: &PatternRules, pattern: &PatternRules, rules: &Rules) {
+    let warnings = [
+        payload_warning(typed, pattern, rules),
+        retain_last_warning(typed, pattern, rules),
+    ];
+    for warning in warnings.iter().flatten() {
+        output::note(warning);
+    }
+}
+
+fn payload_warning(typed: &PatternRules, pattern: &PatternRules, rules: &Rules) -> Option<String> {
+    typed.max_payload.or(typed.rules.retain_bytes)?;
+    let largest = pattern.max_payload?;
+    let needed = largest.saturating_mul(MIN_LARGE_MESSAGES);
+    (rules.retain_bytes < needed).then(|| {
+        format!(
+            "warning: --retain-bytes is {}, which holds fewer than {MIN_LARGE_MESSAGES} messages of {}, so a \
+             subscriber that falls behind by a few gets a gap. Set --retain-bytes {}MiB or more",
+            bytes(rules.retain_bytes),
+            bytes(largest),
+            needed.div_ceil(1 << 20),
+        )
+    })
+}
+
+fn retain_last_warning(
+    typed: &PatternRules,
+    pattern: &PatternRules,
+    rules: &Rules,
+) -> Option<String> {
+    typed.retain_last.or(typed.rules.retain_count)?;
+    let (last, count) = (pattern.retain_last?, rules.retain_count);
+    match rules.class {
+        Class::Ephemeral if last > 0 => {
+            Some("warning: --retain-last has no effect on ephemeral topics".to_owned())
+        }
+        Class::Durable if last > count => Some(format!(
+            "warning: --retain-last {last} cannot be reached, because --retain-count is {count}"
+        )),
+        Class::Durable | Class::Ephemeral => None,
     }
 }
 
@@ -48,6 +95,18 @@ mod tests {
             ..RuleLayer::default()
         };
         warning(&typed, &typed.over(&Rules::default()))
+    }
+
+    #[test]
+    fn a_byte_limit_below_sixteen_large_messages_causes_a_warning() {
+        let after = |retain_bytes| {
+            let mut typed = PatternRules::default();
+            (typed.max_payload, typed.rules.retain_bytes) = (Some(1 << 20), retain_bytes);
+            payload_warning(&typed, &typed, &typed.rules.over(&Rules::default()))
+        };
+        assert!(after(None).unwrap().contains("--retain-bytes 16MiB"));
+        assert!(after(Some((16 << 20) - 1)).is_some());
+        assert_eq!(after(Some(16 << 20)), None);
     }
 
     #[test]

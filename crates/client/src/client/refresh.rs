@@ -3,7 +3,6 @@
 use std::sync::{Arc, Weak};
 
 use fanfare_core::code::{Advice, Code};
-use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
 use fanfare_host::within;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -13,7 +12,7 @@ use super::Client;
 use crate::error::Error;
 use crate::machine::FixedToken;
 use crate::server_error::{Ending, ServerError};
-use crate::subscriber::{Event, Stopped};
+use crate::subscriber::{Event, Stopped, SubscribeOptions};
 use crate::subscription::Access;
 use crate::tokens::{Source, Store};
 
@@ -107,7 +106,8 @@ impl Client {
         let settings = &self.0.settings;
         let anonymous = Source::Tokens(Arc::new(FixedToken::default()));
         let tokens = Store::new(&settings.machine, anonymous, None);
-        let mut subscriber = self.subscriber(topic, Since::Latest, tokens);
+        let options = SubscribeOptions::new(vec![topic.clone()]);
+        let mut subscriber = self.subscriber(options, tokens);
         // A cut may mean that only this transport is blocked, and each is tried at two addresses.
         let mut cuts_left = 2 * settings.transports.len();
         loop {

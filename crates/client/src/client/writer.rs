@@ -44,8 +44,8 @@ pub struct Writer {
     series: Series,
     /// The failure of a message that was never queued, or the error for writing after the end.
     failure: Option<Error>,
-    /// The last message may be refused because of `expect`, its key or malformed JSON, so the next
-    /// one must wait for its ack.
+    /// The last message may be refused because of `expect`, its key, its size or malformed JSON, so
+    /// the next one must wait for its ack.
     is_conditional: bool,
 }
 
@@ -85,7 +85,8 @@ impl Writer {
             let draft = message.draft()?;
             let Content { payload, meta } = &draft.content;
             let is_malformed = meta.content_type.is_json() && !is_json(payload);
-            self.is_conditional = draft.expect.is_some() || draft.key.is_some() || is_malformed;
+            let is_doubtful = is_malformed || payload.len() > fanfare_core::limit::PAYLOAD;
+            self.is_conditional = draft.expect.is_some() || draft.key.is_some() || is_doubtful;
             let now = self.client.0.settings.machine.clock.now();
             self.client.submit_when_room(draft, &self.series, now).await
         };

@@ -1,15 +1,13 @@
 //! The error type of a publisher, and the refusals that the library creates itself.
 
 use fanfare_core::code::Code;
+use fanfare_core::limit::MAX_PAYLOAD;
 use fanfare_core::message::Draft;
 use fanfare_core::receipt::Refusal;
-use fanfare_protocol::limit::Limits;
 
 use crate::server_error::{ServerError, Status};
 
 const EARLIER_FAILED: &str = "earlier_failed";
-/// A node ends the whole stream for a message of 1 MiB, even if most of it is white space.
-const MAX_ON_WIRE: usize = 1_000_000;
 
 /// The reason why a draft was not acked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,23 +52,16 @@ pub(crate) fn earlier_failed(cause: &PublishError) -> Box<ServerError> {
     Box::new(ServerError::local(EARLIER_FAILED, detail).not_placed())
 }
 
-/// Returns the refusal for a draft that exceeds the payload limit.
+/// Returns the refusal for a draft that no topic accepts. A node would end the whole stream for it.
+/// Smaller drafts are left to the node, which knows the limit of their topic.
 pub(crate) fn too_large(draft: &Draft) -> Option<PublishError> {
-    let (payload, limit) = (&draft.content.payload, Limits::default().payload);
-    if payload.len() <= limit {
-        return None;
-    }
-    // White space in JSON may be removed in transit, so the node decides if that makes the
-    // difference.
-    let solid = payload.iter().filter(|byte| !byte.is_ascii_whitespace());
-    let may_shrink = draft.content.meta.content_type.is_json() && payload.len() <= MAX_ON_WIRE;
-    if may_shrink && solid.count() <= limit {
+    let size = draft.content.payload.len();
+    if size <= MAX_PAYLOAD {
         return None;
     }
     let why = format!(
-        "a payload can have at most {limit} bytes ({} KiB), but this one has {}",
-        limit >> 10,
-        payload.len()
+        "a payload can have at most 64 KiB, or up to 1 MiB with the rule `max_payload`, but this \
+         one has {size} bytes"
     );
     let refusal = Refusal::for_publish(Code::PayloadTooLarge, why).topic(draft.topic.clone());
     let error = ServerError::new(refusal.into(), Status::None);

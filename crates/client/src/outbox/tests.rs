@@ -145,9 +145,9 @@ fn credentials_that_ended_are_renewed_once_for_a_draft() {
 #[test]
 fn an_oversized_draft_is_refused_before_it_is_sent() {
     let mut large = draft("news", None);
-    large.content.payload = vec![b'x'; 65_536].into();
+    large.content.payload = vec![b'x'; 1 << 20].into();
     assert_eq!(too_large(&large), None);
-    large.content.payload = vec![b'x'; 65_537].into();
+    large.content.payload = vec![b'x'; (1 << 20) + 1].into();
     let error = too_large(&large).unwrap();
     assert!(error.to_string().contains("64 KiB"), "{error}");
     assert_eq!(failure(Err(error)), "payload_too_large");

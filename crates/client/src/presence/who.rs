@@ -3,7 +3,6 @@
 use std::fmt;
 use std::future::IntoFuture;
 
-use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_protocol::presence::ReceivedMembers;
@@ -104,7 +103,7 @@ impl Who {
                 }
                 false => over_http(requester, address, token, query).await,
             };
-            response.map_err(|ending| match is_too_old(&ending) {
+            response.map_err(|ending| match ending.is_unknown_request() {
                 true => ServerError::without_presence().into(),
                 false => ending,
             })
@@ -124,16 +123,6 @@ impl Who {
             partial: list.partial,
             more: list.more,
         })
-    }
-}
-
-/// Returns whether a node knows neither the route nor the call. gRPC's `UNIMPLEMENTED` arrives here
-/// only as text.
-fn is_too_old(ending: &Ending) -> bool {
-    match ending {
-        Ending::Told(error) => error.problem.code.known() == Some(Code::NoRoute),
-        Ending::Cut(why) => why.starts_with("Operation is not implemented"),
-        Ending::NotConnected(_) => false,
     }
 }
 

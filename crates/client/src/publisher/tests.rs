@@ -43,7 +43,7 @@ struct Node {
 type Reply<T> = BoxFuture<'static, Result<T, Refusal>>;
 
 impl public::Publisher for Node {
-    fn payload_limit(&self) -> u64 {
+    fn payload_limit(&self, _: &fanfare_core::name::TopicName, _: u64) -> u64 {
         1 << 16
     }
 

@@ -24,7 +24,7 @@ pub(super) fn parts(wanted: &SessionRequest) -> Vec<SessionRequest> {
     for (topic, since) in &wanted.topics {
         let mut name = Vec::new();
         put_encoded(&mut name, topic.as_str());
-        let added = name.len() + since.to_string().len() + PER_TOPIC;
+        let added = name.len() + fanfare_protocol::start::format(*since).len() + PER_TOPIC;
         length += added;
         match groups.last_mut() {
             Some(group) if length <= wanted.url_limit => group.push((topic.clone(), *since)),

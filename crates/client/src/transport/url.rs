@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_protocol::query::put_encoded;
-use fanfare_protocol::{ndjson, sse};
+use fanfare_protocol::{ndjson, sse, start};
 use http::{Request, header};
 use http_body_util::Full;
 
@@ -65,7 +65,7 @@ fn path(route: Route, wanted: &SessionRequest) -> String {
     let first = froms.next();
     let same = froms.clone().all(|since| Some(since) == first);
     for since in first.into_iter().chain(froms.filter(|_| !same)) {
-        put("from", &since.to_string());
+        put("from", &start::format(*since));
     }
     match route {
         Route::Sse | Route::Tail => put("heartbeat", &wanted.heartbeat.as_secs().to_string()),
@@ -100,10 +100,10 @@ mod tests {
 
     #[test]
     fn a_url_names_topics_from_and_cursor() {
-        let each = |first, second| SessionRequest {
+        let each = |first: Since, second: Since| SessionRequest {
             topics: vec![
-                ("a+b".parse().unwrap(), first),
-                ("c".parse().unwrap(), second),
+                ("a+b".parse().unwrap(), first.into()),
+                ("c".parse().unwrap(), second.into()),
             ],
             cursor: None,
             heartbeat: Duration::from_secs(15),

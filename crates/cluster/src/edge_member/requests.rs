@@ -96,6 +96,7 @@ impl EdgeMember {
         };
         let versions = links.open().map(|(node, s)| (node, s.version.clone()));
         ClusterStatus {
+            storage: None,
             shards: view.shards.iter().map(|row| shard(&row.id)).collect(),
             alive: links.open().map(|(node, _)| node).collect(),
             full: [].into(),

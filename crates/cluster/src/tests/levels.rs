@@ -91,6 +91,21 @@ async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
 }
 
 #[tokio::test]
+async fn the_disk_budget_reaches_the_view_after_the_upgrade_without_a_restart() {
+    let mut world = World::of(&["n1"], 26);
+    world.level = 8;
+    world.history_budget = 7_000;
+    let mut nodes = world.bootstrap_cluster(1).await;
+    world.level = KNOWN;
+    let handle = world.restart(&mut nodes, "n1").await;
+    let id = handle.identity().node;
+    until(&handle, |view| view.nodes[&id].history_budget == 7_000).await;
+    assert_eq!(handle.view().borrow().nodes[&id].history_disk, 0);
+    apply(&handle, &Command::SetLevel { level: 9 }).await;
+    until(&handle, |view| view.nodes[&id].history_disk >= 7_000).await;
+}
+
+#[tokio::test]
 async fn a_budget_that_changes_while_a_node_runs_reaches_the_others() {
     let mut world = World::of(&THREE, 25);
     world.history_budget = 7_000;

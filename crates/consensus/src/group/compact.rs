@@ -32,6 +32,8 @@ const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum Due {
     /// The log has grown by this many bytes since the last snapshot.
     Grown(u64),
+    /// The state machine wants its files written or listed anew, even if no entry was applied.
+    Flush,
     /// The node's log is over budget or its disk is full, and this replica holds the largest share
     /// of the oldest segment. Or the log index is over budget, and this replica uses a large share
     /// of it.
@@ -79,7 +81,7 @@ impl<M: StateMachine> Group<M> {
         }
         let (_, all) = self.0.log.bytes();
         // On a full disk the log can never grow to its budget, so treat it as over budget already.
-        let bound = all > limits.log_budget || self.0.log.store() == Store::Full;
+        let bound = all > self.0.store.log_budget() || self.0.log.store() == Store::Full;
         let on_disk = bound && self.0.log.oldest_holder() == Some(replica);
         if on_disk
             || self.0.log.index_bytes() > limits.index_bytes && self.0.log.uses_index_share(replica)
@@ -87,7 +89,7 @@ impl<M: StateMachine> Group<M> {
             return Some(Due::Full);
         }
         // Waiting for as much log as the last snapshot took bounds the write amplification.
-        let size = self.0.snapshots.current().map_or(0, |file| file.length);
+        let size = self.snapshot_bytes();
         let grown = self.logged();
         (grown >= limits.snapshot_after.max(size)).then_some(Due::Grown(grown))
     }
@@ -98,12 +100,15 @@ impl<M: StateMachine> Group<M> {
     /// Nothing is purged before the snapshot is durable. A node writes one snapshot at a time, so
     /// this may wait for another group.
     pub async fn snapshot(&self, why: Due) -> Result<u64, SnapshotError> {
-        let index = self.write_snapshot(WriteSpeed::Throttled).await?;
+        let speed = WriteSpeed::Throttled;
+        let index = self.write_snapshot(speed, why == Due::Flush).await?;
         let tail_bytes = match why {
             // Keep no tail, because the goal is to free the oldest segment.
             Due::Full => 0,
             Due::Damaged if self.0.log.last_bad(self.0.config.replica.0).is_some() => 0,
-            Due::Grown(_) | Due::Damaged => self.0.store.options().snapshot_after / TAIL_DIVISOR,
+            Due::Grown(_) | Due::Flush | Due::Damaged => {
+                self.0.store.options().snapshot_after / TAIL_DIVISOR
+            }
         };
         self.purge(tail_bytes).await?;
         Ok(index)
@@ -112,7 +117,30 @@ impl<M: StateMachine> Group<M> {
     /// Writes a snapshot at full speed before a shutdown, so that the next start replays little of
     /// the log.
     pub async fn snapshot_for_shutdown(&self) -> Result<u64, SnapshotError> {
-        self.write_snapshot(WriteSpeed::Unthrottled).await
+        self.write_snapshot(WriteSpeed::Unthrottled, false).await
+    }
+
+    /// Returns the size of the latest snapshot in bytes.
+    #[must_use]
+    pub fn snapshot_bytes(&self) -> u64 {
+        self.0.snapshots.current().map_or(0, |file| file.length)
+    }
+
+    /// Purges the log through `index`, which a snapshot must cover, even if followers need it.
+    /// Returns false if that has not happened in time.
+    pub async fn purge_through(&self, index: u64) -> bool {
+        let mut metrics = self.0.raft.metrics();
+        let purged = async {
+            self.0.purging.fetch_max(index, Ordering::Relaxed);
+            self.0.raft.trigger().purge_log(index).await.ok()?;
+            self.0.kept.behind(index);
+            while metrics.borrow_watched().purged.map(|at| at.index) < Some(index) {
+                metrics.changed().await.ok()?;
+            }
+            self.0.log.settled(self.0.config.replica.0).await.ok()
+        };
+        let in_time = fanfare_host::within(self.0.clock.as_ref(), REGISTER_TIMEOUT, purged);
+        in_time.await.flatten().is_some()
     }
 
     #[cfg(test)]
@@ -125,15 +153,15 @@ impl<M: StateMachine> Group<M> {
         self.0.raft.metrics().borrow_watched().running_state.is_ok()
     }
 
-    async fn write_snapshot(&self, speed: WriteSpeed) -> Result<u64, SnapshotError> {
+    async fn write_snapshot(&self, speed: WriteSpeed, force: bool) -> Result<u64, SnapshotError> {
         let share = self.0.snapshots.share();
         let turn = Arc::clone(&share.building).acquire_owned().await;
         let turn = turn.map_err(|_| SnapshotError::Stopped)?;
         let frozen = self
             .0
             .raft
-            .with_state_machine(|machine| {
-                let frozen = machine.freeze();
+            .with_state_machine(move |machine| {
+                let frozen = machine.freeze(force);
                 Box::pin(async move { frozen })
             })
             .await
@@ -180,9 +208,18 @@ impl<M: StateMachine> Group<M> {
         self.0.snapshots.growth().taken(frozen.logged);
         let index = file.meta.last_log_id.map_or(0, |id| id.index);
         let (group, bytes) = (self.0.config.group, file.length);
-        tracing::info!(?group, replica = %self.0.config.replica, index, bytes, "wrote a snapshot");
-        self.0.snapshots.prepare(file);
-        self.register_snapshot(index).await?;
+        let replica = self.0.config.replica;
+        // A busy node flushes several times a second.
+        match force {
+            true => tracing::debug!(?group, %replica, index, bytes, "wrote a checkpoint"),
+            false => tracing::info!(?group, %replica, index, bytes, "wrote a snapshot"),
+        }
+        // Openraft reads the file anew for each transfer, so a rewritten one needs no registration.
+        let known = self.0.raft.metrics().borrow_watched().snapshot;
+        if known.is_none_or(|known| known.index < index) {
+            self.0.snapshots.prepare(file);
+            self.register_snapshot(index).await?;
+        }
         Ok(index)
     }
 
@@ -263,7 +300,8 @@ impl<M: StateMachine> Group<M> {
         let limits = self.0.store.options();
         let index = self.0.log.index_bytes() as u64;
         let above = |bytes: u64, max_bytes: u64| bytes > max_bytes.saturating_mul(halves) / 2;
-        above(self.0.log.bytes().1, limits.log_budget) || above(index, limits.index_bytes as u64)
+        above(self.0.log.bytes().1, self.0.store.log_budget())
+            || above(index, limits.index_bytes as u64)
     }
 
     /// Returns the first entry that a live follower still needs.

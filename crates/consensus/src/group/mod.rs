@@ -29,7 +29,9 @@ use crate::runtime;
 use crate::server::{RaftHandler, ReplicaHandler as _};
 use crate::snapshot::{Receiver, Sender, Snapshots, Transfers};
 use crate::storage::{Damage, LogStore};
-use crate::{Codec, GroupId, Log, Pace, RaftServer, Role, StateMachine, Store, Transport};
+use crate::{
+    Codec, GroupId, Log, OtherReplica, Pace, RaftServer, Role, StateMachine, Store, Transport,
+};
 pub use compact::{Due, SnapshotError};
 pub use hand_over::HandOverError;
 pub use members::{ChangeError, InitializeError};
@@ -218,6 +220,14 @@ impl<M: StateMachine> Group<M> {
                 "the log was shortened, and the snapshot that should replace that part is missing";
             return Err(lost(text.to_owned()).await);
         }
+        let files = machine.files();
+        if let Some(files) = files.clone() {
+            let snapshots = snapshots.clone();
+            let opened = deps
+                .store
+                .run_blocking(move |_| snapshots.open_files(&*files));
+            (opened.await).map_err(|error| StartError::Stored(error.to_string()))?;
+        }
         let (transfers, acked) = (Transfers::default(), Acked::default());
         let kept = RetentionFloor::default();
         let spares = Arc::new(Spares::default());
@@ -230,6 +240,7 @@ impl<M: StateMachine> Group<M> {
             sender: Sender {
                 snapshots: snapshots.clone(),
                 transfers: transfers.clone(),
+                files: files.clone(),
                 response_timeout: config.piece_timeout,
             },
             acked: acked.clone(),
@@ -248,8 +259,9 @@ impl<M: StateMachine> Group<M> {
             .await
             .map_err(|error| StartError::Stored(error.to_string()))?;
         let own = (group, replica);
-        let receiver = Receiver::new(raft.clone(), snapshots.clone(), log.clone(), own);
         let (wire, clock) = (Arc::clone(&deps.wire), Arc::clone(&deps.clock));
+        let (stored, links) = ((snapshots.clone(), files), (log.clone(), Arc::clone(&wire)));
+        let receiver = Receiver::new(raft.clone(), stored, links, own);
         let handler = Arc::new(RaftHandler {
             failover: Failover::new(raft.clone(), log.clone(), wire, clock, own),
             raft: raft.clone(),
@@ -319,6 +331,12 @@ impl<M: StateMachine> Group<M> {
                 }
             }
         }
+    }
+
+    /// Returns a handle for fetching data from the files of another replica.
+    #[must_use]
+    pub fn other(&self, replica: ReplicaId) -> OtherReplica {
+        self.0.handler.receiver.other(replica)
     }
 
     /// Returns the id of the group.

@@ -131,6 +131,7 @@ fn scripted_peer() -> (Peer, Arc<ScriptedPeer>, Arc<ManualClock>) {
         sender: Sender {
             snapshots: open_snapshots(&MemDisk::new()).unwrap(),
             transfers: Transfers::default(),
+            files: None,
             response_timeout: Duration::MAX,
         },
         acked: Acked::default(),

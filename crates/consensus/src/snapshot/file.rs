@@ -73,7 +73,10 @@ pub(super) fn fill(
     out.write(&0_u32.to_le_bytes())?;
     out.write(&count.to_le_bytes())?;
     out.write(&sum.to_le_bytes())?;
-    out.file.sync()?;
+    // Injected bug: the log is purged before the snapshot is durable.
+    if !fanfare_core::injected::bug("B22") {
+        out.file.sync()?;
+    }
     Ok(SnapshotFile {
         path: path.to_path_buf(),
         meta: meta.clone(),
@@ -181,6 +184,25 @@ impl SnapshotFile {
             failed = matches!(next, Some(Err(_)));
             next
         }))
+    }
+
+    /// Returns the first of the state's blocks.
+    pub(crate) fn first_block(&self) -> io::Result<Option<Bytes>> {
+        self.blocks()?.next().transpose()
+    }
+
+    /// Replaces a file that is not in place yet by a synced copy that has another first block.
+    pub(super) fn with_first_block(&self, share: &StoreContext, first: Bytes) -> io::Result<Self> {
+        // Only a checkpoint is rewritten, which is small enough to hold in memory.
+        let rest: Vec<_> = self.blocks()?.skip(1).collect();
+        let mut blocks = std::iter::once(Ok(first)).chain(rest);
+        fill(
+            share,
+            &self.path,
+            &self.meta,
+            WriteSpeed::Unthrottled,
+            &mut blocks,
+        )
     }
 
     /// Restores `machine` from this snapshot.

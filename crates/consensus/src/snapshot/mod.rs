@@ -17,10 +17,10 @@ use bytes::Bytes;
 use fanfare_host::Disk;
 use parking_lot::Mutex;
 
-use crate::FrozenState;
 use crate::context::StoreContext;
 use crate::raft_types::{LogId, SnapshotMeta};
 use crate::wal::create_dir;
+use crate::{FrozenState, StateFiles};
 pub(crate) use file::{SnapshotFile, WriteSpeed};
 pub(crate) use receive::Receiver;
 pub(crate) use send::{Sender, Transfers};
@@ -140,6 +140,16 @@ impl Snapshots {
         self.0.current.lock().clone()
     }
 
+    /// Opens the files that the latest snapshot lists. This blocks.
+    pub(crate) fn open_files(&self, files: &dyn StateFiles) -> io::Result<()> {
+        let first = self.current().map(|file| file.first_block()).transpose()?;
+        files.open(&self.0.dir, first.flatten().as_ref())
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
+        &self.0.dir
+    }
+
     /// Takes the snapshot that [`prepare`](Self::prepare) stored.
     pub(crate) fn prepared(&self) -> Option<SnapshotFile> {
         self.0.prepared.lock().take()
@@ -157,11 +167,23 @@ impl Snapshots {
         state: &mut dyn FrozenState,
         speed: WriteSpeed,
     ) -> io::Result<SnapshotFile> {
+        let flush = state.take_flush();
         let mut blocks = std::iter::from_fn(|| match state.next_block() {
             None if !state.is_sound() => Some(Err(io::Error::other(CorruptState))),
             block => block.map(Ok),
         });
-        let written = self.keep(meta, &mut blocks, speed)?;
+        let written = match flush {
+            None => self.keep(meta, &mut blocks, speed)?,
+            Some(flush) => {
+                let mut written = None;
+                flush(&mut |first| {
+                    let mut blocks = std::iter::once(Ok(first)).chain(&mut blocks);
+                    written = Some(self.keep(meta, &mut blocks, speed)?);
+                    Ok(())
+                })?;
+                written.ok_or_else(|| io::Error::other("a flush wrote no checkpoint"))?
+            }
+        };
         self.0.share.metrics.snapshots_written.inc();
         Ok(written)
     }

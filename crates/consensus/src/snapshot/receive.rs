@@ -20,7 +20,9 @@ use crate::format::{Part, Reply, group_number, read_part, reply};
 use crate::machine::{Raft, Snapshot, blocking};
 use crate::raft_types::{SnapshotMeta, Vote};
 use crate::wire::Responses;
-use crate::{GroupId, Log, StateMachine, TransportError};
+use crate::{
+    GroupId, Log, OtherReplica, Route, StateFiles, StateMachine, Transport, TransportError,
+};
 
 /// The interval between keepalives while a snapshot is verified and installed.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,6 +34,8 @@ pub(crate) struct Receiver<M: StateMachine> {
     pub(crate) raft: Raft<M>,
     pub(crate) snapshots: Snapshots,
     pub(crate) group: GroupId,
+    pub(crate) files: Option<Arc<dyn StateFiles>>,
+    wire: Arc<dyn Transport>,
     log: Log,
     replica: ReplicaId,
     /// Cancelled when the replica stops.
@@ -93,8 +97,8 @@ impl<M: StateMachine> Receiver<M> {
     /// Creates a receiver for the replica that owns `raft` and `snapshots`.
     pub(crate) fn new(
         raft: Raft<M>,
-        snapshots: Snapshots,
-        log: Log,
+        (snapshots, files): (Snapshots, Option<Arc<dyn StateFiles>>),
+        (log, wire): (Log, Arc<dyn Transport>),
         (group, replica): (GroupId, ReplicaId),
     ) -> Self {
         let stop = CancellationToken::new();
@@ -102,6 +106,8 @@ impl<M: StateMachine> Receiver<M> {
             raft,
             snapshots,
             group,
+            files,
+            wire,
             log,
             replica,
             running: Mutex::new(stop.child_token()),
@@ -142,7 +148,10 @@ impl<M: StateMachine> Receiver<M> {
                     };
                     match taken {
                         Ok((vote, snapshot)) => {
-                            self.install(vote, snapshot, &responses, &mine).await
+                            match self.complete(&vote, snapshot, &responses, &mine).await {
+                                Ok(whole) => self.install(vote, whole, &responses, &mine).await,
+                                Err(error) => Err(error),
+                            }
                         }
                         Err(ended) => ended,
                     }
@@ -258,6 +267,45 @@ impl<M: StateMachine> Receiver<M> {
             Ok(_) => corrupt("it is not the snapshot that was offered".to_owned()),
             Err(error) => corrupt(error.to_string()),
         }
+    }
+
+    /// Fetches the files that a checkpoint lists, and makes it list the local copies.
+    async fn complete(
+        &self,
+        vote: &Vote,
+        Snapshot { meta, snapshot }: Snapshot,
+        responses: &Responses,
+        mine: &CancellationToken,
+    ) -> Result<Snapshot, TransportError> {
+        let Some(files) = self.files.clone() else {
+            return Ok(Snapshot { meta, snapshot });
+        };
+        let share = self.snapshots.share();
+        let file = snapshot.clone();
+        let first = blocking(&*share.disk, move || file.first_block()).await;
+        let first = first.map_err(|error| failed(&error))?.unwrap_or_default();
+        let sender = self.other(ReplicaId(vote.leader_id.voted_for));
+        let fetched = tokio::select! {
+            biased;
+            () = mine.cancelled() => return Err(failed("another one replaced it")),
+            () = responses.closed() => return Err(failed("the sender disconnected")),
+            fetched = with_keepalives(files.fetch(first, sender), &self.snapshots, responses) => fetched,
+        };
+        let Some(first) = fetched.map_err(|why| failed(&why))? else {
+            return Ok(Snapshot { meta, snapshot });
+        };
+        let of_task = share.clone();
+        let rewrite = blocking(&*share.disk, move || {
+            snapshot.with_first_block(&of_task, first)
+        });
+        let snapshot = self.checked(with_keepalives(rewrite, &self.snapshots, responses).await)?;
+        Ok(Snapshot { meta, snapshot })
+    }
+
+    /// Returns a handle for fetching data from another replica of the group.
+    pub(crate) fn other(&self, to: ReplicaId) -> OtherReplica {
+        let (group, from) = (self.group, self.replica);
+        OtherReplica::new(Arc::clone(&self.wire), Route { group, from, to })
     }
 
     /// Hands the snapshot to openraft. That call is never cancelled, even if the sender

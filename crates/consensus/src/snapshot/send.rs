@@ -19,7 +19,7 @@ use super::{SnapshotFile, Snapshots};
 use crate::format::{Reply, chunk, offer, read_reply};
 use crate::machine::reading;
 use crate::raft_types::Vote;
-use crate::{Route, Transport, TransportError};
+use crate::{Route, StateFiles, Transport, TransportError};
 
 /// The size of a chunk in bytes.
 pub(crate) const CHUNK: u64 = 512 << 10;
@@ -61,6 +61,7 @@ impl Drop for TransferGuard {
 pub(crate) struct Sender {
     pub(crate) snapshots: Snapshots,
     pub(crate) transfers: Transfers,
+    pub(crate) files: Option<Arc<dyn StateFiles>>,
     /// The timeout for each response.
     pub(crate) response_timeout: Duration,
 }
@@ -78,6 +79,7 @@ impl Sender {
     ) -> Option<Result<Vote, TransportError>> {
         let index = file.meta.last_log_id.map_or(0, |id| id.index);
         let _under_way = self.transfers.begin(route.to.0, index);
+        let _pinned = self.files.as_ref().map(|files| files.pin());
         let bytes = file.length;
         tracing::debug!(group = ?route.group, to = %route.to, index, bytes, "sending a snapshot");
         let (bodies, from_here) = mpsc::channel(usize::try_from(WINDOW).unwrap_or(1) + 1);

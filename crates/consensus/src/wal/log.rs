@@ -147,6 +147,14 @@ impl Log {
         ids.map(|id| (*id, index.extent(*id))).collect()
     }
 
+    /// Returns the numbers of the oldest and the newest segment.
+    pub(super) fn segment_numbers(&self) -> (u64, u64) {
+        let index = self.0.index.lock();
+        let mut numbers = index.segments.keys().copied();
+        let oldest = numbers.next().unwrap_or(0);
+        (oldest, numbers.next_back().unwrap_or(oldest))
+    }
+
     /// Reads the entries in `from..to`, up to `limit` bytes of payload but at least one entry if
     /// there is any.
     ///
@@ -389,6 +397,8 @@ impl Writer {
             committed.inspect(|()| metrics.syncs.add(sync_time.end()))
         };
         let result = committed.and_then(|()| {
+            let mut steps = jobs.iter().filter_map(|job| job.erase);
+            steps.try_for_each(|step| wal.erase(step))?;
             if going_idle {
                 wal.mark_durable()
             } else {

@@ -5,6 +5,7 @@ pub(crate) mod bit_flips;
 mod by_index;
 mod cache;
 mod corrupt_range;
+mod erase;
 mod index;
 mod log;
 pub(crate) mod quarantine;
@@ -110,6 +111,8 @@ impl Reserve {
 
 #[cfg(test)]
 mod crash_tests;
+#[cfg(test)]
+mod erase_tests;
 #[cfg(test)]
 mod fault_tests;
 #[cfg(test)]

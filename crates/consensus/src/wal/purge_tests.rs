@@ -19,7 +19,7 @@ fn open_on(disk: &MemDisk, budget: u64, cache_bytes: usize) -> Wal {
     let options = WalOptions {
         cache_bytes,
         carry_bytes: SEGMENT / 64,
-        budget,
+        budget: std::sync::Arc::new(budget.into()),
         ..log_options(SEGMENT)
     };
     open_log(disk.clone(), options).unwrap()

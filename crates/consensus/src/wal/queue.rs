@@ -12,6 +12,7 @@ use fanfare_core::coalescing::Coalescing;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
+use super::erase::Erase;
 use super::record::Record;
 
 /// After this long without urgent work, the writer appends a durability mark.
@@ -31,6 +32,7 @@ pub struct Job {
     pub urgent: bool,
     pub done: Option<Done>,
     pub(super) permit: Option<OwnedSemaphorePermit>,
+    pub(super) erase: Option<Erase>,
 }
 
 impl Job {
@@ -43,6 +45,7 @@ impl Job {
             urgent: true,
             done: None,
             permit: None,
+            erase: None,
         }
     }
 

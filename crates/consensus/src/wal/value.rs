@@ -8,11 +8,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use fanfare_host::{Disk, PowerLost, Rng};
 use parking_lot::Mutex;
 
 use super::bit_flips;
+use super::erase::Erase;
 use super::index::{Extent, Index};
 use super::read::{self, Read, ReadPurpose};
 use super::record::{self, HEAD, Record, RecordKind};
@@ -35,7 +37,7 @@ pub struct WalOptions {
     pub carry_bytes: u64,
     /// When all segments together exceed this size, the rewrite limit becomes a quarter of a
     /// segment.
-    pub budget: u64,
+    pub budget: Arc<AtomicU64>,
     /// Whether to create segments in advance on a separate thread.
     pub ahead: bool,
     /// The lost replicas. Their records are never read, and are kept while the log is within
@@ -52,7 +54,7 @@ impl WalOptions {
             segment_bytes: 64 << 20,
             cache_bytes: 64 << 20,
             carry_bytes: 1 << 20,
-            budget: 2 << 30,
+            budget: Arc::new(AtomicU64::new(2 << 30)),
             ahead: true,
             lost: BTreeSet::new(),
         }
@@ -178,7 +180,7 @@ impl Wal {
         loop {
             let (oldest, live, full) = {
                 let mut index = self.index.lock();
-                let full = index.bytes().1 > self.options.budget;
+                let full = index.bytes().1 > self.options.budget.load(Ordering::Relaxed);
                 if full {
                     index.drop_lost();
                 }
@@ -214,6 +216,24 @@ impl Wal {
             } else {
                 return Ok(());
             }
+        }
+    }
+
+    pub(super) fn erase(&mut self, step: Erase) -> io::Result<()> {
+        let oldest = self.index.lock().segments.keys().next().copied();
+        match (step, oldest) {
+            (Erase::Roll, _) => {
+                // This stays set if the roll fails, as it does for a write.
+                self.failed = true;
+                self.roll()?;
+                self.failed = false;
+                self.write(std::iter::empty(), false)
+            }
+            (Erase::Below(end), Some(oldest)) if oldest < end.min(self.current.number) => {
+                self.rewrite_live(oldest)?;
+                self.reclaim()
+            }
+            (Erase::Below(_), _) => Ok(()),
         }
     }
 

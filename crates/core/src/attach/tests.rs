@@ -35,6 +35,8 @@ fn page(after: u64, to: u64, head: u64) -> Option<Page> {
         messages,
         head,
         start: Position::new(EPOCH, 1),
+        last_deletion: 0,
+        trimmed_wall_ms: None,
     })
 }
 

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::id::Generation;
-use crate::testing::{cluster, retain_bytes, started};
+use crate::testing::{cluster, cluster_at, retain_bytes, started};
 use crate::view::{Command, Outcome, Refusal};
 
 fn report_budget(view: &mut View, node: u64, history: u64) -> Outcome {
@@ -54,6 +54,35 @@ fn shares_of_all_shards_fit_the_budget_of_every_node() {
 }
 
 #[test]
+fn a_disk_share_is_unlimited_until_a_node_reports_at_level_9() {
+    let report = |view: &mut View, node, bytes| {
+        view.apply(&Command::SetDiskBudget {
+            node: NodeId(node),
+            generation: Generation(0),
+            bytes,
+        })
+    };
+    let mut view = cluster_at(8, 3, 4);
+    let below = Refusal::LevelBelow { needs: 9, level: 8 };
+    assert_eq!(report(&mut view, 1, 4_000), Outcome::Refused(below));
+    let mut view = cluster(3, 4);
+    assert_eq!(disk_share(&view, ShardId(0)), u64::MAX);
+    report(&mut view, 1, 4_000);
+    assert_eq!(disk_share(&view, ShardId(0)), 1_000);
+    report(&mut view, 2, 2_000);
+    assert_eq!(disk_shares(&view), [500; 4]);
+    assert_eq!(share(&view, ShardId(0), 40), 10, "memory has its own share");
+}
+
+#[test]
+fn the_default_disk_budget_does_not_follow_the_free_space() {
+    assert_eq!(default_disk_budget(0, 1_000, 100), 500);
+    assert_eq!(default_disk_budget(0, 150, 100), 100);
+    assert_eq!(default_disk_budget(500, 10, 100), 500);
+    assert_eq!(default_disk_budget(500, 9_000, 100), 500);
+}
+
+#[test]
 fn an_unreported_budget_limits_nothing() {
     let mut view = cluster(3, 2);
     report_budget(&mut view, 2, 1_000);
@@ -97,11 +126,21 @@ fn the_fullest_shard_is_the_one_that_will_drop_messages_first() {
     let first = *shards.iter().find(|shard| small(shard)).unwrap();
     let other = *shards.iter().find(|shard| !small(shard)).unwrap();
     let share = share(&view, first, 40);
-    let held = [(other, 2 * share), (first, share - 1)];
+    let used = |shard, memory, disk| Usage {
+        shard,
+        memory,
+        disk,
+    };
+    let held = [used(other, 2 * share, 10_000), used(first, share - 1, 0)];
     assert_eq!(
         fullest(&view, held.into_iter(), 40),
         Some((share - 1, share)),
         "the other has more bytes, and more room"
     );
     assert_eq!(fullest(&view, std::iter::empty(), 40), None);
+    for node in view.nodes.values_mut() {
+        node.history_disk = 60_000;
+    }
+    let on_disk = Some((10_000, disk_share(&view, other)));
+    assert_eq!(fullest(&view, held.into_iter(), 40), on_disk);
 }

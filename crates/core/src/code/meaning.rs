@@ -70,7 +70,8 @@ impl Code {
             Self::PayloadTooLarge => (
                 "A payload, line, batch or frame is larger than the cluster accepts (64 KiB for a payload by \
                  default; see `welcome.limits`).",
-                "Send less: store large content elsewhere and publish its address.",
+                "Allow up to 1 MiB with `fanfare topic set PATTERN --max-payload 1MiB`, or store large content \
+                 elsewhere and publish its address.",
             ),
             Self::LimitExceeded => (
                 "A fixed limit was reached: the topics of one session, or of the cluster.",

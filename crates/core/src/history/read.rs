@@ -35,6 +35,7 @@ impl History {
             exists: true,
             policy,
             term,
+            last_deletion: 0,
         }
     }
 
@@ -71,6 +72,8 @@ impl History {
             messages: self.read(from.offset, limit as usize, bytes),
             head: self.head(),
             start: self.start(),
+            last_deletion: 0,
+            trimmed_wall_ms: None,
         }
     }
 

@@ -60,6 +60,8 @@ pub enum TopicRejection {
     /// The leader has reached its limit of active topics. The caller that creates feeds checks
     /// this.
     NoRoom,
+    /// The caller could not load the topic's row.
+    Unreadable,
 }
 
 impl TopicRejection {
@@ -67,7 +69,7 @@ impl TopicRejection {
         match self {
             Self::NoSuchTopic => Ended::TopicNotFound,
             Self::Durable => Ended::StreamEnded,
-            Self::NoRoom => Ended::Overloaded,
+            Self::NoRoom | Self::Unreadable => Ended::Overloaded,
         }
     }
 
@@ -77,6 +79,7 @@ impl TopicRejection {
             // The retry will see the new class.
             Self::Durable => refusals::class_changing(),
             Self::NoRoom => refusals::no_room_for_topics().as_publish(),
+            Self::Unreadable => refusals::row_unreadable(),
         }
     }
 
@@ -92,6 +95,7 @@ impl TopicRejection {
                 ..refusals::no_room_for_topics()
             },
             Self::NoRoom => refusals::no_room_for_topics(),
+            Self::Unreadable => Refusal::new(Code::NotReady, refusals::row_unreadable().detail),
         }
     }
 }

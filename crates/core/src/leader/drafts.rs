@@ -49,6 +49,8 @@ pub struct Drafts<T> {
     term: Term,
     /// The maximum size of a batch, in bytes.
     max_batch_bytes: u64,
+    /// The largest payload that fits into a log entry of its own.
+    max_payload: usize,
     /// Drafts that have not been proposed yet.
     queue: VecDeque<Work<T>>,
     in_flight: VecDeque<InFlight<T>>,
@@ -76,6 +78,8 @@ impl<T: Ticket> Drafts<T> {
     /// larger.
     pub const MAX_BYTES: u64 = 1 << 20;
     pub const MAX_DRAFTS: usize = 1_000;
+    /// More than the bytes that a log entry with one draft needs besides the payload.
+    const ENVELOPE: usize = 16 << 10;
     /// Maximum number of batches in flight. The next batch fills in the meantime.
     const MAX_IN_FLIGHT: usize = 2;
     /// Maximum wait for the result of a batch, regardless of the publishers' timeouts.
@@ -87,6 +91,9 @@ impl<T: Ticket> Drafts<T> {
         Self {
             term,
             max_batch_bytes: Self::MAX_BYTES.min(largest as u64 / 2),
+            max_payload: largest
+                .saturating_sub(Self::ENVELOPE)
+                .max(crate::limit::PAYLOAD),
             queue: VecDeque::new(),
             in_flight: VecDeque::new(),
             pending: Counts::default(),
@@ -133,11 +140,14 @@ impl<T: Ticket> Drafts<T> {
                 refusals::keys_full()
             }
             Class::Durable if !standing.has_room => refusals::storage_full(),
-            Class::Durable => {
-                self.pending.add(topic);
-                self.queue.push_back(work);
-                return None;
-            }
+            Class::Durable => match standing.history_limit {
+                Some(refusal) => refusal(),
+                None => {
+                    self.pending.add(topic);
+                    self.queue.push_back(work);
+                    return None;
+                }
+            },
         };
         Some(refuse(work, refusal).into())
     }
@@ -182,6 +192,9 @@ impl<T: Ticket> Drafts<T> {
             };
             let may_go = match work.deadline <= now {
                 true => Err(refusals::deadline_passed()),
+                false if work.draft.content.payload.len() > self.max_payload => {
+                    Err(refusals::exceeds_segment())
+                }
                 false => work.ticket.check_order(),
             };
             if let Err(refusal) = may_go {

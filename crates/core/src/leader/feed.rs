@@ -30,6 +30,8 @@ pub struct Feed {
     source: Source,
     /// The policy that listeners received when they attached.
     policy: Policy,
+    /// The topic's last deletion of a message that the listeners know of.
+    last_deletion: u64,
 }
 
 /// Where a feed's messages are stored.
@@ -67,6 +69,7 @@ impl Feed {
                 epoch: shard.epoch(&topic),
             },
             policy: Policy::from(&shard.rules_of(&topic)),
+            last_deletion: shard.last_deletion(&topic),
             topic,
         }
     }
@@ -77,6 +80,7 @@ impl Feed {
             topic,
             listeners: Listeners::default(),
             policy: stream.policy(),
+            last_deletion: 0,
             source: Source::Stream(Box::new(stream)),
         }
     }
@@ -112,7 +116,10 @@ impl Feed {
             Source::Shard { .. } => {
                 read(shard, &self.topic, term, after).map_err(|why| match why {
                     Unreadable::TopicNotFound => Ended::TopicNotFound,
-                    Unreadable::Ephemeral | Unreadable::NotBegun => Ended::StreamEnded,
+                    Unreadable::Ephemeral
+                    | Unreadable::NotBegun
+                    | Unreadable::NotLoaded
+                    | Unreadable::OnDisk => Ended::StreamEnded,
                 })?
             }
         };
@@ -123,7 +130,18 @@ impl Feed {
     ///
     /// `placed` holds the messages applied since the last call. They are offered first, because the
     /// shard may already have trimmed them. Any further messages are read from the shard.
+    ///
+    /// The deletion of a message ends all attachments, so that the edges drop their copies of it.
     pub fn offer_new_messages(&mut self, shard: &Shard, placed: Vec<Arc<Message>>) -> FeedUpdate {
+        let mut update = self.offer(shard, placed);
+        let last_deletion = shard.last_deletion(&self.topic);
+        if std::mem::replace(&mut self.last_deletion, last_deletion) != last_deletion {
+            update.notices.extend(self.end_all(&Ended::StreamEnded));
+        }
+        update
+    }
+
+    fn offer(&mut self, shard: &Shard, placed: Vec<Arc<Message>>) -> FeedUpdate {
         let Source::Shard { at, epoch } = &mut self.source else {
             return FeedUpdate::default();
         };
@@ -142,10 +160,10 @@ impl Feed {
         let page = shard.page(&self.topic, *at, limit, Run::MAX_BYTES);
         let page = match page {
             Ok(page) if is_same_stream && continues_stream(&page, *at) => page,
-            // The topic was deleted, recreated or damaged. Listeners attach again and learn then
-            // what they missed.
-            other => {
-                *at = other.map_or(*at, |page| page.head);
+            // The topic was deleted, recreated or damaged, or the messages have left memory.
+            // Listeners attach again and learn then what they missed.
+            Ok(_) | Err(_) => {
+                *at = shard.head(&self.topic).unwrap_or(*at);
                 update.notices.extend(self.end_all(&Ended::StreamEnded));
                 return update;
             }
@@ -283,7 +301,11 @@ fn read(
     let state = shard.resume_from(topic, Since::Latest, false, term)?;
     let (limit, bytes) = Listeners::CATCH_UP;
     let page = match after {
-        Some(after) if after != state.head => Some(shard.page(topic, after, limit, bytes)?),
+        Some(after) if after != state.head => match shard.page(topic, after, limit, bytes) {
+            // The edge then requests pages, which may wait for the disk.
+            Err(Unreadable::OnDisk) => None,
+            page => Some(page?),
+        },
         Some(_) | None => None,
     };
     Ok((state, page))

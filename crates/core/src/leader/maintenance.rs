@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::rule::RuleTable;
-use crate::shard::{Command, Secret, Shard, Ticks};
+use crate::shard::{Command, Paging, Secret, Shard, Ticks};
 
 /// How often the leader reports that the shard has its first entry, until the metadata records it.
 const REPORT_BEGUN_INTERVAL: Duration = Duration::from_secs(5);
@@ -101,7 +101,7 @@ impl Maintenance {
             }
         } else if shard.level() < wanted.level {
             Command::SetLevel(wanted.level)
-        } else if shard.rules_version() < wanted.rules.version {
+        } else if shard.rules_version() < wanted.rules.version && takes_rules(shard) {
             Command::SetRules(wanted.rules.clone())
         } else if wanted.epochs > 0 {
             Command::ReserveEpochs(wanted.epochs)
@@ -121,14 +121,24 @@ impl Maintenance {
     }
 }
 
+/// Returns false while a sweep has to catch up with earlier changes of the rules.
+fn takes_rules(shard: &Shard) -> bool {
+    (shard.paging()).is_none_or(|paging| paging.earlier_rules.len() < Paging::MAX_EARLIER_RULES)
+}
+
 /// Returns the action that brings a shard back within its memory share, if it exceeds it. The
 /// largest topics lose their oldest messages: durable ones through a log entry, ephemeral ones
-/// directly.
+/// directly. In a paged shard, ephemeral topics get what the write buffer leaves.
 fn over_share(share: u64, streams: &dyn Streams, shard: &Shard) -> Option<Due> {
-    let all = shard.bytes().saturating_add(streams.bytes());
+    // The write buffers of a node take a quarter of its budget at most, however they are spread.
+    let durable = match shard.is_paged() {
+        true => shard.bytes().min(share / 4),
+        false => shard.bytes(),
+    };
+    let all = durable.saturating_add(streams.bytes());
     let excess = all.checked_sub(share).filter(|excess| *excess > 0)?;
     let bytes = excess + share / TRIM_HEADROOM_DIVISOR;
-    if streams.weight(share) > shard.weight(share) {
+    if shard.is_paged() || streams.weight(share) > shard.weight(share) {
         return Some(Due::GiveBack { bytes, share });
     }
     // Trim at most half at once, because ephemeral topics may be the larger ones after that.

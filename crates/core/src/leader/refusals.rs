@@ -29,6 +29,25 @@ pub fn storage_full() -> Refusal {
     Refusal::for_publish(Code::StorageFull, detail).retry_after(5_000)
 }
 
+/// What `retain_last` protects exceeds the shard's share of `history.disk`.
+pub fn history_full() -> Refusal {
+    let detail = "the messages that `retain_last` keeps exceed the shard's share of `history.disk`: raise \
+                  that, lower `retain_last`, or delete topics";
+    Refusal::for_publish(Code::StorageFull, detail).retry_after(5_000)
+}
+
+/// The leader's write buffers are full.
+pub fn buffers_full() -> Refusal {
+    let detail = "messages arrive faster than the topic's leader can write them to its files";
+    Refusal::for_publish(Code::Overloaded, detail).retry_after(100)
+}
+
+/// The topic's row could not be read in time.
+pub fn row_unreadable() -> Refusal {
+    let detail = "the topic's leader could not read the topic from its disk";
+    Refusal::for_publish(Code::NotReady, detail).retry_after(1_000)
+}
+
 /// The topic has just changed its class, and earlier drafts are still in flight.
 pub fn class_changing() -> Refusal {
     let detail = "the topic is changing between durable and ephemeral";
@@ -45,6 +64,12 @@ pub fn keys_full() -> Refusal {
 pub fn key_too_old(draft: &Draft) -> Refusal {
     let code = Code::IdempotencyExpired;
     Refusal::for_publish(code, code.title()).topic(draft.topic.clone())
+}
+
+/// A payload that its topic's rule allows does not fit into a segment of the leader's log.
+pub fn exceeds_segment() -> Refusal {
+    let detail = "the payload does not fit into the log: set `log.segment` to at least 2 MiB";
+    Refusal::for_publish(Code::PayloadTooLarge, detail)
 }
 
 /// The publisher's deadline passed before the draft was proposed.

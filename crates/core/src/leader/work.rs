@@ -71,6 +71,8 @@ pub struct Standing {
     pub replicas_differ: bool,
     /// True if a majority has free disk space.
     pub has_room: bool,
+    /// Why the shard's history cannot take more messages now, if it cannot.
+    pub history_limit: Option<fn() -> Refusal>,
 }
 
 /// The response to a publisher.

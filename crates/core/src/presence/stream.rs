@@ -316,6 +316,7 @@ impl Stream {
                 ..Policy::default()
             },
             term: self.term,
+            last_deletion: 0,
         }
     }
 

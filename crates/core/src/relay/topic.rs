@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::{AppendError, Block, Follow, Next, Span, Tail};
-use crate::gap::{Answer, Page, Policy, Resumed};
+use crate::gap::{Answer, GapReason, LastDeletion, Page, Policy, Resumed};
 use crate::id::{NodeId, Term};
 use crate::link::{Attached, Ended, Live, Redirect, Run};
 use crate::position::Position;
@@ -75,6 +75,8 @@ pub struct FollowedTopic<A, R> {
     policy: Policy,
     exists: bool,
     term: Term,
+    /// The tail has no message that was deleted up to this deletion.
+    deletion: LastDeletion,
     /// When the last run arrived.
     pushed: Duration,
 }
@@ -88,6 +90,7 @@ impl<A, R> Default for FollowedTopic<A, R> {
             policy: Policy::default(),
             exists: false,
             term: Term::default(),
+            deletion: LastDeletion::NONE,
             pushed: Duration::ZERO,
         }
     }
@@ -120,6 +123,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
         (self.policy, self.exists) = (attached.policy, attached.exists);
         (self.start, self.term) = (attached.start, attached.term);
+        self.on_deletion(attached.last_deletion, attached.head);
         effects.extend([Effect::Served(at.clone(), self.term), Effect::SendRules]);
         match attached.live {
             Live::Yes(run) => {
@@ -225,6 +229,10 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
             return effects.extend([Effect::Pause, Effect::Attach]);
         };
         let head = page.head;
+        if page.last_deletion > self.deletion.index {
+            self.on_deletion(page.last_deletion, head);
+        }
+        let skips_deleted = page.gap.is_some_and(|gap| gap.reason == GapReason::Deleted);
         if let Some(mut gap) = page.gap {
             gap.from = self.tail.join_point(gap.from);
             self.tail.push_gap(gap);
@@ -235,7 +243,8 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
             messages: page.messages,
         };
         let end = run.end();
-        let reached = end >= head || run.messages.is_empty();
+        // Between two deleted messages a page has only a gap, and the next one continues after it.
+        let reached = end >= head || (run.messages.is_empty() && !skips_deleted);
         if !self.push(run, keep, now, effects) {
             return self.begin_at(head, effects);
         }
@@ -319,6 +328,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
             exists: self.exists,
             policy: self.policy,
             term: self.term,
+            last_deletion: self.deletion.index,
         })
     }
 
@@ -330,6 +340,20 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
             answer: Answer::Latest,
             ..resumed
         })
+    }
+
+    /// Returns the last deletion that the leader has reported.
+    pub fn last_deletion(&self) -> LastDeletion {
+        self.deletion
+    }
+
+    /// Like [`Follow::next`], for a reader that may know of a newer deletion than the tail does,
+    /// for example because the link to the leader is slow.
+    pub fn next_after(&self, at: Position, deletion: LastDeletion) -> Next<R> {
+        match deletion.outdates(self.deletion.index, at) {
+            true => Next::Below,
+            false => self.tail.next(at),
+        }
     }
 
     /// Returns the last policy received.
@@ -375,6 +399,15 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
             Err(AppendError::Known) => true,
             Err(AppendError::Hole) => false,
         }
+    }
+
+    /// Records the topic's last deletion. A new one may concern any message of the tail, so readers
+    /// that are behind must read pages (C36).
+    fn on_deletion(&mut self, index: u64, head: Position) {
+        if index > self.deletion.index {
+            self.tail.clear();
+        }
+        self.deletion = LastDeletion { index, head };
     }
 
     /// Ends the attachment and requests a new one.

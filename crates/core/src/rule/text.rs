@@ -39,6 +39,8 @@ impl fmt::Display for PatternRules {
             ("dedup-age", dedup_age.map(age)),
             ("html", html.map(str::to_owned)),
             ("forget-after", self.forget_after.map(age)),
+            ("retain-last", self.retain_last.map(|n| n.to_string())),
+            ("max-payload", self.max_payload.map(|n| n.to_string())),
         ];
         let configured = rows.into_iter();
         let configured = configured.filter_map(|(name, value)| Some(format!("{name} {}", value?)));
@@ -53,7 +55,7 @@ impl fmt::Display for BadRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { rule, low, high } = *self;
         let shown = |limit: u64| match rule {
-            "retain_bytes" => size(limit),
+            "retain_bytes" | "max_payload" => size(limit),
             "retain_age" | "dedup_age" | "forget_after" => {
                 let age = age(Duration::from_secs(limit));
                 let unit = age.trim_start_matches(|c: char| c.is_ascii_digit());
@@ -70,7 +72,12 @@ impl std::error::Error for BadRule {}
 
 /// Formats a size in the largest unit that divides it evenly.
 pub fn size(bytes: u64) -> String {
-    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
+    let units = [
+        ("TiB", 1 << 40),
+        ("GiB", 1 << 30),
+        ("MiB", 1 << 20),
+        ("KiB", 1 << 10),
+    ];
     let fits = units
         .into_iter()
         .find(|(_, unit)| bytes > 0 && bytes.is_multiple_of(*unit));
@@ -107,7 +114,7 @@ mod tests {
     fn limits_have_units() {
         let formatted = |rules: RuleLayer, forget_after| {
             let rules = PatternRules::new(rules, forget_after);
-            rules.check(65_536).unwrap_err().to_string()
+            rules.check_at(8, 65_536).unwrap_err().to_string()
         };
         let cases = [
             (

@@ -13,6 +13,7 @@ use super::digest::Digest;
 use crate::code::Code;
 use crate::injected::bug;
 use crate::level::{FORGETS, FORGETS_BEFORE_BEGIN, INDEXES};
+use crate::message::Message;
 use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::rule::{Class, RuleLayer, RuleTable};
@@ -36,8 +37,22 @@ pub(super) struct Step {
     pub(super) digest: Digest,
 }
 
+impl Step {
+    pub(super) fn record_placed(&mut self, topic: &TopicName, message: Arc<Message>) {
+        match self.effects.placed.get_mut(topic) {
+            Some(run) => run.push(message),
+            None if self.is_unwatched => {}
+            None => drop(self.effects.placed.insert(topic.clone(), vec![message])),
+        }
+    }
+}
+
 impl Shard {
     /// Applies the entry at `at`, which must follow the last applied entry.
+    ///
+    /// # Panics
+    ///
+    /// Panics if one of [`Command::topics`] is not loaded, because it would seem not to exist.
     pub fn apply(&mut self, at: At, entry: &Entry) -> (Outcome, Effects) {
         self.apply_entry(at, entry, false)
     }
@@ -54,10 +69,19 @@ impl Shard {
             ..Step::default()
         };
         self.advance(entry.running_ms);
+        // Drafts are checked when their row turns out to be missing, which saves a lookup for each.
+        if !matches!(entry.command, Command::Place(_)) {
+            (entry.command.topics()).for_each(|name| self.assert_loaded(name));
+        }
         let outcome = self.perform(&entry.command, &mut step);
+        self.start_paging(at.index);
         self.sweep(&mut step);
         self.seal(at, &step.digest);
         (outcome, step.effects)
+    }
+
+    pub(super) fn assert_loaded(&self, name: &TopicName) {
+        assert!(self.is_loaded(name), "the row of {name} is not loaded");
     }
 
     fn recorded_index(&self, at: At) -> u64 {
@@ -138,6 +162,9 @@ impl Shard {
                 }
                 self.row.level = self.row.level.max(*level);
             }
+            Command::Trim { .. } | Command::TrimTo(_) if self.is_paged() => {
+                return Outcome::Trimmed(0);
+            }
             Command::Trim {
                 topic,
                 epoch,
@@ -151,6 +178,20 @@ impl Shard {
             }
             Command::Tick => self.tick(step),
             Command::Repair => self.repair(step),
+            Command::Sweep { topics, settled } => self.sweep_rows(topics, *settled, step),
+            Command::Shrink { topics, bytes } => self.shrink(topics, *bytes, step),
+            Command::Floor(entry) => self.raise_floor(*entry, step),
+            Command::DeleteMessages {
+                topic,
+                epoch,
+                offsets,
+                announce,
+                wall_ms,
+            } => {
+                let announce_at = announce.then_some(*wall_ms);
+                let deleted = self.delete_messages(topic, (*epoch, offsets), announce_at, step);
+                return Outcome::MessagesDeleted(deleted);
+            }
         }
         Outcome::Done
     }
@@ -164,6 +205,7 @@ impl Shard {
         note_topic(&mut step.digest, name, &topic);
         self.row.use_topic(&mut topic);
         self.row.settle_idle(name, &mut topic);
+        self.insert_paged(name, &mut topic, step.index);
         self.order.change(name, None, topic.rank());
         self.topics.insert(name.clone(), Arc::new(topic));
         step.effects.created.push(name.clone());
@@ -182,7 +224,7 @@ impl Shard {
         match self.topics.get(name) {
             Some(topic) if topic.own() != *own => return Err(Code::TopicExists.into()),
             Some(_) => {}
-            None if self.topics.len() >= self.max_topics() => {
+            None if self.topic_count() >= self.max_topics() => {
                 return Err(Code::LimitExceeded.into());
             }
             None => {
@@ -212,7 +254,7 @@ impl Shard {
         if !self.row.begun {
             return Err(Code::NotReady.into());
         }
-        self.restore_forgotten(name);
+        self.restore_forgotten(name, step);
         match self.topics.get(name) {
             None if self.class_of(name) == Class::Durable => {
                 return Err(Code::TopicNotFound.into());
@@ -229,7 +271,8 @@ impl Shard {
         if let Some(topic) = self.topics.remove(name) {
             self.bytes = self.bytes.saturating_sub(topic.history().bytes());
             self.order.change(name, topic.rank(), None);
-            newest_index = topic.history().newest_index();
+            newest_index = topic.newest_index();
+            self.remove_paged(name, &topic, step.index);
         }
         let counter = self.add_tombstone(name, newest_index);
         step.digest.text(name.as_str());
@@ -259,8 +302,11 @@ impl Shard {
         if may_end_streams(&self.row.rules, table) {
             self.row.forgotten = self.row.counter;
         }
+        self.retire_rules(table, step.index);
         self.row.rules = table.clone();
-        self.row.sweep = self.topics.keys().next().cloned();
+        if !self.is_paged() {
+            self.row.sweep = self.topics.keys().next().cloned();
+        }
         step.digest.table(table);
         step.effects.rules_changed = true;
         step.effects.block_ended = true;
@@ -286,9 +332,13 @@ impl Shard {
     fn repair(&mut self, step: &mut Step) {
         let raised = Epoch(self.row.counter.0.saturating_add(REPAIR_STEP));
         self.row.counter = raised;
-        self.row.repaired = raised;
+        let repaired_before = std::mem::replace(&mut self.row.repaired, raised);
         self.row.repaired_index = step.index;
-        for (name, topic) in &mut self.topics {
+        let is_paged = self.is_paged();
+        if is_paged {
+            self.repair_paged(repaired_before);
+        }
+        for (name, topic) in self.topics.iter_mut().filter(|_| !is_paged) {
             self.row.counter = Epoch(self.row.counter.0.saturating_add(1));
             let topic = Arc::make_mut(topic);
             topic.set_continues(Some(topic.history.epoch()));
@@ -307,7 +357,11 @@ impl Shard {
 pub(super) fn note_topic(digest: &mut Digest, name: &TopicName, topic: &Topic) {
     let history = topic.history();
     digest.text(name.as_str());
-    digest.position(history.start());
+    match topic.extent() {
+        // Which messages are in memory differs between replicas.
+        Some(extent) => digest.cuts(&extent.cuts),
+        None => digest.position(history.start()),
+    }
     digest.position(history.head());
     digest.number128(history.head_chain());
 }

@@ -10,7 +10,7 @@ use crate::history::Record;
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset};
 use crate::rule::{Class, RuleLayer, RuleTable};
-use crate::shard::{At, Secret};
+use crate::shard::{At, Paging, Secret};
 use crate::trace::{Trace, TraceKey};
 
 /// One block of a snapshot.
@@ -70,6 +70,8 @@ pub struct Header {
     pub repaired_index: u64,
     /// Topics from this name on have not been checked since the rules changed.
     pub sweep: Option<TopicName>,
+    /// Set from feature level 9. The snapshot then has no topics, because files have them.
+    pub paging: Option<Paging>,
 }
 
 /// The stored state of a topic.

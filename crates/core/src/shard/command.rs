@@ -79,6 +79,50 @@ pub enum Command {
     /// Moves every stream to a new epoch, after an operator accepted the loss of a majority of the
     /// disks.
     Repair,
+    /// Stores the effect of earlier rules in these rows, and forgets the topics that are due. The
+    /// rules that were replaced up to entry `settled` are then dropped. This and the following
+    /// commands require feature level 9.
+    Sweep {
+        topics: Vec<TopicName>,
+        settled: u64,
+    },
+    /// Trims each of these topics to this many bytes, for the disk budget.
+    Shrink { topics: Vec<TopicName>, bytes: u64 },
+    /// Trims the messages of all entries below this one, for the disk budget.
+    Floor(u64),
+    /// Hides messages of the stream `epoch`. With `announce`, it also appends a message for each,
+    /// at the time `wall_ms`.
+    DeleteMessages {
+        topic: TopicName,
+        epoch: Epoch,
+        offsets: Vec<Offset>,
+        announce: bool,
+        wall_ms: u64,
+    },
+}
+
+impl Command {
+    /// Returns the topics whose rows must be loaded before the command is applied.
+    pub fn topics(&self) -> impl Iterator<Item = &TopicName> + Clone {
+        let (names, drafts): (&[TopicName], &[Draft]) = match self {
+            Self::Place(batch) => (&[], &batch.drafts),
+            Self::Create { topic, .. }
+            | Self::SetOwn { topic, .. }
+            | Self::Delete { topic, .. }
+            | Self::DeleteMessages { topic, .. } => (std::slice::from_ref(topic), &[]),
+            Self::Sweep { topics, .. } | Self::Shrink { topics, .. } => (topics, &[]),
+            Self::Begin { .. }
+            | Self::SetRules(_)
+            | Self::SetLevel(_)
+            | Self::Trim { .. }
+            | Self::TrimTo(_)
+            | Self::ReserveEpochs(_)
+            | Self::Tick
+            | Self::Repair
+            | Self::Floor(_) => (&[], &[]),
+        };
+        names.iter().chain(drafts.iter().map(|draft| &draft.topic))
+    }
 }
 
 /// Drafts that are proposed in one entry.
@@ -94,7 +138,7 @@ pub struct Batch {
 /// The result of an entry, for its proposer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The result of `Begin`, `SetRules`, `SetLevel`, `Tick` and `Repair`.
+    /// The result of the commands that have no other.
     Done,
     /// The number of messages that `Trim` or `TrimTo` dropped.
     Trimmed(u64),
@@ -104,6 +148,8 @@ pub enum Outcome {
     Created(Result<Box<TopicInfo>, Refused>),
     /// The value of the epoch counter that marks the topic's end.
     Deleted(Result<Epoch, Refused>),
+    /// The number of messages that were not deleted before.
+    MessagesDeleted(Result<u64, Refused>),
     Reserved(EpochBlock),
 }
 
@@ -187,6 +233,8 @@ pub struct Effects {
     pub created: Vec<TopicName>,
     /// Deleted topics, each with the epoch that marks its end. Their attachments end.
     pub deleted: Vec<(TopicName, Epoch)>,
+    /// Topics that have lost messages to a deletion. Edges must drop what they have cached of them.
+    pub erased: Vec<TopicName>,
     /// The rules changed, so policies may have changed too.
     pub rules_changed: bool,
     /// Every stream has a new epoch, so all attachments end.

@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::block::{Block, Header, TopicRow};
 use super::command::At;
 use crate::dedup::Narrower;
+use crate::extent::Cuts;
 use crate::gap::TrimmedBy;
 use crate::history::Record;
 use crate::position::Position;
@@ -53,6 +54,19 @@ impl Digest {
     pub(super) fn at(&mut self, at: At) {
         self.number(at.term.0);
         self.number(at.index);
+    }
+
+    pub(super) fn cuts(&mut self, cuts: &Cuts) {
+        // One update is much cheaper than six, and this runs for every message.
+        let numbers = [
+            cuts.offset.0,
+            cuts.bytes,
+            cuts.time_ms,
+            cuts.budget_bytes,
+            cuts.budget_entry,
+            cuts.kept_from.0,
+        ];
+        self.0.update(numbers.map(u64::to_be_bytes).as_flattened());
     }
 
     fn option(&mut self, value: Option<u64>) {
@@ -103,6 +117,17 @@ impl Digest {
                 self.text(pattern.as_str());
                 self.age(configured.forget_after);
             }
+        }
+        // Level 9 added the rest. Only what is set is hashed, so older digests stay valid.
+        for (pattern, configured) in table.rows() {
+            if configured.retain_last.is_some() || configured.max_payload.is_some() {
+                self.text(pattern.as_str());
+                self.option(configured.retain_last);
+                self.option(configured.max_payload);
+            }
+        }
+        if table.defaults != RuleLayer::default() {
+            self.layer(&table.defaults);
         }
     }
 
@@ -157,6 +182,18 @@ impl Digest {
         self.text(header.sweep.as_ref().map_or("", |name| name.as_str()));
         self.number_if_set(header.forgotten_index);
         self.number_if_set(header.repaired_index);
+        if let Some(paging) = &header.paging {
+            self.number(paging.topics);
+            self.number(paging.floor);
+            self.number(paging.repaired_before.0);
+            paging.aging.iter().for_each(|until| self.number(*until));
+            for earlier in &paging.earlier_rules {
+                self.table(&earlier.table);
+                self.number(earlier.entry);
+                self.number(earlier.running_ms);
+                self.number(earlier.floor);
+            }
+        }
     }
 
     fn topic(&mut self, row: &TopicRow) {

@@ -33,10 +33,15 @@ impl Header {
         if !topic.history().is_empty() || !self.forgets(topic) {
             return None;
         }
+        Some(self.unused_at(name, topic))
+    }
+
+    /// Returns the running time from which a topic counts as unused.
+    pub(super) fn unused_at(&self, name: &TopicName, topic: &Topic) -> u64 {
         let rules = topic.rules(name, &self.rules);
         let after = self.rules.forget_after(name);
         let after = after.max(rules.retain_age).max(rules.dedup_age);
-        Some(topic.used_ms.saturating_add(millis(after)).max(1))
+        topic.used_ms.saturating_add(millis(after)).max(1)
     }
 
     /// Schedules a topic's next expiry check after its retained messages have changed.
@@ -86,15 +91,22 @@ impl Shard {
             let at = topic.due_ms;
             topic.history().is_empty() && at != 0 && at <= now
         };
-        let Some(topic) = self.topics.get(name).filter(due) else {
+        if self.topics.get(name).filter(due).is_some() {
+            self.forget(name, step);
+        }
+    }
+
+    /// Replaces the row of a topic that retains nothing by a trace.
+    pub(super) fn forget(&mut self, name: &TopicName, step: &mut Step) {
+        let Some(topic) = self.topics.remove(name) else {
             return;
         };
         let (rank, trace) = (topic.rank(), topic.trace());
         // A trace has no name, so a query by pattern could not find it.
-        let index = topic.history().trimmed_index();
+        let index = topic.newest_index();
         self.row.forgotten_index = self.row.forgotten_index.max(index);
         self.order.change(name, rank, None);
-        self.topics.remove(name);
+        self.remove_paged(name, &topic, step.index);
         step.digest.text("forgotten");
         step.digest.text(name.as_str());
         if let Some(Epoch(lost)) = self.traces.keep(&self.row.secret, name, trace) {
@@ -107,7 +119,8 @@ impl Shard {
 
     /// Restores the row of a forgotten topic. The topic limit does not apply, since the topic
     /// existed before.
-    pub(super) fn restore_forgotten(&mut self, name: &TopicName) {
+    pub(super) fn restore_forgotten(&mut self, name: &TopicName, step: &Step) {
+        self.assert_loaded(name);
         let Some(trace) = self.traces.take(&self.row.secret, name) else {
             return;
         };
@@ -116,6 +129,7 @@ impl Shard {
         let window = Window::resumed(&rules, trace.used_ms, self.row.running_ms);
         topic.set_window(window);
         self.row.settle(name, &mut topic, Limits::from(&rules));
+        self.insert_paged(name, &mut topic, step.index);
         self.order.change(name, None, topic.rank());
         self.topics.insert(name.clone(), Arc::new(topic));
     }
@@ -132,7 +146,7 @@ impl Shard {
         if class == Class::Ephemeral || self.topics.contains_key(name) {
             return;
         }
-        self.restore_forgotten(name);
+        self.restore_forgotten(name, step);
         let Some(topic) = self.topics.get_mut(name) else {
             return;
         };
@@ -140,7 +154,9 @@ impl Shard {
         let rank = topic.rank();
         topic.set_own(own.clone());
         self.row.use_topic(topic);
-        self.row.settle_idle(name, topic);
+        if topic.paged.is_none() {
+            self.row.settle_idle(name, topic);
+        }
         self.order.change(name, rank, topic.rank());
         step.digest.layer(own);
         // The topic's listeners may need a different policy now.

@@ -1,5 +1,9 @@
 //! The replicated state machine of a shard: its topics, `apply(Entry) -> (Outcome, Effects)`,
 //! reads, snapshots and restore. The same entries produce the same state on every replica.
+//!
+//! From feature level 9 a shard is *paged*: files have its rows and messages, and memory has only
+//! recent changes and the rows in use. Below that level everything is in memory, and `retain`
+//! trims it. That code must keep its results for good, because older logs are replayed with it.
 
 mod apply;
 mod block;
@@ -8,13 +12,18 @@ mod command;
 mod digest;
 mod forget;
 mod own;
+mod paged_apply;
+mod paging;
 mod place;
 mod read;
+mod reading;
+mod residence;
 mod restore;
 mod retain;
 mod snapshot;
 mod tombstones;
 mod verify;
+mod walk;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -28,12 +37,16 @@ pub use command::{
     At, Batch, Command, DraftOutcome, Effects, Entry, EpochBlock, Outcome, Refused, TopicInfo,
 };
 pub use own::{RuleChange, Toll};
+pub use paging::{EarlierRules, Paging, Review};
 pub(crate) use place::check_key;
 pub use read::Unreadable;
+pub use reading::Reading;
+pub use residence::{Flush, ROW_BYTES};
 pub use restore::Restore;
 pub use retain::Ticks;
 pub use snapshot::{Frozen, TopicDump};
 pub use verify::Sample;
+pub use walk::{Files, NeedsFiles, NoFiles};
 
 pub use crate::secret::Secret;
 
@@ -43,6 +56,7 @@ use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::topic::Topic;
 use crate::trace::Traces;
+use residence::Residence;
 use tombstones::Tombstones;
 
 /// The replicated state of one shard.
@@ -58,8 +72,9 @@ pub struct Shard {
     tombstones: Tombstones,
     /// The traces of forgotten topics.
     traces: Traces,
-    /// The bytes retained by all topics. It is derived from the topics.
+    /// The bytes of all messages in memory. It is derived from the topics.
     bytes: u64,
+    residence: Residence,
 }
 
 impl Shard {
@@ -124,7 +139,7 @@ impl Shard {
         self.row.chain
     }
 
-    /// Returns the bytes retained by all topics, measured by
+    /// Returns the bytes of the messages in memory, measured by
     /// [`Content::cost`](crate::message::Content::cost).
     pub fn bytes(&self) -> u64 {
         self.bytes
@@ -132,7 +147,8 @@ impl Shard {
 
     /// Returns the number of topics that have a row.
     pub fn topic_count(&self) -> usize {
-        self.topics.len()
+        let paged = self.paging().map(|paging| paging.topics as usize);
+        paged.unwrap_or(self.topics.len())
     }
 
     /// Returns the number of forgotten topics that have a trace.
@@ -144,6 +160,7 @@ impl Shard {
     /// not hash evenly.
     fn max_topics(&self) -> usize {
         let all = match self.row.rules.max_topics {
+            0 if self.is_paged() => 50_000_000,
             0 => 1_000_000,
             set => set,
         };

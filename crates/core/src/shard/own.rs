@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Shard;
 use super::apply::Step;
 use super::command::{Refused, TopicInfo};
+use super::walk::NoFiles;
 use crate::code::Code;
 use crate::history::Limits;
 use crate::level::OWN_RULES;
@@ -55,6 +56,18 @@ pub struct Toll {
     pub messages: u64,
 }
 
+impl Toll {
+    /// Returns the impact on one topic. `holds` is true if the change determines its rules.
+    pub fn of_topic(holds: bool, messages: u64) -> Self {
+        Self {
+            topics: u64::from(holds),
+            others: u64::from(!holds),
+            losing: u64::from(messages > 0),
+            messages,
+        }
+    }
+}
+
 impl std::ops::AddAssign for Toll {
     fn add_assign(&mut self, more: Self) {
         self.topics += more.topics;
@@ -92,7 +105,9 @@ impl Shard {
         if !self.row.begun {
             return Err(Code::NotReady.into());
         }
-        self.restore_forgotten(name);
+        self.restore_forgotten(name, step);
+        // What the old rules have trimmed must stay trimmed.
+        self.edit(name, step, |_, _| ());
         let Some(topic) = self.topics.get_mut(name) else {
             return Err(Code::TopicNotFound.into());
         };
@@ -100,7 +115,10 @@ impl Shard {
         let own = changed(&topic.own(), own, whole);
         step.digest.layer(&own);
         topic.set_own(own);
-        self.enforce_retention(name, usize::MAX, step);
+        match self.is_paged() {
+            true => self.settle_row(name, step),
+            false => drop(self.enforce_retention(name, usize::MAX, step)),
+        }
         // The topic's listeners may need a different policy, and an ephemeral stream must adopt the
         // new rules.
         step.effects.rules_changed = true;
@@ -124,8 +142,29 @@ impl Shard {
     }
 
     /// Returns the impact of a change on one topic that it concerns. `table` is the rule table
-    /// after the change.
+    /// after the change. Messages that only files have are counted with a [`Reading`](super::Reading).
     pub fn toll(&self, change: &RuleChange, table: &RuleTable, info: &TopicInfo) -> Toll {
+        let (after, holds) = self.rules_after(change, table, info);
+        let messages = match self
+            .reading(&info.name)
+            .filter(|_| after.class == Class::Durable)
+        {
+            Some(reading) => {
+                let (limits, last) = (Limits::from(&after), table.retain_last(&info.name));
+                reading.excess(&NoFiles, limits, last).unwrap_or(0)
+            }
+            None => (self.excess(info, &after)).saturating_sub(self.excess(info, &info.rules)),
+        };
+        Toll::of_topic(holds, messages)
+    }
+
+    /// Returns a topic's rules after a change, and whether the change is what determines them.
+    pub fn rules_after(
+        &self,
+        change: &RuleChange,
+        table: &RuleTable,
+        info: &TopicInfo,
+    ) -> (Rules, bool) {
         let name = &info.name;
         let (own, holds) = match change {
             RuleChange::Pattern(pattern, Some(configured)) => {
@@ -144,18 +183,8 @@ impl Shard {
             }
             RuleChange::Own { own, whole, .. } => (changed(&info.own, own, *whole), true),
         };
-        let after = Rules {
-            class: info.rules.class,
-            ..table.resolve(name, &own)
-        };
-        let messages = self.excess(info, &after);
-        let messages = messages.saturating_sub(self.excess(info, &info.rules));
-        Toll {
-            topics: u64::from(holds),
-            others: u64::from(!holds),
-            losing: u64::from(messages > 0),
-            messages,
-        }
+        let after = table.resolve_as(info.rules.class, name, &own);
+        (after, holds)
     }
 
     /// Returns how many of a topic's messages exceed `rules`. For an ephemeral stream, only the

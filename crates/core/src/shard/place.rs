@@ -13,7 +13,7 @@ use crate::code::Code;
 use crate::dedup::{Dedup, KeyHash, KeyRow, Window, window_ms};
 use crate::history::Limits;
 use crate::level::AUTHORS;
-use crate::message::Draft;
+use crate::message::{Draft, Message};
 use crate::position::{Epoch, Position};
 use crate::rule::{Class, CreatePolicy, RuleLayer};
 use crate::topic::Topic;
@@ -60,16 +60,16 @@ impl Shard {
             return Err(DraftOutcome::Refused(Code::NotReady.into()));
         }
         if self.topics.contains_key(&draft.topic) {
-            return self.admit_known(draft);
+            return self.admit_known(draft, step);
         }
-        self.restore_forgotten(&draft.topic);
+        self.restore_forgotten(&draft.topic, step);
         if !self.topics.contains_key(&draft.topic) {
             self.admit_new(draft)?;
             let epoch = self.next_epoch();
             let topic = Topic::new(Class::Durable, RuleLayer::default(), epoch);
             self.begin_topic(&draft.topic, topic, step);
         }
-        self.admit_known(draft)
+        self.admit_known(draft, step)
     }
 
     /// Checks a draft whose topic has no row.
@@ -88,7 +88,7 @@ impl Shard {
         if draft.expect.is_some_and(|expect| expect != Position::NONE) {
             return Err(DraftOutcome::Refused(expectation_failed(Position::NONE)));
         }
-        if self.topics.len() >= self.max_topics() {
+        if self.topic_count() >= self.max_topics() {
             return refused(Code::LimitExceeded);
         }
         if draft.key.is_some() && self.dedup.is_full() {
@@ -98,7 +98,7 @@ impl Shard {
     }
 
     /// Checks a draft whose topic has a row.
-    fn admit_known(&mut self, draft: &Draft) -> Result<Option<Keyed>, DraftOutcome> {
+    fn admit_known(&mut self, draft: &Draft, step: &Step) -> Result<Option<Keyed>, DraftOutcome> {
         let refused = |code: Code| Err(DraftOutcome::Refused(code.into()));
         let now = self.row.running_ms;
         let Some(topic) = self.topics.get_mut(&draft.topic) else {
@@ -114,7 +114,10 @@ impl Shard {
             let rules = topic.cached_rules(&draft.topic, &self.row.rules).clone();
             let mut window = topic.window();
             window.observe(&rules, now);
-            topic.set_window(window);
+            if window != topic.window() {
+                topic.set_window(window);
+                self.residence.mark_changed(topic, step.index);
+            }
             let hash = KeyHash::new(&self.row.secret, &draft.topic, head.epoch, key);
             check_key(&self.dedup, &window, draft, (head.epoch, hash), now)?;
             keyed = Some(Keyed {
@@ -139,29 +142,15 @@ impl Shard {
         step: &mut Step,
     ) -> DraftOutcome {
         let now = self.row.running_ms;
-        let Some(topic) = self.topics.get_mut(&draft.topic) else {
+        let message = match self.is_paged() {
+            true => self.append_paged(&draft.topic, &draft.content, wall_ms, step),
+            false => self.append_in_memory(draft, wall_ms, step),
+        };
+        let Some(message) = message else {
             return DraftOutcome::Refused(Code::Internal.into());
         };
-        let topic = Arc::make_mut(topic);
-        let rank = topic.rank();
-        self.row.use_topic(topic);
-        let limits = Limits::from(topic.cached_rules(&draft.topic, &self.row.rules));
-        let (message, freed) = topic.place(step.index, &draft.content, wall_ms, limits, now);
-        self.bytes = (self.bytes + message.content.cost()).saturating_sub(freed);
-        if topic.due_ms == 0 {
-            topic.due_ms = topic.ages_out_at(limits).unwrap_or(0);
-        }
-        self.order.change(&draft.topic, rank, topic.rank());
-        note_topic(&mut step.digest, &draft.topic, topic);
         let position = message.position;
-        match step.effects.placed.get_mut(&draft.topic) {
-            Some(run) => run.push(message),
-            None if step.is_unwatched => {}
-            None => {
-                let run = vec![message];
-                step.effects.placed.insert(draft.topic.clone(), run);
-            }
-        }
+        step.record_placed(&draft.topic, message);
         if let Some(Keyed { hash, window_ms }) = keyed {
             let row = KeyRow {
                 hash,
@@ -175,6 +164,27 @@ impl Shard {
             position,
             dedup_remaining_ms: keyed.map(|keyed| keyed.window_ms),
         }
+    }
+
+    fn append_in_memory(
+        &mut self,
+        draft: &Draft,
+        wall_ms: u64,
+        step: &mut Step,
+    ) -> Option<Arc<Message>> {
+        let now = self.row.running_ms;
+        let topic = Arc::make_mut(self.topics.get_mut(&draft.topic)?);
+        let rank = topic.rank();
+        self.row.use_topic(topic);
+        let limits = Limits::from(topic.cached_rules(&draft.topic, &self.row.rules));
+        let (message, freed) = topic.place(step.index, &draft.content, wall_ms, limits, now);
+        self.bytes = (self.bytes + message.content.cost()).saturating_sub(freed);
+        if topic.due_ms == 0 {
+            topic.due_ms = topic.ages_out_at(limits).unwrap_or(0);
+        }
+        self.order.change(&draft.topic, rank, topic.rank());
+        note_topic(&mut step.digest, &draft.topic, topic);
+        Some(message)
     }
 }
 

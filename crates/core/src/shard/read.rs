@@ -1,11 +1,14 @@
 //! Queries on a shard: resume positions, history pages, heads, topics, and the checks that a leader
 //! makes before proposing. Reads never change the state (C27).
+//!
+//! A query that cannot fail with [`Unreadable::NotLoaded`] requires a topic that is loaded.
 
 use std::borrow::Cow;
 use std::time::Duration;
 
 use super::Shard;
 use super::command::{Command, TopicInfo};
+use super::walk::{NeedsFiles, NoFiles};
 use crate::dedup::{KeyHash, window_ms};
 use crate::gap::{Answer, Gap, GapReason, Page, Policy, Resumed, Since};
 use crate::id::Term;
@@ -29,6 +32,18 @@ pub enum Unreadable {
     /// The client receives `not_ready`.
     #[error("the shard has not started")]
     NotBegun,
+    /// The caller loads the row and tries again.
+    #[error("the topic's row is not in memory")]
+    NotLoaded,
+    /// The caller continues with [`Shard::reading`].
+    #[error("the messages are not in memory")]
+    OnDisk,
+}
+
+impl From<NeedsFiles> for Unreadable {
+    fn from(_: NeedsFiles) -> Self {
+        Self::OnDisk
+    }
 }
 
 impl Shard {
@@ -47,17 +62,13 @@ impl Shard {
         let Some(topic) = self.row_of(name)? else {
             return Ok(self.resume_absent(name, since, poll, term));
         };
+        if let Some(reading) = self.reading_of(name, &topic) {
+            return Ok(reading.resume_from(&NoFiles, since, term)?);
+        }
         let policy = Policy::from(&topic.rules(name, &self.row.rules));
         let gap = |from| self.gap_after(name, &topic, from);
-        let mut resumed = topic.history().resume_from(since, policy, term, gap);
-        // Injected bug: trimmed messages are skipped without a gap.
-        if bug("B6")
-            && let Answer::Gap(gap) = resumed.answer
-            && gap.to > gap.from
-        {
-            resumed.answer = Answer::Recovered(gap.to);
-        }
-        Ok(resumed)
+        let resumed = topic.history().resume_from(since, policy, term, gap);
+        Ok(with_injected_bug(resumed))
     }
 
     fn resume_absent(&self, name: &TopicName, since: Since, poll: bool, term: Term) -> Resumed {
@@ -79,6 +90,7 @@ impl Shard {
             exists: false,
             policy: Policy::from(&rules),
             term,
+            last_deletion: 0,
         }
     }
 
@@ -102,8 +114,13 @@ impl Shard {
                 messages: Vec::new(),
                 head,
                 start: head.next(),
+                last_deletion: 0,
+                trimmed_wall_ms: None,
             });
         };
+        if let Some(reading) = self.reading_of(name, &topic) {
+            return Ok(reading.page(&NoFiles, after, limit, bytes)?);
+        }
         let history = topic.history();
         let (head, gap) = (history.head(), self.gap_after(name, &topic, after));
         let ahead = gap.is_some_and(|gap| !not_ahead(&gap));
@@ -121,6 +138,8 @@ impl Shard {
             },
             head,
             start: history.start(),
+            last_deletion: 0,
+            trimmed_wall_ms: None,
         })
     }
 
@@ -131,15 +150,21 @@ impl Shard {
         Ok(topic.map_or(self.counter_head(), |topic| topic.history().head()))
     }
 
+    /// Returns the entry that last deleted a message of the topic, or 0.
+    pub fn last_deletion(&self, name: &TopicName) -> u64 {
+        let extent = self.topics.get(name).and_then(|topic| topic.extent());
+        extent.map_or(0, |extent| extent.last_deletion)
+    }
+
     /// Describes a topic that has a row or was forgotten. Automatically created ephemeral topics
-    /// have no row.
+    /// have no row. If the start is in a file, this is a [`Reading::estimate`](super::Reading::estimate).
     pub fn get(&self, name: &TopicName) -> Option<TopicInfo> {
         let topic = self.find(name)?;
         let unused_ms = self.row.running_ms.saturating_sub(topic.used_ms);
         let forgotten = matches!(topic, Cow::Owned(_));
         Some(TopicInfo {
             forgotten: forgotten.then(|| Duration::from_millis(unused_ms)),
-            ..self.info(name, &topic)
+            ..self.describe(name, &topic)
         })
     }
 
@@ -155,7 +180,8 @@ impl Shard {
     }
 
     /// Returns up to `limit` topics that have a row, match `pattern` and sort after `after`, in
-    /// name order. Without a pattern all topics match, including system topics.
+    /// name order. Without a pattern all topics match, including system topics. A shard with files
+    /// needs [`Self::scan`] instead.
     pub fn list(
         &self,
         pattern: Option<&TopicPattern>,
@@ -168,7 +194,7 @@ impl Shard {
             .range::<TopicName, _>((lower, Unbounded))
             .filter(|(name, _)| pattern.is_none_or(|pattern| pattern.matches(name)))
             .take(limit)
-            .map(|(name, topic)| self.info(name, topic))
+            .map(|(name, topic)| self.describe(name, topic))
             .collect()
     }
 
@@ -222,7 +248,10 @@ impl Shard {
     /// Returns true if an entry at this running time would drop something. The leader then proposes
     /// a `Tick`, at most once a second.
     pub fn needs_tick(&self, running_ms: u64) -> bool {
-        let due = self.order.first_turn();
+        let aging = self
+            .paging()
+            .and_then(|all| all.next_tick(self.row.running_ms));
+        let due = self.order.first_turn().or(aging);
         let next = [due, self.dedup.next_expiry(), self.tombstones.next_expiry()];
         self.row.sweep.is_some() || next.iter().flatten().any(|end| *end <= running_ms)
     }
@@ -261,6 +290,7 @@ impl Shard {
             return Err(Unreadable::NotBegun);
         }
         match self.find(name) {
+            None if !self.is_loaded(name) => Err(Unreadable::NotLoaded),
             Some(topic) if topic.class() == Class::Ephemeral => Err(Unreadable::Ephemeral),
             Some(topic) => Ok(Some(topic)),
             None if self.rules_of(name).class == Class::Ephemeral => Err(Unreadable::Ephemeral),
@@ -271,7 +301,17 @@ impl Shard {
         }
     }
 
-    fn info(&self, name: &TopicName, topic: &Topic) -> TopicInfo {
+    fn describe(&self, name: &TopicName, topic: &Topic) -> TopicInfo {
+        match self.reading_of(name, topic) {
+            Some(reading) => {
+                (reading.info(&NoFiles)).unwrap_or_else(|_| reading.estimate().clone())
+            }
+            None => self.info(name, topic),
+        }
+    }
+
+    /// Describes a topic by the messages that are in memory.
+    pub(super) fn info(&self, name: &TopicName, topic: &Topic) -> TopicInfo {
         let history = topic.history();
         TopicInfo {
             name: name.clone(),
@@ -283,7 +323,8 @@ impl Shard {
             forget_after: self
                 .row
                 .forgets(topic)
-                .then(|| self.row.rules.forget_after(name)),
+                .then(|| self.row.rules.forget_after(name))
+                .filter(|_| self.row.rules.retain_last(name) == 0),
             forgotten: None,
         }
     }
@@ -366,4 +407,15 @@ impl Shard {
             offset: Offset(0),
         }
     }
+}
+
+/// Injected bug: trimmed messages are skipped without a gap.
+pub(super) fn with_injected_bug(mut resumed: Resumed) -> Resumed {
+    if bug("B6")
+        && let Answer::Gap(gap) = resumed.answer
+        && gap.to > gap.from
+    {
+        resumed.answer = Answer::Recovered(gap.to);
+    }
+    resumed
 }

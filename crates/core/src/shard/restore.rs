@@ -124,6 +124,8 @@ impl Restore {
             let (expected, found) = (END.1, NOTHING.1);
             return Err(BadSnapshot::Order { expected, found });
         }
+        let shard = &mut self.shard;
+        shard.residence.written = shard.is_paged().then_some(shard.row.applied.index);
         Ok(self.shard)
     }
 

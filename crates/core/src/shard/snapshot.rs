@@ -50,12 +50,14 @@ pub struct TopicDump {
 }
 
 impl Shard {
-    /// Returns a copy that later entries do not change.
+    /// Returns a copy that later entries do not change. The topics of a paged shard are not part of
+    /// it: see [`Self::flush`].
     pub fn freeze(&self) -> Frozen {
         let row = |(name, topic): (&TopicName, &Arc<Topic>)| (name.clone(), Arc::clone(topic));
+        let in_snapshot = self.topics.iter().take_while(|_| !self.is_paged());
         Frozen {
             header: Some(Box::new(self.row.clone())),
-            topics: self.topics.iter().map(row).collect(),
+            topics: in_snapshot.map(row).collect(),
             written: 0,
             // Injected bug: the snapshot omits the idempotency keys.
             keys: match bug("B5") {

@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_corrupt_message_is_detected_and_kept_out_of_snapshots() {
-        let mut world = World::new();
+        let mut world = World::in_memory();
         for topic in ["a", "b", "c"] {
             world.publish(topic);
             world.publish(topic);

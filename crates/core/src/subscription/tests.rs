@@ -215,6 +215,8 @@ fn a_page_that_does_not_fit_is_not_taken() {
         messages: vec![],
         head: at(7, 9),
         start: at(7, 1),
+        last_deletion: 0,
+        trimmed_wall_ms: None,
     };
     assert_eq!(
         subscription.on_page(&page, numbers(&[at(7, 4)])),

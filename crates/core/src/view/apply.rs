@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::id::{DiskId, Generation, NodeId, ReplicaId, ShardId};
 use crate::level;
 use crate::name::TopicPattern;
-use crate::rule::PatternRules;
+use crate::rule::{PatternRules, RuleLayer, RuleTable};
 use crate::view::{
     Addresses, Bootstrap, Command, Node, NodeState, Outcome, Placement, Refusal, Replica, ShardRow,
     StoreState, View,
@@ -66,6 +66,7 @@ impl View {
                 true => Ok(self.rules_changed()),
                 false => Err(Refusal::NoSuchRule),
             },
+            Command::SetDefaults { rules } => self.set_defaults(rules),
             Command::SetCreatePolicy { create, max_topics } => {
                 self.rules.create = *create;
                 self.rules.max_topics = *max_topics;
@@ -76,7 +77,12 @@ impl View {
                 node,
                 generation,
                 history,
-            } => self.set_budget(*node, *generation, *history),
+            } => self.set_budget(*node, *generation, *history, |n| &mut n.history_budget),
+            Command::SetDiskBudget {
+                node,
+                generation,
+                bytes,
+            } => self.set_budget(*node, *generation, *bytes, |n| &mut n.history_disk),
             Command::PutKey { digest, key } => self.put_key(*digest, key),
             Command::DeleteKey { name } => self.delete_key(name),
             Command::Revoke { subject, row } => self.revoke(subject, *row),
@@ -93,11 +99,26 @@ impl View {
     }
 
     fn put_rules(&mut self, pattern: &TopicPattern, rules: &PatternRules) -> Result<u64, Refusal> {
-        rules.check(self.payload_limit).map_err(Refusal::BadRule)?;
+        let checked = rules.check_at(self.level, self.payload_limit);
+        checked.map_err(Refusal::BadRule)?;
         match self.rules.put(pattern.clone(), rules.clone()) {
             true => Ok(self.rules_changed()),
             false => Err(Refusal::RulesFull),
         }
+    }
+
+    fn set_defaults(&mut self, rules: &RuleLayer) -> Result<u64, Refusal> {
+        let defaults = RuleLayer {
+            class: None,
+            ..rules.with(&self.rules.defaults)
+        };
+        let checked = defaults.check_at(self.level, self.payload_limit);
+        checked.map_err(Refusal::BadRule)?;
+        if defaults == self.rules.defaults {
+            return Ok(self.version);
+        }
+        self.rules.defaults = defaults;
+        Ok(self.rules_changed())
     }
 
     fn rules_changed(&mut self) -> u64 {
@@ -125,6 +146,7 @@ impl View {
                 state: NodeState::Active,
                 addresses: node.addresses.clone(),
                 history_budget: 0,
+                history_disk: 0,
             };
             (node.id, row)
         });
@@ -154,6 +176,11 @@ impl View {
             });
         }
         view.changed();
+        if new.level >= level::ON_DISK {
+            // The version makes each shard wait for this table before it accepts topics.
+            view.rules.defaults = RuleTable::initial_defaults();
+            view.rules.version = view.version;
+        }
         *self = view;
         Ok(self.version)
     }
@@ -207,6 +234,7 @@ impl View {
             state: NodeState::Active,
             addresses: addresses.clone(),
             history_budget: 0,
+            history_disk: 0,
         };
         self.nodes.insert(node, row);
         Ok(Outcome::Added {
@@ -280,7 +308,8 @@ impl View {
         &mut self,
         id: NodeId,
         generation: Generation,
-        history: u64,
+        bytes: u64,
+        field: fn(&mut Node) -> &mut u64,
     ) -> Result<u64, Refusal> {
         let version = self.version;
         let node = self.present(id)?;
@@ -288,10 +317,9 @@ impl View {
             let recorded = node.generation;
             return Err(Refusal::OldGeneration { node: id, recorded });
         }
-        if node.history_budget == history {
+        if std::mem::replace(field(node), bytes) == bytes {
             return Ok(version);
         }
-        node.history_budget = history;
         Ok(self.changed())
     }
 

@@ -101,13 +101,19 @@ pub enum Command {
         pattern: TopicPattern,
         rules: RuleLayer,
     },
-    /// Like `PutRule`, with all settings that a pattern can have. Requires feature level 5.
+    /// Like `PutRule`, with all settings that a pattern can have. The feature level that it
+    /// requires depends on which are set, and is at least 5.
     PutPattern {
         pattern: TopicPattern,
         rules: PatternRules,
     },
     DeleteRule {
         pattern: TopicPattern,
+    },
+    /// Changes the defaults of durable topics. Rules that are not set stay as they are, and the
+    /// class is ignored. Requires feature level 9.
+    SetDefaults {
+        rules: RuleLayer,
     },
     /// Sets whether topics are created automatically, and the topic limit (0 for the default).
     SetCreatePolicy {
@@ -124,6 +130,12 @@ pub enum Command {
         node: NodeId,
         generation: Generation,
         history: u64,
+    },
+    /// Like `SetBudget`, for the bytes of a node's history files. It requires feature level 9.
+    SetDiskBudget {
+        node: NodeId,
+        generation: Generation,
+        bytes: u64,
     },
     /// Adds an API key, of which only the digest is stored. This and the next two commands require
     /// feature level 7.
@@ -298,7 +310,10 @@ impl Command {
             | Self::RepairShard { .. }
             | Self::SetBudget { .. } => 2,
             Self::MissDisk { .. } => 4,
-            Self::PutPattern { .. } => 5,
+            Self::SetDiskBudget { .. } => crate::level::ON_DISK,
+            Self::PutPattern { rules, .. } => rules.level().max(5),
+            Self::SetDefaults { .. } => crate::level::ON_DISK,
+            Self::PutKey { key, .. } if !key.grants.delete.is_empty() => crate::level::ON_DISK,
             Self::PutKey { key, .. } if !key.grants.presence.is_empty() => crate::level::PRESENCE,
             Self::PutKey { .. } | Self::DeleteKey { .. } | Self::Revoke { .. } => 7,
         }

@@ -4,6 +4,8 @@
 mod apply;
 mod command;
 mod credentials;
+#[cfg(test)]
+mod defaults_tests;
 mod depart;
 #[cfg(test)]
 mod departure_tests;
@@ -75,6 +77,9 @@ pub struct Node {
     /// The bytes of history that it may hold across all its replicas, or 0 until it has reported
     /// that.
     pub history_budget: u64,
+    /// The bytes of history files that it may hold across all its replicas, or 0 until it has
+    /// reported that.
+    pub history_disk: u64,
 }
 
 /// The addresses of a node, each as `HOST:PORT`.

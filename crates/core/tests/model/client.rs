@@ -252,6 +252,7 @@ impl World {
             GapReason::Conflated => "gap: conflated",
             GapReason::PositionAhead => "gap: ahead",
             GapReason::DataLoss => "gap: loss",
+            GapReason::Deleted => "gap: deleted",
         });
         let (reason, trimmed_by) = match gap.reason {
             GapReason::Trimmed(by) => ("trimmed", Some(format!("{by:?}"))),
@@ -259,6 +260,7 @@ impl World {
             GapReason::Conflated => ("conflated", None),
             GapReason::PositionAhead => ("position_ahead", None),
             GapReason::DataLoss => ("data_loss", None),
+            GapReason::Deleted => ("deleted", None),
         };
         let event = Event::Gap {
             session: open.id.to_string(),

@@ -155,6 +155,7 @@ impl World {
 
     fn standing(&self, shard: ShardId, node: NodeId) -> Standing {
         Standing {
+            history_limit: None,
             leads: true,
             has_majority: self.has_lease(shard, node),
             replicas_differ: false,

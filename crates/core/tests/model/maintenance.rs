@@ -2,7 +2,7 @@
 
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::leader::{Due, Maintenance, Streams, Wanted};
-use fanfare_core::level::KNOWN;
+use fanfare_core::level::ON_DISK;
 use fanfare_core::shard::{Command, Secret};
 
 use crate::leadership::{EPOCHS, Leadership, millis};
@@ -44,7 +44,12 @@ impl World {
         }
         let wanted = Wanted {
             // The leader's proposals depend on the level, so the shards use different ones.
-            level: if shard.0.is_multiple_of(2) { 1 } else { KNOWN },
+            // The model has no files, so it stays below the level that needs them.
+            level: if shard.0.is_multiple_of(2) {
+                1
+            } else {
+                ON_DISK - 1
+            },
             rules: &self.rules,
             share: self.share,
             epochs: if lead.topics.wants_epochs() {

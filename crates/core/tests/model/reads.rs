@@ -200,6 +200,7 @@ impl World {
         let mut read = match rows.resume_from(&call.topic, since, false, term) {
             Ok(resumed) => Ok(resumed),
             Err(Unreadable::TopicNotFound) => Err(not_found()),
+            Err(Unreadable::NotLoaded | Unreadable::OnDisk) => panic!("the model has no files"),
             Err(Unreadable::NotBegun) => return None,
             Err(Unreadable::Ephemeral) => {
                 self.read_stream(call, node, |stream| stream.resume_from(since, term))?
@@ -232,6 +233,7 @@ impl World {
         let mut read = match replica.rows.page(&call.topic, after, limit, Run::MAX_BYTES) {
             Ok(page) => Ok(page),
             Err(Unreadable::TopicNotFound) => Err(not_found()),
+            Err(Unreadable::NotLoaded | Unreadable::OnDisk) => panic!("the model has no files"),
             Err(Unreadable::NotBegun) => return self.reroute_read(call, node),
             Err(Unreadable::Ephemeral) => self.read_stream(call, node, |stream| {
                 stream.page(after, limit, Run::MAX_BYTES)

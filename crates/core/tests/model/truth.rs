@@ -207,6 +207,7 @@ impl Oracle {
                 (same || waited)
                     .then(|| ("FALSE_GAP", format!("{description}: nothing ended since")))
             }
+            GapReason::Deleted => Some(("FALSE_GAP", format!("{description}: none was deleted"))),
             GapReason::Conflated => (!truth.conflated)
                 .then(|| ("FALSE_GAP", format!("{description}, and no rule allows it"))),
         }

@@ -6,6 +6,7 @@ use fanfare_core::gap::{Answer, Resumed, Since};
 use fanfare_core::grant::Act;
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ResumeRequest;
+use fanfare_core::seek::StartAt;
 use fanfare_rpc::peer::Peer;
 
 use super::{FetchRequest, FetchResult};
@@ -39,8 +40,12 @@ impl PollSnapshot {
             if principal.rights.grants.will_deny(Act::Read, &request.topic) {
                 return None;
             }
-            // Only the edge can resolve `first`, so the broker's response would not be comparable.
-            if request.since == Since::FIRST || request.min_position.is_some() {
+            // Only the edge can resolve these, so the broker's response would not be comparable.
+            let needs_edge = matches!(
+                request.since,
+                StartAt::Time(_) | StartAt::Since(Since::FIRST)
+            );
+            if needs_edge || request.min_position.is_some() {
                 return None;
             }
             let request = request.resume();

@@ -18,15 +18,18 @@ pub(super) struct PollWire {
     limit: usize,
     bytes: usize,
     full: bool,
+    /// True if a gap that is not the first item ends the page.
+    ends_at_gap: bool,
 }
 
 impl PollWire {
-    pub(super) fn new(limit: usize) -> Self {
+    pub(super) fn new(limit: usize, ends_at_gap: bool) -> Self {
         Self {
             items: Vec::new(),
             limit,
             bytes: 0,
             full: false,
+            ends_at_gap,
         }
     }
 
@@ -82,6 +85,7 @@ impl Wire for PollWire {
     }
 
     fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
+        self.full |= self.ends_at_gap && self.any();
         let takes = self.takes(0);
         if takes {
             self.items
@@ -147,7 +151,7 @@ mod tests {
             wants_cursor: true,
             cursor: &mut Cursor::default(),
         };
-        let mut wire = PollWire::new(1_000);
+        let mut wire = PollWire::new(1_000, false);
         let taken = wire.queue_run(&target, &run, 0..1_000) as usize;
         assert!(taken > 100 && wire.is_full(), "{taken}");
         let encoded = fanfare_rpc::items::encode_run(&topic, run.run());

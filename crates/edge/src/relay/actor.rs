@@ -15,6 +15,7 @@ use fanfare_core::receipt::Refusal;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 
 use super::attachment::Attachment;
+use super::reading::PageRead;
 use super::rounds::{Batch, Rounds, SESSIONS_PER_ROUND, Update};
 use super::topic::{Effect, Relay};
 use super::{Relays, Work};
@@ -233,8 +234,15 @@ impl Relays {
     /// Requests a page of a topic from its leader.
     fn read(self: &Arc<Self>, relay: &Arc<Relay>, after: Position, pages: u32) {
         let (relays, relay) = (self.clone(), relay.clone());
-        let (reading, topic) = (relays.reading.clone(), relay.topic().clone());
-        let page = async move { reading.page(&topic, after, true).await };
+        let read = PageRead {
+            topic: relay.topic().clone(),
+            after,
+            size: PageRead::RUN,
+            leader: true,
+            deletion: relay.last_deletion(),
+        };
+        let reading = relays.reading.clone();
+        let page = async move { reading.page(&read).await };
         let tasks = self.state.deps.tracker.without_panic_handler();
         tasks.spawn_with_callback(page, move |result| {
             let failed = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));

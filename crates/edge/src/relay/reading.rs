@@ -3,22 +3,25 @@
 //! Pages may come from any replica, and everything else comes from the leader. Concurrent requests
 //! for the head of a topic share one call.
 
+mod pages;
+mod seek;
+
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::gap::{Answer, Page, Resumed, Since};
+use fanfare_core::gap::{Resumed, Since};
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::link::{PageRequest, ReadError, ResumeRequest, Run};
+use fanfare_core::link::{ReadError, ResumeRequest};
 use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
 use fanfare_host::RequestCoalescer;
 use fanfare_rpc::peer::Peer;
 
 use crate::state::EdgeState;
+pub(crate) use pages::{PageRead, is_unreadable};
 
 /// How long a read waits while no leader is known (protocol section 2).
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -126,44 +129,6 @@ impl Reading {
             .call_with_retries(topic, true, within, wait, call)
             .await;
         resumed.map_err(|refusal| refusal.topic(topic.clone()))
-    }
-
-    /// Reads the page after a position, from the leader if `leader` is true, or else from any
-    /// replica, this node's first. Only the leader can report that a position is ahead of the topic
-    /// (C17).
-    pub(crate) async fn page(
-        self: &Arc<Self>,
-        topic: &TopicName,
-        after: Position,
-        leader: bool,
-    ) -> Read<Page> {
-        self.state.deps.metrics.pages.inc();
-        let call = |shard: ShardId, peer: Arc<dyn Peer>| {
-            let response = peer.page(PageRequest {
-                shard,
-                topic: topic.clone(),
-                after,
-                limit: Run::MAX_MESSAGES as u32,
-                bytes: Run::MAX_BYTES,
-                leader,
-            });
-            async move { Some(response.await) }
-        };
-        let pending = self.call_with_retries(topic, leader, READY_TIMEOUT, Duration::ZERO, call);
-        let mut page = pending.await?;
-        if leader && page.gap.is_none() && page.messages.is_empty() && page.head < after {
-            let since = Since::After(after);
-            let resume = ResumeRequest {
-                topic: topic.clone(),
-                since,
-                poll: false,
-                min_position: None,
-            };
-            if let Answer::Gap(gap) = self.resume_from(resume, Duration::ZERO).await?.answer {
-                page.gap = Some(gap);
-            }
-        }
-        Ok(page)
     }
 
     /// Lists a topic's members, by asking the leader of its `members` topic.

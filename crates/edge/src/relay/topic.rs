@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::gap::{Policy, Resumed};
+use fanfare_core::gap::{LastDeletion, Policy, Resumed};
 use fanfare_core::link::Run;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
@@ -136,6 +136,16 @@ impl Relay {
     /// Returns the topic's rules, if the leader is currently reporting changes to them.
     pub(crate) fn policy(&self) -> Option<Policy> {
         self.followed.lock().policy()
+    }
+
+    /// Returns the last deletion that the leader has reported to this relay.
+    pub(super) fn last_deletion(&self) -> LastDeletion {
+        self.followed.lock().last_deletion()
+    }
+
+    /// Returns what follows `at`, for a reader that knows of this deletion.
+    pub(crate) fn next_after(&self, at: Position, deletion: LastDeletion) -> Next<Arc<EdgeRun>> {
+        self.followed.lock().next_after(at, deletion)
     }
 
     /// Returns the last known rules.

@@ -267,6 +267,11 @@ impl State {
         self.stats.open.store(true, Ordering::Relaxed);
         let state = &self.common.state;
         let level = state.deps.view.borrow().level;
+        let (grants, frame) = (
+            &self.control.rights().grants,
+            state.config.sessions.ws_frame,
+        );
+        let sizes = state.publisher.size_limits(grants, frame);
         self.output.send(Event::Welcome(Welcome {
             id,
             session: self.name.to_string(),
@@ -275,8 +280,8 @@ impl State {
             expires_in_ms: self.expires_in_ms(),
             level,
             max_topics: state.config.sessions.topics,
-            max_frame: state.config.sessions.ws_frame,
-            max_payload: state.publisher.payload_limit(),
+            max_frame: sizes.frame,
+            max_payload: sizes.payload,
             max_in_flight: state.config.sessions.ws_in_flight,
         }));
     }

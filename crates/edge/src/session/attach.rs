@@ -10,6 +10,7 @@ use fanfare_core::link::ResumeRequest;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
+use fanfare_core::seek::StartAt;
 use futures_util::future::try_join_all;
 
 use super::common::Common;
@@ -21,17 +22,17 @@ use crate::relay::Lease;
 pub struct TopicStart {
     pub topic: TopicName,
     /// The start if the client's cursor does not contain the topic. The default is the latest.
-    pub from: Option<Since>,
+    pub from: Option<StartAt>,
     /// Delays the response until the topic has reached this position.
     pub min_position: Option<Position>,
 }
 
 impl TopicStart {
     /// Returns the start: after the topic's position in `cursor` if it has one, or else `from`.
-    pub(crate) fn since(&self, cursor: Option<&Cursor>) -> Since {
+    pub(crate) fn since(&self, cursor: Option<&Cursor>) -> StartAt {
         let processed = cursor.and_then(|cursor| cursor.get(&self.topic));
-        let since = processed.map(Since::After).or(self.from);
-        since.unwrap_or(Since::Latest)
+        let since = processed.map(|at| Since::After(at).into()).or(self.from);
+        since.unwrap_or(Since::Latest.into())
     }
 }
 
@@ -39,7 +40,7 @@ impl TopicStart {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AttachRequest {
     pub(crate) topic: TopicName,
-    pub(crate) since: Since,
+    pub(crate) since: StartAt,
     pub(crate) min_position: Option<Position>,
     /// How long to wait for `min_position`.
     pub(crate) wait: Duration,
@@ -50,7 +51,7 @@ pub(crate) struct AttachRequest {
 
 impl AttachRequest {
     /// Creates the request of a session, as opposed to that of a poll.
-    pub(crate) fn stream(start: &TopicStart, since: Since) -> Self {
+    pub(crate) fn stream(start: &TopicStart, since: StartAt) -> Self {
         Self {
             topic: start.topic.clone(),
             since,
@@ -61,11 +62,14 @@ impl AttachRequest {
         }
     }
 
-    /// Returns the request for the leader.
+    /// Returns the request for the leader. The search for a time begins with the head.
     pub(crate) fn resume(&self) -> ResumeRequest {
         ResumeRequest {
             topic: self.topic.clone(),
-            since: self.since,
+            since: match self.since {
+                StartAt::Since(since) => since,
+                StartAt::Time(_) => Since::Latest,
+            },
             poll: self.poll,
             min_position: self.min_position,
         }
@@ -105,9 +109,14 @@ pub(crate) fn try_attach(common: &Common, request: &AttachRequest) -> Option<Att
 
 /// Returns the start if this node can determine it without waiting.
 fn known_start(common: &Common, relay: &Lease, request: &AttachRequest) -> Option<Resumed> {
-    match (request.since, request.min_position) {
+    let StartAt::Since(since) = request.since else {
+        return None;
+    };
+    match (since, request.min_position) {
         _ if request.ask_leader => None,
-        (Since::After(at), None) if request.since != Since::FIRST => relay.resume_from(at),
+        (Since::After(at), None) if since != Since::FIRST && common.relays.are_current() => {
+            relay.resume_from(at)
+        }
         // Injected: uses the head that this node knows, which may be stale.
         (Since::Latest, None) if bug("B13") => relay.resume_latest(),
         (Since::Latest, None) if !request.poll => common.reading.try_resume(&request.resume()),
@@ -120,8 +129,12 @@ pub(crate) async fn resume_from(
     common: &Common,
     request: &AttachRequest,
 ) -> Result<Resumed, Refusal> {
-    let resume = request.resume();
-    common.reading.resume_from(resume, request.wait).await
+    let (reading, resume, wait) = (&common.reading, request.resume(), request.wait);
+    match request.since {
+        StartAt::Since(_) => reading.resume_from(resume, wait).await,
+        // Boxed, so that other requests do not carry its state.
+        StartAt::Time(time_ms) => Box::pin(reading.resume_at_time(resume, wait, time_ms)).await,
+    }
 }
 
 /// Attaches several topics, and fails at the first refusal.

@@ -26,6 +26,7 @@ use super::locked::{AHEAD_TIMEOUT, DrainResult, SPARE_CURSOR_TOPICS, State, Sub}
 use super::pager::{PageWanted, Pager};
 use super::sink::{Counts, Source};
 use super::wire::{Flush, Wire};
+use crate::relay::reading::is_unreadable;
 use crate::relay::{Block, EdgeRun, LiveReader};
 use crate::state::EdgeState;
 
@@ -204,7 +205,7 @@ impl<W: Wire> Delivery<W> {
         let Some(sub) = state.subs.iter_mut().find(|sub| sub.id == want.sub) else {
             return;
         };
-        if sub.core.at() != want.after {
+        if sub.core.at() != want.read.after {
             return;
         }
         let page = match result {
@@ -213,12 +214,15 @@ impl<W: Wire> Delivery<W> {
                 drop(state);
                 return (self.on_lost)(want.sub, &refusal);
             }
-            Err(_) => {
-                (sub.fruitless, sub.ask_leader) = (true, true);
+            Err(Refusal { code, .. }) => {
+                // Retries alternate, because the leader may be the replica with the slow disk.
+                (sub.fruitless, sub.ask_leader) = (true, !want.read.leader);
+                sub.unreadable = is_unreadable(code).then_some(code);
                 return;
             }
         };
-        let after = page.gap.map_or(want.after, |gap| gap.to);
+        sub.unreadable = None;
+        let after = page.gap.map_or(want.read.after, |gap| gap.to);
         let run = Run {
             after,
             messages: page.messages.clone(),
@@ -229,7 +233,7 @@ impl<W: Wire> Delivery<W> {
                 (sub.fruitless, sub.ask_leader, sub.ahead_since) = (false, false, None);
             }
             // A replica may be behind, so the leader is asked next.
-            PageOutcome::Nothing => (sub.fruitless, sub.ask_leader) = (want.leader, true),
+            PageOutcome::Nothing => (sub.fruitless, sub.ask_leader) = (want.read.leader, true),
         }
     }
 
@@ -243,6 +247,11 @@ impl<W: Wire> Delivery<W> {
     /// Returns true if every subscription is up to date.
     pub(crate) fn is_at_head(&self) -> bool {
         self.state.lock().is_at_head()
+    }
+
+    /// See [`State::unreadable`].
+    pub(crate) fn unreadable(&self) -> Option<(TopicName, Code)> {
+        self.state.lock().unreadable()
     }
 
     /// Calls `take` and reads the positions under one lock, because relays may deliver more at any
@@ -383,6 +392,8 @@ impl<W: Wire> SessionOutput for Delivery<W> {
             ahead_since: None,
             ask_leader: false,
             fruitless: false,
+            unreadable: None,
+            deletion: resumed.into(),
         };
         // Most sessions have one topic, but a `Vec` would allocate room for four.
         if state.subs.is_empty() {

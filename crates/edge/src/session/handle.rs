@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
 
+use fanfare_core::grant::Grants;
 use fanfare_core::receipt::Refusal;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -106,6 +107,11 @@ impl<W: Wire> SessionHandle<W> {
     /// Sends an error that belongs to no command.
     pub fn send_error(&self, refusal: Refusal) {
         self.delivery.send(Event::Error { id: None, refusal });
+    }
+
+    /// Returns the session's grants, as of the last `hello` or `refresh` that it has processed.
+    pub fn grants(&self) -> Arc<Grants> {
+        Arc::clone(&self.stats.grants.lock())
     }
 
     /// Records that the client has sent something, which shows that it is alive.

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
+use fanfare_core::gap::LastDeletion;
 use fanfare_core::name::TopicName;
-use fanfare_core::relay::Follow as _;
 use fanfare_core::rule::Class;
 use fanfare_core::subscription::{Drained, Phase, Subscription};
 use fanfare_rpc::roster::SessionTopic;
 
 use super::backpressure::QueuedBytes;
 use super::pager::PageWanted;
-use super::sink::{Counts, Source, WireSink};
+use super::sink::{Counts, CurrentSource, Source, WireSink};
 use super::wire::{Flush, Target, Wire};
+use crate::relay::reading::PageRead;
 use crate::relay::{self, EdgeRun};
 
 /// A subscription that is ahead of its relay for this long asks the leader.
@@ -34,6 +36,10 @@ pub(super) struct Sub {
     pub(super) ask_leader: bool,
     /// True if the last page had nothing new, or failed.
     pub(super) fruitless: bool,
+    /// The error of the last page, if no replica was able to read it.
+    pub(super) unreadable: Option<Code>,
+    /// The topic's last deletion when the subscription began.
+    pub(super) deletion: LastDeletion,
 }
 
 impl Sub {
@@ -54,7 +60,7 @@ impl Sub {
         counts: &'a Counts,
     ) -> (
         &'a mut Subscription<Arc<EdgeRun>>,
-        &'a Source,
+        CurrentSource<'a>,
         WireSink<'a, W>,
     ) {
         let target = Target {
@@ -70,7 +76,8 @@ impl Sub {
             target,
             counts,
         };
-        (&mut self.core, &self.source, sink)
+        let source = CurrentSource(&self.source, self.deletion);
+        (&mut self.core, source, sink)
     }
 }
 
@@ -157,6 +164,18 @@ impl<W: Wire> State<W> {
         self.subs.iter().all(|sub| sub.core.phase() == Phase::Live)
     }
 
+    /// Returns a topic whose history is unreadable, and the error, if all other subscriptions are
+    /// up to date or unreadable too.
+    pub(super) fn unreadable(&self) -> Option<(TopicName, Code)> {
+        let mut found = None;
+        for sub in &self.subs {
+            if sub.core.phase() != Phase::Live {
+                found = Some((&sub.topic, sub.unreadable?));
+            }
+        }
+        found.map(|(topic, code)| (topic.clone(), code))
+    }
+
     /// Returns the number of messages not received yet. Live subscriptions are skipped, which
     /// avoids locking their relays.
     pub(super) fn lag(&self) -> u64 {
@@ -215,10 +234,10 @@ impl<W: Wire> State<W> {
         for (place, sub) in line.filter(|(_, sub)| sub.core.phase() == Phase::Behind) {
             let before = sub.core.at();
             let (core, source, mut sink) = sub.parts(wire, cursor, wants_cursor, counts);
-            let drained = core.drain(source, &mut sink);
+            let drained = core.drain(&source, &mut sink);
             let page = match drained {
                 Drained::Head | Drained::Idle | Drained::Wait { ahead: false } => {
-                    sub.ahead_since = None;
+                    (sub.ahead_since, sub.unreadable) = (None, None);
                     false
                 }
                 Drained::Blocked => {
@@ -238,9 +257,13 @@ impl<W: Wire> State<W> {
             if page && better {
                 wanted = Some(PageWanted {
                     sub: sub.id,
-                    topic: sub.topic.clone(),
-                    after: sub.core.at(),
-                    leader: sub.ask_leader || sub.core.policy().class == Class::Ephemeral,
+                    read: PageRead {
+                        topic: sub.topic.clone(),
+                        after: sub.core.at(),
+                        size: PageRead::RUN,
+                        leader: sub.ask_leader || sub.core.policy().class == Class::Ephemeral,
+                        deletion: sub.deletion,
+                    },
                     pause: sub.fruitless,
                 });
             }

@@ -5,14 +5,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use fanfare_core::gap::Page;
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Clock;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
-use crate::relay::reading::Reading;
+use crate::relay::reading::{PageRead, Reading};
 
 /// The delay before a page that had nothing new is requested again.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -21,10 +19,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PageWanted {
     pub(crate) sub: u64,
-    pub(crate) topic: TopicName,
-    pub(crate) after: Position,
-    /// True if only the leader may respond.
-    pub(crate) leader: bool,
+    pub(crate) read: PageRead,
     /// True if the last page had nothing new, or failed.
     pub(crate) pause: bool,
 }
@@ -58,7 +53,7 @@ impl Pager {
             if want.pause {
                 clock.sleep(RETRY_DELAY).await;
             }
-            let result = reading.page(&want.topic, want.after, want.leader).await;
+            let result = reading.page(&want.read).await;
             (want, result)
         };
         self.running = Some(page.boxed());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fanfare_core::gap::Gap;
+use fanfare_core::gap::{Gap, LastDeletion};
 use fanfare_core::position::Position;
 use fanfare_core::relay::{Follow, Next, Span};
 use fanfare_core::subscription::Sink;
@@ -20,20 +20,30 @@ pub(crate) enum Source {
     UpTo(Position),
 }
 
-impl Follow<Arc<EdgeRun>> for Source {
-    fn next(&self, at: Position) -> Next<Arc<EdgeRun>> {
-        match self {
-            Self::Relay(relay) => relay.next(at),
-            Self::UpTo(head) if at >= *head => Next::Head,
-            Self::UpTo(_) => Next::Below,
-        }
-    }
-
-    fn last(&self) -> Option<Position> {
+impl Source {
+    /// Returns the newest position, if it is known.
+    pub(super) fn last(&self) -> Option<Position> {
         match self {
             Self::Relay(relay) => Follow::last(&**relay),
             Self::UpTo(head) => Some(*head),
         }
+    }
+}
+
+/// A source as one subscription reads it: without the messages that were deleted before it began.
+pub(super) struct CurrentSource<'a>(pub(super) &'a Source, pub(super) LastDeletion);
+
+impl Follow<Arc<EdgeRun>> for CurrentSource<'_> {
+    fn next(&self, at: Position) -> Next<Arc<EdgeRun>> {
+        match self.0 {
+            Source::Relay(relay) => relay.next_after(at, self.1),
+            Source::UpTo(head) if at >= *head => Next::Head,
+            Source::UpTo(_) => Next::Below,
+        }
+    }
+
+    fn last(&self) -> Option<Position> {
+        self.0.last()
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use fanfare_core::grant::Rights;
+use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::name::TopicName;
 use fanfare_core::session::IoTimes;
 use parking_lot::Mutex;
@@ -41,6 +41,8 @@ pub(crate) struct SessionStats {
     /// The authenticated subject, and the session's slot among those of that subject.
     subject: Mutex<Option<Arc<str>>>,
     place: Mutex<SubjectSlot>,
+    /// The current grants, from which the transport learns how much the client may send.
+    pub(super) grants: Mutex<Arc<Grants>>,
     labels: Mutex<Labels>,
     heartbeat_ms: AtomicU64,
     /// When the client last sent something, by the monotonic clock.
@@ -77,6 +79,7 @@ impl SessionStats {
             opened: now,
             subject: Mutex::new(rights.subject.clone()),
             place: Mutex::default(),
+            grants: Mutex::new(Arc::clone(&rights.grants)),
             labels: Mutex::new(Labels {
                 name: opening
                     .name
@@ -87,9 +90,10 @@ impl SessionStats {
         }
     }
 
-    /// Updates the subject and the expiry.
+    /// Updates the subject, the grants and the expiry.
     pub(crate) fn set_rights(&self, rights: &Rights) {
         self.subject.lock().clone_from(&rights.subject);
+        self.grants.lock().clone_from(&rights.grants);
         let end = rights.expires_ms.unwrap_or(u64::MAX);
         self.expires_ms.store(end, Ordering::Relaxed);
         if rights.subject.is_some() {

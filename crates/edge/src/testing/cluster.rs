@@ -6,6 +6,7 @@
 mod admin;
 mod delivery;
 mod node;
+mod replicas;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,11 +28,11 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::rule::{Class, RuleLayer, RuleTable, Slow};
 use fanfare_core::shard::{
-    At, Batch, Command, Effects, Entry, Outcome, RuleChange, Secret, Shard, Toll, Unreadable,
+    At, Batch, Command, Effects, Entry, Outcome, Secret, Shard, Toll, Unreadable,
 };
 use fanfare_host::Tasks;
 use fanfare_rpc::peer::{Peer, Peers};
-use fanfare_rpc::topics::{TopicCommand, TopicRow};
+use fanfare_rpc::topics::{Preview, TopicCommand, TopicRow};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -89,6 +90,7 @@ struct Inner {
     mute: Vec<NodeId>,
     /// True if the next resume request panics.
     crashes: bool,
+    replicas: replicas::Replicas,
     /// The topics whose attachments get no response.
     ignored: Vec<TopicName>,
     tracker: Tasks,
@@ -329,7 +331,7 @@ impl Inner {
     fn place(&mut self, drafts: Vec<Draft>) -> Verdict {
         let topic = drafts[0].topic.clone();
         let batch = Batch {
-            wall_ms: 1_772_360_130_123,
+            wall_ms: 1_772_360_130_123 + self.replicas.later_ms,
             drafts,
         };
         let Outcome::Placed(outcomes) = self.apply(topic.shard(2), Command::Place(batch)) else {
@@ -347,7 +349,8 @@ impl Inner {
         let state = self.reads(node, shard)?;
         let resumed =
             state.resume_from(&request.topic, request.since, request.poll, self.lead.term);
-        let resumed = resumed.map_err(unread)?;
+        let mut resumed = resumed.map_err(unread)?;
+        resumed.last_deletion = self.replicas.last_deletion(&request.topic);
         if request.min_position.is_some_and(|min| resumed.head < min) {
             let refusal = Refusal::new(Code::NotReady, "below `min_position`");
             return Err(ReadError::Refused(refusal));
@@ -381,6 +384,7 @@ fn unread(why: Unreadable) -> ReadError {
     let code = match why {
         Unreadable::TopicNotFound => Code::TopicNotFound,
         Unreadable::Ephemeral | Unreadable::NotBegun => Code::NotReady,
+        Unreadable::NotLoaded | Unreadable::OnDisk => Code::Internal,
     };
     ReadError::Refused(Refusal::new(code, why.to_string()))
 }

@@ -5,6 +5,7 @@ use fanfare_core::testing::{retain, topic};
 use parking_lot::Mutex;
 
 use super::*;
+use crate::leader_call::LEADER_TIMEOUT;
 use crate::testing::{Fixture, LeaderBehavior, NODES};
 
 #[derive(Default)]
@@ -20,6 +21,10 @@ impl RuleProposer for Keeper {
         self.0.lock().retain(|have| *have != pattern);
         std::future::ready(Ok(())).boxed()
     }
+
+    fn set_defaults(&self, _: RuleLayer) -> Reply<()> {
+        std::future::ready(Ok(())).boxed()
+    }
 }
 
 /// Starts an edge, and returns its service and the record of the rules that it has proposed.
@@ -29,7 +34,10 @@ async fn start() -> (Fixture, Arc<dyn TopicAdmin>, Arc<Keeper>) {
         Some(_) => Err(Refusal::new(Code::Unauthenticated, "an unknown token")),
     };
     let (fixture, keeper) = (Fixture::start().await, Arc::<Keeper>::default());
-    let admin = fixture.edge.topic_admin(Arc::new(gate), keeper.clone());
+    let delete_gate = Arc::new(move |caller: &Caller, _: &TopicName| gate(caller));
+    let admin = fixture
+        .edge
+        .topic_admin(Arc::new(gate), delete_gate, keeper.clone());
     (fixture, admin, keeper)
 }
 
@@ -102,7 +110,7 @@ async fn rules_are_checked_against_the_budget_of_each_shard_and_then_kept() {
     let (fixture, admin, keeper) = start().await;
     fixture.view.send_modify(|view| {
         for node in Arc::make_mut(view).nodes.values_mut() {
-            node.history_budget = 1 << 20;
+            (node.history_budget, node.history_disk) = (1 << 20, 1 << 20);
         }
     });
     let bytes = |bytes| RuleLayer {

@@ -2,9 +2,12 @@
 
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::{Item, Page, Since};
-use fanfare_edge::fetch::{FetchRequest, FetchResult, FetchedTopic};
+use fanfare_core::seek::StartAt;
+use fanfare_edge::fetch::{
+    BackwardRequest, BackwardResult, FetchRequest, FetchResult, FetchedTopic,
+};
 use fanfare_edge::session::TopicStart;
-use fanfare_rpc::public::{Caller, History, HistoryPage, HistoryRequest, Reply};
+use fanfare_rpc::public::{Caller, History, HistoryPage, HistoryRange, HistoryRequest, Reply};
 
 use super::GrpcApi;
 
@@ -12,17 +15,35 @@ impl History for GrpcApi {
     fn page(&self, caller: Caller, request: HistoryRequest) -> Reply<HistoryPage> {
         self.reply(|api| async move {
             let principal = api.authenticate(&caller).await?;
+            let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
+            let from = match request.range {
+                HistoryRange::Earliest => Since::Earliest.into(),
+                HistoryRange::After(position) => Since::After(position).into(),
+                HistoryRange::Time(time_ms) => StartAt::Time(time_ms),
+                HistoryRange::Before(before) => {
+                    let request = BackwardRequest {
+                        topic: request.topic,
+                        before,
+                        limit,
+                        min_position: request.min_position,
+                        exact: true,
+                    };
+                    let result = api.edge.fetch_backward(&principal, &request).await?;
+                    return Ok(backward_page(result));
+                }
+            };
             let start = TopicStart {
                 topic: request.topic,
-                from: Some(request.after.map_or(Since::Earliest, Since::After)),
+                from: Some(from),
                 min_position: request.min_position,
             };
             let request = FetchRequest {
                 topics: vec![start],
-                limit: usize::try_from(request.limit).unwrap_or(usize::MAX),
+                limit,
                 wait: request.wait,
                 // The page reports the topic's current start, which only the leader knows.
                 exact: true,
+                ends_at_gap: true,
                 ..FetchRequest::default()
             };
             let result = api.edge.fetch(&principal, &request).await?;
@@ -31,7 +52,22 @@ impl History for GrpcApi {
     }
 }
 
-/// Converts the result of a fetch of exactly one topic.
+fn backward_page(BackwardResult { page, resumed }: BackwardResult) -> HistoryPage {
+    HistoryPage {
+        next: page.before,
+        more: page.more,
+        page: Page {
+            gap: None,
+            messages: page.messages,
+            head: resumed.head,
+            start: resumed.start,
+            last_deletion: resumed.last_deletion,
+            trimmed_wall_ms: None,
+        },
+    }
+}
+
+/// Converts the result of a fetch of exactly one topic, in which only the first item can be a gap.
 fn page(result: &FetchResult) -> HistoryPage {
     let FetchedTopic { topic, resumed } = &result.topics[0];
     let mut page = Page {
@@ -39,22 +75,19 @@ fn page(result: &FetchResult) -> HistoryPage {
         messages: Vec::new(),
         head: resumed.head,
         start: resumed.start,
+        last_deletion: resumed.last_deletion,
+        trimmed_wall_ms: None,
     };
-    let (mut next, mut more) = (resumed.begin(), result.more);
+    let (mut next, more) = (resumed.begin(), result.more);
     for (item, _) in &result.items {
         match item {
             Item::Message(_, message) => {
                 next = message.position;
                 page.messages.push(message.clone());
             }
-            Item::Gap(_, gap) if page.gap.is_none() && page.messages.is_empty() => {
+            Item::Gap(_, gap) => {
                 next = gap.to;
                 page.gap = Some(*gap);
-            }
-            // A page can have a gap only at its beginning, so this one starts the next page.
-            Item::Gap(..) => {
-                more = true;
-                break;
             }
         }
     }

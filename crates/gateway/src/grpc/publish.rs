@@ -27,8 +27,8 @@ use super::GrpcApi;
 const MAX_IN_A_ROW: usize = 64;
 
 impl Publisher for GrpcApi {
-    fn payload_limit(&self) -> u64 {
-        self.edge.publisher().payload_limit()
+    fn payload_limit(&self, topic: &TopicName, size: u64) -> u64 {
+        self.edge.publisher().payload_limit_for(topic, size)
     }
 
     fn publish(&self, caller: Caller, mut draft: Draft, timeout: Duration) -> Reply<Receipt> {

@@ -108,8 +108,12 @@ impl Origin {
         let headers = response.headers_mut();
         headers.insert(header::ALLOW, HeaderValue::from_static(allow));
         if matches!(self, Self::Allowed(_)) {
+            let methods = match allow.contains("DELETE") {
+                true => "DELETE",
+                false => METHODS,
+            };
             let rows = [
-                (header::ACCESS_CONTROL_ALLOW_METHODS, METHODS),
+                (header::ACCESS_CONTROL_ALLOW_METHODS, methods),
                 (header::ACCESS_CONTROL_MAX_AGE, "7200"),
                 (header::VARY, "Access-Control-Request-Headers"),
             ];

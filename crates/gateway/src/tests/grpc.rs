@@ -4,8 +4,8 @@ use fanfare_core::gap::{Answer, Since};
 use fanfare_core::presence::Join;
 use fanfare_rpc::items;
 use fanfare_rpc::public::{
-    Caller, Event, History as _, HistoryPage, HistoryRequest, Start, SubscribeRequest,
-    Subscriber as _,
+    Caller, Event, History as _, HistoryPage, HistoryRange, HistoryRequest, Start,
+    SubscribeRequest, Subscriber as _,
 };
 use tokio::sync::mpsc;
 
@@ -15,7 +15,7 @@ use super::*;
 pub(super) fn start(topic: &str, since: Option<Since>) -> Start {
     Start {
         topic: topic.parse().unwrap(),
-        since,
+        since: since.map(Into::into),
         min_position: None,
     }
 }
@@ -46,7 +46,7 @@ pub(super) fn request(topic: &str, after: Option<Position>) -> HistoryRequest {
     let topic = topic.parse().unwrap();
     HistoryRequest {
         topic,
-        after,
+        range: after.map_or(HistoryRange::Earliest, HistoryRange::After),
         limit: 10,
         min_position: None,
         wait: Duration::ZERO,

@@ -55,7 +55,7 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         return Ok(response);
     }
     let (principal, timeout) = check_request(&call).await?;
-    let limits = call.gateway().limits();
+    let limits = call.gateway().limits_for(&principal.rights.grants);
     // The channel holds every result and a final error, because over HTTP/1.1 the response is not
     // read before the request is complete.
     let (lines, responses) = mpsc::channel(limits.batch_lines.saturating_add(1));

@@ -56,8 +56,12 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         key: call.single_header(KEY)?,
         key_age: call.single_header(KEY_AGE)?,
     };
-    let limits = call.gateway().limits();
-    if content_length(&call.headers).is_some_and(|size| size > limits.payload as u64) {
+    let mut limits = call.gateway().limits();
+    let length = content_length(&call.headers);
+    let publisher = edge.publisher();
+    let limit = publisher.payload_limit_for(&query.topic, length.unwrap_or(u64::MAX));
+    limits.payload = usize::try_from(limit).unwrap_or(usize::MAX);
+    if length.is_some_and(|size| size > limit) {
         return Err(too_large(limits.payload).into());
     }
     let stream = edge.publish_stream(&principal);

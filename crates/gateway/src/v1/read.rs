@@ -3,6 +3,7 @@
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
+use fanfare_core::seek::StartAt;
 use fanfare_edge::auth::Principal;
 use fanfare_edge::session::{Mode, Precedence, SubscribeRequest, TopicStart};
 use fanfare_protocol::header::{LAST_EVENT_ID, last_event_id};
@@ -31,9 +32,9 @@ pub(super) async fn parse(
 
 /// Returns the query's topics. Those without a `from` start at `default`.
 pub(super) fn topics(query: &ReadQuery, default: Since) -> Vec<TopicStart> {
-    let start = |(topic, from): (&TopicName, Option<Since>)| TopicStart {
+    let start = |(topic, from): (&TopicName, Option<StartAt>)| TopicStart {
         topic: topic.clone(),
-        from: from.or(Some(default)),
+        from: from.or(Some(default.into())),
         min_position: query.min_position,
     };
     query.starts().map(start).collect()

@@ -5,12 +5,12 @@ use std::fmt::Display;
 
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::Since;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::presence::{Join, MemberId};
 use fanfare_core::receipt::Refusal;
+use fanfare_core::seek::StartAt;
 
 use super::draft;
 use super::fault::explain_bad_object;
@@ -21,7 +21,7 @@ use super::write::{
 use crate::field::{read_cursor, reader_topic, refused};
 use crate::limit::{Limits, MAX_ID};
 use crate::presence::member_data;
-use crate::query::{read_position, read_since};
+use crate::query::{read_position, read_start};
 use crate::secret::Secret;
 
 /// A frame from a client. A server parses cursors, but a client treats them as text (`C = String`).
@@ -79,7 +79,7 @@ pub struct Subscribe<C = Cursor> {
     pub topic: TopicName,
     /// Overrides `hello.cursor`. A position in either of them overrides `from`.
     pub cursor: Option<C>,
-    pub from: Option<Since>,
+    pub from: Option<StartAt>,
     pub min_position: Option<Position>,
 }
 
@@ -245,7 +245,7 @@ impl<C: Display> ClientFrame<C> {
                 put_begin(out, "subscribe", Some(subscribe.id));
                 put_string_field(out, "topic", subscribe.topic.as_str());
                 put_cursor_if(out, subscribe.cursor.as_ref());
-                put_unescaped_field_if(out, "from", subscribe.from);
+                put_unescaped_field_if(out, "from", subscribe.from.map(crate::start::format));
                 put_unescaped_field_if(out, "min_position", subscribe.min_position);
             }
             Self::Unsubscribe { id, topic } => {
@@ -317,7 +317,7 @@ fn read_subscribe(members: &mut Members<'_>, id: u64) -> Result<Subscribe, Refus
         id,
         topic,
         cursor,
-        from: from.map(|text| read_since(&text)).transpose()?,
+        from: from.map(|text| read_start(&text)).transpose()?,
         min_position: min_position
             .map(|text| read_position(&text, "min_position"))
             .transpose()?,

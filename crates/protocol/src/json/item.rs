@@ -200,7 +200,7 @@ pub enum Reason {
     /// Contains `None` for a limit that only a newer server has.
     Trimmed(Option<TrimmedBy>),
     Conflated,
-    /// A reason that a newer server has.
+    /// `deleted` (see [`Reason::is_deleted`]), or a reason that a newer server has.
     Other(String),
 }
 
@@ -218,6 +218,14 @@ impl fmt::Display for Reason {
 }
 
 impl Reason {
+    /// This reason has no variant, because programs match the enum exhaustively.
+    const DELETED: &str = "deleted";
+
+    /// Returns true if the gap replaces one message that was deleted.
+    pub fn is_deleted(&self) -> bool {
+        matches!(self, Self::Other(text) if text == Self::DELETED)
+    }
+
     fn read(text: &str, by: Option<&str>) -> Self {
         match text {
             "data_loss" => Self::DataLoss,
@@ -238,6 +246,7 @@ impl From<GapReason> for Reason {
             GapReason::PositionAhead => Self::PositionAhead,
             GapReason::Trimmed(by) => Self::Trimmed(Some(by)),
             GapReason::Conflated => Self::Conflated,
+            GapReason::Deleted => Self::Other(Self::DELETED.to_owned()),
         }
     }
 }

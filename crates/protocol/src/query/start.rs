@@ -1,16 +1,16 @@
 //! The `from` parameter, which is given once for all topics, or once for each in the order of
 //! `topic`.
 
-use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
+use fanfare_core::seek::StartAt;
 
 use super::ReadQuery;
 use crate::field::refused;
 
 impl ReadQuery {
     /// Returns the topics in the order given, each with its `from`.
-    pub fn starts(&self) -> impl Iterator<Item = (&TopicName, Option<Since>)> {
+    pub fn starts(&self) -> impl Iterator<Item = (&TopicName, Option<StartAt>)> {
         let of = |place: usize| match &*self.from {
             [all] => Some(*all),
             each => each.get(place).copied(),
@@ -21,7 +21,7 @@ impl ReadQuery {
 }
 
 /// Refuses values of `from` that cannot be matched to topics.
-pub(super) fn check(topics: &[TopicName], from: &[Since]) -> Result<(), Refusal> {
+pub(super) fn check(topics: &[TopicName], from: &[StartAt]) -> Result<(), Refusal> {
     let why = match (topics.len(), from) {
         (0, [_, ..]) => "can only be used with `topic`: each `subscribe` has its own",
         (2.., [one]) if one.position().is_some() => {

@@ -25,7 +25,7 @@ fn every_poll_parameter_is_parsed() {
     ));
     assert_eq!(query.topics[0].as_str(), "news");
     assert_eq!(query.cursor, Some(C42.parse().unwrap()));
-    assert_eq!(query.from, [Since::Latest]);
+    assert_eq!(query.from, [Since::Latest.into()]);
     assert_eq!(query.min_position, Some(Position::new(7, 45)));
     assert_eq!((query.format, query.limit), (BodyFormat::Html, 1_000));
     assert_eq!(query.wait, Duration::from_secs(50));
@@ -192,7 +192,7 @@ fn each_topic_may_have_its_own_start_position() {
         let query = read(Poll);
         assert!(routes.iter().all(|route| route.from == query.from));
         let starts = query.starts();
-        let text = |from: Since| from.to_string();
+        let text = crate::start::format;
         starts
             .map(|(topic, from)| format!("{topic} {}", from.map_or("-".to_owned(), text)))
             .collect::<Vec<_>>()

@@ -268,7 +268,7 @@ fn frames_of_clients() {
     assert!(matches!(read("hello"), ClientFrame::Hello(hello)
         if hello.heartbeat_ms == Some(20_000) && hello.cursors && hello.client.is_some()));
     assert!(matches!(read("subscribe"), ClientFrame::Subscribe(request)
-        if request.from == Some(Since::Last(3)) && request.min_position == Some(Position::new(7, 41))));
+        if request.from == Some(Since::Last(3).into()) && request.min_position == Some(Position::new(7, 41))));
     assert!(matches!(
         read("unsubscribe"),
         ClientFrame::Unsubscribe { id: 3, .. }

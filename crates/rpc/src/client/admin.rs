@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use fanfare_core::id::ShardId;
 use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::Epoch;
-use fanfare_core::rule::{PatternRules, RuleLayer};
+use fanfare_core::position::{Epoch, Position};
+use fanfare_core::rule::{PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{RuleChange, Toll};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -24,6 +24,7 @@ use crate::received::{CallError, Overview, Survey};
 use crate::roster::{
     ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsAsked, SessionsPage, Target,
 };
+use crate::storage::ScrubStatus;
 use crate::topics::TopicRow;
 
 /// The timeout for a repair. The server reads a whole copy before it responds.
@@ -129,6 +130,22 @@ impl PublicClient {
         self.response(self.topics().delete(call)).await.map(drop)
     }
 
+    /// Deletes messages of a topic, and returns how many were newly deleted.
+    pub async fn delete_messages(
+        &self,
+        topic: &TopicName,
+        positions: &[Position],
+        announce: bool,
+    ) -> Result<u64, CallError> {
+        let call = self.admin_request(pb::DeleteMessageRequest {
+            topic: topic.as_str().to_owned(),
+            positions: positions.iter().copied().map(Into::into).collect(),
+            announce,
+        });
+        let response = self.response(self.topics().delete_message(call)).await?;
+        Ok(response.deleted)
+    }
+
     /// Changes a topic's own rules. With `whole`, replaces all of them, and otherwise only those
     /// that are set in `rules`.
     pub async fn set_rules(
@@ -175,6 +192,28 @@ impl PublicClient {
     pub async fn rules(&self) -> Result<Vec<(TopicPattern, PatternRules)>, CallError> {
         let call = self.admin_request(pb::ListRulesRequest {});
         self.decoded(self.topics().list_rules(call)).await
+    }
+
+    /// Returns the rules of a durable topic for which no pattern sets any.
+    pub async fn defaults(&self) -> Result<Rules, CallError> {
+        let call = self.admin_request(pb::GetDefaultsRequest {});
+        self.decoded(self.topics().get_defaults(call)).await
+    }
+
+    /// Changes those defaults that are set in `rules`, and returns all of them.
+    pub async fn set_defaults(&self, rules: RuleLayer) -> Result<Rules, CallError> {
+        let rules = Some(rules.into());
+        let call = self.admin_request(pb::SetDefaultsRequest { rules });
+        self.decoded(self.topics().set_defaults(call)).await
+    }
+
+    /// Returns the impact of [`set_defaults`](Self::set_defaults) without applying it.
+    pub async fn weigh_defaults(&self, rules: RuleLayer) -> Result<Toll, CallError> {
+        use pb::weigh_rules_request::Change;
+        let rules = Some(rules.into());
+        let change = Some(Change::Defaults(pb::SetDefaultsRequest { rules }));
+        let call = self.admin_request(pb::WeighRulesRequest { change });
+        self.decoded(self.topics().weigh_rules(call)).await
     }
 
     /// Returns the cluster as the node sees it.
@@ -283,6 +322,27 @@ impl PublicClient {
             }
         };
         Ok(repair(response, shard)?)
+    }
+
+    /// Gives up the unreadable messages of a shard that the node leads, and returns the number of
+    /// affected topics.
+    pub async fn accept_damage(&self, ShardId(shard): ShardId) -> Result<u64, CallError> {
+        let mut call = self.request(pb::AcceptDamageRequest { shard });
+        call.set_timeout(REPAIR_TIMEOUT);
+        let response = await_response(REPAIR_TIMEOUT, self.cluster().accept_damage(call)).await;
+        Ok(response?.topics)
+    }
+
+    /// Requests a scrub of the node's replicas.
+    pub async fn start_scrub(&self) -> Result<ScrubStatus, CallError> {
+        let call = self.admin_request(pb::StartScrubRequest {});
+        self.decoded(self.cluster().start_scrub(call)).await
+    }
+
+    /// Returns the progress of the node's requested scrubs.
+    pub async fn scrub_status(&self) -> Result<ScrubStatus, CallError> {
+        let call = self.admin_request(pb::GetScrubRequest {});
+        self.decoded(self.cluster().get_scrub(call)).await
     }
 
     /// Returns the positions of the given topics. Topics that do not exist are omitted.

@@ -12,7 +12,7 @@ use fanfare_core::link::{
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_core::shard::Toll;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
@@ -21,7 +21,7 @@ use crate::convert::Malformed;
 use crate::convert::shard_topics::weigh_to_pb;
 use crate::pb::peer as pb;
 use crate::peer::{Peer, Read};
-use crate::topics::{TopicCommand, TopicRow};
+use crate::topics::{Deletion, Preview, TopicCommand, TopicRow};
 
 use super::failure::Failure;
 use super::link::{self, LINK_QUEUE};
@@ -181,10 +181,7 @@ impl Peer for Remote {
             response.unwrap_or_else(|failure| {
                 remote.log("topics", &failure);
                 Err(match changes && !failure.is_definite() {
-                    true => ReadError::Refused(Refusal {
-                        outcome: Outcome::Unknown,
-                        ..Refusal::new(Code::OutcomeUnknown, "the shard's leader did not respond")
-                    }),
+                    true => outcome_unknown(),
                     false => no_known_leader(),
                 })
             })
@@ -192,10 +189,35 @@ impl Peer for Remote {
         .boxed()
     }
 
-    fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll> {
+    fn delete_messages(&self, shard: ShardId, deletion: Deletion) -> Read<u64> {
+        let (remote, within) = (self.clone(), self.dialer.settings.long_timeout);
+        async move {
+            let send = async |to: Self, call| to.links().delete_messages(call).await;
+            let raw = remote.call((shard, deletion).into(), within, send).await;
+            let response = raw.and_then(|raw| Ok(raw.try_into()?));
+            response.unwrap_or_else(|failure| {
+                remote.log("delete_messages", &failure);
+                Err(match failure.is_definite() {
+                    true => no_known_leader(),
+                    false => outcome_unknown(),
+                })
+            })
+        }
+        .boxed()
+    }
+
+    fn weigh(&self, shard: ShardId, change: Preview) -> Read<Toll> {
         let send = async |to: Self, call| to.links().weigh(call).await;
         self.read("weigh", weigh_to_pb(shard, &change), send)
     }
+}
+
+/// Returns the error for a change that the leader may have received.
+fn outcome_unknown() -> ReadError {
+    ReadError::Refused(Refusal {
+        outcome: Outcome::Unknown,
+        ..Refusal::new(Code::OutcomeUnknown, "the shard's leader did not respond")
+    })
 }
 
 /// Returns a redirect that names no leader, for a node that did not respond.

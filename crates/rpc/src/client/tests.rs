@@ -16,7 +16,7 @@ use fanfare_core::message::{Draft, Message};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::Copy;
-use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_core::shard::Toll;
 use fanfare_core::testing::{self, draft, publish_request};
 use fanfare_core::view::{Command, NodeState, Outcome, View};
 use fanfare_host::{Connector, TcpConnector};
@@ -38,7 +38,7 @@ use crate::server::{PeerServices, peer_routes};
 use crate::testing::{
     LocalState, Served, identity, local_state, node_info, nowhere, serve, silent, view,
 };
-use crate::topics::{TopicCommand, TopicRow};
+use crate::topics::{Preview, TopicCommand, TopicRow};
 
 mod heartbeats;
 mod links;
@@ -152,6 +152,8 @@ impl Peer for Script {
             messages,
             head: Position::new(7, 5),
             start: Position::new(7, 1),
+            last_deletion: 0,
+            trimmed_wall_ms: None,
         };
         std::future::ready(Ok(page)).boxed()
     }
@@ -173,7 +175,7 @@ impl Peer for Script {
         .boxed()
     }
 
-    fn weigh(&self, _shard: ShardId, _change: RuleChange) -> Read<Toll> {
+    fn weigh(&self, _shard: ShardId, _change: Preview) -> Read<Toll> {
         std::future::ready(Ok(Toll::default())).boxed()
     }
 }

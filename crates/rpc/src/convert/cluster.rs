@@ -39,6 +39,7 @@ impl From<ClusterStatus> for pb::ClusterView {
             metadata,
             remarks,
             edges,
+            storage,
         } = status;
         let voters = meta_voters(&view);
         let node = |row: &Node| NodeOverview {
@@ -74,6 +75,7 @@ impl From<ClusterStatus> for pb::ClusterView {
                 why_not: not_ready.map_or_else(String::new, |why| why.to_string()),
             }),
             metadata: Some(metadata.into()),
+            storage: storage.map(Into::into),
             remarks,
         }
     }

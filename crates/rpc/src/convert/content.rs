@@ -276,6 +276,7 @@ impl Wire<pb::RuleTable> for RuleTable {
                 .patterns()
                 .map(|(pattern, rules)| rule_to_pb(pattern, &rules))
                 .collect(),
+            defaults: (self.defaults != RuleLayer::default()).then(|| (&self.defaults).into()),
         }
     }
 
@@ -285,11 +286,13 @@ impl Wire<pb::RuleTable> for RuleTable {
             explicit,
             max_topics,
             rules,
+            defaults,
         } = raw;
         let mut table = Self::default();
         table.version = version;
         table.create = Wire::from_wire(explicit)?;
         table.max_topics = max_topics;
+        table.defaults = defaults.unwrap_or_default().try_into()?;
         for (at, raw) in rules.into_iter().enumerate() {
             let (pattern, rules) = rule(raw)?;
             if !table.put(pattern, rules) {
@@ -309,6 +312,8 @@ pub(crate) fn rule_to_pb(pattern: &TopicPattern, rules: &PatternRules) -> pb::Ru
         pattern: pattern.as_str().to_owned(),
         rules: Some((&rules.rules).into()),
         forget_after_ns,
+        retain_last: rules.retain_last,
+        max_payload: rules.max_payload,
     }
 }
 
@@ -317,9 +322,13 @@ pub(crate) fn rule(raw: pb::Rule) -> Result<(TopicPattern, PatternRules), Malfor
         pattern: which,
         rules,
         forget_after_ns,
+        retain_last,
+        max_payload,
     } = raw;
     let after = forget_after_ns.map(Duration::from_nanos);
-    let rules = PatternRules::new(rules.unwrap_or_default().try_into()?, after);
+    let mut rules = PatternRules::new(rules.unwrap_or_default().try_into()?, after);
+    rules.retain_last = retain_last;
+    rules.max_payload = max_payload;
     Ok((pattern(&which, "pattern")?, rules))
 }
 

@@ -135,6 +135,7 @@ pub(crate) fn relayed_status(survey: Survey, view: Arc<View>, node: NodeId) -> C
     };
     let ahead = storage().filter_map(|row| Some((row.id, row.clock_ahead_ms?)));
     ClusterStatus {
+        storage: None,
         view,
         shards: survey.overview.shards.iter().map(shard).collect(),
         alive: those(|row| row.alive),

@@ -1,5 +1,5 @@
-//! Golden tests for the membership, publish and delivery messages of format version 1. Nodes of two
-//! releases can share a cluster, so the encoding must stay the same byte for byte.
+//! Golden tests for the membership, publish and delivery messages of each format version. Nodes of
+//! two releases can share a cluster, so the encoding must stay the same byte for byte.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,29 +8,31 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::code::Code;
-use fanfare_core::gap::Policy;
+use fanfare_core::gap::{Answer, Gap, GapReason, Page, Policy, Resumed};
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::link::{
     Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, Live, PublishReply,
-    PublishRequest, Redirect, Run, Verdict,
+    PublishRequest, ReadError, Redirect, Run, Verdict,
 };
 use fanfare_core::message::{Ack, Content, Draft, Key, Message, Meta};
 use fanfare_core::placement;
-use fanfare_core::position::Position;
+use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::rule::{Class, Rules};
+use fanfare_core::testing::{resumed, retain, topic};
 use fanfare_core::view::{Bootstrap, Command, NewNode, Outcome, Replica, View};
 use fanfare_host::golden::{self, Values};
 use prost::Message as _;
 
 use super::testing::round_trip;
-use super::{link, membership};
+use super::{link, membership, shard_topics};
 use crate::members::{Adopt, AdoptError, Envelope, JoinError, ProposeError};
 use crate::pb::peer as pb;
 use crate::testing::{addresses, heartbeat, node_info};
+use crate::topics::{Deletion, Preview};
 
 fn values(file: &str, now: &Values) -> Values {
-    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1");
+    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     golden::values(&dir.join(file), now)
 }
 
@@ -112,7 +114,7 @@ fn membership_messages_keep_their_encoding() {
         ("propose_done", response(done)),
         ("propose_elsewhere", response(elsewhere)),
     ]);
-    let old = values("members.txt", &now);
+    let old = values("v1/members.txt", &now);
     assert_eq!(old, now);
     let decoded = membership::propose(decode_old(&old, "propose"));
     assert_eq!(decoded, Ok((envelope(), proposed(), WITHIN)));
@@ -207,6 +209,7 @@ fn leader_message() -> Vec<(&'static str, LeaderMessage)> {
         exists: true,
         policy: Policy::from(&Rules::default()),
         live: Live::Yes(run.clone()),
+        last_deletion: 0,
     };
     let digest = LeaderMessage::Digest {
         shard: ShardId(2),
@@ -238,11 +241,73 @@ fn link_messages_keep_their_encoding() {
         now.push((name, round_trip::<pb::LeaderWord, _>(message)));
     }
     let now = all(now);
-    let old = values("links.txt", &now);
+    let old = values("v1/links.txt", &now);
     assert_eq!(old, now);
     let draft = link::request(
         decode_old(&old, "draft"),
         &mut super::content::MetaCache::default(),
     );
     assert_eq!(draft, Ok(request()));
+}
+
+#[test]
+fn the_messages_of_level_9_keep_their_encoding() {
+    let mut beat = heartbeat();
+    beat.free_bytes = Some(15);
+    (beat.replicas[0].bytes, beat.replicas[0].damaged) = (14, true);
+    let deletion = Deletion {
+        topic: topic("news"),
+        epoch: Epoch(7),
+        offsets: vec![Offset(3), Offset(41)],
+        announce: true,
+    };
+    let (before, head) = (Position::new(7, 40), Position::new(7, 42));
+    let page = Page {
+        gap: Some(Gap {
+            missed: Some(1),
+            ..Gap::new(GapReason::Deleted, before, before.next())
+        }),
+        messages: Vec::new(),
+        head,
+        start: Position::new(7, 1),
+        last_deletion: 90,
+        trimmed_wall_ms: Some(1_772_360_130_123),
+    };
+    let resumed = Resumed {
+        last_deletion: 90,
+        ..resumed(Answer::Latest, head)
+    };
+    let attached = LeaderMessage::Attached(Attached {
+        id: AttachId(1),
+        term: Term(9),
+        head,
+        start: Position::new(7, 1),
+        exists: true,
+        policy: Policy::default(),
+        live: Live::No,
+        last_deletion: 90,
+    });
+    let preview = shard_topics::weigh_to_pb(ShardId(2), &Preview::Defaults(retain(5)));
+    let now = all(vec![
+        ("attached", round_trip::<pb::LeaderWord, _>(attached)),
+        ("beat", round_trip::<pb::Beat, _>(beat)),
+        (
+            "deletion",
+            round_trip::<pb::DeletionRequest, _>((ShardId(2), deletion)),
+        ),
+        (
+            "deletion_done",
+            round_trip::<pb::DeletionAnswer, Result<u64, ReadError>>(Ok(2)),
+        ),
+        (
+            "page",
+            round_trip::<pb::PageAnswer, Result<Page, ReadError>>(Ok(page)),
+        ),
+        ("preview_defaults", preview.encode_to_vec()),
+        (
+            "resumed",
+            round_trip::<pb::StandResult, Result<Resumed, ReadError>>(Ok(resumed)),
+        ),
+    ]);
+    assert_eq!(values("v9/links.txt", &now), now);
 }

@@ -13,17 +13,19 @@ use crate::pb::peer::replica_status::{Behind, Mark as Marked, Voters};
 wire! {
     Heartbeat as {
         generation, view, leader, replicas, full, hand_over, sync: sync_us, reach, rules, store_gone, version, wall_ms, renewals,
-        access, view_hash
+        access, view_hash, free_bytes
     } = pb::Beat {
         generation, view, leader, replicas in Bounded, full, hand_over, sync_us in Micros, reach, rules, store_gone, version,
-        wall_ms, renewals, access, view_hash
+        wall_ms, renewals, access, view_hash, free_bytes
     }
     HandOver = pb::HandOver { shard, term, successor }
     ViewHash = pb::ViewHash { version, crc }
     Reach = pb::Reach { led, informed }
     ReplicaStatus as {
-        shard, replica, term, leads, applied, behind, checksums: StateChecksums { marks, unlike }, voters
-    } = pb::ReplicaStatus { shard, replica, term, leads, applied, behind, marks, unlike, voters }
+        shard, replica, term, leads, applied, behind, checksums: StateChecksums { marks, unlike }, voters, bytes, damaged
+    } = pb::ReplicaStatus {
+        shard, replica, term, leads, applied, behind, marks, unlike, voters, bytes, damaged
+    }
     // The number of entries by which a replica lags.
     (ReplicaId, u64) as (replica, entries) = Behind { replica, entries }
     Mark = Marked { index, chain }

@@ -5,12 +5,15 @@ use std::time::Duration;
 use fanfare_core::gap::Page;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
+use fanfare_core::seek::Before;
 
 use super::message::{gap_to_pb, message_to_pb, stream_position};
-use super::session::after_or_first;
+use super::session::{after_or_first, conflicts, is_unset, only_true};
+use super::time::{requested_time, time_to_pb};
 use super::{Malformed, topic};
 use crate::pb::v1 as pb;
-use crate::public::{HistoryPage, HistoryRequest};
+use crate::pb::v1::page_request::Backward;
+use crate::public::{HistoryPage, HistoryRange, HistoryRequest};
 
 const DEFAULT_LIMIT: u32 = 100;
 const MAX_LIMIT: u32 = 1_000;
@@ -27,16 +30,32 @@ impl TryFrom<pb::PageRequest> for HistoryRequest {
             min_position,
             wait_ms,
             first,
+            time,
+            backward,
         } = request;
         if wait_ms > MAX_WAIT_MS {
             return Err(Malformed::new("wait_ms", "must be at most 50000 ms"));
         }
+        let topic = topic(&name, "topic")?;
+        let has_position = first || after.is_some_and(|after| !is_unset(after));
+        let range = match (backward, time, after) {
+            (Some(_), ..) if has_position || time.is_some() => return Err(conflicts("before")),
+            (Some(_), ..) if wait_ms > 0 => {
+                return Err(Malformed::new(
+                    "wait_ms",
+                    "must be 0 when reading backwards",
+                ));
+            }
+            (Some(backward), ..) => HistoryRange::Before(before(backward)?),
+            (None, Some(_), _) if has_position => return Err(conflicts("time")),
+            (None, Some(time), _) => HistoryRange::Time(requested_time(time, "time")?),
+            (None, None, Some(after)) => HistoryRange::After(after_or_first(after, first)?),
+            (None, None, None) if first => HistoryRange::After(Position::NONE),
+            (None, None, None) => HistoryRange::Earliest,
+        };
         Ok(Self {
-            topic: topic(&name, "topic")?,
-            after: match after {
-                Some(after) => Some(after_or_first(after, first)?),
-                None => first.then_some(Position::NONE),
-            },
+            topic,
+            range,
             limit: page_limit(limit, "limit")?,
             min_position: min_position
                 .map(|p| stream_position(p, "min_position"))
@@ -46,22 +65,44 @@ impl TryFrom<pb::PageRequest> for HistoryRequest {
     }
 }
 
+fn before(backward: Backward) -> Result<Before, Malformed> {
+    match backward {
+        Backward::Before(position) => stream_position(position, "before").map(Before::Position),
+        Backward::BeforeTime(time) => requested_time(time, "before_time").map(Before::Time),
+        Backward::Newest(true) => Ok(Before::End),
+        Backward::Newest(false) => Err(only_true("newest")),
+    }
+}
+
 impl From<HistoryRequest> for pb::PageRequest {
     fn from(request: HistoryRequest) -> Self {
         let HistoryRequest {
             topic,
-            after,
+            range,
             limit,
             min_position,
             wait,
         } = request;
+        let backward = |before| match before {
+            Before::End => Backward::Newest(true),
+            Before::Position(position) => Backward::Before(position.into()),
+            Before::Time(wall_ms) => Backward::BeforeTime(time_to_pb(wall_ms)),
+        };
+        let (after, time, backward) = match range {
+            HistoryRange::Earliest => (None, None, None),
+            HistoryRange::After(after) => (Some(after), None, None),
+            HistoryRange::Time(wall_ms) => (Some(Position::NONE), Some(time_to_pb(wall_ms)), None),
+            HistoryRange::Before(before) => (Some(Position::NONE), None, Some(backward(before))),
+        };
         Self {
             topic: topic.as_str().to_owned(),
             after: after.map(Into::into),
             limit,
             min_position: min_position.map(Into::into),
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
-            first: after == Some(Position::NONE),
+            first: range == HistoryRange::After(Position::NONE),
+            time,
+            backward,
         }
     }
 }
@@ -84,6 +125,7 @@ pub(crate) fn page_to_pb(topic: &TopicName, page: &HistoryPage) -> pb::PageRespo
                 messages,
                 head,
                 start,
+                ..
             },
         next,
         more,

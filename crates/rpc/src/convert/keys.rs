@@ -12,11 +12,11 @@ use crate::pb::v1 as pb;
 
 wire! {
     KeyRow = pb::ApiKey {
-        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, admin, made_ms, expires_ms
+        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, delete in Unindexed, admin, made_ms, expires_ms
     }
     Vec<KeyRow> as keys = pb::ListKeysResponse { keys }
-    NewKey as { name, subscribe, publish, history, presence, admin, lifetime: lifetime_ms } = pb::CreateKeyRequest {
-        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, admin, lifetime_ms in Lifetime
+    NewKey as { name, subscribe, publish, history, presence, delete, admin, lifetime: lifetime_ms } = pb::CreateKeyRequest {
+        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, delete in Unindexed, admin, lifetime_ms in Lifetime
     }
     MadeKey as { text: key, row: made } = pb::CreateKeyResponse { key, made in Required }
     // The cutoff for revoked tokens, in Unix milliseconds.
@@ -51,6 +51,7 @@ impl From<&ApiKey> for KeyRow {
             publish,
             history,
             presence,
+            delete,
             member_data: _,
             admin,
             open: _,
@@ -61,6 +62,7 @@ impl From<&ApiKey> for KeyRow {
             publish: publish.clone(),
             history: history.clone(),
             presence: presence.clone(),
+            delete: delete.clone(),
             admin: *admin,
             made_ms: *made_ms,
             expires_ms: *expires_ms,

@@ -62,7 +62,7 @@ wire! {
     Vec<AttachId> as ids = edge_word::Detaches { ids }
     Attach = pb::Attach { id, shard, topic, after }
 
-    Attached = pb::Attached { id, term, head, start, exists, policy in Required, live }
+    Attached = pb::Attached { id, term, head, start, exists, policy in Required, live, last_deletion }
     Run = pb::Run { after, messages }
     Policy as { class, slow: conflate, slow_lag, html: html_verbatim }
         = pb::Policy { class, conflate, slow_lag, html_verbatim }

@@ -12,6 +12,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::receipt::Receipt;
 
+use super::time::time_to_pb;
 use super::wire::{Wire, wire};
 use super::{Malformed, required, topic};
 use crate::pb::v1 as pb;
@@ -27,9 +28,15 @@ pub(crate) fn stream_position(
     Ok(raw.into())
 }
 
-/// Decodes a draft and checks it against the protocol's limits. `payload_limit` is in bytes.
-pub(crate) fn draft(raw: pb::Draft, payload_limit: u64) -> Result<Draft, Malformed> {
-    next_draft(topic(&raw.topic, "topic")?, raw, payload_limit, &mut None)
+/// Decodes a draft and checks it against the protocol's limits. `payload_limit` returns the limit
+/// for a topic and the size of a payload, in bytes.
+pub(crate) fn draft(
+    raw: pb::Draft,
+    payload_limit: impl FnOnce(&TopicName, u64) -> u64,
+) -> Result<Draft, Malformed> {
+    let name = topic(&raw.topic, "topic")?;
+    let limit = payload_limit(&name, raw.payload.len() as u64);
+    next_draft(name, raw, limit, &mut None)
 }
 
 /// Like [`draft`], for a draft of a stream whose topic is already parsed. It shares the metadata of
@@ -220,10 +227,7 @@ pub(crate) fn message_to_pb(topic: &TopicName, message: &Message) -> pb::Message
     pb::Message {
         topic: topic.as_str().to_owned(),
         position: Some((*position).into()),
-        time: Some(prost_types::Timestamp {
-            seconds: i64::try_from(wall_ms / 1000).unwrap_or(i64::MAX),
-            nanos: (wall_ms % 1000) as i32 * 1_000_000,
-        }),
+        time: Some(time_to_pb(*wall_ms)),
         event: event.as_ref().map_or("", |e| e.as_str()).to_owned(),
         tags: tag_map(tags),
         content_type: content_type.as_str().to_owned(),
@@ -283,6 +287,7 @@ pub(crate) fn gap_to_pb(topic: &TopicName, gap: &Gap) -> pb::Gap {
         GapReason::PositionAhead => (pb::GapReason::PositionAhead, None),
         GapReason::Trimmed(by) => (pb::GapReason::Trimmed, Some(by)),
         GapReason::Conflated => (pb::GapReason::Conflated, None),
+        GapReason::Deleted => (pb::GapReason::Deleted, None),
     };
     pb::Gap {
         topic: topic.as_str().to_owned(),

@@ -23,9 +23,11 @@ pub(crate) mod repair;
 pub(crate) mod roster;
 pub(crate) mod session;
 pub(crate) mod shard_topics;
+mod storage;
 pub mod stored;
 #[cfg(test)]
 mod testing;
+mod time;
 pub(crate) mod topics;
 mod view_refusal;
 pub(crate) mod wire;

@@ -11,13 +11,15 @@ wire! {
     ResumeRequest = pb::StandRequest { topic, since, poll, min_position }
     Since as since = pb::Since { since in Required }
     Result<Resumed, ReadError> as result = pb::StandResult { result in Required }
-    Resumed = pb::Standing { answer in Required, start, head, exists, policy in Required, term }
+    Resumed = pb::Standing {
+        answer in Required, start, head, exists, policy in Required, term, last_deletion
+    }
     Gap = pb::Gap { reason, from, to, missed }
     ReadError as why = pb::NoRead { why in Required }
 
     PageRequest = pb::PageRequest { shard, topic, after, limit, bytes, leader }
     Result<Page, ReadError> as result = pb::PageAnswer { result in Required }
-    Page = pb::Page { gap, messages, head, start }
+    Page = pb::Page { gap, messages, head, start, last_deletion, trimmed_wall_ms }
 }
 
 wire_oneof! {
@@ -32,7 +34,7 @@ wire_inner! { required: Since = pb::Since }
 
 wire_names! {
     GapReason = pb::gap::Reason {
-        DataLoss, EpochChanged, PositionAhead, Conflated;
+        DataLoss, EpochChanged, PositionAhead, Conflated, Deleted;
         Trimmed(TrimmedBy::Age) = TrimmedAge,
         Trimmed(TrimmedBy::Count) = TrimmedCount,
         Trimmed(TrimmedBy::Bytes) = TrimmedBytes,

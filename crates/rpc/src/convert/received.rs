@@ -166,6 +166,7 @@ impl TryFrom<pb::Gap> for GrpcGap {
             Ok(pb::GapReason::Conflated) => GrpcReason::Known(GapReason::Conflated),
             Ok(pb::GapReason::PositionAhead) => GrpcReason::Known(GapReason::PositionAhead),
             Ok(pb::GapReason::DataLoss) => GrpcReason::Known(GapReason::DataLoss),
+            Ok(pb::GapReason::Deleted) => GrpcReason::Known(GapReason::Deleted),
             Ok(pb::GapReason::Unspecified) | Err(_) => GrpcReason::Other(reason),
         };
         Ok(Self {
@@ -239,6 +240,7 @@ impl TryFrom<pb::ClusterView> for Survey {
             metadata,
             remarks,
             edge_nodes,
+            storage,
         } = view;
         let mut nodes: Vec<NodeOverview> = Wire::from_field(nodes, "nodes")?;
         nodes.extend(Vec::<NodeOverview>::from_field(edge_nodes, "edge_nodes")?);
@@ -257,6 +259,9 @@ impl TryFrom<pb::ClusterView> for Survey {
             survey.readiness.insert(node, Wire::from_wire(why_not)?);
             survey.views.insert(node, version);
             survey.remarks.insert(node, remarks);
+            if let Some(storage) = storage {
+                survey.storage.insert(node, storage.try_into()?);
+            }
         }
         Ok(survey)
     }

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use fanfare_core::gap::{Answer, Since};
 use fanfare_core::position::Position;
+use fanfare_core::seek::StartAt;
 
 use super::message::stream_position;
+use super::time::{requested_time, time_to_pb};
 use super::wire::{Wire, wire};
 use super::{Malformed, topic};
 use crate::codec::EncodedResponse;
@@ -84,12 +86,16 @@ impl TryFrom<pb::Start> for Start {
             at,
             min_position,
             first,
+            time,
         }: pb::Start,
     ) -> Result<Self, Malformed> {
         let since = match at {
+            Some(pb::start::At::After(after)) if time.is_some() && is_unset(after) => {
+                first.then_some(Since::FIRST)
+            }
             None => first.then_some(Since::FIRST),
             Some(pb::start::At::After(after)) => Some(Since::After(after_or_first(after, first)?)),
-            Some(_) if first => return Err(first_conflicts()),
+            Some(_) if first => return Err(conflicts("first")),
             Some(pb::start::At::Latest(true)) => Some(Since::Latest),
             Some(pb::start::At::Earliest(true)) => Some(Since::Earliest),
             Some(pb::start::At::Last(count @ 1..=MAX_LAST)) => Some(Since::Last(count)),
@@ -98,6 +104,11 @@ impl TryFrom<pb::Start> for Start {
             }
             Some(pb::start::At::Latest(false)) => return Err(only_true("latest")),
             Some(pb::start::At::Earliest(false)) => return Err(only_true("earliest")),
+        };
+        let since = match (since, time) {
+            (Some(_), Some(_)) => return Err(conflicts("time")),
+            (None, Some(time)) => Some(StartAt::Time(requested_time(time, "time")?)),
+            (since, None) => since.map(StartAt::Since),
         };
         Ok(Self {
             topic: topic(&name, "topic")?,
@@ -114,16 +125,21 @@ impl TryFrom<pb::Start> for Start {
 pub(super) fn after_or_first(after: pb::Position, first: bool) -> Result<Position, Malformed> {
     match first {
         false => stream_position(after, "after"),
-        true if Position::from(after) == Position::NONE => Ok(Position::NONE),
-        true => Err(first_conflicts()),
+        true if is_unset(after) => Ok(Position::NONE),
+        true => Err(conflicts("first")),
     }
 }
 
-fn first_conflicts() -> Malformed {
-    Malformed::new("first", "cannot be combined with another starting point")
+/// Returns true for 0-0, which accompanies the fields that older nodes would ignore.
+pub(super) fn is_unset(after: pb::Position) -> bool {
+    Position::from(after) == Position::NONE
 }
 
-fn only_true(field: &'static str) -> Malformed {
+pub(super) fn conflicts(field: &'static str) -> Malformed {
+    Malformed::new(field, "cannot be combined with another starting point")
+}
+
+pub(super) fn only_true(field: &'static str) -> Malformed {
     Malformed::new(field, "must be true if it is set")
 }
 
@@ -136,16 +152,21 @@ impl From<Start> for pb::Start {
         }: Start,
     ) -> Self {
         let at = since.map(|since| match since {
-            Since::Latest => pb::start::At::Latest(true),
-            Since::Earliest => pb::start::At::Earliest(true),
-            Since::Last(count) => pb::start::At::Last(count),
-            Since::After(after) => pb::start::At::After(after.into()),
+            StartAt::Since(Since::Latest) => pb::start::At::Latest(true),
+            StartAt::Since(Since::Earliest) => pb::start::At::Earliest(true),
+            StartAt::Since(Since::Last(count)) => pb::start::At::Last(count),
+            StartAt::Since(Since::After(after)) => pb::start::At::After(after.into()),
+            StartAt::Time(_) => pb::start::At::After(Position::NONE.into()),
         });
         Self {
             topic: topic.as_str().to_owned(),
             at,
             min_position: min_position.map(Into::into),
-            first: since == Some(Since::FIRST),
+            first: since == Some(Since::FIRST.into()),
+            time: match since {
+                Some(StartAt::Time(wall_ms)) => Some(time_to_pb(wall_ms)),
+                Some(StartAt::Since(_)) | None => None,
+            },
         }
     }
 }

@@ -6,27 +6,31 @@ use fanfare_core::rule::{RuleLayer, Rules};
 use fanfare_core::shard::{RuleChange, Toll};
 
 use super::content::{rule, rule_to_pb};
-use super::topics::to_layer;
 use super::wire::{Nanos, Required, Unindexed, Wire, wire, wire_oneof};
 use super::{Malformed, pattern, required, topic};
 use crate::pb::peer as pb;
 use crate::pb::peer::topics_request::SetOwn;
 use crate::pb::peer::weigh_request::Change;
-use crate::pb::peer::{topics_answer, topics_request, weigh_answer};
+use crate::pb::peer::{deletion_answer, topics_answer, topics_request, weigh_answer};
 use crate::pb::stored::RuleLayer as RawLayer;
-use crate::topics::{TopicCommand, TopicInfo, TopicRow};
+use crate::topics::{Deletion, Preview, TopicCommand, TopicInfo, TopicRow};
 
 wire! {
     (ShardId, TopicCommand) as (shard, command) = pb::TopicsRequest { shard, command in Required }
     Toll = pb::Toll { topics, others, losing, messages }
     Toll = crate::pb::v1::WeighRulesResponse { topics, others, losing, messages }
     Result<Toll, ReadError> as result = pb::WeighAnswer { result in Required }
+    (ShardId, Deletion) as (shard, Deletion { topic, epoch, offsets, announce })
+        = pb::DeletionRequest { shard, topic, epoch, offsets, announce }
+    Result<u64, ReadError> as result = pb::DeletionAnswer { result in Required }
 
     Result<Vec<TopicRow>, ReadError> as result = pb::TopicsAnswer { result in Required }
     TopicRow as {
-        info: TopicInfo { name, class, epoch, start, head, bytes, rules }, forget_after: forget_after_ns, own, forgotten: forgotten_ns
+        info: TopicInfo { name, class, epoch, start, head, bytes, rules }, forget_after: forget_after_ns, own, forgotten: forgotten_ns,
+        retain_last, max_payload
     } = pb::TopicInfo {
-        rules in Required, name, class, epoch, start, head, bytes, forget_after_ns in Nanos, own in Own, forgotten_ns in Nanos
+        rules in Required, name, class, epoch, start, head, bytes, forget_after_ns in Nanos, own in Own, forgotten_ns in Nanos,
+        retain_last, max_payload
     }
 }
 
@@ -42,6 +46,7 @@ wire_oneof! {
     }
     Result<Vec<TopicRow>, ReadError> = topics_answer::Result { values { Ok = Infos, Err = None } }
     Result<Toll, ReadError> = weigh_answer::Result { values { Ok = Toll, Err = None } }
+    Result<u64, ReadError> = deletion_answer::Result { values { Ok = Deleted, Err = None } }
 }
 
 impl Wire<topics_answer::Infos> for Vec<TopicRow> {
@@ -58,7 +63,7 @@ impl Wire<topics_answer::Infos> for Vec<TopicRow> {
 /// Resolved rules are encoded as a layer that sets every rule.
 impl Wire<RawLayer> for Rules {
     fn to_wire(&self) -> RawLayer {
-        to_layer(self).to_wire()
+        self.to_layer().to_wire()
     }
 
     fn from_wire(raw: RawLayer) -> Result<Self, Malformed> {
@@ -80,15 +85,20 @@ impl Wire<Own> for RuleLayer {
 }
 
 /// Encodes a request to preview a rule change on a shard.
-pub(crate) fn weigh_to_pb(ShardId(shard): ShardId, change: &RuleChange) -> pb::WeighRequest {
+pub(crate) fn weigh_to_pb(ShardId(shard): ShardId, change: &Preview) -> pb::WeighRequest {
     let change = match change {
-        RuleChange::Pattern(pattern, Some(rules)) => Change::Put(rule_to_pb(pattern, rules)),
-        RuleChange::Pattern(pattern, None) => Change::Delete(pattern.as_str().to_owned()),
-        RuleChange::Own { topic, own, whole } => Change::SetOwn(SetOwn {
+        Preview::Rules(RuleChange::Pattern(pattern, Some(rules))) => {
+            Change::Put(rule_to_pb(pattern, rules))
+        }
+        Preview::Rules(RuleChange::Pattern(pattern, None)) => {
+            Change::Delete(pattern.as_str().to_owned())
+        }
+        Preview::Rules(RuleChange::Own { topic, own, whole }) => Change::SetOwn(SetOwn {
             name: topic.to_wire(),
             rules: own.to_wire(),
             whole: *whole,
         }),
+        Preview::Defaults(rules) => Change::Defaults(rules.into()),
     };
     pb::WeighRequest {
         shard,
@@ -97,7 +107,7 @@ pub(crate) fn weigh_to_pb(ShardId(shard): ShardId, change: &RuleChange) -> pb::W
 }
 
 /// Decodes a request to preview a rule change on a shard.
-pub(crate) fn weigh(raw: pb::WeighRequest) -> Result<(ShardId, RuleChange), Malformed> {
+pub(crate) fn weigh(raw: pb::WeighRequest) -> Result<(ShardId, Preview), Malformed> {
     let pb::WeighRequest { shard, change } = raw;
     let change = match required(change, "change")? {
         Change::Put(raw) => {
@@ -110,6 +120,7 @@ pub(crate) fn weigh(raw: pb::WeighRequest) -> Result<(ShardId, RuleChange), Malf
             topic: topic(&name, "set_own.name")?,
             whole,
         },
+        Change::Defaults(raw) => return Ok((ShardId(shard), Preview::Defaults(raw.try_into()?))),
     };
-    Ok((ShardId(shard), change))
+    Ok((ShardId(shard), Preview::Rules(change)))
 }

@@ -54,8 +54,10 @@ macro_rules! made {
 pub(crate) use made;
 
 mod stored;
+mod tables;
 
 pub(crate) use stored::{block, entry, view, view_command};
+pub(crate) use tables::{filed, row};
 
 /// Generates a newtype around an arbitrary number or byte array.
 pub(crate) fn id<N: Arbitrary, T: Debug>(of: fn(N) -> T) -> impl Strategy<Value = T> {
@@ -194,8 +196,14 @@ fn trimmed_by() -> impl Strategy<Value = TrimmedBy> {
 }
 
 pub(crate) fn gap() -> impl Strategy<Value = Gap> {
-    use GapReason::{Conflated, DataLoss, EpochChanged, PositionAhead, Trimmed};
-    let others = select(vec![DataLoss, EpochChanged, PositionAhead, Conflated]);
+    use GapReason::{Conflated, DataLoss, Deleted, EpochChanged, PositionAhead, Trimmed};
+    let others = select(vec![
+        DataLoss,
+        EpochChanged,
+        PositionAhead,
+        Conflated,
+        Deleted,
+    ]);
     made!(Gap {
         reason: prop_oneof![others, trimmed_by().prop_map(Trimmed)],
         from: position(),
@@ -226,6 +234,7 @@ pub(crate) fn resumed() -> impl Strategy<Value = Resumed> {
         exists: any::<bool>(),
         policy: policy(),
         term: id(Term),
+        last_deletion: number(),
     })
 }
 
@@ -235,6 +244,8 @@ pub(crate) fn page() -> impl Strategy<Value = Page> {
         messages: messages(),
         head: position(),
         start: position(),
+        last_deletion: number(),
+        trimmed_wall_ms: option::of(number()),
     })
 }
 
@@ -257,7 +268,12 @@ pub(crate) fn layer() -> impl Strategy<Value = RuleLayer> {
 }
 
 pub(crate) fn pattern_rules() -> impl Strategy<Value = PatternRules> {
-    (layer(), age()).prop_map(|(rules, after)| PatternRules::new(rules, after))
+    let fields = (layer(), age(), option::of(number()), option::of(number()));
+    fields.prop_map(|(rules, after, retain_last, max_payload)| {
+        let mut rules = PatternRules::new(rules, after);
+        (rules.retain_last, rules.max_payload) = (retain_last, max_payload);
+        rules
+    })
 }
 
 fn create() -> impl Strategy<Value = CreatePolicy> {
@@ -266,8 +282,10 @@ fn create() -> impl Strategy<Value = CreatePolicy> {
 
 fn table() -> impl Strategy<Value = RuleTable> {
     let rows = vec((pattern(), pattern_rules()), 0..5);
-    (number(), create(), number(), rows).prop_map(|(version, create, max_topics, rows)| {
+    let fields = (number(), create(), number(), layer(), rows);
+    fields.prop_map(|(version, create, max_topics, defaults, rows)| {
         let mut table = RuleTable::default();
+        table.defaults = defaults;
         table.version = version;
         table.create = create;
         table.max_topics = max_topics;

@@ -17,11 +17,16 @@ use crate::pb::v1 as pb;
 use crate::public::ListTopics;
 use crate::topics::{TopicInfo, TopicRow};
 
+/// The fields of [`PatternRules`], which cannot be destructured outside its crate.
+type PatternFields = (RuleLayer, Option<Duration>, Option<u64>, Option<u64>);
+
 wire! {
-    (RuleLayer, Option<Duration>) as (
-        RuleLayer { class, retain_count, retain_bytes, retain_age, slow, slow_lag, dedup_age, html }, forget_after
+    PatternFields as (
+        RuleLayer { class, retain_count, retain_bytes, retain_age, slow, slow_lag, dedup_age, html },
+        forget_after, retain_last, max_payload
     ) = pb::Rules {
-        forget_after, slow, html, class, retain_count, retain_bytes, retain_age, slow_lag, dedup_age
+        forget_after, slow, html, class, retain_count, retain_bytes, retain_age, slow_lag, dedup_age,
+        retain_last, max_payload
     }
     (TopicPattern, PatternRules) as (pattern, rules) = pb::Rule { pattern, rules }
     Vec<(TopicPattern, PatternRules)> as rules = pb::ListRulesResponse { rules }
@@ -67,7 +72,7 @@ impl TryFrom<pb::Rules> for RuleLayer {
     type Error = Malformed;
 
     fn try_from(rules: pb::Rules) -> Result<Self, Malformed> {
-        let (layer, _) = Wire::from_wire(pb::Rules {
+        let (layer, ..): PatternFields = Wire::from_wire(pb::Rules {
             forget_after: None,
             ..rules
         })?;
@@ -77,7 +82,7 @@ impl TryFrom<pb::Rules> for RuleLayer {
 
 impl From<RuleLayer> for pb::Rules {
     fn from(layer: RuleLayer) -> Self {
-        (layer, None).into()
+        (layer, None, None, None).into()
     }
 }
 
@@ -85,14 +90,33 @@ impl TryFrom<pb::Rules> for PatternRules {
     type Error = Malformed;
 
     fn try_from(rules: pb::Rules) -> Result<Self, Malformed> {
-        let (layer, after) = Wire::from_wire(rules)?;
-        Ok(Self::new(layer, after))
+        let (layer, after, retain_last, max_payload): PatternFields = Wire::from_wire(rules)?;
+        let mut rules = Self::new(layer, after);
+        (rules.retain_last, rules.max_payload) = (retain_last, max_payload);
+        Ok(rules)
     }
 }
 
 impl From<&PatternRules> for pb::Rules {
     fn from(rules: &PatternRules) -> Self {
-        (rules.rules.clone(), rules.forget_after).into()
+        let (layer, after) = (rules.rules.clone(), rules.forget_after);
+        (layer, after, rules.retain_last, rules.max_payload).into()
+    }
+}
+
+impl From<Rules> for pb::Defaults {
+    fn from(rules: Rules) -> Self {
+        let rules = Some(rules.to_layer().into());
+        Self { rules }
+    }
+}
+
+impl TryFrom<pb::Defaults> for Rules {
+    type Error = Malformed;
+
+    fn try_from(pb::Defaults { rules }: pb::Defaults) -> Result<Self, Malformed> {
+        let layer = RuleLayer::try_from(required(rules, "rules")?)?;
+        Ok(layer.over(&Self::default()))
     }
 }
 
@@ -117,30 +141,6 @@ impl Wire<prost_types::Duration> for Duration {
     }
 }
 
-/// Returns resolved rules as a layer that sets every rule.
-pub(crate) fn to_layer(rules: &Rules) -> RuleLayer {
-    let Rules {
-        class,
-        retain_count,
-        retain_bytes,
-        retain_age,
-        slow,
-        slow_lag,
-        dedup_age,
-        html,
-    } = rules;
-    RuleLayer {
-        class: Some(*class),
-        retain_count: Some(*retain_count),
-        retain_bytes: Some(*retain_bytes),
-        retain_age: Some(*retain_age),
-        slow: Some(*slow),
-        slow_lag: Some(*slow_lag),
-        dedup_age: Some(*dedup_age),
-        html: Some(*html),
-    }
-}
-
 impl From<TopicRow> for pb::Topic {
     fn from(row: TopicRow) -> Self {
         let TopicRow {
@@ -148,6 +148,8 @@ impl From<TopicRow> for pb::Topic {
             forget_after,
             own,
             forgotten,
+            retain_last,
+            max_payload,
         } = row;
         let TopicInfo {
             name,
@@ -158,7 +160,7 @@ impl From<TopicRow> for pb::Topic {
             bytes,
             rules,
         } = info;
-        let rules = PatternRules::new(to_layer(&rules), forget_after);
+        let rules = (rules.to_layer(), forget_after, retain_last, max_payload);
         let Epoch(epoch) = epoch;
         Self {
             name: name.as_str().to_owned(),
@@ -167,7 +169,7 @@ impl From<TopicRow> for pb::Topic {
             start: Some(start.into()),
             head: Some(head.into()),
             bytes,
-            rules: Some((&rules).into()),
+            rules: Some(rules.into()),
             own: Some(own.into()),
             forgotten: forgotten.to_wire(),
         }
@@ -201,6 +203,8 @@ impl TryFrom<pb::Topic> for TopicRow {
                 rules: rules.rules.over(&Rules::default()),
             },
             forget_after: rules.forget_after,
+            retain_last: rules.retain_last,
+            max_payload: rules.max_payload,
             own: own.unwrap_or_default().try_into()?,
             forgotten: Wire::from_field(forgotten, "forgotten")?,
         })

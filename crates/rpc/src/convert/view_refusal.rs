@@ -10,13 +10,15 @@ use crate::pb::peer as pb;
 use crate::pb::peer::view_refusal::Kind;
 
 /// The rules that have a valid range, by their names in `BadRule`.
-const RULES: [&str; 6] = [
+const RULES: [&str; 8] = [
     "retain_count",
     "retain_bytes",
     "retain_age",
     "slow_lag",
     "dedup_age",
     "forget_after",
+    "retain_last",
+    "max_payload",
 ];
 
 impl Wire<Option<u32>> for ShardId {

@@ -40,6 +40,16 @@ impl CallContext {
         Handler { service, calls }
     }
 
+    /// Returns the context for a call of an admin service that a grant for the topic allows too.
+    /// Such a caller must learn what is malformed, and not that it lacks `admin`.
+    pub(super) fn without_admin(&self) -> Self {
+        Self {
+            request_ids: Arc::clone(&self.request_ids),
+            gate: Arc::clone(&self.gate),
+            purpose: Purpose::Read,
+        }
+    }
+
     /// Splits a request into its caller and its message.
     pub(super) fn take<T>(&self, request: Request<T>) -> (Caller, T) {
         let mut credentials = request.metadata().get_all("authorization").iter();

@@ -156,6 +156,26 @@ impl Service for Handler<dyn ClusterAdmin> {
         self.repair(request, read).await
     }
 
+    async fn accept_damage(
+        &self,
+        request: Request<pb::AcceptDamageRequest>,
+    ) -> Rpc<pb::AcceptDamageResponse> {
+        let accept = |caller, pb::AcceptDamageRequest { shard }| {
+            self.service.accept_damage(caller, ShardId(shard))
+        };
+        self.calls.respond(request, Ok, accept).await
+    }
+
+    async fn start_scrub(&self, request: Request<pb::StartScrubRequest>) -> Rpc<pb::ScrubStatus> {
+        let start = |caller, pb::StartScrubRequest {}| self.service.start_scrub(caller);
+        self.calls.respond(request, Ok, start).await
+    }
+
+    async fn get_scrub(&self, request: Request<pb::GetScrubRequest>) -> Rpc<pb::ScrubStatus> {
+        let status = |caller, pb::GetScrubRequest {}| self.service.scrub_status(caller);
+        self.calls.respond(request, Ok, status).await
+    }
+
     async fn upgrade_cluster(
         &self,
         request: Request<pb::UpgradeClusterRequest>,

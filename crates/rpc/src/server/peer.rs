@@ -165,6 +165,13 @@ impl Links for PeerService {
         Ok(Response::new(self.peer.topics(shard, command).await.into()))
     }
 
+    async fn delete_messages(&self, call: Request<pb::DeletionRequest>) -> Rpc<pb::DeletionAnswer> {
+        let (_, call) = self.verify_call(call)?;
+        let (shard, deletion) = call.try_into()?;
+        let deleted = self.peer.delete_messages(shard, deletion).await;
+        Ok(Response::new(deleted.into()))
+    }
+
     async fn weigh(&self, call: Request<pb::WeighRequest>) -> Rpc<pb::WeighAnswer> {
         let (_, call) = self.verify_call(call)?;
         let (shard, change) = weigh(call)?;

@@ -42,7 +42,7 @@ pub(super) struct PublisherService {
 impl Service for PublisherService {
     async fn publish(&self, request: Request<pb::PublishRequest>) -> Rpc<pb::PublishResponse> {
         let within = deadline(request.metadata());
-        let read = |pb::PublishRequest { draft }| read_draft(draft, self.service.payload_limit());
+        let read = |pb::PublishRequest { draft }| read_draft(draft, &*self.service);
         let publish = |caller, draft| self.service.publish(caller, draft, within);
         let receipt = self.calls.decode_and_handle(request, read, publish).await?;
         let receipt = Some(receipt.into());
@@ -78,8 +78,9 @@ impl Service for PublisherService {
     }
 }
 
-fn read_draft(raw: Option<pb::Draft>, payload_limit: u64) -> Result<Draft, Malformed> {
-    draft(required(raw, "draft")?, payload_limit).map_err(|bad| bad.within("draft"))
+fn read_draft(raw: Option<pb::Draft>, service: &dyn Publisher) -> Result<Draft, Malformed> {
+    let limit = |topic: &TopicName, size| service.payload_limit(topic, size);
+    draft(required(raw, "draft")?, limit).map_err(|bad| bad.within("draft"))
 }
 
 /// One publish stream.
@@ -168,11 +169,13 @@ impl PublishStream {
             ms @ 1..=MAX_TIMEOUT_MS => Ok(Duration::from_millis(ms.into())),
             _ => Err(Malformed::new("timeout_ms", "must be at most 30000 ms")),
         };
-        let limit = self.service.payload_limit();
         let draft = match (topic.clone(), raw) {
-            (Some(topic), Some(raw)) => next_draft(topic, raw, limit, &mut self.last_meta)
-                .map_err(|bad| bad.within("draft")),
-            (_, invalid) => read_draft(invalid, limit),
+            (Some(topic), Some(raw)) => {
+                let limit = self.service.payload_limit(&topic, raw.payload.len() as u64);
+                next_draft(topic, raw, limit, &mut self.last_meta)
+                    .map_err(|bad| bad.within("draft"))
+            }
+            (_, invalid) => read_draft(invalid, &*self.service),
         };
         match draft.and_then(|draft| Ok((draft, timeout?))) {
             Ok((draft, within)) => {

@@ -40,13 +40,14 @@ use crate::public::{
     Subscribed, Subscriber, TopicAdmin, TopicDump, Upgraded,
 };
 use crate::testing::{Served, serve, view};
-use crate::topics::{TopicInfo, TopicRow};
+use crate::topics::{Preview, TopicInfo, TopicRow};
 
 mod admin;
 mod client;
 mod keys;
 mod operator;
 mod publish;
+mod storage;
 mod subscribe;
 
 const LIMIT: u64 = 1_000;
@@ -81,7 +82,7 @@ fn place(draft: &Draft) -> Result<Receipt, Refusal> {
 }
 
 impl Publisher for Arc<Script> {
-    fn payload_limit(&self) -> u64 {
+    fn payload_limit(&self, _: &TopicName, _: u64) -> u64 {
         LIMIT
     }
 
@@ -225,6 +226,8 @@ impl History for Arc<Script> {
             messages: vec![message(10)],
             head: Position::new(7, 12),
             start: Position::new(7, 10),
+            last_deletion: 0,
+            trimmed_wall_ms: None,
         };
         let page = HistoryPage {
             page,
@@ -277,6 +280,16 @@ impl TopicAdmin for Arc<Script> {
         std::future::ready(Ok(())).boxed()
     }
 
+    fn delete_messages(
+        &self,
+        _caller: Caller,
+        _topic: TopicName,
+        positions: Vec<Position>,
+        _announce: bool,
+    ) -> Reply<u64> {
+        std::future::ready(Ok(positions.len() as u64)).boxed()
+    }
+
     fn set_rules(
         &self,
         _caller: Caller,
@@ -291,11 +304,12 @@ impl TopicAdmin for Arc<Script> {
     }
 
     /// Reports which kind of change it received through the number of topics.
-    fn weigh_rules(&self, _caller: Caller, change: RuleChange) -> Reply<Toll> {
+    fn weigh_rules(&self, _caller: Caller, change: Preview) -> Reply<Toll> {
         let topics = match change {
-            RuleChange::Pattern(_, Some(_)) => 1,
-            RuleChange::Pattern(_, None) => 2,
-            RuleChange::Own { .. } => 3,
+            Preview::Rules(RuleChange::Pattern(_, Some(_))) => 1,
+            Preview::Rules(RuleChange::Pattern(_, None)) => 2,
+            Preview::Rules(RuleChange::Own { .. }) => 3,
+            Preview::Defaults(_) => 4,
         };
         let toll = Toll {
             topics,
@@ -316,6 +330,14 @@ impl TopicAdmin for Arc<Script> {
         std::future::ready(Ok(())).boxed()
     }
 
+    fn defaults(&self, _caller: Caller) -> Reply<Rules> {
+        std::future::ready(Ok(Rules::default())).boxed()
+    }
+
+    fn set_defaults(&self, _caller: Caller, rules: RuleLayer) -> Reply<Rules> {
+        std::future::ready(Ok(rules.over(&Rules::default()))).boxed()
+    }
+
     fn list_rules(&self, _caller: Caller) -> Reply<Vec<(TopicPattern, PatternRules)>> {
         std::future::ready(Ok(self.rules.lock().clone())).boxed()
     }
@@ -332,6 +354,7 @@ fn status() -> ClusterStatus {
         voters: Some(vec![ReplicaId(10)]),
     };
     ClusterStatus {
+        storage: Some(storage::node_storage()),
         edges: Vec::new(),
         view: Arc::new(view),
         shards: vec![led],

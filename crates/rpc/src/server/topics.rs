@@ -11,15 +11,24 @@ use crate::convert::{Malformed, pattern, required, topic};
 use crate::pb::v1 as pb;
 use crate::pb::v1::topic_admin_server::TopicAdmin as Service;
 use crate::public::{ListTopics, TopicAdmin};
+use crate::topics::Preview;
 
 use super::call::{Handler, Rpc};
 
-/// Decodes a topic's own rules.
+/// Decodes a topic's own rules, or the defaults.
 fn layer(rules: Option<pb::Rules>) -> Result<RuleLayer, Malformed> {
     let parsed = pattern_rules(rules)?;
     if parsed.forget_after.is_some() {
         let why = "only applies to patterns: a topic created with its own rules is never forgotten";
         return Err(Malformed::new("forget_after", why).within("rules"));
+    }
+    let others = [
+        ("retain_last", parsed.retain_last),
+        ("max_payload", parsed.max_payload),
+    ];
+    if let Some((rule, _)) = others.into_iter().find(|(_, value)| value.is_some()) {
+        let why = "only applies to patterns: use `PutRule`, which also accepts a topic's name";
+        return Err(Malformed::new(rule, why).within("rules"));
     }
     Ok(parsed.rules)
 }
@@ -35,9 +44,9 @@ fn own(raw: pb::SetRulesRequest) -> Result<(TopicName, RuleLayer, bool), Malform
     Ok((topic(&name, "name")?, layer(rules)?, whole))
 }
 
-fn change(raw: pb::WeighRulesRequest) -> Result<RuleChange, Malformed> {
+fn change(raw: pb::WeighRulesRequest) -> Result<Preview, Malformed> {
     use pb::weigh_rules_request::Change;
-    Ok(match required(raw.change, "change")? {
+    let change = match required(raw.change, "change")? {
         Change::Put(pb::PutRuleRequest {
             pattern: which,
             rules,
@@ -49,7 +58,9 @@ fn change(raw: pb::WeighRulesRequest) -> Result<RuleChange, Malformed> {
             let (topic, own, whole) = own(raw)?;
             RuleChange::Own { topic, own, whole }
         }
-    })
+        Change::Defaults(raw) => return layer(raw.rules).map(Preview::Defaults),
+    };
+    Ok(Preview::Rules(change))
 }
 
 #[tonic::async_trait]
@@ -85,8 +96,26 @@ impl Service for Handler<dyn TopicAdmin> {
         let read =
             |pb::DeleteTopicRequest { name, epoch }| Ok((topic(&name, "name")?, epoch.map(Epoch)));
         let delete = |caller, (name, epoch)| self.service.delete(caller, name, epoch);
-        self.calls.decode_and_handle(request, read, delete).await?;
+        let calls = self.calls.without_admin();
+        calls.decode_and_handle(request, read, delete).await?;
         Ok(Response::new(pb::DeleteTopicResponse {}))
+    }
+
+    async fn delete_message(
+        &self,
+        request: Request<pb::DeleteMessageRequest>,
+    ) -> Rpc<pb::DeleteMessageResponse> {
+        let read = |raw: pb::DeleteMessageRequest| {
+            let positions = raw.positions.into_iter().map(Into::into).collect();
+            Ok((topic(&raw.topic, "topic")?, positions, raw.announce))
+        };
+        let delete = |caller, (topic, positions, announce)| {
+            self.service
+                .delete_messages(caller, topic, positions, announce)
+        };
+        let calls = self.calls.without_admin();
+        let deleted = calls.decode_and_handle(request, read, delete).await?;
+        Ok(Response::new(pb::DeleteMessageResponse { deleted }))
     }
 
     async fn put_rule(&self, request: Request<pb::PutRuleRequest>) -> Rpc<pb::PutRuleResponse> {
@@ -123,6 +152,17 @@ impl Service for Handler<dyn TopicAdmin> {
     ) -> Rpc<pb::WeighRulesResponse> {
         let weigh = |caller, change| self.service.weigh_rules(caller, change);
         self.calls.respond(request, change, weigh).await
+    }
+
+    async fn get_defaults(&self, request: Request<pb::GetDefaultsRequest>) -> Rpc<pb::Defaults> {
+        let get = |caller, pb::GetDefaultsRequest {}| self.service.defaults(caller);
+        self.calls.respond(request, Ok, get).await
+    }
+
+    async fn set_defaults(&self, request: Request<pb::SetDefaultsRequest>) -> Rpc<pb::Defaults> {
+        let read = |pb::SetDefaultsRequest { rules }| layer(rules);
+        let set = |caller, rules| self.service.set_defaults(caller, rules);
+        self.calls.respond(request, read, set).await
     }
 
     async fn list_rules(

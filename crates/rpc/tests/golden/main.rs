@@ -12,6 +12,7 @@ mod v5;
 mod v6;
 mod v7;
 mod v8;
+mod v9;
 
 use std::path::PathBuf;
 

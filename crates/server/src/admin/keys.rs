@@ -26,6 +26,7 @@ impl Admin {
             publish: request.publish,
             history: request.history,
             presence: request.presence,
+            delete: request.delete,
             admin: request.admin,
             ..Grants::default()
         };
@@ -53,6 +54,7 @@ fn allowed(row: &KeyRow) -> String {
         ("publish", &row.publish),
         ("history", &row.history),
         ("presence", &row.presence),
+        ("delete", &row.delete),
     ];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
     let mut parts: Vec<String> = lists

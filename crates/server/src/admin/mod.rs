@@ -2,10 +2,14 @@
 
 mod audit;
 mod changes;
+mod damage;
+mod history;
 mod keys;
 mod metadata;
 mod repair;
 mod revoke;
+mod scrub;
+mod scrub_state;
 mod storage;
 mod upgrade;
 
@@ -17,7 +21,7 @@ use fanfare_core::code::Code;
 use fanfare_core::id::ShardId;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::PatternRules;
+use fanfare_core::rule::{PatternRules, RuleLayer};
 use fanfare_core::view::{Command, View};
 use fanfare_edge::topics::RuleProposer;
 use fanfare_edge::{AdminGate, Operator, Roster};
@@ -34,8 +38,10 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use changes::leaderless_after_stop;
+pub(crate) use damage::report_damage;
 pub(crate) use metadata::MetadataAccess;
 pub(crate) use revoke::SubjectRevoker;
+pub(crate) use scrub_state::Scrubs;
 pub(crate) use storage::{StorageAdmin, alive, leaders};
 
 use crate::health::Health;
@@ -47,9 +53,9 @@ pub(crate) struct Rules(pub(crate) Arc<dyn MetadataAccess>);
 impl RuleProposer for Rules {
     fn put(&self, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
         // Use the older command where possible, so that older binaries can read it.
-        let put = match rules.forget_after {
-            Some(_) => Command::PutPattern { pattern, rules },
-            None => Command::PutRule {
+        let put = match rules.level() > 1 {
+            true => Command::PutPattern { pattern, rules },
+            false => Command::PutRule {
                 pattern,
                 rules: rules.rules,
             },
@@ -59,6 +65,10 @@ impl RuleProposer for Rules {
 
     fn delete(&self, pattern: TopicPattern) -> Reply<()> {
         self.record(Command::DeleteRule { pattern })
+    }
+
+    fn set_defaults(&self, rules: RuleLayer) -> Reply<()> {
+        self.record(Command::SetDefaults { rules })
     }
 }
 
@@ -390,14 +400,19 @@ impl ClusterAdmin for Admin {
         }
         let node = self.handle.node();
         let storage = self.storage().ok();
-        let Some(dump) = storage.and_then(|storage| storage.broker.dump(shard)) else {
+        let Some(mut dump) = storage.and_then(|storage| storage.broker.dump(shard)) else {
             let why = format!("this node has no replica of shard {shard}");
             let refusal = Refusal::new(Code::InvalidArgument, why).field("shard");
             return async move { Err(refusal) }.boxed();
         };
         let (tx, rx) = mpsc::channel(8);
         self.tracker.spawn(async move {
-            for topic in dump.topics {
+            while let Some(topic) = futures_util::StreamExt::next(&mut dump).await {
+                let topic = match topic {
+                    Ok(topic) => topic,
+                    // The checker then finds topics missing, which is what a reader would find.
+                    Err(why) => return tracing::error!(%shard, why, "a shard could not be dumped"),
+                };
                 let rows = topic.records.iter();
                 let reported = TopicDump {
                     node,

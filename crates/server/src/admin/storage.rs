@@ -7,15 +7,21 @@ use std::time::Duration;
 
 use fanfare_broker::Broker;
 use fanfare_cluster::ClusterHandle;
+use fanfare_consensus::Store;
+use fanfare_core::budget::default_disk_budget;
 use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::view::View;
 use fanfare_host::Clock;
 use fanfare_rpc::members::{Heartbeat, ReplicaStatus};
 use fanfare_rpc::public::{ClusterStatus, Metadata, ShardStatus};
+use fanfare_rpc::storage::NodeStorage;
 
+use super::scrub_state::Scrubs;
+use crate::config::History;
 use crate::gauges::{applied, lags, replica_reports};
 use crate::health::Health;
+use crate::metrics::{Metrics, scrub_age};
 
 /// Returns the status of each shard in the view, with the leader of the highest term that any node
 /// has reported. `own` lists the replicas on this node.
@@ -92,6 +98,10 @@ pub(crate) struct StorageAdmin {
     pub(crate) broker: Arc<Broker>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) health: Health,
+    pub(crate) store: Store,
+    pub(crate) history: History,
+    pub(crate) scrubs: Scrubs,
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 impl StorageAdmin {
@@ -99,14 +109,19 @@ impl StorageAdmin {
         leaders(&self.handle, &replica_reports(&self.broker), view)
     }
 
+    /// Returns the last heartbeat of every node, including this one and those that are down.
+    pub(super) fn heartbeats(&self) -> BTreeMap<NodeId, Heartbeat> {
+        let seen = self.handle.seen().into_iter();
+        let own = (self.handle.identity().node, self.handle.heartbeat());
+        let others = seen.map(|(id, seen)| (id, seen.heartbeat));
+        others.chain([own]).collect()
+    }
+
     /// Returns the cluster as this node sees it.
     pub(crate) fn status(&self) -> ClusterStatus {
         let view = Arc::clone(&self.handle.view().borrow());
         let node = self.handle.identity().node;
-        let seen = self.handle.seen().into_iter();
-        let mut heartbeats: BTreeMap<NodeId, Heartbeat> =
-            seen.map(|(id, seen)| (id, seen.heartbeat)).collect();
-        heartbeats.insert(node, self.handle.heartbeat());
+        let heartbeats = self.heartbeats();
         let alive = alive(&self.handle);
         let gone = heartbeats
             .iter()
@@ -128,10 +143,34 @@ impl StorageAdmin {
             metadata: self.metadata(&view),
             remarks: self.health.remarks(),
             edges: self.handle.edge_nodes(),
+            storage: Some(self.node_storage(&view)),
             alive,
             data_gone,
             view,
         }
+    }
+
+    /// Returns the status of the history on this node.
+    fn node_storage(&self, view: &View) -> NodeStorage {
+        let held = self.broker.status();
+        let own = view.nodes.get(&self.handle.identity().node);
+        let mut storage = NodeStorage::default();
+        storage.level = view.level;
+        storage.disk_bytes = held.iter().map(|row| row.disk_bytes).sum();
+        storage.disk_budget_bytes = match self.history.disk {
+            0 => default_disk_budget(
+                own.map_or(0, |node| node.history_disk),
+                self.metrics.store.free_bytes.get(),
+                self.history.budget,
+            ),
+            configured => configured,
+        };
+        storage.memory_bytes = held.iter().map(|row| row.bytes).sum();
+        storage.free_bytes = self.store.free_bytes();
+        storage.scrub_age = scrub_age(&held, self.clock.wall_ms());
+        let damage = held.into_iter().map(|row| Some((row.shard, row.damage?)));
+        storage.damage = damage.flatten().collect();
+        storage
     }
 
     /// Returns the status of the metadata group, as seen by this node's replica.

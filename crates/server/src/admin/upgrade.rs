@@ -1,9 +1,15 @@
 //! Raises the feature level by one step, once every node's binary supports it.
 
+use std::collections::BTreeMap;
+
+use bytesize::ByteSize;
 use fanfare_core::code::Code;
 use fanfare_core::edge_nodes::EdgeStatus;
+use fanfare_core::id::NodeId;
+use fanfare_core::level::ON_DISK;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{Command, View};
+use fanfare_rpc::members::Heartbeat;
 use fanfare_rpc::public::Upgraded;
 
 use super::changes::record;
@@ -31,6 +37,15 @@ impl StorageAdmin {
             );
             return Err(Refusal::new(Code::NotReady, why));
         }
+        if level == ON_DISK
+            && let Some(short) = short_of_space(&view, &self.heartbeats())
+        {
+            let why = format!(
+                "level {level} writes the history to disk, and there is too little free space above \
+                 `log.reserve` on: {short}. Free some space or enlarge the volume, then try again"
+            );
+            return Err(Refusal::new(Code::NotReady, why));
+        }
         let raised = record(&self.handle, Command::SetLevel { level }).await;
         raised.map_err(|refusal| match view.tracks_leaving_replicas() {
             true => refusal,
@@ -49,6 +64,19 @@ impl StorageAdmin {
             raised: true,
         })
     }
+}
+
+/// Describes the nodes that last reported less free space than history, or returns `None` if there
+/// are none.
+fn short_of_space(view: &View, heartbeats: &BTreeMap<NodeId, Heartbeat>) -> Option<String> {
+    let short = view.member_nodes().filter_map(|node| {
+        let heartbeat = heartbeats.get(&node.id)?;
+        let history = ByteSize(heartbeat.replicas.iter().map(|row| row.bytes).sum());
+        let free = ByteSize(heartbeat.free_bytes?);
+        (free < history).then(|| format!("{} ({free} free, {history} of history)", node.name))
+    });
+    let short: Vec<String> = short.collect();
+    (!short.is_empty()).then(|| short.join(", "))
 }
 
 /// Returns the names of the nodes that do not support `level`, or `None` if all do.

@@ -58,17 +58,20 @@ pub struct Allowed {
     pub history: Vec<String>,
     /// Topics that may be joined, and whose members may be listed.
     pub presence: Vec<String>,
+    /// Topics that may be deleted, and whose messages may be deleted.
+    pub delete: Vec<String>,
 }
 
 impl Allowed {
     /// Returns each list with its configuration key in the section `of`.
-    pub(super) fn lists(&self, of: &str) -> [(String, &[String]); 4] {
+    pub(super) fn lists(&self, of: &str) -> [(String, &[String]); 5] {
         let list = |name: &str, list| (format!("{of}.{name}"), list);
         [
             list("subscribe", &self.subscribe[..]),
             list("publish", &self.publish[..]),
             list("history", &self.history[..]),
             list("presence", &self.presence[..]),
+            list("delete", &self.delete[..]),
         ]
     }
 }

@@ -11,6 +11,7 @@ mod messages;
 pub(crate) mod origins;
 mod role;
 mod size;
+mod storage;
 mod tls;
 mod validate;
 
@@ -19,7 +20,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use fanfare_broker::BrokerOptions;
-use fanfare_consensus::StoreOptions;
 use fanfare_edge::config::{EdgeConfig, PresenceConfig, PublishLimits, SessionLimits};
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +27,7 @@ pub use auth::{Allowed, Auth, Hidden, OneOrMany};
 pub use layers::{Layers, Setting};
 pub use role::Role;
 pub use size::bytes;
+pub use storage::{History, Log};
 pub use tls::{PeerTls, Tls};
 pub use validate::{Problem, Problems, Source, check_data};
 
@@ -264,26 +265,6 @@ pub struct PerSubject {
     pub publish_bytes: u32,
 }
 
-/// The write-ahead log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Log {
-    /// Free disk space below which the node refuses publishes. Zero means 256 MiB or 2% of the
-    /// volume, whichever is larger.
-    #[serde(with = "size")]
-    pub reserve: u64,
-    /// Size of a log segment in bytes.
-    #[serde(with = "size")]
-    pub segment: u64,
-    /// Bytes by which a shard's log grows before a snapshot replaces it, or the size of the last
-    /// snapshot if that is larger.
-    #[serde(with = "size")]
-    pub snapshot_after: u64,
-    /// Total log size above which the shard that holds the oldest segment writes a snapshot.
-    #[serde(with = "size")]
-    pub budget: u64,
-}
-
 /// Raft timing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -292,16 +273,6 @@ pub struct Raft {
     /// follower picks a random time of up to twice this. It should be the same on all nodes.
     #[serde(with = "humantime_serde")]
     pub election: Duration,
-}
-
-/// Messages retained for subscribers that resume or arrive later.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct History {
-    /// Bytes of memory for history, across all replicas on this node. The default is capped at a
-    /// quarter of the memory limit.
-    #[serde(with = "size")]
-    pub budget: u64,
 }
 
 /// Topic membership.
@@ -416,29 +387,10 @@ impl Default for Edge {
     }
 }
 
-impl Default for Log {
-    fn default() -> Self {
-        Self {
-            reserve: 0,
-            segment: StoreOptions::DEFAULT_SEGMENT_BYTES,
-            snapshot_after: StoreOptions::DEFAULT_SNAPSHOT_AFTER,
-            budget: StoreOptions::DEFAULT_LOG_BUDGET,
-        }
-    }
-}
-
 impl Default for Raft {
     fn default() -> Self {
         Self {
             election: BrokerOptions::default().election,
-        }
-    }
-}
-
-impl Default for History {
-    fn default() -> Self {
-        Self {
-            budget: BrokerOptions::default().history_budget,
         }
     }
 }

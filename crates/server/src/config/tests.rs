@@ -33,6 +33,22 @@ fn problem_keys(text: &str) -> Vec<String> {
 }
 
 #[test]
+fn the_history_settings_have_units_and_limits() {
+    let history = |keys: &str| format!("{GOOD}\n[history]\n{keys}");
+    let good = history("disk = \"200GiB\"\nscrub_every = \"1d\"\ncopy_rate = \"8MiB\"");
+    let read = layers(&good).resolve().unwrap().history;
+    assert_eq!(
+        (read.disk, read.scrub_every.as_secs(), read.copy_rate),
+        (200 << 30, 86_400, 8 << 20)
+    );
+    let bad = history("disk = 200\nscrub_every = \"0s\"\ncopy_rate = 0");
+    assert_eq!(
+        problem_keys(&bad),
+        ["history.disk", "history.scrub_every", "history.copy_rate"]
+    );
+}
+
+#[test]
 fn later_layers_win() {
     let mut all = layers(GOOD);
     let var = |name: &str, value: &str| (name.to_owned(), value.to_owned());

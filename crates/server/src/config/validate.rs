@@ -279,10 +279,22 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
         "must be from 500ms to 60s",
     );
     problems.require_64_kib("history.budget", config.history.budget);
+    problems.require(
+        config.history.disk == 0 || config.history.disk >= 1 << 20,
+        "history.disk",
+        "must be at least 1 MiB, such as \"200GiB\", or 0 for half of the free space",
+    );
+    problems.require(
+        (Duration::from_secs(1)..=Duration::from_secs(365 * 86_400))
+            .contains(&config.history.scrub_every),
+        "history.scrub_every",
+        "must be from 1s to 365d",
+    );
+    problems.require_64_kib("history.copy_rate", config.history.copy_rate);
     problems.require_64_kib("presence.bytes", config.presence.bytes);
     problems.require_64_kib("log.snapshot_after", config.log.snapshot_after);
     problems.require(
-        config.log.budget / 4 >= config.log.segment,
+        config.log.budget == 0 || config.log.budget / 4 >= config.log.segment,
         "log.budget",
         "must be at least 4 segments (4 × log.segment)",
     );

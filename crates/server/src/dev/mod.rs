@@ -93,6 +93,8 @@ pub struct Plan {
     pub grace: Duration,
     /// Overrides `history.budget`.
     pub history_budget: Option<u64>,
+    /// Overrides `history.disk`.
+    pub history_disk: Option<u64>,
     /// Overrides `raft.election`.
     pub election: Option<Duration>,
     /// Overrides the log sizes, which by default suit a laptop.
@@ -345,6 +347,9 @@ fn config(number: usize, addresses: &Addresses, seeds: &[String], plan: &Plan) -
     }
     if let Some(budget) = plan.history_budget {
         config.history.budget = budget;
+    }
+    if let Some(bytes) = plan.history_disk {
+        config.history.disk = bytes;
     }
     config
 }

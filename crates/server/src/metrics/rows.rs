@@ -50,6 +50,12 @@ fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
                                                 others";
         damaged: Counter "replicas_damaged",
             "Replicas here that were restarted because the memory of their messages was damaged";
+        history_written: Counter "history_written_bytes", "Bytes written to history files";
+        history_received: Counter "history_received_bytes",
+            "Bytes of history that were received from other replicas, for transfers and healing";
+        cold_reads: Counter "history_cold_reads", "Reads of history files that the cache could not serve";
+        bad_blocks: Counter "history_bad_blocks", "Blocks of history files that were found damaged";
+        healed_blocks: Counter "history_healed_blocks", "Damaged blocks that were restored from other replicas";
         restarts: Counter "actor_restarts", "Parts of the process that failed and were restarted";
     })
 }
@@ -157,8 +163,8 @@ fn node(gauges: &NodeGauges) -> Vec<Row> {
         topics_led: Gauge "topics_led", "Topics of the shards led here, except ephemeral ones that were \
                                          created automatically";
         topics_forgotten: Gauge "topics_forgotten", "Forgotten topics";
-        history: Gauge "history_bytes", "Bytes of retained messages on this node";
-        history_budget: Gauge "history_budget_bytes", "Maximum bytes of retained messages on this node";
+        history: Gauge "history_bytes", "Bytes of messages in this node's memory, without caches";
+        history_budget: Gauge "history_budget_bytes", "Maximum bytes of memory for history on this node";
         sessions_limit: Gauge "sessions_limit", "Maximum number of sessions on this node";
         memory: Gauge "memory_bytes", "Resident memory of the process";
         memory_limit: Gauge "memory_limit_bytes", "Memory that the process may use";
@@ -196,6 +202,7 @@ impl Metrics {
             edge(&self.edge),
             store(&self.store),
             self.capacity.rows(),
+            self.files.rows(),
             self.edge_nodes.rows(),
             node(&self.gauges),
             connections(&self.connections),

@@ -17,7 +17,7 @@ use crate::admin::{Admin, RoleAdmin, Rules, SubjectRevoker};
 use crate::config::Config;
 
 /// Maximum size of a gRPC message: the largest payload plus its envelope.
-const MAX_MESSAGE: usize = 1 << 20;
+const MAX_MESSAGE: usize = fanfare_core::limit::MAX_PAYLOAD + (64 << 10);
 
 /// The services behind the public ports.
 pub(crate) struct ClientServices {
@@ -89,7 +89,7 @@ fn grpc_routes(
 ) -> Result<(server::Routes, server::Health)> {
     let rules = Arc::new(Rules(role.metadata()));
     let api = Arc::new(GrpcApi::new(edge.clone()));
-    let topics = edge.topic_admin(api.admin_gate(), rules);
+    let topics = edge.topic_admin(api.admin_gate(), api.delete_gate(), rules);
     let rng = Arc::clone(&node.rng);
     let admin = Admin {
         handle: role.metadata(),

@@ -286,6 +286,11 @@ impl NodeInspector {
         running.map_or_else(Vec::new, |running| running.broker.status())
     }
 
+    /// Returns the metrics of the node's broker, or `None` until the node has joined.
+    pub fn broker_metrics(&self) -> Option<Arc<fanfare_broker::Metrics>> {
+        Some(self.0.borrow().as_ref()?.broker.metrics())
+    }
+
     /// Returns the view and the leader of each shard, or `None` until the node has joined.
     pub(crate) fn view(&self) -> Option<(Arc<View>, Vec<ShardStatus>)> {
         let running = self.0.borrow().clone()?;

@@ -136,12 +136,17 @@ fn access_settings(config: &Config) -> String {
             publish,
             history,
             presence,
+            delete,
         } = allowed;
         // An empty list is left out, so that the text matches that of releases without presence.
         let presence = Some(presence).filter(|list| !list.is_empty());
         for list in [subscribe, publish, history].into_iter().chain(presence) {
             let list: BTreeSet<&str> = list.iter().map(String::as_str).collect();
             all.push(list.into_iter().collect::<Vec<_>>().join(" "));
+        }
+        if !delete.is_empty() {
+            let list: BTreeSet<&str> = delete.iter().map(String::as_str).collect();
+            all.push(format!("delete: {}", Vec::from_iter(list).join(" ")));
         }
     }
     // Default values are left out, so that the text matches that of releases without these
@@ -176,6 +181,7 @@ fn grants(allowed: &Allowed) -> Result<Grants> {
         publish: patterns(&allowed.publish)?,
         history: patterns(&allowed.history)?,
         presence: patterns(&allowed.presence)?,
+        delete: patterns(&allowed.delete)?,
         ..Grants::default()
     })
 }

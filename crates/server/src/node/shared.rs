@@ -27,7 +27,7 @@ use super::base::{NodeContext, fail};
 use super::running::StartedParts;
 use super::settings::access;
 use super::{Budgets, Listeners, Mode};
-use crate::admin::StorageAdmin;
+use crate::admin::{Scrubs, StorageAdmin};
 use crate::config::Config;
 use crate::deferred_peer::DeferredPeer;
 use crate::health::Condition;
@@ -64,6 +64,7 @@ pub(crate) struct Shared {
     pub(crate) full: watch::Sender<BTreeSet<NodeId>>,
     /// What other nodes report about the state of their replicas.
     pub(crate) reports: watch::Sender<Arc<Reports>>,
+    scrubs: Scrubs,
     pub(crate) started: StartedParts,
 }
 
@@ -145,6 +146,7 @@ impl Shared {
         );
         membership.cluster.clone_from(&config.cluster);
         membership.history_budget = config.history.budget;
+        membership.history_disk = config.history.disk;
         membership.max_edges = config.peer.max_edges;
         membership.version = crate::VERSION.to_owned();
         membership.group = membership.group.with_election_timeout(config.raft.election);
@@ -174,6 +176,7 @@ impl Shared {
             reach,
             full: watch::Sender::new(BTreeSet::new()),
             reports: watch::Sender::new(Arc::default()),
+            scrubs: Scrubs::default(),
             started: StartedParts::default(),
         })
     }
@@ -185,6 +188,10 @@ impl Shared {
             broker: Arc::clone(self.started.broker.get()?),
             clock: Arc::clone(&self.clock),
             health: self.health.clone(),
+            store: self.groups.store.clone(),
+            history: self.config.history.clone(),
+            scrubs: self.scrubs.clone(),
+            metrics: Arc::clone(&self.metrics),
         })
     }
 }
@@ -198,8 +205,9 @@ async fn open_store(
 ) -> Result<Store> {
     options.segment_bytes = config.log.segment;
     options.snapshot_after = config.log.snapshot_after;
-    options.log_budget = config.log.budget;
-    let index = (config.log.budget / INDEX_DIVISOR).max(MIN_INDEX_BYTES);
+    // The feature level is not known yet. The budget follows it once the node has a view.
+    options.log_budget = config.log.budget_at(0);
+    let index = (options.log_budget / INDEX_DIVISOR).max(MIN_INDEX_BYTES);
     let budgets = Budgets::here(1);
     options.index_bytes = budgets.log_index(usize::try_from(index).unwrap_or(usize::MAX));
     options.metrics = Arc::clone(&base.metrics.store);

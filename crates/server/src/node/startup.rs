@@ -22,7 +22,7 @@ use super::early::Public;
 use super::running::RunningNode;
 use super::shared::Shared;
 use super::{Mode, leave, readiness};
-use crate::admin::{RoleAdmin, alive};
+use crate::admin::{RoleAdmin, alive, report_damage};
 use crate::gauges::{applied, replica_report};
 use crate::health::Condition;
 
@@ -99,6 +99,7 @@ async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Opti
     let storage = shared
         .storage_admin()
         .context("the broker has not started")?;
+    shared.run(storage.clone().run_scrubs());
     let (role, tokens) = (RoleAdmin::Storage(storage), shared.tokens.clone());
     let clients =
         ClientServices::build(shared, &shared.config, tokens, &shared.clients, role).await?;
@@ -217,11 +218,18 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
     shared.metrics.gauges.history_budget.set(budget);
     let mut rounds = 0_u32;
     let mut known = BTreeMap::new();
+    let mut damaged = BTreeSet::new();
     loop {
         let held = broker.status();
         shared.metrics.gauges.update_usage(&held);
+        damaged = report_damage(&shared.metrics.remarks, &held, &damaged);
         if rounds.is_multiple_of(COMPARE_EVERY) {
             let view = shared.views.borrow();
+            let log_budget = shared.config.log.budget_at(view.level);
+            shared.groups.store.set_log_budget(log_budget);
+            let own = view.nodes.get(&handle.identity().node);
+            let wall_ms = shared.clock.wall_ms();
+            shared.metrics.files.update(own, &held, wall_ms);
             shared.metrics.capacity.update(&view, &held, budget);
             shared
                 .metrics
@@ -310,6 +318,8 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
         metrics: Arc::clone(&shared.metrics.broker),
         options: BrokerOptions {
             history_budget: shared.config.history.budget,
+            scrub_every: shared.config.history.scrub_every,
+            copy_rate: shared.config.history.copy_rate,
             presence_bytes: shared.config.presence.bytes,
             election: shared.config.raft.election,
             shard_keys: shared.shard_keys.unwrap_or(defaults.shard_keys),

@@ -11,13 +11,7 @@ use fanfare_sim::plan::Plan;
 use fanfare_sim::story::story;
 use fanfare_sim::world::{DATA, LOG, World};
 
-use crate::{holds, leader, secs, terms, three};
-
-/// Returns the replica IDs of all shards.
-fn replicas(view: &pb::ClusterView) -> Vec<u64> {
-    let all = view.shards.iter().flat_map(|shard| &shard.replicas);
-    all.map(|replica| replica.id).collect()
-}
+use crate::{holds, leader, replicas, secs, terms, three};
 
 /// F12, F21: a message is on the disks of a majority when it is acknowledged.
 #[test]

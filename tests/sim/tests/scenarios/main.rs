@@ -3,6 +3,7 @@
 //! observed.
 
 mod disks;
+mod history;
 mod leaders;
 mod members;
 mod overload;
@@ -42,6 +43,12 @@ pub(crate) fn holds(view: &pb::ClusterView, name: &str) -> bool {
     let ids: Vec<u64> = named.map(|node| node.id).collect();
     let mut replicas = view.shards.iter().flat_map(|shard| &shard.replicas);
     replicas.any(|replica| ids.contains(&replica.node))
+}
+
+/// Returns the replica IDs of all shards.
+pub(crate) fn replicas(view: &pb::ClusterView) -> Vec<u64> {
+    let all = view.shards.iter().flat_map(|shard| &shard.replicas);
+    all.map(|replica| replica.id).collect()
 }
 
 /// Returns the term of each shard.

@@ -62,13 +62,17 @@ impl Subscription {
     /// Subscribes to topics.
     pub async fn open(address: &str, topics: &[&str], begin: &Begin) -> Result<Self> {
         let mut client = SubscriberClient::new(channel(address).await?);
-        let (at, cursor) = match begin {
-            Begin::Cursor(cursor) => (None, cursor.clone()),
-            Begin::From(from) => (Some(start_at(from)?), String::new()),
+        let (at, time, cursor) = match begin {
+            Begin::Cursor(cursor) => (None, None, cursor.clone()),
+            Begin::From(from) => match from.strip_prefix("time:") {
+                Some(time) => (None, Some(time.parse()?), String::new()),
+                None => (Some(start_at(from)?), None, String::new()),
+            },
         };
         let start = |topic: &&str| pb::Start {
             topic: (*topic).to_owned(),
             at,
+            time,
             ..pb::Start::default()
         };
         let request = pb::SubscribeRequest {

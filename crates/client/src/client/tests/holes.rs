@@ -80,7 +80,7 @@ async fn a_message_that_is_too_large_fails_alone_but_ends_a_stream() {
     let (edge, client, is_over) = outage().await;
     is_over.store(true, Ordering::SeqCst);
     let client = client.timeout(Duration::from_secs(60));
-    let large = "x".repeat(70_000);
+    let large = "x".repeat(1_100_000);
     let messages = [("news", "a"), ("news", &large), ("a b", "c"), ("news", "d")];
     let failed = client.publish_many(messages).await.unwrap_err();
     let codes: Vec<_> = failed

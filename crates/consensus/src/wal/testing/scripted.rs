@@ -19,7 +19,7 @@ const SEGMENT: u64 = 2_048;
 pub(in crate::wal) fn open(disk: impl Disk) -> Result<Wal, OpenError> {
     let options = WalOptions {
         carry_bytes: SEGMENT / 4,
-        budget: 8 * SEGMENT,
+        budget: Arc::new((8 * SEGMENT).into()),
         ..log_options(SEGMENT)
     };
     open_log(disk, options)

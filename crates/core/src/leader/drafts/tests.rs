@@ -10,6 +10,7 @@ use crate::testing::keyed;
 const MS: Duration = Duration::from_millis(1);
 const TERM: Term = Term(3);
 const GOOD: Standing = Standing {
+    history_limit: None,
     leads: true,
     has_majority: true,
     replicas_differ: false,

@@ -76,12 +76,15 @@ fn a_shard_rises_to_the_level_of_its_cluster() {
 
 #[test]
 fn above_the_share_the_largest_topics_are_trimmed() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     let drafts = vec![draft("big", "some bytes"); 200];
     world.apply(place(drafts));
     let rules = RuleTable::default();
     let retained = world.shard.bytes();
-    let wanted = wanted(&rules, retained / 2);
+    let wanted = Wanted {
+        level: world.shard.level(),
+        ..wanted(&rules, retained / 2)
+    };
     let mut maintenance = Maintenance::default();
     let due = next(&mut maintenance, &wanted, retained * 4, &world.shard);
     assert!(matches!(due, Some(Due::GiveBack { bytes, .. }) if bytes > retained * 4));

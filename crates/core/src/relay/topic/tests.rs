@@ -54,6 +54,7 @@ fn live(offset: u64) -> Followed {
         exists: true,
         policy: Policy::default(),
         live: Live::Yes(run(offset + 1, offset)),
+        last_deletion: 0,
     };
     let mut effects = Vec::new();
     followed.attached(&1, attached, &Whole, NOW, &mut effects);
@@ -95,6 +96,56 @@ fn offered(effects: &Effects) -> Vec<u64> {
     offsets
 }
 
+#[test]
+fn a_deletion_empties_the_tail_but_keeps_its_position() {
+    let mut followed = live(0);
+    receive(&mut followed, run(1, 3));
+    let deletion = LastDeletion {
+        index: 50,
+        head: at(3),
+    };
+    // A reader that has asked the leader does not wait for the link to report the deletion.
+    assert_eq!(followed.next_after(at(1), deletion), Next::Below);
+    assert_eq!(followed.next_after(at(3), deletion), Next::Head);
+
+    end(&mut followed, &Ended::StreamEnded, Redirect::default());
+    assert!(followed.attach(2));
+    let attached = Attached {
+        id: crate::link::AttachId(1),
+        term: Term(3),
+        head: at(4),
+        start: Position::NONE,
+        exists: true,
+        policy: Policy::default(),
+        live: Live::Yes(run(4, 4)),
+        last_deletion: 50,
+    };
+    let mut effects = Vec::new();
+    followed.attached(&2, attached, &Whole, NOW, &mut effects);
+    assert_eq!(offered(&effects), [4]);
+    assert_eq!(followed.next(at(1)), Next::Below);
+    assert_eq!(followed.resume_from(at(1)), None);
+    assert_eq!(followed.resume_from(at(3)).unwrap().last_deletion, 50);
+}
+
+#[test]
+fn filling_a_hole_continues_after_a_page_that_has_only_a_deleted_message() {
+    let mut followed = live(3);
+    end(&mut followed, &Ended::Lagging, Redirect::default());
+    let gap = crate::gap::Gap::new(GapReason::Deleted, at(3), at(4));
+    let only_gap = Page {
+        gap: Some(gap),
+        last_deletion: 50,
+        ..page(5, 4)
+    };
+    let next = Effect::Read {
+        after: at(4),
+        pages: 1,
+    };
+    let effects = read(&mut followed, 0, Ok(only_gap));
+    assert_eq!(effects, [Effect::Offer(Block::Gap(gap)), next]);
+}
+
 /// Returns a page of a topic whose head is at offset 9.
 fn page(from: u64, to: u64) -> Page {
     Page {
@@ -102,6 +153,8 @@ fn page(from: u64, to: u64) -> Page {
         messages: messages(from, to),
         head: at(9),
         start: Position::NONE,
+        last_deletion: 0,
+        trimmed_wall_ms: None,
     }
 }
 

@@ -55,7 +55,7 @@ proptest! {
 
 /// Returns a shard with `topics` topics of one message each, and a few more in one of them.
 fn crowd(topics: u64) -> World {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     for n in 0..topics {
         world
             .later(1)
@@ -108,7 +108,7 @@ fn a_large_topic_is_trimmed_before_a_thousand_small_ones() {
 
 #[test]
 fn a_republished_topic_is_not_ordered_by_its_old_message() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.create("state", retain(1)).unwrap();
     world.publish("state");
     world.later(1_000).publish("quiet");
@@ -122,7 +122,7 @@ fn a_republished_topic_is_not_ordered_by_its_old_message() {
 
 #[test]
 fn expired_messages_are_reported_as_age_and_not_as_budget() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.publish("old");
     world.later(2 * HOUR).publish("new");
     let trim = trim(&world.shard, content("hi").cost()).unwrap();

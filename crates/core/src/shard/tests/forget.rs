@@ -11,7 +11,7 @@ fn after(ms: u64) -> PatternRules {
 
 #[test]
 fn one_topic_per_user_does_not_fill_the_cluster_permanently() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     // The limit is two topics per shard, plus an eighth.
     world.apply(Command::SetRules(at_most(2 * u64::from(SHARDS))));
     world.later(1);
@@ -37,7 +37,7 @@ fn one_topic_per_user_does_not_fill_the_cluster_permanently() {
 
 #[test]
 fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.rules(">", after(HOUR));
     let waiting = world.resume_from("news", Since::Latest).head;
     world.publish_many("news", 5);
@@ -69,7 +69,7 @@ fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
 
 #[test]
 fn topics_that_must_be_kept_are_not_forgotten() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     let (day, known) = (retain_age(86_400), dedup_age(86_400));
     let hour = Some(Duration::from_secs(3_600));
     let mut rules = table(1);
@@ -112,7 +112,7 @@ fn no_topic_is_forgotten_if_creation_is_explicit() {
 
 #[test]
 fn a_key_is_still_deduplicated_after_its_topic_was_forgotten() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.rules(">", after(1_000));
     world.store(keyed("news", "a", "k"));
     world.idle(2 * HOUR);
@@ -127,7 +127,7 @@ fn a_key_is_still_deduplicated_after_its_topic_was_forgotten() {
 
 #[test]
 fn a_forgotten_topic_can_be_ended_and_created_like_any_other() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     for topic in ["news", "chat", "live"] {
         world.publish(topic);
     }
@@ -180,7 +180,7 @@ fn topics_that_predate_the_feature_level_are_forgotten_too() {
 
 #[test]
 fn many_topics_are_forgotten_incrementally() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     for n in 0..3_000 {
         world.publish(&format!("user.{n}"));
     }

@@ -34,7 +34,7 @@ fn placed(shard: &Shard, topic: &str) -> (u64, Vec<u64>) {
 
 #[test]
 fn each_message_and_the_last_trimmed_one_record_their_log_index() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.create("news", retain(2)).unwrap();
     for topic in ["news", "chat", "news", "news"] {
         world.publish(topic);
@@ -48,7 +48,7 @@ fn each_message_and_the_last_trimmed_one_record_their_log_index() {
 
 #[test]
 fn a_deleted_or_forgotten_topic_keeps_the_log_index_of_its_last_message() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.publish("news");
     world.publish("chat");
     world.delete("news").unwrap();
@@ -68,7 +68,7 @@ fn a_deleted_or_forgotten_topic_keeps_the_log_index_of_its_last_message() {
 
 #[test]
 fn an_accepted_loss_records_its_log_index() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.publish("news");
     world.apply(Command::Repair);
     assert_eq!(indexes(&world.shard).header.repaired_index, 3);

@@ -9,7 +9,7 @@ fn the_second_begin_changes_nothing() {
     world.apply(Command::Begin {
         epoch_counter: 1 << 50,
         secret: Secret([9; 32]),
-        level: 9,
+        level: crate::level::KNOWN + 1,
     });
     assert_eq!(world.shard.level(), crate::level::KNOWN);
     assert_eq!(world.publish("news"), before.next());
@@ -132,7 +132,7 @@ fn rules_never_go_back_and_never_change_a_class() {
 
 #[test]
 fn after_an_accepted_loss_streams_continue_under_new_epochs() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     let read = world.publish("news");
     world.publish("news");
     let waiting = world.resume_from("absent", Since::Latest).head;

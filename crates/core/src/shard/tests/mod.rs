@@ -29,6 +29,8 @@ pub(crate) use crate::testing::{
 /// The epoch counter at `Begin`. The first topic has epoch 101.
 pub(crate) const FIRST: u64 = 100;
 pub(crate) const SHARDS: u32 = 16;
+/// The last feature level at which snapshots hold the topics, and entries drop messages.
+pub(crate) const IN_MEMORY: u32 = crate::level::ON_DISK - 1;
 pub(crate) const MINUTE: u64 = 60_000;
 pub(crate) const HOUR: u64 = 60 * MINUTE;
 
@@ -42,6 +44,10 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new() -> Self {
         Self::at_level(crate::level::KNOWN)
+    }
+
+    pub(crate) fn in_memory() -> Self {
+        Self::at_level(IN_MEMORY)
     }
 
     pub(crate) fn at_level(level: u32) -> Self {

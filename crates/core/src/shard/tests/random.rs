@@ -82,7 +82,7 @@ pub(super) fn any_log() -> impl Strategy<Value = Vec<Entry>> {
         let mut running_ms = 0;
         let mut log = vec![Entry {
             running_ms,
-            command: begin(crate::level::KNOWN),
+            command: begin(IN_MEMORY),
         }];
         for (command, later) in steps {
             running_ms += later;
@@ -223,7 +223,11 @@ proptest! {
     }
 
     #[test]
-    fn every_resume_response_is_correct(log in any_log()) {
+    fn every_resume_response_is_correct(
+        mut log in any_log(),
+        level in IN_MEMORY..=crate::level::KNOWN,
+    ) {
+        log[0].command = begin(level);
         let mut shard = Shard::new(SHARDS);
         apply(&mut shard, 0, &log);
         for (topic, epoch) in (0..5).flat_map(|t| (98..130).map(move |e| (format!("t{t}"), e))) {

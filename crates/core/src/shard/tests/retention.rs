@@ -27,7 +27,7 @@ fn the_oldest_messages_are_dropped_above_the_byte_limit() {
 
 #[test]
 fn age_uses_running_time_and_is_applied_on_a_tick() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.publish("news");
     world.later(HOUR - 1);
     world.publish("news");
@@ -47,7 +47,7 @@ fn age_uses_running_time_and_is_applied_on_a_tick() {
 
 #[test]
 fn running_time_never_goes_back() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.later(HOUR);
     world.publish("news");
     world.now = 0;
@@ -84,7 +84,7 @@ fn new_rules_apply_to_idle_topics() {
 
 #[test]
 fn a_shorter_age_limit_takes_effect_on_the_next_tick() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.publish("news");
     world.later(MINUTE / 2).rules("news", retain_age(60));
     assert!(!world.shard.needs_tick(MINUTE - 1));
@@ -93,7 +93,7 @@ fn a_shorter_age_limit_takes_effect_on_the_next_tick() {
 
 #[test]
 fn new_rules_are_applied_to_many_topics_incrementally() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     let topics = 2_500;
     for n in 0..topics {
         world.publish(&format!("t{n}"));
@@ -108,7 +108,7 @@ fn new_rules_are_applied_to_many_topics_incrementally() {
 
 #[test]
 fn messages_that_expire_together_are_dropped_in_consecutive_ticks() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     for n in 0..3_000 {
         world.publish(&format!("user.{n}"));
     }
@@ -131,7 +131,7 @@ fn messages_that_expire_together_are_dropped_in_consecutive_ticks() {
 
 #[test]
 fn continuous_expiry_costs_one_entry_a_second() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     for n in 0..100 {
         world.later(40).publish(&format!("user.{n}"));
     }
@@ -151,7 +151,7 @@ fn continuous_expiry_costs_one_entry_a_second() {
 
 #[test]
 fn the_budget_trims_the_largest_topic_and_is_named() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     world.publish_many("large", 10);
     world.publish("small");
     let one = content("hi").cost();

@@ -4,7 +4,7 @@ use super::*;
 
 /// Returns a shard with every kind of state.
 fn full() -> World {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     let own = RuleLayer {
         retain_count: Some(3),
         retain_age: Some(Duration::from_millis(12_345)),
@@ -37,7 +37,7 @@ fn a_frozen_shard_does_not_see_later_changes() {
 
 #[test]
 fn large_topics_and_many_rows_are_cut_into_blocks() {
-    let mut world = World::new();
+    let mut world = World::in_memory();
     let own = retain_bytes(1 << 30);
     world.create("large", own).unwrap();
     let payload = "x".repeat(60_000);

@@ -26,6 +26,7 @@ impl Log {
             exists: self.exists,
             policy,
             term: Term(1),
+            last_deletion: 0,
         }
     }
 
@@ -62,6 +63,8 @@ impl Log {
                 messages,
                 head: self.head(),
                 start: base.next(),
+                last_deletion: 0,
+                trimmed_wall_ms: None,
             },
             run,
         )

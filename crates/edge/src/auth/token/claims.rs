@@ -49,6 +49,7 @@ pub struct Templates {
     pub publish: Vec<String>,
     pub history: Vec<String>,
     pub presence: Vec<String>,
+    pub delete: Vec<String>,
 }
 
 impl Templates {
@@ -66,6 +67,7 @@ impl Templates {
                 publish: fill(&self.publish)?,
                 history: fill(&self.history)?,
                 presence: fill(&self.presence)?,
+                delete: fill(&self.delete)?,
                 ..Grants::default()
             })
         };
@@ -256,6 +258,7 @@ fn grants(granted: &Value, claim: &str) -> Result<Grants, BadToken> {
             "publish" => &mut grants.publish,
             "history" => &mut grants.history,
             "presence" => &mut grants.presence,
+            "delete" => &mut grants.delete,
             MEMBER_DATA => {
                 let data = member_data(value);
                 let why = |why| wrong(format!("`{claim}.{name}`: {why}"));
@@ -358,12 +361,13 @@ fn depth(value: &Value) -> usize {
 }
 
 /// Returns each list of patterns with its name in the claim.
-fn lists(grants: &Grants) -> [(&'static str, &[TopicPattern]); 4] {
+fn lists(grants: &Grants) -> [(&'static str, &[TopicPattern]); 5] {
     [
         ("subscribe", &grants.subscribe),
         ("publish", &grants.publish),
         ("history", &grants.history),
         ("presence", &grants.presence),
+        ("delete", &grants.delete),
     ]
 }
 

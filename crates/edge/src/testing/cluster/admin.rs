@@ -66,9 +66,13 @@ impl Inner {
     }
 
     /// Pretends that each affected topic loses two messages.
-    pub(super) fn weigh(&self, shard: ShardId, change: &RuleChange) -> Toll {
+    pub(super) fn weigh(&self, shard: ShardId, change: &Preview) -> Toll {
         let here = self.topics.keys().filter(|name| name.shard(2) == shard);
-        let topics = here.filter(|name| change.concerns(name)).count() as u64;
+        let concerned = here.filter(|name| match change {
+            Preview::Rules(change) => change.concerns(name),
+            Preview::Defaults(_) => true,
+        });
+        let topics = concerned.count() as u64;
         Toll {
             topics,
             others: 0,

@@ -61,8 +61,14 @@ impl Inner {
         let now = state.resume_from(topic, Since::Latest, false, self.lead.term);
         let (limit, bytes) = Listeners::CATCH_UP;
         let page = after.map(|at| state.page(topic, at, limit, bytes).unwrap());
+        let page = after.zip(page);
+        let page = page.map(|(at, page)| self.replicas.hide_deleted(topic, at, page));
+        let now = Resumed {
+            last_deletion: self.replicas.last_deletion(topic),
+            ..now.unwrap()
+        };
         let listeners = self.listeners.entry(topic.clone()).or_default();
-        let attached = listeners.attach(Listener { link, id }, after, &now.unwrap(), page);
+        let attached = listeners.attach(Listener { link, id }, after, &now, page);
         outbox.attached(request.shard, topic.hash64(), attached);
     }
 

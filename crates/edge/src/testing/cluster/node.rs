@@ -177,7 +177,10 @@ impl Peer for FakeNode {
             }
             let shard = &inner.shards[&request.shard];
             let page = shard.page(&request.topic, request.after, request.limit, request.bytes);
-            page.map_err(unread)
+            let page = page.map_err(unread)?;
+            inner
+                .replicas
+                .serve(self.node, &request.topic, request.after, page)
         });
         std::future::ready(page).boxed()
     }
@@ -203,7 +206,7 @@ impl Peer for FakeNode {
     fn weigh(
         &self,
         shard: ShardId,
-        change: RuleChange,
+        change: Preview,
     ) -> BoxFuture<'static, Result<Toll, ReadError>> {
         let result = self.cluster.with(|inner| {
             inner.reads(self.node, shard)?;

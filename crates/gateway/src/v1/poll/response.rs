@@ -36,7 +36,7 @@ pub(super) fn respond(
     let moved = query.follow.is_some() && presented.as_ref() != Some(&found.cursor);
     let unchanged =
         html && presented.is_some() && !moved && query.wait.is_zero() && found.items.is_empty();
-    let has_it = |if_none_match| etag_matches(if_none_match, &etag(query.format, &found.cursor));
+    let has_it = |if_none_match| etag_matches(if_none_match, &entity_tag(query, found));
     let status = if unchanged {
         // htmx swaps nothing and keeps polling.
         Some(StatusCode::NO_CONTENT)
@@ -80,6 +80,16 @@ pub(super) fn respond(
     response
 }
 
+/// Returns the `ETag`. A deletion changes it, or a cache would confirm its copy of the message
+/// (C36).
+pub(super) fn entity_tag(query: &ReadQuery, found: &FetchResult) -> String {
+    let deletions = found.topics.iter().map(|row| row.resumed.last_deletion);
+    match deletions.fold(0, u64::wrapping_add) {
+        0 => etag(query.format, &found.cursor),
+        deletions => etag(query.format, &format!("{} {deletions}", found.cursor)),
+    }
+}
+
 /// Encodes the headers, and the body if `whole` is true.
 fn encode(gateway: &Gateway, query: &ReadQuery, found: &FetchResult, whole: bool) -> Encoded {
     let base = &gateway.config().base_path;
@@ -93,7 +103,7 @@ fn encode(gateway: &Gateway, query: &ReadQuery, found: &FetchResult, whole: bool
     Encoded {
         content_type: HeaderValue::from_static(content_type),
         body: body.into(),
-        tag: value(etag(query.format, &found.cursor)),
+        tag: value(entity_tag(query, found)),
         link: value(link(&next)),
         cache: value(cache),
         vary: vary.map(HeaderValue::from_static),

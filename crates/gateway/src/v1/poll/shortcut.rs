@@ -7,11 +7,10 @@ use fanfare_core::receipt::Refusal;
 use fanfare_edge::auth::Principal;
 use fanfare_edge::fetch::{FetchResult, PollSnapshot};
 use fanfare_http::NextPoll;
-use fanfare_protocol::poll::etag;
 use fanfare_protocol::query::{BodyFormat, ReadQuery};
 
 use super::cache::ResponseCache;
-use super::response::respond;
+use super::response::{entity_tag, respond};
 use super::{date_member_data, fetch_request, poller};
 use crate::Gateway;
 use crate::middleware::context::{REQUEST_ID, RequestContext};
@@ -77,7 +76,7 @@ impl PollShortcut {
             cache,
             first_cursor: query.cursor.as_ref()?.to_string(),
             cursor: result.cursor.clone(),
-            etag: etag(query.format, &result.cursor),
+            etag: entity_tag(&query, result),
             query,
         };
         Some(Self {
@@ -143,7 +142,7 @@ impl FollowUp {
         let if_none_match = (has_etag && is_unchanged).then_some(self.etag.as_str());
         let response = respond(gateway, &self.cache, query, &result, if_none_match);
         if has_etag && !is_unchanged {
-            self.etag = etag(query.format, &result.cursor);
+            self.etag = entity_tag(query, &result);
         }
         self.cursor.clone_from(&result.cursor);
         Ok(response)

@@ -16,6 +16,7 @@ use fanfare_edge::session::{BadCommand, Pumped, Session};
 use fanfare_host::{Stream, within};
 use fanfare_http::Handover;
 use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame};
+use fanfare_protocol::limit::Limits;
 use fanfare_protocol::query::ReadQuery;
 use fanfare_protocol::ws::put_close;
 use futures_util::future::{BoxFuture, OptionFuture};
@@ -67,15 +68,14 @@ impl Connection {
             request,
         } = *accepted;
         let (edge, limits) = (gateway.edge(), gateway.limits());
-        let clock = edge.deps().clock.clone();
         // Without topics in the URL, the first frame is a `hello` from a client that may be anyone.
         let first = match &request {
             Ok((query, _)) if !query.topics.is_empty() => limits.frame,
             Ok(_) | Err(_) => limits.frame.min(SessionLimits::head_bytes(limits.topics)),
         };
         let session = open_session(edge, admission, request, &stream, head).await?;
-        let handle = session.handle().clone();
-        let reader = Reader::new(stream.clone(), &early, handle, clock, first, limits.frame);
+        let (handle, shared) = (session.handle().clone(), gateway.clone());
+        let reader = Reader::new(stream.clone(), &early, handle, shared, first, limits.frame);
         let gate = Arc::new(Semaphore::new(limits.in_flight));
         Some(Box::new(Self {
             stream,
@@ -182,8 +182,7 @@ impl Connection {
         let command = match message {
             // The filter swaps the opcodes, so this is a text message.
             Some(Ok(Message::Binary(text))) => {
-                let mut limits = self.gateway.limits();
-                limits.frame = self.first.take().unwrap_or(limits.frame);
+                let limits = self.limits_of_frame(text.len());
                 if text.len() <= limits.frame && std::str::from_utf8(&text).is_err() {
                     return self.fail(1007, "text that is not UTF-8");
                 }
@@ -220,6 +219,22 @@ impl Connection {
             }
         };
         self.session.submit(command, permit)
+    }
+
+    /// Returns the limits for the frame that has just been read, which has `size` bytes.
+    fn limits_of_frame(&mut self, size: usize) -> Limits {
+        let mut limits = self.gateway.limits();
+        if size > limits.payload {
+            let grants = self.session.handle().grants();
+            limits.payload = self.gateway.limits_for(&grants).payload;
+        }
+        // The filter may have truncated the frame, so its limit counts, not the current one.
+        let raised = match size > limits.frame {
+            true => self.reader.take_raised_limit(),
+            false => None,
+        };
+        limits.frame = raised.or(self.first.take()).unwrap_or(limits.frame);
+        limits
     }
 
     /// Counts a frame against the rate limit, and returns the error if it exceeds it. `id` is the

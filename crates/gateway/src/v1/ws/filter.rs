@@ -3,9 +3,14 @@
 //! Only the beginning of such a message is passed on, so that it can be refused by its id and the
 //! session can continue. The rest is discarded as it arrives.
 //!
+//! Some clients may send more than the usual limit. That depends on their grants and on the rules,
+//! which can both change, so it is looked up for each message that exceeds the usual limit.
+//!
 //! A truncated message may end within a character, which tungstenite would reject as invalid text.
 //! Text is therefore passed on as binary. Binary messages, which the protocol does not allow, are
 //! passed on as empty text.
+
+use std::collections::VecDeque;
 
 use fanfare_protocol::ws::put_length;
 
@@ -36,6 +41,11 @@ pub(super) struct FrameSizeFilter {
     over: u64,
     /// The bytes that may still be passed on of the current message.
     room: u64,
+    /// True if the limit of the current message can still be raised.
+    may_raise: bool,
+    /// The limits of the messages above the usual limit that the parser has not returned yet. There
+    /// are at most two, because the parser reads only until it has a message.
+    raised: VecDeque<usize>,
     /// The control frames and empty fragments since the last call of `take_idle`.
     idle: u32,
 }
@@ -53,6 +63,8 @@ impl FrameSizeFilter {
             through: 0,
             over: 0,
             room: 0,
+            may_raise: false,
+            raised: VecDeque::new(),
             idle: 0,
         }
     }
@@ -63,8 +75,14 @@ impl FrameSizeFilter {
         self
     }
 
-    /// Filters the next bytes from the client into `out`.
-    pub(super) fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) {
+    /// Filters the next bytes from the client into `out`. `own_limit` returns the client's own
+    /// limit.
+    pub(super) fn push(
+        &mut self,
+        mut bytes: &[u8],
+        out: &mut Vec<u8>,
+        own_limit: &dyn Fn() -> usize,
+    ) {
         while !bytes.is_empty() {
             if self.through > 0 {
                 out.extend_from_slice(take(&mut bytes, &mut self.through));
@@ -75,11 +93,16 @@ impl FrameSizeFilter {
                 self.have += 1;
                 bytes = &bytes[1..];
                 if self.have == length(&self.head[..self.have]) {
-                    self.frame(out);
+                    self.frame(out, own_limit);
                     self.have = 0;
                 }
             }
         }
+    }
+
+    /// Returns the limit that was applied to the next message above the usual limit.
+    pub(super) fn take_raised(&mut self) -> Option<usize> {
+        self.raised.pop_front()
     }
 
     /// Returns the number of frames since the last call that cost work but carried no message.
@@ -88,7 +111,7 @@ impl FrameSizeFilter {
     }
 
     /// Decides how much of a frame to pass on, once its header is complete.
-    fn frame(&mut self, out: &mut Vec<u8>) {
+    fn frame(&mut self, out: &mut Vec<u8>, own_limit: &dyn Fn() -> usize) {
         let head = &self.head[..self.have];
         let (first, second) = (head[0], head[1]);
         let (long, key) = head[2..].split_at(self.have - 2 - key(second));
@@ -110,14 +133,20 @@ impl FrameSizeFilter {
         let opcode = match opcode {
             TEXT => {
                 self.room = std::mem::replace(&mut self.next, self.max);
+                self.may_raise = self.room == self.max;
                 BINARY
             }
             BINARY => {
-                (self.room, self.next) = (0, self.max);
+                (self.room, self.next, self.may_raise) = (0, self.max, false);
                 TEXT
             }
             other => other,
         };
+        if size >= self.room && std::mem::take(&mut self.may_raise) {
+            let limit = own_limit();
+            self.room += (limit as u64 + 1).saturating_sub(self.max);
+            self.raised.push_back(limit);
+        }
         self.through = size.min(self.room);
         self.over = size - self.through;
         self.room -= self.through;
@@ -164,6 +193,25 @@ mod tests {
 
     const LIMIT: usize = 200;
 
+    #[test]
+    fn the_clients_own_limit_applies_to_each_message_above_the_usual_one() {
+        let mut filter = FrameSizeFilter::new(LIMIT);
+        let mut passed = |sizes: [usize; 2], limit: usize| {
+            let first = frame(Data::Text, &vec![b'x'; sizes[0]], false);
+            let last = frame(Data::Continue, &vec![b'x'; sizes[1]], true);
+            let mut out = Vec::new();
+            filter.push(&[first, last].concat(), &mut out, &|| limit);
+            let mut parser = WebSocketContext::new(Role::Server, None);
+            let message = parser.read(&mut std::io::Cursor::new(out)).unwrap();
+            (message.len(), filter.take_raised())
+        };
+        assert_eq!(passed([100, 100], 500), (200, None));
+        assert_eq!(passed([100, 101], 500), (201, Some(500)));
+        assert_eq!(passed([300, 200], 500), (500, Some(500)));
+        assert_eq!(passed([300, 900], 500), (501, Some(500)));
+        assert_eq!(passed([300, 200], LIMIT), (201, Some(LIMIT)));
+    }
+
     /// Returns a masked frame, as a client sends it.
     fn frame(data: Data, payload: &[u8], last: bool) -> Vec<u8> {
         masked(Frame::message(payload.to_vec(), OpCode::Data(data), last))
@@ -188,7 +236,7 @@ mod tests {
     fn read_through(mut filter: FrameSizeFilter, bytes: &[u8], piece: usize) -> Vec<Message> {
         let mut out = Vec::new();
         for piece in bytes.chunks(piece) {
-            filter.push(piece, &mut out);
+            filter.push(piece, &mut out, &|| LIMIT);
         }
         let mut reader = WebSocketContext::from_partially_read(out, Role::Server, None);
         let mut nothing = std::io::Cursor::new(Vec::new());
@@ -255,7 +303,7 @@ mod tests {
 
         #[test]
         fn the_filter_never_panics_on_arbitrary_input(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
-            FrameSizeFilter::new(LIMIT).push(&bytes, &mut Vec::new());
+            FrameSizeFilter::new(LIMIT).push(&bytes, &mut Vec::new(), &|| LIMIT);
         }
     }
 }

@@ -4,12 +4,12 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use fanfare_core::limit::LARGE_FRAME;
 use fanfare_edge::session::SessionHandle;
-use fanfare_host::{Clock, Stream};
+use fanfare_host::Stream;
 use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_tungstenite::WebSocketStream;
@@ -19,6 +19,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use super::filter::FrameSizeFilter;
 use super::pace::{Pace, PaceVerdict, too_many};
 use super::wire::WsWire;
+use crate::Gateway;
 
 /// The size of a connection's read buffer.
 const READ_BUFFER: usize = 512;
@@ -29,6 +30,7 @@ type Parser = WebSocketStream<FilteredStream>;
 pub(super) struct Reader {
     unread: Option<Box<FilteredStream>>,
     parser: Option<Box<Parser>>,
+    /// The largest message that the filter may pass on for any client.
     max_frame: usize,
 }
 
@@ -39,23 +41,23 @@ impl Reader {
         stream: Stream,
         early: &[u8],
         session: SessionHandle<WsWire>,
-        clock: Arc<dyn Clock>,
+        gateway: Gateway,
         max_first: usize,
         max_frame: usize,
     ) -> Self {
         let mut unread = Box::new(FilteredStream {
             stream,
             session,
-            clock,
+            gateway,
             filter: FrameSizeFilter::new(max_frame).first(max_first),
             pace: Pace::default(),
             ready: Vec::new(),
         });
-        unread.filter.push(early, &mut unread.ready);
+        unread.push(early);
         Self {
             unread: Some(unread),
             parser: None,
-            max_frame,
+            max_frame: max_frame.max(LARGE_FRAME),
         }
     }
 
@@ -84,6 +86,11 @@ impl Reader {
         &mut self.parser().get_mut().pace
     }
 
+    /// Returns the limit that applied to the message just read, if that exceeded the usual limit.
+    pub(super) fn take_raised_limit(&mut self) -> Option<usize> {
+        self.parser().get_mut().filter.take_raised()
+    }
+
     fn parser(&mut self) -> &mut Parser {
         self.parser.get_or_insert_with(|| {
             let config = WebSocketConfig::default()
@@ -107,11 +114,18 @@ impl Reader {
 struct FilteredStream {
     stream: Stream,
     session: SessionHandle<WsWire>,
-    clock: Arc<dyn Clock>,
+    gateway: Gateway,
     filter: FrameSizeFilter,
     pace: Pace,
     /// Filtered bytes that tungstenite has not read yet.
     ready: Vec<u8>,
+}
+
+impl FilteredStream {
+    fn push(&mut self, bytes: &[u8]) {
+        let own_limit = || self.gateway.limits_for(&self.session.grants()).frame;
+        self.filter.push(bytes, &mut self.ready, &own_limit);
+    }
 }
 
 impl AsyncRead for FilteredStream {
@@ -128,9 +142,9 @@ impl AsyncRead for FilteredStream {
             if read.filled().is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            let now = this.clock.now();
+            let now = this.gateway.edge().deps().clock.now();
             this.session.record_activity(now);
-            this.filter.push(read.filled(), &mut this.ready);
+            this.push(read.filled());
             match this.pace.count(now, this.filter.take_idle()) {
                 PaceVerdict::Fine | PaceVerdict::Refused { again: true } => {}
                 PaceVerdict::Refused { again: false } => this.session.send_error(too_many()),

@@ -148,7 +148,7 @@ fn frames_round_trip() {
             id: 2,
             topic: topic.clone(),
             cursor: Some(cursor),
-            from: Some(Since::After(Position::new(7, 41))),
+            from: Some(fanfare_core::gap::Since::After(Position::new(7, 41)).into()),
             min_position: Some(Position::new(7, 0)),
         }),
         ClientFrame::Unsubscribe { id: 3, topic },

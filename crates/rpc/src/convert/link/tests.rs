@@ -2,15 +2,17 @@
 
 use fanfare_core::id::Term;
 use fanfare_core::link::{ReadError, ResumeRequest};
-use fanfare_core::position::{Epoch, Position};
+use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::rule::Rules;
+use fanfare_core::shard::RuleChange;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
 use super::*;
+use crate::convert::shard_topics;
 use crate::convert::testing::{self as any_of, id, made, number, over_the_wire, round_trip};
-use crate::topics::{TopicCommand, TopicInfo, TopicRow};
+use crate::topics::{Deletion, Preview, TopicCommand, TopicInfo, TopicRow};
 use std::time::Duration;
 
 fn attached() -> impl Strategy<Value = Attached> {
@@ -22,6 +24,7 @@ fn attached() -> impl Strategy<Value = Attached> {
         start: any_of::position(),
         exists: any::<bool>(),
         policy: any_of::policy(),
+        last_deletion: number(),
         live: live
     })
 }
@@ -100,7 +103,9 @@ fn topic_info() -> impl Strategy<Value = TopicRow> {
         info: info,
         forget_after: any_of::age(),
         own: any_of::layer(),
-        forgotten: any_of::age()
+        forgotten: any_of::age(),
+        retain_last: proptest::option::of(number()),
+        max_payload: proptest::option::of(number())
     })
 }
 
@@ -158,6 +163,27 @@ proptest! {
     #[test]
     fn topic_commands_round_trip(shard in any::<u32>(), sent in topic_command()) {
         round_trip::<pb::TopicsRequest, _>((ShardId(shard), sent));
+    }
+
+    #[test]
+    fn deletions_round_trip(
+        shard in any::<u32>(), topic in any_of::topic(), epoch in id(Epoch),
+        offsets in vec(id(Offset), 0..4), announce in any::<bool>(),
+        response in proptest::result::maybe_ok(number(), read_error()),
+    ) {
+        let deletion = Deletion { topic, epoch, offsets, announce };
+        round_trip::<pb::DeletionRequest, _>((ShardId(shard), deletion));
+        round_trip::<pb::DeletionAnswer, _>(response);
+    }
+
+    #[test]
+    fn previews_round_trip(shard in id(ShardId), sent in prop_oneof![
+        any_of::layer().prop_map(Preview::Defaults),
+        (any_of::pattern(), option::of(any_of::pattern_rules()))
+            .prop_map(|(pattern, rules)| Preview::Rules(RuleChange::Pattern(pattern, rules))),
+    ]) {
+        let raw = over_the_wire(&shard_topics::weigh_to_pb(shard, &sent));
+        prop_assert_eq!(shard_topics::weigh(raw), Ok((shard, sent)));
     }
 
     #[test]

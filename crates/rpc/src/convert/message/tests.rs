@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fanfare_core::link::Run;
 use fanfare_core::rule::RuleLayer;
+use fanfare_core::seek::{Before, StartAt};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -12,14 +13,14 @@ use prost::Message as _;
 use super::*;
 use crate::convert::testing::{self as any_of, over_the_wire, round_trip};
 use crate::items::{encode_gap, encode_run};
-use crate::public::{HistoryRequest, Start, SubscribeRequest};
+use crate::public::{HistoryRange, HistoryRequest, Start, SubscribeRequest};
 use crate::received::{GrpcGap, GrpcReason};
 
 proptest! {
     #[test]
     fn drafts_round_trip(sent in any_of::draft()) {
         let raw = over_the_wire(&pb::Draft::from(sent.clone()));
-        prop_assert_eq!(draft(raw, 1_000), Ok(sent));
+        prop_assert_eq!(draft(raw, |_, _| 1_000), Ok(sent));
     }
 
     #[test]
@@ -39,7 +40,7 @@ proptest! {
         let mut last = None;
         for raw in [first, second] {
             let name = raw.topic.parse().unwrap();
-            prop_assert_eq!(next_draft(name, raw.clone(), 1_000, &mut last), draft(raw, 1_000));
+            prop_assert_eq!(next_draft(name, raw.clone(), 1_000, &mut last), draft(raw, |_, _| 1_000));
         }
     }
 
@@ -80,7 +81,9 @@ proptest! {
     ) {
         let mut cursor = fanfare_core::cursor::Cursor::default();
         cursor.set(7, at);
-        let start = |(topic, since)| Start { topic, since, min_position: None };
+        let start = |(topic, since): (_, Option<fanfare_core::gap::Since>)| {
+            Start { topic, since: since.map(Into::into), min_position: None }
+        };
         let sent = SubscribeRequest {
             topics: topics.into_iter().map(start).collect(),
             cursor: Some(cursor),
@@ -95,12 +98,19 @@ proptest! {
     #[test]
     fn page_requests_round_trip(
         topic in any_of::topic(), after in option::of(any_of::position()),
-        limit in 1..=1_000_u32, min_position in option::of(any_of::position()),
+        time_ms in 0..1_u64 << 45, limit in 1..=1_000_u32, min_position in option::of(any_of::position()),
         wait in 0..=50_000_u64,
     ) {
         let wait = Duration::from_millis(wait);
-        let sent = HistoryRequest { topic, after, limit, min_position, wait };
-        round_trip::<pb::PageRequest, _>(sent);
+        let range = after.map_or(HistoryRange::Earliest, HistoryRange::After);
+        let sent = HistoryRequest { topic, range, limit, min_position, wait };
+        round_trip::<pb::PageRequest, _>(sent.clone());
+        let before = after.map_or(Before::End, Before::Position);
+        let backward = [before, Before::Time(time_ms)].map(HistoryRange::Before);
+        for range in backward.into_iter().chain([HistoryRange::Time(time_ms)]) {
+            let sent = HistoryRequest { range, wait: Duration::ZERO, ..sent.clone() };
+            round_trip::<pb::PageRequest, _>(sent);
+        }
     }
 
     /// A resume may start inside a run and frames have a size limit, so any slice must hold whole
@@ -127,10 +137,31 @@ proptest! {
 }
 
 #[test]
+fn a_time_is_sent_so_that_older_nodes_refuse_it() {
+    let start = Start {
+        topic: "news".parse().unwrap(),
+        since: Some(StartAt::Time(1_772_360_130_123)),
+        min_position: None,
+    };
+    let sent = pb::Start::from(start.clone());
+    assert_eq!(Start::try_from(sent.clone()), Ok(start));
+    let wrong = |change: fn(&mut pb::Start)| {
+        let mut sent = sent.clone();
+        change(&mut sent);
+        Start::try_from(sent).unwrap_err().field
+    };
+    // This is what an older node sees, which does not know the field.
+    assert_eq!(wrong(|sent| sent.time = None), "after");
+    assert_eq!(wrong(|sent| sent.first = true), "time");
+    assert_eq!(wrong(|sent| sent.at = Some(pb::start::At::Last(5))), "time");
+    assert_eq!(wrong(|sent| sent.time.as_mut().unwrap().nanos = -1), "time");
+}
+
+#[test]
 fn first_is_sent_so_that_older_nodes_refuse_it() {
     let start = Start {
         topic: "news".parse().unwrap(),
-        since: Some(fanfare_core::gap::Since::FIRST),
+        since: Some(fanfare_core::gap::Since::FIRST.into()),
         min_position: None,
     };
     let sent = pb::Start::from(start.clone());
@@ -158,7 +189,8 @@ fn first_is_sent_so_that_older_nodes_refuse_it() {
         ..pb::PageRequest::default()
     };
     let read = HistoryRequest::try_from(page).unwrap();
-    assert_eq!(read.after, Some(fanfare_core::position::Position::NONE));
+    let first = HistoryRange::After(fanfare_core::position::Position::NONE);
+    assert_eq!(read.range, first);
     assert_eq!(
         HistoryRequest::try_from(pb::PageRequest::from(read.clone())),
         Ok(read)

@@ -6,7 +6,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use fanfare_core::dedup::{KeyHash, KeyRow, Narrower, Window};
 use fanfare_core::history::Record;
 use fanfare_core::position::{Epoch, Offset};
-use fanfare_core::shard::{At, Block, End, Header, Tombstone, TopicRow};
+use fanfare_core::shard::{At, Block, EarlierRules, End, Header, Paging, Tombstone, TopicRow};
 use fanfare_core::trace::{Trace, TraceKey};
 
 use super::shard::known;
@@ -24,10 +24,10 @@ const TRACE: usize = 56;
 wire! {
     Header as {
         applied: At { term, index }, begun, running_ms, counter, hour_counter, level, secret, rules, chain, forgotten, repaired,
-        forgotten_index, repaired_index, sweep
+        forgotten_index, repaired_index, sweep, paging
     } = pbb::Header {
         term, index, begun, running_ms, counter, hour_counter, level, secret, rules in Required, chain, forgotten, repaired,
-        forgotten_index, repaired_index, sweep
+        forgotten_index, repaired_index, sweep, paging
     }
     TopicRow as {
         name, class, own, epoch, next, start_chain, head_chain, trimmed_by, trimmed_index, continues, due_ms, used_ms,
@@ -36,9 +36,21 @@ wire! {
         name, class, own in Required, epoch, next, start_chain, head_chain, trimmed_by, trimmed_index, continues, due_ms, used_ms,
         window_ms, narrower, retained, records
     }
+    Paging = pbb::Paging { topics, floor, earlier_rules, aging, repaired_before }
+    EarlierRules = pbb::EarlierRules { table in Required, entry, running_ms, floor }
     Narrower = pb::topic_row::Narrower { ms, until_ms }
     Tombstone = pb::Tombstone { topic, counter, time_ms, newest_index }
     End = pbb::End { topics, messages, keys, tombstones, checksum }
+}
+
+impl Wire<Vec<u64>> for [u64; Paging::TICK_CLASSES] {
+    fn to_wire(&self) -> Vec<u64> {
+        self.to_vec()
+    }
+
+    fn from_wire(raw: Vec<u64>) -> Result<Self, Malformed> {
+        Self::try_from(raw).map_err(|_| Malformed::new("", "has the wrong length"))
+    }
 }
 
 impl From<&Block> for pb::Block {

@@ -56,6 +56,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             publish,
             history,
             presence,
+            delete,
             member_data: _,
             admin,
             open: _,
@@ -65,6 +66,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             publish: publish.to_wire(),
             history: history.to_wire(),
             presence: presence.to_wire(),
+            delete: delete.to_wire(),
             admin: *admin,
         })
     }
@@ -75,6 +77,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             publish,
             history,
             presence,
+            delete,
             admin,
         } = raw.unwrap_or_default();
         Ok(Self::new(Grants {
@@ -82,6 +85,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             publish: Wire::from_wire(Unindexed(publish))?,
             history: Wire::from_wire(Unindexed(history))?,
             presence: Wire::from_wire(Unindexed(presence))?,
+            delete: Wire::from_wire(Unindexed(delete))?,
             admin,
             ..Grants::default()
         }))

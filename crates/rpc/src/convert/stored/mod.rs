@@ -4,6 +4,7 @@
 mod block;
 mod credentials;
 mod shard;
+pub mod tables;
 pub(crate) mod view;
 mod view_command;
 
@@ -78,5 +79,7 @@ fn take<T: Message + Default>(stored: &Bytes) -> Result<T, Malformed> {
     }
 }
 
+#[cfg(test)]
+mod table_tests;
 #[cfg(test)]
 mod tests;

@@ -18,9 +18,13 @@ wire_oneof! {
             trim: Trim { topic, epoch, through }
             tick: Tick {}
             repair: Repair {}
+            sweep: Sweep { topics, settled }
+            shrink: Shrink { topics, bytes }
+            delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms }
         }
         values {
-            Place = Place, SetRules = SetRules, SetLevel = SetLevel, TrimTo = TrimTo, ReserveEpochs = ReserveEpochs
+            Place = Place, SetRules = SetRules, SetLevel = SetLevel, TrimTo = TrimTo, ReserveEpochs = ReserveEpochs,
+            Floor = Floor
         }
     }
 }

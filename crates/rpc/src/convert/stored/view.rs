@@ -19,7 +19,9 @@ wire! {
     (NodeId, Option<NodeId>) as (node, successor) = pb::Departing { node, successor }
     (ShardId, Vec<Replica>) as (shard, replicas) = pb::GivenUp { shard, replicas }
     Addresses = pb::Addresses { peer, edge, grpc, ops }
-    Node = pb::Node { id, name, generation, level, disk, store, state, addresses, history_budget }
+    Node = pb::Node {
+        id, name, generation, level, disk, store, state, addresses, history_budget, history_disk
+    }
     Replica = pb::Replica { id, node }
     Repaired = pb::Repaired { from, to }
     ShardRow = pb::ShardRow { id, replicas, leaving, preferred, begun, repaired }

@@ -80,8 +80,10 @@ commands! {
         ShardBegun { shard }
         PutRule { pattern, rules }
         DeleteRule { pattern }
+        SetDefaults { rules }
         SetLevel { level }
         SetBudget { node, generation, history }
+        SetDiskBudget { node, generation, bytes }
         DeleteKey { name }
     }
     whole { Bootstrap }

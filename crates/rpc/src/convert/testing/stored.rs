@@ -11,7 +11,8 @@ use fanfare_core::history::Record;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::shard::{
-    At, Batch, Block, Command, End, Entry, Header, Secret, Tombstone, TopicRow,
+    At, Batch, Block, Command, EarlierRules, End, Entry, Header, Paging, Secret, Tombstone,
+    TopicRow,
 };
 use fanfare_core::trace::{Trace, TraceKey};
 use fanfare_core::view::{
@@ -69,6 +70,22 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
         id(Command::ReserveEpochs),
         Just(Command::Tick),
         Just(Command::Repair),
+        made!(Command::Sweep {
+            topics: vec(topic(), 0..3),
+            settled: number()
+        }),
+        made!(Command::Shrink {
+            topics: vec(topic(), 0..3),
+            bytes: number()
+        }),
+        id(Command::Floor),
+        made!(Command::DeleteMessages {
+            topic: topic(),
+            epoch: id(Epoch),
+            offsets: vec(id(Offset), 0..3),
+            announce: any::<bool>(),
+            wall_ms: number()
+        }),
     ];
     made!(Entry {
         running_ms: number(),
@@ -108,6 +125,22 @@ fn topic_row() -> impl Strategy<Value = TopicRow> {
     })
 }
 
+fn paging() -> impl Strategy<Value = Paging> {
+    let earlier = made!(EarlierRules {
+        table: table(),
+        entry: number(),
+        running_ms: number(),
+        floor: number()
+    });
+    made!(Paging {
+        topics: number(),
+        floor: number(),
+        earlier_rules: vec(earlier, 0..3),
+        aging: any::<[u64; Paging::TICK_CLASSES]>(),
+        repaired_before: id(Epoch),
+    })
+}
+
 fn header() -> impl Strategy<Value = Header> {
     made!(Header {
         applied: made!(At {
@@ -127,6 +160,7 @@ fn header() -> impl Strategy<Value = Header> {
         forgotten_index: number(),
         repaired_index: number(),
         sweep: option::of(topic()),
+        paging: option::of(paging()),
     })
 }
 
@@ -206,6 +240,7 @@ fn node() -> impl Strategy<Value = Node> {
         ]),
         addresses: addresses(),
         history_budget: number(),
+        history_disk: number(),
     })
 }
 
@@ -251,16 +286,20 @@ fn key() -> impl Strategy<Value = ApiKey> {
         patterns(),
         patterns(),
         patterns(),
+        patterns(),
         any::<bool>(),
     );
-    let grants = grants.prop_map(|(subscribe, publish, history, presence, admin)| Grants {
-        subscribe,
-        publish,
-        history,
-        presence,
-        admin,
-        ..Grants::default()
-    });
+    let grants = grants.prop_map(
+        |(subscribe, publish, history, presence, delete, admin)| Grants {
+            subscribe,
+            publish,
+            history,
+            presence,
+            delete,
+            admin,
+            ..Grants::default()
+        },
+    );
     made!(ApiKey {
         name: "[a-z.]{1,8}",
         grants: grants.prop_map(Arc::new),
@@ -343,6 +382,11 @@ pub(crate) fn view_command() -> impl Strategy<Value = view::Command> {
             successor: option::of(id(NodeId))
         }),
         made!(C::Stay { node: id(NodeId) }),
+        made!(C::SetDiskBudget {
+            node: id(NodeId),
+            generation: id(Generation),
+            bytes: number()
+        }),
         made!(C::SetBudget {
             node: id(NodeId),
             generation: id(Generation),
@@ -377,6 +421,7 @@ pub(crate) fn view_command() -> impl Strategy<Value = view::Command> {
             rules: pattern_rules()
         }),
         made!(C::DeleteRule { pattern: pattern() }),
+        made!(C::SetDefaults { rules: layer() }),
         made!(C::SetCreatePolicy {
             create: create(),
             max_topics: number()

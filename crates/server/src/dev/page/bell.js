@@ -63,7 +63,8 @@ export function bell(nodes) {
   // Count every entry on the page, regardless of what added it.
   new MutationObserver((changes) => {
     const added = changes.flatMap((change) => [...change.addedNodes]);
-    const found = added.filter((node) => node.nodeType === Node.ELEMENT_NODE && node.matches("article, aside"));
+    const entries = added.filter((node) => node.nodeType === Node.ELEMENT_NODE && node.matches("article, aside"));
+    const found = entries.filter((entry) => !takeDeletion(story, entry));
     const next = added.find((node) => node.nodeType === Node.ELEMENT_NODE && node.matches("[hx-get]"));
     if (next) story.cursor = new URL(next.getAttribute("hx-get"), location.href).searchParams.get("cursor");
     for (const entry of found) {
@@ -81,6 +82,15 @@ export function bell(nodes) {
   }).observe(list, { childList: true });
 
   return story;
+}
+
+/** If an entry reports a deletion, removes it and the deleted message, and returns true. */
+function takeDeletion(story, entry) {
+  const { event, reason } = entry.dataset;
+  if (event !== "$deleted" && reason !== "deleted") return false;
+  if (event) story.remove(entry.textContent.match(/\d+-\d+/)?.[0] ?? "");
+  entry.remove();
+  return true;
 }
 
 /** Takes in what an answer has put on the page. */

@@ -185,19 +185,28 @@ export class Story extends EventTarget {
     // Rule 3 of a well-behaved client: a cut may bring the last write again.
     if (item.type !== "message" || !above(item.position, this.position)) return;
     this.position = item.position;
-    this.last = typeof item.data === "object" ? item.data : null;
-    this.meter.message(this.live ? item.time : null);
-    this.show(item, this);
-    if (this.back?.upTo) {
-      this.back.missed += 1;
-      if (!above(this.back.upTo, item.position)) this.resumed();
+    if (item.event === "$deleted") this.remove(item.data.position);
+    else {
+      this.last = typeof item.data === "object" ? item.data : null;
+      this.meter.message(this.live ? item.time : null);
+      this.show(item, this);
+      if (this.back?.upTo) this.back.missed += 1;
     }
+    if (this.back?.upTo && !above(this.back.upTo, item.position)) this.resumed();
+  }
+
+  /** Removes the entry of a deleted message. */
+  remove(position) {
+    for (const entry of [...this.list.children]) if (entry.dataset.position === position) entry.remove();
   }
 
   gap(gap) {
     this.position = gap.to;
-    this.put(el("li", { class: "gap", "data-position": gap.to }, gapWords(gap)));
-    this.missing(gap);
+    // A message that was deleted on purpose is not missing.
+    if (gap.reason !== "deleted") {
+      this.put(el("li", { class: "gap", "data-position": gap.to }, gapWords(gap)));
+      this.missing(gap);
+    }
     if (this.back?.upTo && !above(this.back.upTo, gap.to)) this.resumed();
   }
 

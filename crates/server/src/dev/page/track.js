@@ -32,6 +32,7 @@ function open(link) {
   });
   on("$subscribed", (answer, cursor) => link.answered({ ...answer, cursor }));
   on("message", (message, cursor) => link.items([message], cursor));
+  on("$deleted", (message, cursor) => link.items([message], cursor));
   on("$gap", (gap, cursor) => link.items([gap], cursor));
   on("$disconnect", ({ code, advice, retry_after_ms: wait }) => link.lost(code, { wait, stay: advice === "give_up" }));
   // The browser would try the same node for ever.

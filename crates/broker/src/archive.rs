@@ -1,0 +1,196 @@
+//! A replica's history on disk: its tables of rows and messages, and the work that maintains them.
+//!
+//! The tables always hold the state as of the last durable checkpoint, and the shard's memory holds
+//! what has changed since. A merge replaces tables by equivalent ones, and the replaced files stay
+//! until a checkpoint no longer lists them. docs/adr/021-history-on-disk.md has the reasons.
+
+mod audit;
+mod fault;
+mod flush;
+mod heal;
+mod job;
+mod merge;
+mod read;
+mod salvage;
+mod storage;
+mod tables;
+mod transfer;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use fanfare_store::{Directory, Kind, Table};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::watch;
+
+pub(crate) use fault::{Damage, Fault};
+pub(crate) use read::Reader;
+pub(crate) use storage::Storage;
+pub(crate) use tables::Tables;
+pub use tables::verify_tables;
+use transfer::Staged;
+
+/// The maximum number of damaged tables that are remembered. Others are found again later.
+const MAX_DAMAGED: usize = 64;
+
+/// The files of one replica.
+pub(crate) struct Archive {
+    pub(crate) storage: Arc<Storage>,
+    /// The index of the last applied entry.
+    pub(crate) applied: watch::Sender<u64>,
+    directory: Mutex<Option<Arc<Directory>>>,
+    /// The tables that reads use. A flush replaces them under the shard's write lock.
+    tables: RwLock<Arc<Tables>>,
+    /// The tables that the last checkpoint lists.
+    listed: Mutex<Arc<Tables>>,
+    /// The tables of the checkpoints that are being sent.
+    pinned: Mutex<Vec<Weak<Tables>>>,
+    /// The tables of a checkpoint that is not restored yet.
+    staged: Mutex<Option<Staged>>,
+    /// The known damage, by the kind of table and an entry that it covers.
+    damage: Mutex<BTreeMap<(bool, u64), Damage>>,
+    /// Held while a checkpoint is written or restored.
+    checkpointing: Mutex<()>,
+    /// Shared by all work that changes the directory, so that closing can wait for it.
+    writing: RwLock<()>,
+    is_closed: AtomicBool,
+    /// Set if the directory may have files that nothing needs.
+    has_garbage: AtomicBool,
+    /// Set if another replica is waiting for this one's next checkpoint.
+    is_flush_wanted: AtomicBool,
+    /// Only an injected bug sets this.
+    pub(crate) live_header: Mutex<Option<Arc<fanfare_core::shard::Header>>>,
+}
+
+impl Archive {
+    pub(crate) fn new(storage: Arc<Storage>) -> Self {
+        Self {
+            storage,
+            applied: watch::Sender::new(0),
+            directory: Mutex::default(),
+            tables: RwLock::default(),
+            listed: Mutex::default(),
+            pinned: Mutex::default(),
+            staged: Mutex::default(),
+            damage: Mutex::default(),
+            checkpointing: Mutex::default(),
+            writing: RwLock::default(),
+            is_closed: AtomicBool::new(false),
+            has_garbage: AtomicBool::new(false),
+            is_flush_wanted: AtomicBool::new(false),
+            live_header: Mutex::default(),
+        }
+    }
+
+    /// Returns the current tables. They match the shard's memory while its lock is held.
+    pub(crate) fn tables(&self) -> Arc<Tables> {
+        Arc::clone(&self.tables.read())
+    }
+
+    /// Returns true if the tables differ from those that the last checkpoint lists.
+    pub(crate) fn has_unlisted_tables(&self) -> bool {
+        let tables = self.tables();
+        tables.through.is_some() && !Arc::ptr_eq(&tables, &self.listed.lock())
+    }
+
+    pub(crate) fn is_flush_wanted(&self) -> bool {
+        self.is_flush_wanted.load(Ordering::Relaxed)
+    }
+
+    fn directory(&self) -> io::Result<Arc<Directory>> {
+        let open = self.directory.lock().clone();
+        let open = open.filter(|_| !self.is_closed.load(Ordering::SeqCst));
+        open.ok_or_else(|| io::Error::new(io::ErrorKind::Interrupted, "the replica has stopped"))
+    }
+
+    /// Changes the current tables in a way that leaves their contents as they are.
+    fn update(&self, change: impl FnOnce(&mut Tables)) {
+        let mut tables = self.tables.write();
+        let mut changed = Tables::clone(&tables);
+        change(&mut changed);
+        *tables = Arc::new(changed);
+    }
+
+    /// Puts `new` in place of the tables `old`, which cover `entries`, unless those have been
+    /// replaced meanwhile.
+    fn replace(
+        &self,
+        kind: Kind,
+        (old, entries): (&[Arc<Table>], &RangeInclusive<u64>),
+        new: Option<Arc<Table>>,
+    ) {
+        self.update(|tables| tables.replace(kind, (old, entries), new));
+        self.has_garbage.store(true, Ordering::SeqCst);
+    }
+
+    /// Records when the last complete scrub began.
+    pub(crate) fn set_scrubbed(&self, wall_ms: u64) {
+        self.update(|tables| tables.scrubbed_wall_ms = wall_ms);
+    }
+
+    /// Records damage that a fault reports, so that it is healed.
+    pub(crate) fn note(&self, fault: &Fault) {
+        let Fault::Damaged(damage) = fault else {
+            return;
+        };
+        let mut known = self.damage.lock();
+        let key = (damage.kind == Kind::Rows, damage.entry);
+        if known.len() < MAX_DAMAGED && known.insert(key, damage.clone()).is_none() {
+            self.storage.metrics.bad_blocks.inc();
+            self.storage.work.notify_one();
+            tracing::error!(why = damage.why, "a file of the history is damaged");
+        }
+    }
+
+    /// Returns some damage that is not healed yet. That of rows comes first.
+    pub(crate) fn damage(&self) -> Option<Damage> {
+        self.damage.lock().values().next_back().cloned()
+    }
+
+    /// Returns all damage to tables of messages that is not healed yet.
+    pub(crate) fn damaged_messages(&self) -> Vec<Damage> {
+        let known = self.damage.lock();
+        let messages = known.values().filter(|one| one.kind == Kind::Messages);
+        messages.cloned().collect()
+    }
+
+    /// Returns true if this damage is not healed yet.
+    pub(crate) fn is_damaged_at(&self, damage: &Damage) -> bool {
+        let key = (damage.kind == Kind::Rows, damage.entry);
+        self.damage.lock().contains_key(&key)
+    }
+
+    /// Returns true if a file of rows is damaged, which only a new replica can make up for.
+    pub(crate) fn has_damaged_rows(&self) -> bool {
+        self.damage()
+            .is_some_and(|damage| damage.kind == Kind::Rows)
+    }
+
+    /// Deletes the files that nothing needs. Returns true if no others remain than the listed ones.
+    pub(crate) async fn collect_garbage(self: &Arc<Self>) -> Result<bool, Fault> {
+        self.drop_abandoned_transfer();
+        if !self.has_garbage.load(Ordering::SeqCst) {
+            return Ok(true);
+        }
+        if self.has_unlisted_tables() {
+            return Ok(false);
+        }
+        self.write(|archive, directory| Ok(archive.remove_unused(directory)?))
+            .await
+    }
+
+    fn remove_unused(&self, directory: &Directory) -> io::Result<bool> {
+        self.has_garbage.store(false, Ordering::SeqCst);
+        let is_clean = directory.remove_unused().map(|kept| kept == 0);
+        if !matches!(is_clean, Ok(true)) {
+            self.has_garbage.store(true, Ordering::SeqCst);
+        }
+        is_clean
+    }
+}

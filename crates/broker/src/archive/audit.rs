@@ -1,0 +1,205 @@
+//! Reads all tables of a checkpoint in one pass, to verify that every retained message is there and
+//! to find the tables that hold something which must be erased.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use fanfare_core::extent::Stamp;
+use fanfare_core::history::{chain_step, payload_hash};
+use fanfare_core::name::TopicName;
+use fanfare_core::position::{Epoch, Offset};
+use fanfare_core::shard::Files as _;
+use fanfare_core::topic::Body;
+use fanfare_rpc::convert::stored::tables as format;
+use fanfare_store::{Access, Merge, Record};
+
+use super::job::{Job, STEP_BYTES};
+use super::merge::{Fate, Purpose, fate};
+use super::read::{Extents, Reader, Stream};
+use super::tables::undecodable;
+use super::{Archive, Fault, Tables};
+
+/// The work of passing one row, as a number of bytes.
+const ROW_COST: u64 = 128;
+
+/// Consecutive retained messages that no table has.
+pub(super) struct Hole {
+    pub(super) topic: TopicName,
+    pub(super) stream: Epoch,
+    /// The message before them, and the last of them.
+    pub(super) before: (Offset, Stamp),
+    pub(super) last: (Offset, Stamp),
+}
+
+pub(super) struct Audit {
+    tables: Arc<Tables>,
+    extents: Extents,
+    messages: Merge,
+    /// A record that was read, but whose topic has not had its turn.
+    pending: Option<Record>,
+    decoder: format::FiledDecoder,
+    /// The key of the current row, and its topic unless the row is a removal.
+    row: Option<(Vec<u8>, Option<Stream>)>,
+    /// The topic's last record so far, and the hash chain after it if that is known.
+    seen: (Offset, Stamp, Option<u128>),
+    /// The holes so far. If this is `None`, the first one ends the audit as damage.
+    pub(super) holes: Option<Vec<Hole>>,
+    /// The first entries of the tables that hold something to erase.
+    dirty: BTreeSet<u64>,
+}
+
+impl Audit {
+    pub(super) fn new(tables: &Arc<Tables>, holes: Option<Vec<Hole>>) -> Self {
+        tables.all().for_each(|table| table.reopen());
+        Self {
+            extents: Extents::new(Arc::clone(tables)),
+            messages: Merge::new(&tables.messages, &[], Access::Uncached),
+            tables: Arc::clone(tables),
+            pending: None,
+            decoder: format::FiledDecoder::default(),
+            row: None,
+            seen: Default::default(),
+            holes,
+            dirty: BTreeSet::new(),
+        }
+    }
+
+    fn missing(&self, topic: &TopicName, entry: u64) -> Fault {
+        Reader(&self.tables, Access::Uncached).missing(topic, entry)
+    }
+
+    /// Verifies that a message of the current topic was the last one seen, if it is retained.
+    fn expect(&mut self, offset: Offset, stamp: Stamp) -> Result<(), Fault> {
+        let Some((_, Some((topic, _, extent)))) = &self.row else {
+            return Ok(());
+        };
+        if self.seen.0 == offset || !extent.retains(offset, &stamp) {
+            return Ok(());
+        }
+        let Some(holes) = &mut self.holes else {
+            return Err(self.missing(topic, stamp.entry));
+        };
+        holes.push(Hole {
+            topic: topic.clone(),
+            stream: extent.stream,
+            before: match self.seen.0 > extent.cuts.offset {
+                true => (self.seen.0, self.seen.1),
+                false => (extent.cuts.offset, Stamp::default()),
+            },
+            last: (offset, stamp),
+        });
+        Ok(())
+    }
+
+    /// Finishes the current row, and moves to the next. Returns false after the last one.
+    fn next_row(&mut self) -> Result<bool, Fault> {
+        if let Some((_, Some((_, head, extent)))) = &self.row {
+            self.expect(*head, extent.newest)?;
+        }
+        self.seen = Default::default();
+        self.row = match self.extents.peek(&[])?.map(<[u8]>::to_vec) {
+            Some(key) => Some((key, self.extents.take()?)),
+            None => None,
+        };
+        Ok(self.row.is_some())
+    }
+
+    /// Checks a record whose topic is the current one, or has no row.
+    fn check(&mut self, Record { key, value }: &Record) -> Result<(), Fault> {
+        let (name, stream, offset) = format::split_message_key(key).map_err(undecodable)?;
+        let row = self.row.as_ref().filter(|(key, _)| key == name);
+        let topic = row.and_then(|(_, topic)| topic.as_ref());
+        let topic = topic.filter(|(_, _, extent)| extent.stream == stream);
+        let filed = self.decoder.decode(offset, value).map_err(undecodable)?;
+        let extent = topic.map(|(_, _, extent)| extent);
+        if !matches!(fate(extent, (stream, offset), value)?, Fate::Keep) {
+            let entries = self.tables.entries_around(filed.stamp.entry);
+            self.dirty.insert(*entries.start());
+        }
+        let Some((name, ..)) = topic else {
+            return Ok(());
+        };
+        let (previous, stamp, chain) = self.seen;
+        let is_next = previous == offset.before() && filed.body != Body::Lost;
+        if is_next && self.holes.is_none() && chain.is_some_and(|chain| chain != filed.chain) {
+            return Err(self.missing(name, stamp.entry));
+        }
+        self.expect(offset.before(), filed.previous)?;
+        let chain = match &filed.body {
+            Body::Content(content) => Some(chain_step(
+                filed.chain,
+                offset,
+                payload_hash(&content.payload),
+            )),
+            Body::Deleted | Body::Lost => None,
+        };
+        self.seen = (offset, filed.stamp, chain);
+        Ok(())
+    }
+}
+
+impl Job for Audit {
+    fn step(&mut self) -> Result<bool, Fault> {
+        let mut read = 0;
+        while read < STEP_BYTES {
+            if self.pending.is_none() {
+                let next = self.messages.next().transpose();
+                self.pending = next.map_err(|error| self.tables.fault(error))?;
+            }
+            let name = self
+                .pending
+                .as_ref()
+                .map(|record| format::split_message_key(&record.key));
+            let name = name
+                .transpose()
+                .map_err(undecodable)?
+                .map(|(name, ..)| name);
+            let row = self.row.as_ref().map(|(key, _)| &key[..]);
+            let is_row_behind = row.zip(name).is_none_or(|(row, name)| row < name);
+            read += ROW_COST;
+            if is_row_behind && self.next_row()? {
+                continue;
+            }
+            let Some(record) = self.pending.take() else {
+                return Ok(false);
+            };
+            read += record.value.len() as u64;
+            self.check(&record)?;
+        }
+        Ok(true)
+    }
+}
+
+impl Archive {
+    /// Verifies all tables, and rewrites those that hold anything which was trimmed or deleted as of
+    /// the last checkpoint. The replaced files stay until the next one.
+    pub(crate) async fn scrub(self: &Arc<Self>) -> Result<(), Fault> {
+        // A merge that began before the checkpoint would keep what is to be erased.
+        let audited = {
+            let _turn = self.storage.merging.lock().await;
+            self.tables()
+        };
+        for table in audited.rows.clone() {
+            let tables = Arc::clone(&audited);
+            // A scan does not read the filters.
+            let verify = move |_: &Self, _: &_| table.verify().map_err(|error| tables.fault(error));
+            self.write(verify).await?;
+        }
+        let dirty = self.run(Audit::new(&audited, None), true).await?.dirty;
+        self.damage.lock().retain(|(is_rows, _), _| !is_rows);
+        for old in dirty
+            .into_iter()
+            .filter_map(|entry| audited.covering(entry))
+        {
+            let _turn = self.storage.merging.lock().await;
+            let tables = self.tables();
+            if tables.messages.iter().any(|table| Arc::ptr_eq(table, old)) {
+                let inputs = std::slice::from_ref(old);
+                self.rewrite(&tables, inputs, Purpose::Scrub).await?;
+            }
+        }
+        let _turn = self.storage.merging.lock().await;
+        let tables = self.tables();
+        self.rewrite(&tables, &tables.rows, Purpose::Scrub).await
+    }
+}

@@ -1,0 +1,64 @@
+//! The ways in which reading or writing a replica's files can fail.
+
+use std::io;
+
+use fanfare_core::code::Code;
+use fanfare_core::link::ReadError;
+use fanfare_core::receipt::Refusal;
+use fanfare_store::{KeyRange, Kind};
+
+/// An error from a replica's files. None of them means that a topic or a message does not exist.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Fault {
+    /// The read has to be repeated on a thread that may block.
+    #[error("a block is not in the cache")]
+    NotCached,
+    #[error("{}", .0.why)]
+    Damaged(Damage),
+    #[error("too many reads are waiting for the disk")]
+    Busy,
+    /// A later attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("the history cannot be written: {0}")]
+    Write(#[from] io::Error),
+}
+
+/// A table that lacks some of its records.
+#[derive(Clone, Debug)]
+pub(crate) struct Damage {
+    pub(crate) kind: Kind,
+    /// An entry that the table covers.
+    pub(super) entry: u64,
+    /// The keys that cannot be read, or `None` if a record is missing from intact blocks.
+    pub(super) keys: Option<Box<KeyRange>>,
+    /// A description that names the file.
+    pub(crate) why: String,
+}
+
+impl Fault {
+    /// Returns the error for a reader. Damage is temporary if other replicas can heal it.
+    pub(crate) fn to_reader(&self, is_healable: bool) -> ReadError {
+        let refusal = match self {
+            Self::Busy => Refusal::new(Code::Overloaded, self.to_string()).retry_after(500),
+            Self::Damaged(_) if !is_healable => Refusal::new(
+                Code::Internal,
+                "a file with this part of the history is damaged: `fanfare cluster status` names it",
+            ),
+            Self::Damaged(_) | Self::NotCached | Self::Unavailable(_) | Self::Write(_) => {
+                Refusal::new(Code::NotReady, "the history cannot be read now").retry_after(500)
+            }
+        };
+        ReadError::Refused(refusal)
+    }
+}
+
+impl From<Fault> for io::Error {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Write(error) => error,
+            Fault::Damaged(_) => Self::new(io::ErrorKind::InvalidData, fault),
+            Fault::NotCached | Fault::Busy | Fault::Unavailable(_) => Self::other(fault),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Writes a shard's changes to new tables with a checkpoint, and adopts the tables of a restored one.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use fanfare_core::shard::{Flush, Header};
+use fanfare_rpc::convert::stored::tables as format;
+use fanfare_store::{Kind, Listing, Table};
+
+use super::job::Output;
+use super::tables::Listed;
+use super::{Archive, Tables};
+
+/// Makes the tables current. The caller runs it under the shard's write lock, together with its own
+/// change to the shard.
+pub(crate) type Switch<'a> = &'a mut dyn FnMut();
+
+impl Archive {
+    /// Writes the tables of a flush, and then the checkpoint with `write_checkpoint`. Once that is
+    /// durable, it calls `commit`. This blocks.
+    pub(crate) fn flush(
+        self: &Arc<Self>,
+        flush: &Flush,
+        write_checkpoint: &mut dyn FnMut(Bytes) -> io::Result<()>,
+        commit: impl FnOnce(Switch<'_>),
+    ) -> io::Result<()> {
+        let (_writing, _turn) = (self.writing.read(), self.checkpointing.lock());
+        let (directory, through) = (self.directory()?, flush.header.applied.index);
+        let first = self.tables().through.map_or(0, |written| written + 1);
+        if first > through + 1 {
+            let why = "a later checkpoint has been installed";
+            return Err(io::Error::new(io::ErrorKind::Interrupted, why));
+        }
+        self.is_flush_wanted.store(false, Ordering::Relaxed);
+        let written = match first <= through {
+            true => self.write_tables(flush, first),
+            false => Ok((None, None)),
+        };
+        let mut unlisted = GarbageUnlessListed(Some(self));
+        let (rows, messages) = written?;
+        let header = Arc::new(flush.header.clone());
+        let now = self.storage.clock.wall_ms();
+        let extended = |old: &Tables| {
+            let mut new = old.clone();
+            (new.through, new.header) = (Some(through), Arc::clone(&header));
+            new.rows.extend(rows.clone());
+            new.messages.extend(messages.clone());
+            if old.through.is_none() {
+                new.scrubbed_wall_ms = now;
+            }
+            Arc::new(new)
+        };
+        let base = self.tables();
+        let listed = extended(&base);
+        let all: Vec<_> = listed.all().cloned().collect();
+        directory.checkpoint(&all, |_| write_checkpoint(listed.block()))?;
+        unlisted.0 = None;
+        commit(&mut || {
+            let mut tables = self.tables.write();
+            // A merge may have finished while the checkpoint was written.
+            *tables = match Arc::ptr_eq(&tables, &base) {
+                true => Arc::clone(&listed),
+                false => extended(&tables),
+            };
+        });
+        *self.listed.lock() = listed;
+        drop(base);
+        self.drop_transfer_through(through);
+        self.storage.work.notify_one();
+        if self.has_garbage.load(Ordering::SeqCst) {
+            self.remove_unused(&directory)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the changed rows, and the messages from entry `first` on.
+    fn write_tables(self: &Arc<Self>, flush: &Flush, first: u64) -> io::Result<NewTables> {
+        let topics = flush.rows.iter().filter_map(|(_, topic)| topic.as_ref());
+        let bytes = topics.map(|topic| topic.history().bytes()).sum();
+        // A flush frees space, because it lets the log shrink.
+        if !self.storage.volume.has_room(bytes, true) {
+            let why = "the history would use the space that the log reserves";
+            return Err(io::Error::new(io::ErrorKind::StorageFull, why));
+        }
+        let entries = first..=flush.header.applied.index;
+        let mut rows = Output::new(self, Kind::Rows, entries.clone());
+        let mut messages = Output::new(self, Kind::Messages, entries);
+        for (name, topic) in &flush.rows {
+            let row = topic.as_ref().and_then(|topic| topic.row());
+            let value = row.as_ref().map(format::encode_row);
+            rows.add(name.as_str().as_bytes(), &value.unwrap_or_default())?;
+            let Some((topic, row)) = topic.as_ref().zip(row) else {
+                continue;
+            };
+            for filed in topic.buffered().filter(|filed| filed.stamp.entry >= first) {
+                let key = format::message_key(name, row.extent.stream, filed.offset);
+                messages.add(&key, &format::encode_filed(&filed))?;
+            }
+        }
+        Ok((rows.finish()?, messages.finish()?))
+    }
+
+    /// Adopts the tables of a checkpoint that was opened or fetched, and is durable. It calls
+    /// `commit`, or fails without a change. This blocks.
+    pub(crate) fn restore(
+        &self,
+        first_block: &Bytes,
+        header: Header,
+        commit: impl FnOnce(Switch<'_>),
+    ) -> io::Result<()> {
+        let (_writing, _turn) = (self.writing.read(), self.checkpointing.lock());
+        let listed = Listed::decode(first_block)?;
+        let listed = listed.filter(|listed| listed.through == header.applied.index);
+        let listed = listed.ok_or_else(|| io::Error::other("a checkpoint lists no tables"))?;
+        let known = self.staged_tables();
+        let find = |listing: &Listing| {
+            let mut known = known.all();
+            known.find(|table| table.listing() == listing).cloned()
+        };
+        let all: Option<Vec<_>> = listed.tables.iter().map(find).collect();
+        let all = all.ok_or_else(|| io::Error::other("a checkpoint lists unknown tables"))?;
+        self.directory()?.checkpoint(&all, |_| Ok(()))?;
+        let tables = Arc::new(Tables {
+            header: Arc::new(header),
+            ..listed.with(all)
+        });
+        commit(&mut || *self.tables.write() = Arc::clone(&tables));
+        *self.listed.lock() = tables;
+        self.damage.lock().retain(|(is_rows, _), _| !is_rows);
+        self.drop_transfer_through(u64::MAX);
+        Ok(())
+    }
+}
+
+/// A table of rows and one of messages.
+type NewTables = (Option<Arc<Table>>, Option<Arc<Table>>);
+
+/// Records that a flush which has failed may have left files behind.
+struct GarbageUnlessListed<'a>(Option<&'a Archive>);
+
+impl Drop for GarbageUnlessListed<'_> {
+    fn drop(&mut self) {
+        if let Some(archive) = self.0 {
+            archive.has_garbage.store(true, Ordering::SeqCst);
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Writes a damaged table of messages anew, with the unreadable records from other replicas.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fanfare_consensus::OtherReplica;
+use fanfare_rpc::convert::stored::tables::RecordsRequest;
+use fanfare_store::{Access, KeyRange, Kind, Scan, Table};
+
+use super::job::{Job, Output, STEP_BYTES};
+use super::merge::Purpose;
+use super::tables::bytes_of;
+use super::transfer::Pull;
+use super::{Archive, Damage, Fault, Tables};
+
+/// Copies the records of a table until its end or the next damage.
+pub(super) struct CopyIntact {
+    tables: Arc<Tables>,
+    scan: Scan,
+    pub(super) pull: Pull,
+    /// The keys at which the copy has stopped.
+    pub(super) unreadable: Option<KeyRange>,
+}
+
+impl CopyIntact {
+    pub(super) fn new(tables: &Arc<Tables>, table: &Arc<Table>, pull: Pull) -> Self {
+        Self {
+            tables: Arc::clone(tables),
+            scan: table.scan(&[&pull.after[..], &[0]].concat(), Access::Uncached),
+            pull,
+            unreadable: None,
+        }
+    }
+}
+
+impl Job for CopyIntact {
+    fn step(&mut self) -> Result<bool, Fault> {
+        let mut read = 0;
+        while read < STEP_BYTES {
+            let next = self.scan.next().transpose();
+            let record = match next.map_err(|error| self.tables.fault(error)) {
+                Ok(Some(record)) => record,
+                Ok(None) => return Ok(false),
+                Err(Fault::Damaged(damage)) => {
+                    self.unreadable = Some(*damage.keys.unwrap_or_default());
+                    return Ok(false);
+                }
+                Err(fault) => return Err(fault),
+            };
+            read += (record.key.len() + record.value.len()) as u64;
+            if let Some(output) = &mut self.pull.output {
+                output.add(&record.key, &record.value)?;
+            }
+            self.pull.after = record.key;
+        }
+        Ok(true)
+    }
+}
+
+/// A table that can replace a damaged one.
+pub(crate) struct Healed {
+    pub(super) old: Option<Arc<Table>>,
+    pub(super) entries: RangeInclusive<u64>,
+    pub(super) new: Option<Arc<Table>>,
+    /// The number of ranges that other replicas have sent.
+    ranges: u64,
+    /// The table may lack what was gone at this entry, so this replica's checkpoint must have
+    /// reached it before the table is used.
+    pub(crate) checkpoint: u64,
+}
+
+impl Archive {
+    /// Writes the replacement for a damaged table of messages. With `accepts_loss`, it leaves out
+    /// what no replica can read.
+    pub(crate) async fn heal(
+        self: &Arc<Self>,
+        damage: &Damage,
+        sources: &[OtherReplica],
+        accepts_loss: bool,
+    ) -> Result<Healed, Fault> {
+        let tables = self.tables();
+        let old = tables.covering(damage.entry).cloned();
+        let entries = tables.entries_around(damage.entry);
+        let mut pull = Pull::new(Output::new(self, Kind::Messages, entries.clone()));
+        let mut ranges = 0;
+        // Nothing says where a record is missing from intact blocks, so all of them are fetched.
+        let local = old
+            .as_ref()
+            .filter(|_| damage.keys.is_some() || accepts_loss);
+        loop {
+            let mut unreadable = Some(KeyRange::default());
+            if let Some(table) = local {
+                table.reopen();
+                let copy = self
+                    .run(CopyIntact::new(&tables, table, pull), false)
+                    .await?;
+                (pull, unreadable) = (copy.pull, copy.unreadable);
+            }
+            let Some(KeyRange { through, .. }) = unreadable else {
+                break;
+            };
+            let request = RecordsRequest {
+                first_entry: *entries.start(),
+                last_entry: *entries.end(),
+                through: through.clone().map(Bytes::from).unwrap_or_default(),
+                ..RecordsRequest::default()
+            };
+            match self.pull(sources, request, &mut pull).await {
+                Ok(()) => ranges += 1,
+                Err(Fault::Unavailable(_)) if accepts_loss && pull.output.is_some() => {}
+                Err(fault) => return Err(fault),
+            }
+            let Some(through) = through else { break };
+            pull.after = through;
+        }
+        Ok(Healed {
+            new: self.finish(&mut pull).await?,
+            old,
+            entries,
+            ranges,
+            checkpoint: pull.checkpoint,
+        })
+    }
+
+    /// Starts to use a healed table. The next checkpoint lists it, and the damaged file is deleted.
+    /// The caller holds the node's turn to merge.
+    pub(crate) async fn adopt(self: &Arc<Self>, healed: Healed) -> Result<(), Fault> {
+        let Healed {
+            old, entries, new, ..
+        } = &healed;
+        self.replace(Kind::Messages, (old.as_slice(), entries), new.clone());
+        (self.damage.lock()).retain(|(is_rows, entry), _| *is_rows || !entries.contains(entry));
+        self.storage.metrics.healed_blocks.add(healed.ranges);
+        // The other replicas may still have records that a scrub has erased here.
+        let purpose = Purpose::Reclaim(bytes_of(new.as_slice()));
+        self.rewrite(&self.tables(), new.as_slice(), purpose).await
+    }
+}

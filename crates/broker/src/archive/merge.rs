@@ -1,0 +1,262 @@
+//! Merges and rewrites tables, and leaves out what is trimmed or deleted.
+//!
+//! Only the rows and the header of a durable checkpoint decide that. The state in memory may be
+//! ahead of the one that a restart or another replica begins with.
+
+use std::sync::Arc;
+
+use fanfare_core::extent::Extent;
+use fanfare_core::injected::bug;
+use fanfare_core::position::{Epoch, Offset};
+use fanfare_core::topic::Body;
+use fanfare_rpc::convert::stored::tables as format;
+use fanfare_store::{Access, Kind, Merge, Record, Table, plan};
+
+use super::job::{Job, Output, STEP_BYTES};
+use super::read::{Extents, Reader};
+use super::tables::{bytes_of, entries_of, undecodable};
+use super::{Archive, Fault, Tables};
+
+/// The number of records of a table from which its dead part is estimated.
+const SAMPLES: u64 = 32;
+
+/// What becomes of a stored message.
+pub(super) enum Fate {
+    Keep,
+    /// It is deleted, and only this header of it stays.
+    Erase(bytes::Bytes),
+    Drop,
+}
+
+/// Decides the fate of a message, given the extent of its topic.
+pub(super) fn fate(
+    extent: Option<&Extent>,
+    (stream, offset): (Epoch, Offset),
+    value: &bytes::Bytes,
+) -> Result<Fate, Fault> {
+    let Some(extent) = extent.filter(|extent| extent.stream == stream) else {
+        return Ok(Fate::Drop);
+    };
+    if !extent.retains(offset, &format::decode_stamp(value).map_err(undecodable)?) {
+        return Ok(Fate::Drop);
+    }
+    if !extent.is_deleted(offset) {
+        return Ok(Fate::Keep);
+    }
+    let filed = format::FiledDecoder::default().decode(offset, value);
+    let mut filed = filed.map_err(undecodable)?;
+    Ok(match std::mem::replace(&mut filed.body, Body::Deleted) {
+        Body::Content(_) => Fate::Erase(format::encode_filed(&filed)),
+        Body::Deleted | Body::Lost => Fate::Keep,
+    })
+}
+
+struct Rewrite {
+    tables: Arc<Tables>,
+    input: Merge,
+    filter: Filter,
+    output: Output,
+    result: Option<Arc<Table>>,
+}
+
+enum Filter {
+    /// A removal must stay while an older table may have the row.
+    Rows { keeps_removals: bool },
+    Messages {
+        extents: Box<Extents>,
+        /// The key and the extent of the previous record's topic.
+        topic: Box<(Vec<u8>, Option<Extent>)>,
+    },
+}
+
+impl Filter {
+    fn fate(&mut self, Record { key, value }: &Record) -> Result<Fate, Fault> {
+        match self {
+            Self::Rows { keeps_removals } if value.is_empty() && !*keeps_removals => Ok(Fate::Drop),
+            Self::Rows { .. } => Ok(Fate::Keep),
+            Self::Messages { extents, topic } => {
+                let (name, stream, offset) = format::split_message_key(key).map_err(undecodable)?;
+                if topic.0 != name {
+                    name.clone_into(&mut topic.0);
+                    topic.1 = extents.find(name)?.map(|(_, _, extent)| extent);
+                }
+                fate(topic.1.as_ref(), (stream, offset), value)
+            }
+        }
+    }
+}
+
+impl Job for Rewrite {
+    fn step(&mut self) -> Result<bool, Fault> {
+        let mut read = 0;
+        while read < STEP_BYTES {
+            let next = self.input.next().transpose();
+            let Some(record) = next.map_err(|error| self.tables.fault(error))? else {
+                self.result = self.output.finish()?;
+                return Ok(false);
+            };
+            read += (record.key.len() + record.value.len()) as u64;
+            match self.filter.fate(&record)? {
+                Fate::Keep => self.output.add(&record.key, &record.value)?,
+                Fate::Erase(header) => self.output.add(&record.key, &header)?,
+                Fate::Drop => {}
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Why tables are rewritten.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// To have fewer of them.
+    Merge,
+    /// To free space. The result is expected to have this many bytes.
+    Reclaim(u64),
+    Scrub,
+}
+
+impl Archive {
+    /// Does the merge that is due, if any. Returns true if there was one.
+    pub(crate) async fn merge(self: &Arc<Self>) -> Result<bool, Fault> {
+        let _turn = self.storage.merging.lock().await;
+        let tables = self.tables();
+        let lengths = |tables: &[Arc<Table>]| -> Vec<u64> {
+            tables.iter().map(|table| table.listing().length).collect()
+        };
+        let damaged: Vec<_> = self.damage.lock().keys().copied().collect();
+        // Only the tables after a damaged one can be merged.
+        let sound = |is_rows: bool, tables: &[Arc<Table>]| {
+            let has =
+                |table: &Arc<Table>| damaged.contains(&(is_rows, *table.listing().entries.start()));
+            tables.iter().rposition(has).map_or(0, |last| last + 1)
+        };
+        let rows = &tables.rows[sound(true, &tables.rows)..];
+        let messages = &tables.messages[sound(false, &tables.messages)..];
+        let inputs = match (
+            plan::rows(&lengths(rows)),
+            plan::messages(&lengths(messages)),
+        ) {
+            (Some(range), _) => &rows[range],
+            (None, Some(range)) if !self.has_damaged_rows() => &messages[range],
+            (None, _) => return Ok(false),
+        };
+        self.rewrite(&tables, inputs, Purpose::Merge).await?;
+        Ok(true)
+    }
+
+    /// Rewrites the tables of messages of which at least `min_dead` percent seem to be trimmed or
+    /// deleted, and merges the rows if `with_rows` is set.
+    pub(crate) async fn reclaim(
+        self: &Arc<Self>,
+        min_dead: u64,
+        with_rows: bool,
+    ) -> Result<(), Fault> {
+        let firsts: Vec<u64> = (self.tables().messages.iter())
+            .map(|table| *table.listing().entries.start())
+            .collect();
+        for entry in firsts {
+            let _turn = self.storage.merging.lock().await;
+            let tables = self.tables();
+            let Some(table) = tables.covering(entry).cloned() else {
+                continue;
+            };
+            let (of_task, sampled) = (Arc::clone(&tables), Arc::clone(&table));
+            let dead = self
+                .write(move |_, _| dead_percent(&of_task, &sampled))
+                .await;
+            let rewritten = match dead {
+                Ok(dead) if dead >= min_dead => {
+                    let live = table.listing().length / 100 * (100 - dead);
+                    self.rewrite(&tables, &[table], Purpose::Reclaim(live))
+                        .await
+                }
+                other => other.map(drop),
+            };
+            match rewritten {
+                // Other tables may be intact, or small enough for the space that is left.
+                Ok(()) | Err(Fault::Damaged(_) | Fault::Unavailable(_)) => {}
+                Err(fault) => return Err(fault),
+            }
+        }
+        let _turn = self.storage.merging.lock().await;
+        let tables = self.tables();
+        if with_rows && tables.rows.len() > 1 {
+            let purpose = Purpose::Reclaim(tables.row_bytes());
+            self.rewrite(&tables, &tables.rows, purpose).await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces consecutive tables of `tables` by one. The caller holds the node's turn to merge.
+    pub(super) async fn rewrite(
+        self: &Arc<Self>,
+        tables: &Arc<Tables>,
+        inputs: &[Arc<Table>],
+        purpose: Purpose,
+    ) -> Result<(), Fault> {
+        let Some(first) = inputs.first() else {
+            return Ok(());
+        };
+        let needed = match purpose {
+            Purpose::Merge | Purpose::Scrub => bytes_of(inputs),
+            Purpose::Reclaim(bytes) => bytes,
+        };
+        let frees_space = purpose != Purpose::Merge;
+        self.write(move |archive, _| {
+            let has_room = needed == 0 || archive.storage.volume.has_room(needed, frees_space);
+            let why = || Fault::Unavailable("the disk has no room to rewrite a file".to_owned());
+            has_room.then_some(()).ok_or_else(why)
+        })
+        .await?;
+        let (kind, entries) = (first.listing().kind, entries_of(inputs));
+        let rewrite = Rewrite {
+            tables: Arc::clone(tables),
+            input: Merge::new(inputs, &[], Access::Uncached),
+            filter: match kind {
+                Kind::Rows => Filter::Rows {
+                    keeps_removals: !tables
+                        .rows
+                        .first()
+                        .is_some_and(|old| Arc::ptr_eq(old, first)),
+                },
+                Kind::Messages => Filter::Messages {
+                    extents: Box::new(Extents::new(self.deciding(tables))),
+                    topic: Box::default(),
+                },
+            },
+            output: Output::new(self, kind, entries.clone()),
+            result: None,
+        };
+        let done = self.run(rewrite, purpose == Purpose::Scrub).await?;
+        self.replace(kind, (inputs, &entries), done.result);
+        Ok(())
+    }
+
+    /// Returns the tables whose rows and header decide what a merge drops.
+    fn deciding(&self, tables: &Arc<Tables>) -> Arc<Tables> {
+        // Injected bug: a merge goes by the live state instead.
+        match self.live_header.lock().clone().filter(|_| bug("B23")) {
+            Some(header) => Arc::new(Tables {
+                header,
+                ..Tables::clone(tables)
+            }),
+            None => Arc::clone(tables),
+        }
+    }
+}
+
+/// Estimates the percentage of a table of messages that a rewrite would free. This blocks.
+fn dead_percent(tables: &Tables, table: &Table) -> Result<u64, Fault> {
+    let samples = table.sample(SAMPLES).map_err(|error| tables.fault(error))?;
+    let mut dead = 0;
+    for Record { key, value } in &samples {
+        let (name, stream, offset) = format::split_message_key(key).map_err(undecodable)?;
+        let name = format::decode_name(name).map_err(undecodable)?;
+        let row = Reader(tables, Access::Disk).row(&name)?;
+        let extent = row.map(|row| tables.header.extent_of(&name, row));
+        let fate = fate(extent.as_ref(), (stream, offset), value)?;
+        dead += u64::from(!matches!(fate, Fate::Keep));
+    }
+    Ok(dead * 100 / samples.len().max(1) as u64)
+}

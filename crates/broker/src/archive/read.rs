@@ -1,0 +1,159 @@
+//! Reads rows and messages from a set of tables.
+
+use std::sync::Arc;
+
+use fanfare_core::extent::Extent;
+use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::position::{Epoch, Offset};
+use fanfare_core::shard::Files;
+use fanfare_core::topic::{Filed, Row};
+use fanfare_rpc::convert::stored::tables as format;
+use fanfare_store::{Access, Kind, Merge, Record};
+
+use super::tables::undecodable;
+use super::{Damage, Fault, Tables};
+
+/// The number of keys that one step of a scan passes at most, whether or not they match.
+const MAX_SCANNED: usize = 16_384;
+
+/// A set of tables, and whether reads of them may block.
+pub(crate) struct Reader<'a>(pub(crate) &'a Tables, pub(crate) Access);
+
+/// Rows in name order, and the name up to which they are complete, or `None` if no others follow.
+pub(crate) type Rows = (Vec<(TopicName, Row)>, Option<TopicName>);
+
+impl Reader<'_> {
+    pub(crate) fn row(&self, name: &TopicName) -> Result<Option<Row>, Fault> {
+        let Self(tables, access) = *self;
+        for table in tables.rows.iter().rev() {
+            let found = table.get(name.as_str().as_bytes(), access);
+            if let Some(value) = found.map_err(|error| tables.fault(error))? {
+                return format::decode_row(&value).map_err(undecodable);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns up to `limit` rows after `after` that match `pattern`.
+    pub(crate) fn rows(
+        &self,
+        pattern: Option<&TopicPattern>,
+        after: Option<&TopicName>,
+        limit: usize,
+    ) -> Result<Rows, Fault> {
+        let Self(tables, access) = *self;
+        let prefix = pattern.and_then(|pattern| pattern.as_str().split(['*', '>']).next());
+        let prefix = prefix.unwrap_or_default().as_bytes();
+        let next = after.map(|name| [name.as_str().as_bytes(), &[0]].concat());
+        let from = next.as_deref().unwrap_or_default().max(prefix);
+        let mut rows = Vec::new();
+        for (scanned, record) in Merge::new(&tables.rows, from, access).enumerate() {
+            let Record { key, value } = record.map_err(|error| tables.fault(error))?;
+            if !key.starts_with(prefix) {
+                break;
+            }
+            let name = format::decode_name(&key).map_err(undecodable)?;
+            if pattern.is_none_or(|pattern| pattern.matches(&name)) {
+                let row = format::decode_row(&value).map_err(undecodable)?;
+                rows.extend(row.map(|row| (name.clone(), row)));
+            }
+            if rows.len() >= limit || scanned >= MAX_SCANNED {
+                return Ok((rows, Some(name)));
+            }
+        }
+        Ok((rows, None))
+    }
+}
+
+impl Files for Reader<'_> {
+    type Error = Fault;
+
+    fn records<'a>(
+        &'a self,
+        (name, stream): (&'a TopicName, Epoch),
+        entry: u64,
+        from: Offset,
+    ) -> impl Iterator<Item = Result<Filed, Fault>> + 'a {
+        let Self(tables, access) = *self;
+        let key = format::message_key(name, stream, from);
+        let scan = tables.covering(entry).map(|table| table.scan(&key, access));
+        let mut decoder = format::FiledDecoder::default();
+        let mut decode = move |record: Record| {
+            let (topic, of, offset) = format::split_message_key(&record.key)?;
+            let is_wanted = topic == name.as_str().as_bytes() && of == stream;
+            let filed = is_wanted.then(|| decoder.decode(offset, &record.value));
+            filed.transpose()
+        };
+        scan.into_iter().flatten().map_while(move |record| {
+            let record = record.map_err(|error| tables.fault(error));
+            let filed = record.and_then(|record| decode(record).map_err(undecodable));
+            filed.transpose()
+        })
+    }
+
+    fn missing(&self, topic: &TopicName, entry: u64) -> Fault {
+        let file = self.0.covering(entry).map(|table| table.path().display());
+        let file = file.map_or_else(|| "its files".to_owned(), |path| path.to_string());
+        Fault::Damaged(Damage {
+            kind: Kind::Messages,
+            entry: *self.0.entries_around(entry).start(),
+            keys: None,
+            why: format!("a retained message of {topic} is missing from {file}"),
+        })
+    }
+}
+
+/// Reads all rows in name order, each with the cuts that held at its checkpoint.
+pub(super) struct Extents {
+    tables: Arc<Tables>,
+    rows: Option<Merge>,
+    /// The next row, which has not been returned yet.
+    next: Option<Record>,
+}
+
+/// A topic's name, head and extent.
+pub(super) type Stream = (TopicName, Offset, Extent);
+
+impl Extents {
+    pub(super) fn new(tables: Arc<Tables>) -> Self {
+        Self {
+            tables,
+            rows: None,
+            next: None,
+        }
+    }
+
+    /// Returns the key of the next row. The first call skips those below `from`.
+    pub(super) fn peek(&mut self, from: &[u8]) -> Result<Option<&[u8]>, Fault> {
+        if self.next.is_none() {
+            let begin = || Merge::new(&self.tables.rows, from, Access::Uncached);
+            let next = self.rows.get_or_insert_with(begin).next().transpose();
+            self.next = next.map_err(|error| self.tables.fault(error))?;
+        }
+        Ok(self.next.as_ref().map(|record| &record.key[..]))
+    }
+
+    /// Takes the row that [`Self::peek`] has found. Returns `None` if it is a removal.
+    pub(super) fn take(&mut self) -> Result<Option<Stream>, Fault> {
+        let Some(Record { key, value }) = self.next.take() else {
+            return Ok(None);
+        };
+        let name = format::decode_name(&key).map_err(undecodable)?;
+        Ok(format::decode_row(&value).map_err(undecodable)?.map(|row| {
+            let head = row.head.offset;
+            let extent = self.tables.header.extent_of(&name, row);
+            (name, head, extent)
+        }))
+    }
+
+    /// Returns the topic with this key. Keys must be asked for in ascending order, each once.
+    pub(super) fn find(&mut self, key: &[u8]) -> Result<Option<Stream>, Fault> {
+        while let Some(next) = self.peek(key)?.filter(|next| *next <= key) {
+            if next == key {
+                return self.take();
+            }
+            self.next = None;
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,262 @@
+//! Makes damaged tables usable again when no replica has a sound copy. It gives up data, so it runs
+//! only after an operator has accepted that.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use fanfare_consensus::OtherReplica;
+use fanfare_core::extent::{Cuts, Extent};
+use fanfare_core::history::{chain_step, payload_hash};
+use fanfare_core::name::TopicName;
+use fanfare_core::position::{Epoch, Offset, Position};
+use fanfare_core::rule::Class;
+use fanfare_core::topic::{Body, Filed, Row};
+use fanfare_rpc::convert::stored::tables as format;
+use fanfare_store::{Access, KeyRange, Kind, Merge, Record, Table};
+
+use super::audit::{Audit, Hole};
+use super::heal::CopyIntact;
+use super::job::{Job as _, Output};
+use super::read::Reader;
+use super::tables::undecodable;
+use super::transfer::Pull;
+use super::{Archive, Fault, Tables};
+
+impl Archive {
+    /// Replaces the messages that no replica can read by headers, which readers get as `data_loss`
+    /// gaps. Returns the number of topics that have lost messages.
+    ///
+    /// The caller holds the node's turn to merge. `reach` returns once this replica's checkpoint has
+    /// reached an entry.
+    pub(crate) async fn salvage_messages<F: Future<Output = Result<(), Fault>>>(
+        self: &Arc<Self>,
+        sources: &[OtherReplica],
+        reach: impl Fn(u64) -> F,
+    ) -> Result<u64, Fault> {
+        // Until the holes are filled, readers of them get an error, as they did before.
+        let holes = loop {
+            while let Some(damage) = self.damage().filter(|one| one.kind == Kind::Messages) {
+                let healed = self.heal(&damage, sources, true).await?;
+                reach(healed.checkpoint).await?;
+                self.adopt(healed).await?;
+            }
+            let audit = Audit::new(&self.tables(), Some(Vec::new()));
+            match self.run(audit, false).await {
+                Ok(audit) => break audit.holes.unwrap_or_default(),
+                Err(Fault::Damaged(damage)) if damage.kind == Kind::Messages => {}
+                Err(fault) => return Err(fault),
+            }
+        };
+        let mut topics: Vec<_> = holes.iter().map(|hole| hole.topic.clone()).collect();
+        topics.dedup();
+        let mut by_table: BTreeMap<u64, Vec<Hole>> = BTreeMap::new();
+        for hole in holes {
+            let entries = self.tables().entries_around(hole.last.1.entry);
+            by_table.entry(*entries.start()).or_default().push(hole);
+        }
+        for (entry, holes) in by_table {
+            let archive = Arc::clone(self);
+            self.write(move |_, _| archive.fill(entry, &holes)).await?;
+        }
+        self.damage.lock().retain(|(is_rows, _), _| *is_rows);
+        Ok(topics.len() as u64)
+    }
+
+    /// Adds a header for each message of `holes` to the table that covers `entry`. This blocks.
+    fn fill(self: &Arc<Self>, entry: u64, holes: &[Hole]) -> Result<(), Fault> {
+        let tables = self.tables();
+        let (old, entries) = (
+            tables.covering(entry).cloned(),
+            tables.entries_around(entry),
+        );
+        let mut headers = Output::new(self, Kind::Messages, entries.clone());
+        for hole in holes {
+            // The last message's stamp is the only one that is known. It keeps the others for at
+            // least as long as their own would have.
+            let (mut previous, stamp) = (hole.before.1, hole.last.1);
+            for offset in (hole.before.0.next().0..=hole.last.0.0).map(Offset) {
+                let header = Filed {
+                    offset,
+                    stamp,
+                    previous: std::mem::replace(&mut previous, stamp),
+                    chain: 0,
+                    body: Body::Lost,
+                };
+                let key = format::message_key(&hole.topic, hole.stream, offset);
+                headers.add(&key, &format::encode_filed(&header))?;
+            }
+        }
+        let inputs: Vec<_> = old.iter().cloned().chain(headers.finish()?).collect();
+        let mut output = Output::new(self, Kind::Messages, entries.clone());
+        for record in Merge::new(&inputs, &[], Access::Uncached) {
+            let Record { key, value } = record.map_err(|error| tables.fault(error))?;
+            output.add(&key, &value)?;
+        }
+        self.replace(Kind::Messages, (old.as_slice(), &entries), output.finish()?);
+        Ok(())
+    }
+
+    /// Replaces the rows that cannot be read by what the tables of messages say about their topics.
+    /// Returns the number of rebuilt rows. This blocks.
+    ///
+    /// A rebuilt row has no rules of its own and no deletions, and its head may be too low, so the
+    /// caller must apply a `Repair` afterwards. `ended` returns the epoch of a name's last deletion.
+    pub(crate) fn salvage_rows(
+        self: &Arc<Self>,
+        ended: &dyn Fn(&TopicName) -> Epoch,
+    ) -> Result<u64, Fault> {
+        let (_writing, _turn) = (self.writing.read(), self.checkpointing.lock());
+        let old = self.tables();
+        let (mut readable, mut lost) = (Tables::clone(&old), Vec::new());
+        readable.rows.clear();
+        for table in &old.rows {
+            let copy = self.copy_readable(&old, table, &mut lost)?;
+            readable.rows.extend(copy);
+        }
+        readable.messages.clear();
+        for table in &old.messages {
+            readable.messages.extend(match table.verify() {
+                Ok(()) => Some(Arc::clone(table)),
+                Err(_) => self.copy_readable(&old, table, &mut Vec::new())?,
+            });
+        }
+        let entries = 0..=old.through.unwrap_or(0);
+        let mut rebuilt = Output::new(self, Kind::Rows, entries.clone());
+        let mut count = 0;
+        newest_rows(&readable, &lost, |name, row| {
+            if is_removed(&readable, name, row.extent.newest.entry)? {
+                return Ok(());
+            }
+            let known = Reader(&readable, Access::Disk).row(name)?;
+            let is_newer = |known: &Row| known.extent.newest.entry < row.extent.newest.entry;
+            if known.as_ref().is_none_or(is_newer) && row.head.epoch > ended(name) {
+                count += 1;
+                let row = continued(row, known);
+                rebuilt.add(name.as_str().as_bytes(), &format::encode_row(&row))?;
+            }
+            Ok(())
+        })?;
+        readable.rows.extend(rebuilt.finish()?);
+        let mut output = Output::new(self, Kind::Rows, entries.clone());
+        for record in Merge::new(&readable.rows, &[], Access::Uncached) {
+            let Record { key, value } = record.map_err(|error| readable.fault(error))?;
+            output.add(&key, &value)?;
+        }
+        self.replace(Kind::Rows, (&old.rows, &entries), output.finish()?);
+        self.damage.lock().retain(|(is_rows, _), _| !is_rows);
+        Ok(count)
+    }
+
+    /// Copies the readable records of a table, and adds the keys of the others to `lost`.
+    fn copy_readable(
+        self: &Arc<Self>,
+        tables: &Arc<Tables>,
+        table: &Arc<Table>,
+        lost: &mut Vec<KeyRange>,
+    ) -> Result<Option<Arc<Table>>, Fault> {
+        let listing = table.listing();
+        let mut pull = Pull::new(Output::new(self, listing.kind, listing.entries.clone()));
+        table.reopen();
+        loop {
+            let mut copy = CopyIntact::new(tables, table, pull);
+            while copy.step()? {}
+            pull = copy.pull;
+            lost.extend(copy.unreadable.clone());
+            match copy.unreadable.and_then(|keys| keys.through) {
+                Some(through) => pull.after = through,
+                None => break,
+            }
+        }
+        let finished = pull.output.map(|mut output| output.finish());
+        Ok(finished.transpose()?.flatten())
+    }
+}
+
+/// Returns true if a table records that the topic was removed after the entry `entry`.
+fn is_removed(tables: &Tables, name: &TopicName, entry: u64) -> Result<bool, Fault> {
+    let is_later = |table: &&Arc<Table>| *table.listing().entries.end() >= entry;
+    for table in tables.rows.iter().rev().take_while(is_later) {
+        let found = table.get(name.as_str().as_bytes(), Access::Disk);
+        if let Some(value) = found.map_err(|error| tables.fault(error))? {
+            return Ok(value.is_empty());
+        }
+    }
+    Ok(false)
+}
+
+/// Calls `visit` with a row for the newest stream of each topic whose name is in one of `ranges`.
+fn newest_rows(
+    tables: &Tables,
+    ranges: &[KeyRange],
+    mut visit: impl FnMut(&TopicName, Row) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let mut decoder = format::FiledDecoder::default();
+    let mut current: Option<(TopicName, Row)> = None;
+    for record in Merge::new(&tables.messages, &[], Access::Uncached) {
+        let Record { key, value } = record.map_err(|error| tables.fault(error))?;
+        let (name, stream, offset) = format::split_message_key(&key).map_err(undecodable)?;
+        if !ranges.iter().any(|range| range.contains(name)) {
+            continue;
+        }
+        let name = format::decode_name(name).map_err(undecodable)?;
+        if let Some((done, row)) = current.take_if(|(current, _)| *current != name) {
+            visit(&done, row)?;
+        }
+        let filed = decoder.decode(offset, &value).map_err(undecodable)?;
+        let earlier = current.take().map(|(_, row)| row);
+        current = Some((name, row_after(earlier, stream, &filed)));
+    }
+    current.map_or(Ok(()), |(name, row)| visit(&name, row))
+}
+
+/// Returns the row of a topic whose newest message is `filed`.
+fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
+    let head = Position {
+        epoch: stream,
+        offset: filed.offset,
+    };
+    let (cost, hash) = match &filed.body {
+        Body::Content(content) => (content.cost(), payload_hash(&content.payload)),
+        Body::Deleted | Body::Lost => (0, 0),
+    };
+    // Messages before one that is missing were trimmed, or cannot be reached any more.
+    let extent = earlier.filter(|row| row.head == head.before());
+    let extent = extent.map(|row| row.extent).unwrap_or_else(|| Extent {
+        stream,
+        oldest_offset: filed.offset,
+        oldest: filed.stamp,
+        cuts: Cuts {
+            offset: filed.offset.before(),
+            ..Cuts::default()
+        },
+        ..Extent::default()
+    });
+    Row {
+        class: Class::Durable,
+        own: Default::default(),
+        head,
+        chain: chain_step(filed.chain, filed.offset, hash),
+        continues: None,
+        used_ms: filed.stamp.time_ms.max(1),
+        window: Default::default(),
+        extent: Extent {
+            bytes: filed.stamp.bytes_before + cost,
+            newest: filed.stamp,
+            cuts: Cuts {
+                kept_from: filed.offset.next(),
+                ..extent.cuts
+            },
+            ..extent
+        },
+    }
+}
+
+/// Adds to a rebuilt row what an older row of the same stream says.
+fn continued(mut row: Row, older: Option<Row>) -> Row {
+    if let Some(older) = older.filter(|older| older.extent.stream == row.extent.stream) {
+        (row.own, row.head.epoch, row.continues) = (older.own, older.head.epoch, older.continues);
+        row.extent.deletions = older.extent.deletions;
+        row.extent.last_deletion = older.extent.last_deletion;
+    }
+    row
+}

@@ -1,0 +1,165 @@
+//! What the archives of a node share: the disk, the cache, and the limits on reads and memory.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use fanfare_consensus::Volume;
+use fanfare_core::shard::ROW_BYTES;
+use fanfare_host::{Clock, Disk, Operation, Rng, run_blocking_for, within};
+use fanfare_store::{Access, Cache};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore, watch};
+
+use super::Fault;
+use crate::metrics::Metrics;
+use crate::options::BrokerOptions;
+
+/// The number of readers that may wait for the disk at once.
+const MAX_READS: usize = 16;
+/// A reader that has not had its turn after this long is refused. An edge waits 2 s for a response,
+/// so it would never see a later refusal.
+const READ_QUEUE_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The least room above the flush limit, so that a small budget still takes a few large batches.
+const MIN_HEADROOM: u64 = 16 << 20;
+
+pub(crate) struct Storage {
+    pub(super) volume: Volume,
+    pub(super) cache: Arc<Cache>,
+    pub(super) rng: Arc<dyn Rng>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metrics: Arc<Metrics>,
+    budget: u64,
+    /// The bytes in all write buffers, apart from those that a conversion has put there.
+    buffered: AtomicU64,
+    reads: Arc<Semaphore>,
+    /// The number of flushes that are being written.
+    pub(crate) flushes: watch::Sender<usize>,
+    /// Notified when the write buffers have reached their limit.
+    pub(crate) full: Notify,
+    /// Notified when there may be something to merge or to heal.
+    pub(crate) work: Notify,
+    /// Held during a merge, so that one runs at a time.
+    pub(crate) merging: tokio::sync::Mutex<()>,
+    pub(super) transfers: Rate,
+    pub(super) scrubs: Rate,
+}
+
+/// Limits the bytes a second of all that share it.
+pub(super) struct Rate {
+    bytes_per_second: u64,
+    /// The time until which the bytes so far take.
+    busy_until: Mutex<Duration>,
+}
+
+impl Rate {
+    /// Waits for as long as `bytes`, which were begun at `since`, may take.
+    pub(super) async fn pace(&self, clock: &dyn Clock, bytes: u64, since: Duration) {
+        let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64);
+        let until = {
+            let mut until = self.busy_until.lock();
+            *until = until.max(since) + time;
+            *until
+        };
+        clock.sleep_until(until).await;
+    }
+}
+
+impl Storage {
+    pub(crate) fn new(
+        volume: Volume,
+        (clock, rng): (Arc<dyn Clock>, Arc<dyn Rng>),
+        metrics: Arc<Metrics>,
+        options: &BrokerOptions,
+    ) -> Self {
+        let rate = || Rate {
+            bytes_per_second: options.copy_rate,
+            busy_until: Mutex::default(),
+        };
+        let budget = options.history_budget;
+        Self {
+            volume,
+            // With the rows that are not changed, the caches take a quarter of the budget.
+            cache: Arc::new(Cache::new(budget / 16 * 3)),
+            rng,
+            clock,
+            metrics,
+            budget,
+            buffered: AtomicU64::new(0),
+            reads: Arc::new(Semaphore::new(MAX_READS)),
+            flushes: watch::Sender::new(0),
+            full: Notify::new(),
+            work: Notify::new(),
+            merging: tokio::sync::Mutex::default(),
+            transfers: rate(),
+            scrubs: rate(),
+        }
+    }
+
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        &*self.volume.disk
+    }
+
+    /// Returns the number of unchanged rows that one of `shards` replicas keeps in memory.
+    pub(crate) fn max_rows(&self, shards: u32) -> u64 {
+        self.budget / 16 / ROW_BYTES / u64::from(shards.max(1))
+    }
+
+    /// Returns the bytes in all write buffers at which the largest is flushed.
+    pub(crate) fn buffer_limit(&self) -> u64 {
+        self.budget / 8
+    }
+
+    pub(crate) fn buffered(&self) -> u64 {
+        self.buffered.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if flushes have fallen so far behind that no more messages should be taken.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.buffered() > self.buffer_limit() + self.buffer_limit().max(MIN_HEADROOM)
+    }
+
+    /// Records that one write buffer has changed its size.
+    pub(crate) fn resize_buffer(&self, old: u64, new: u64) {
+        let change = new.wrapping_sub(old);
+        let before = self.buffered.fetch_add(change, Ordering::Relaxed);
+        if (before + 1..=before.wrapping_add(change)).contains(&self.buffer_limit()) {
+            self.full.notify_one();
+        }
+    }
+
+    /// Runs a read from the cache if it can, and otherwise from the disk. An urgent read does not
+    /// queue behind others.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        is_urgent: bool,
+        mut read: impl FnMut(Access) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        match read(Access::Cached) {
+            Err(Fault::NotCached) => self.metrics.cold_reads.inc(),
+            done => return done,
+        }
+        self.read_cold(is_urgent, move || read(Access::Disk)).await
+    }
+
+    /// Runs a read on a thread that may block.
+    pub(crate) async fn read_cold<T: Send + 'static>(
+        &self,
+        is_urgent: bool,
+        read: impl FnOnce() -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let permit = match is_urgent {
+            true => None,
+            false => {
+                let turn = Arc::clone(&self.reads).acquire_owned();
+                let turn = within(&*self.clock, READ_QUEUE_TIMEOUT, turn).await;
+                Some(turn.and_then(Result::ok).ok_or(Fault::Busy)?)
+            }
+        };
+        // The read owns the permit, because its caller may be cancelled.
+        let read = move || (read(), permit).0;
+        let Volume { disk, dir, .. } = &self.volume;
+        let done = run_blocking_for(&**disk, Operation::Read, dir, read).await;
+        done.unwrap_or_else(|error| Err(Fault::Unavailable(error.to_string())))
+    }
+}

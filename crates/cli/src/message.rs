@@ -1,0 +1,208 @@
+//! `fanfare message delete`: deletes one message, or all messages of one author.
+
+use fanfare_client::{Class, Code, Position, Reason, Received, TopicPattern};
+use fanfare_core::credential::check_subject;
+use serde_json::json;
+
+use crate::args::{DeleteMessage, MessageCommand};
+use crate::ask::{count, require_confirmation};
+use crate::connection::RetryingAdmin;
+use crate::failure::{Failure, is_refusal, or_usage_error};
+use crate::progress::Progress;
+use crate::scan::{self, Page, Topics};
+use crate::{connection, output, topic};
+
+pub fn run(MessageCommand::Delete(args): &MessageCommand) -> Result<(), Failure> {
+    match &args.by {
+        Some(author) => delete_by(args, author),
+        None => delete_one(args),
+    }
+}
+
+fn delete_one(args: &DeleteMessage) -> Result<(), Failure> {
+    let name = topic::name(&args.topic)?;
+    let raw = args.position.as_deref().unwrap_or_default();
+    let position: Position = or_usage_error(&format!("POSITION `{raw}`"), raw.parse())?;
+    connection::run_admin(&args.common.connection, async |_, admin| {
+        let positions = [position];
+        let deleted = admin.delete_messages(&name, &positions, args.announce);
+        if deleted.await? == 0 {
+            output::note("the message was already gone");
+        }
+        let json =
+            json!({ "topic": name.as_str(), "position": position.to_string(), "deleted": true });
+        output::result(args.common.json, json, format!("{name} {position} deleted"))
+    })
+}
+
+fn delete_by(args: &DeleteMessage, author: &str) -> Result<(), Failure> {
+    or_usage_error("--by", check_subject(author))?;
+    let pattern = topic::pattern(&args.topic)?;
+    connection::run_admin(&args.common.connection, async |machine, admin| {
+        let search = Search {
+            client: scan::client(machine, admin),
+            pattern,
+            author,
+        };
+        // The matches could exceed memory, so they are counted first and then found again.
+        let mut totals = Totals::default();
+        if !args.yes {
+            totals = search.run(Action::Count).await?;
+        }
+        if totals.messages > 0 {
+            let act = format!("this deletes {} by {author}", totals.describe());
+            require_confirmation(&act).await?;
+        }
+        if args.yes || totals.messages > 0 {
+            let announce = args.announce;
+            totals = search.run(Action::Delete { announce }).await?;
+        }
+        report(&search, &totals, args.common.json)
+    })
+}
+
+fn report(search: &Search<'_>, totals: &Totals, is_json: bool) -> Result<(), Failure> {
+    let Search {
+        pattern, author, ..
+    } = search;
+    let json = json!({
+        "by": author, "pattern": pattern.as_str(), "searched": totals.searched,
+        "deleted": { "topics": totals.topics, "messages": totals.messages },
+    });
+    let text = format!("deleted {} by {author}", totals.describe());
+    output::result(is_json, json, text)?;
+    if totals.ephemeral > 0 {
+        output::note(&format!(
+            "{} not searched: single messages cannot be deleted there, but `fanfare topic delete` \
+             removes all of them",
+            count(totals.ephemeral, "ephemeral topic")
+        ));
+    } else if totals.searched == 0 {
+        output::note(&format!("no topic matches {pattern}"));
+    }
+    match totals.is_incomplete {
+        true => Err(Failure::Unsuccessful(
+            "a topic was recreated or repaired during the search, so messages may be left: run \
+             this again"
+                .to_owned(),
+        )),
+        false => Ok(()),
+    }
+}
+
+/// What a search does with the messages that it finds.
+#[derive(Clone, Copy)]
+enum Action {
+    Count,
+    Delete { announce: bool },
+}
+
+/// The result of a search.
+#[derive(Default)]
+struct Totals {
+    /// The number of durable topics that were read, and of ephemeral ones that were not.
+    searched: u64,
+    ephemeral: u64,
+    /// The number of messages that were found or deleted, and of their topics.
+    messages: u64,
+    topics: u64,
+    /// True if the epoch of a topic changed while it was read.
+    is_incomplete: bool,
+}
+
+impl Totals {
+    fn describe(&self) -> String {
+        let messages = count(self.messages, "message");
+        format!("{messages} in {}", count(self.topics, "topic"))
+    }
+}
+
+/// A search for the messages of one author. No index has them, so it reads every matching topic.
+struct Search<'a> {
+    client: RetryingAdmin,
+    pattern: TopicPattern,
+    author: &'a str,
+}
+
+impl Search<'_> {
+    async fn run(&self, action: Action) -> Result<Totals, Failure> {
+        let mut totals = Totals::default();
+        let mut progress = Progress::start(&self.client.clock);
+        let verb = match action {
+            Action::Count => "found",
+            Action::Delete { .. } => "deleted",
+        };
+        let mut is_topic_counted = false;
+        let mut topics = Topics::new(&self.client, Some(&self.pattern));
+        while let Some(mut rows) = topics.next_page().await? {
+            let listed = rows.len();
+            rows.retain(|row| row.info.class == Class::Durable);
+            totals.ephemeral += (listed - rows.len()) as u64;
+            let visit = async |page: Page<'_>| {
+                if page.is_first {
+                    totals.searched += 1;
+                    is_topic_counted = false;
+                }
+                let messages = self.visit(&page, action, &mut totals).await?;
+                totals.messages += messages;
+                if messages > 0 && !std::mem::replace(&mut is_topic_counted, true) {
+                    totals.topics += 1;
+                }
+                progress.update(|| {
+                    let searched = count(totals.searched, "topic");
+                    format!("searched {searched}, {verb} {}", totals.describe())
+                });
+                Ok(())
+            };
+            scan::for_each_page(&self.client, &rows, visit).await?;
+        }
+        Ok(totals)
+    }
+
+    /// Applies `action` to the author's messages in a page, and returns their number.
+    async fn visit(
+        &self,
+        page: &Page<'_>,
+        action: Action,
+        totals: &mut Totals,
+    ) -> Result<u64, Failure> {
+        let mut positions = Vec::new();
+        for item in &page.items {
+            match item {
+                Received::Message(received) => {
+                    let message = &received.message;
+                    if message.content.meta.by() == Some(self.author) {
+                        positions.push(message.position);
+                    }
+                }
+                Received::Gap(gap) => {
+                    let is_new_epoch =
+                        matches!(gap.reason, Reason::EpochChanged | Reason::DataLoss);
+                    totals.is_incomplete |= is_new_epoch && gap.to.epoch != page.row.info.epoch;
+                }
+                Received::Other(_) => {}
+            }
+        }
+        let (Action::Delete { announce }, false) = (action, positions.is_empty()) else {
+            return Ok(positions.len() as u64);
+        };
+        let name = &page.row.info.name;
+        let deleted = self
+            .client
+            .call(async |admin| admin.delete_messages(name, &positions, announce).await);
+        match deleted.await {
+            // The count in the response is too low after a retry, and these are all gone now.
+            Ok(_) => Ok(positions.len() as u64),
+            Err(error) if is_refusal(&error, Code::TopicNotFound) => Ok(0),
+            Err(error) if is_refusal(&error, Code::ExpectationFailed) => {
+                totals.is_incomplete = true;
+                Ok(0)
+            }
+            Err(error) => {
+                let done = totals.describe();
+                output::note(&format!("stopped at {name}, after deleting {done}"));
+                Err(error.into())
+            }
+        }
+    }
+}

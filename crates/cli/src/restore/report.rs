@@ -1,0 +1,128 @@
+//! Reports what a restore has done with each topic, and sums that up.
+
+use fanfare_client::{Position, TopicName};
+use serde_json::json;
+
+use super::topic_state::{Decision, TopicState};
+use crate::ask::count;
+use crate::failure::Failure;
+use crate::output;
+
+/// The state and the results of restoring one topic.
+#[derive(Default)]
+pub struct Row {
+    pub state: TopicState,
+    /// Messages that were already published.
+    pub there: u64,
+    /// How many of those have since expired under the topic's retention rules.
+    pub gone: u64,
+    pub restored: u64,
+    /// Messages that were skipped, for example because the topic has other messages or no room.
+    pub left: u64,
+    pub why: Option<Decision>,
+    /// The error, if a publish failed or the topic could not be created.
+    pub failed: Option<String>,
+    /// The first and the last new position.
+    pub at: Option<(Position, Position)>,
+    /// True if a retried message was stored after a later one.
+    pub mixed: bool,
+}
+
+/// The sums over the topics that have been reported.
+#[derive(Default)]
+pub struct Report {
+    pub topics: u64,
+    restored: u64,
+    there: u64,
+    gone: u64,
+    left: u64,
+    /// The number of topics that have failed, and of those that are out of order.
+    failed: u64,
+    mixed: u64,
+    /// The number of messages that were deleted before the backup was made.
+    pub deleted: u64,
+}
+
+impl Report {
+    /// Prints the result of a topic, and adds it to the sums.
+    pub fn add(&mut self, name: &TopicName, row: &Row, is_json: bool) -> Result<(), Failure> {
+        // If no message could be compared with the topic's contents, report them as skipped.
+        let unsure = row.there > 0 && row.restored == 0 && !row.state.is_verified();
+        let (here, missing) = match unsure {
+            true => (0, row.left + row.there),
+            false => (row.there, row.left),
+        };
+        self.topics += 1;
+        self.restored += row.restored;
+        self.there += here;
+        self.gone += row.gone.min(here);
+        self.left += missing;
+        self.failed += u64::from(row.failed.is_some());
+        if is_json {
+            let at = row
+                .at
+                .map(|(first, last)| [first.to_string(), last.to_string()]);
+            let line = json!({
+                "topic": name.as_str(), "restored": row.restored, "there": here,
+                "gone": row.gone.min(here), "left": missing, "positions": at,
+            });
+            output::line(&line.to_string())?;
+        } else if let Some((first, last)) = row.at {
+            let messages = count(row.restored, "message");
+            output::line(&format!("{name}: {messages}, now {first} to {last}"))?;
+        }
+        if missing > 0 || row.failed.is_some() {
+            output::note(&format!("{name}: {}", skipped_note(name, row, missing)));
+        }
+        if row.mixed {
+            self.mixed += 1;
+            output::note(&format!(
+                "{name}: an outage has changed the order of the messages. Delete the topic and run this again"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Prints the sums, and fails if anything was skipped.
+    pub fn finish(&self) -> Result<(), Failure> {
+        let (restored, topics) = (count(self.restored, "message"), count(self.topics, "topic"));
+        let there = self.there;
+        output::note(&format!(
+            "{restored} of {topics} restored, {there} already there"
+        ));
+        if self.gone > 0 {
+            output::note(&format!("{} of them have expired since", self.gone));
+        }
+        if self.deleted > 0 {
+            let deleted = count(self.deleted, "message");
+            output::note(&format!(
+                "{deleted} had been deleted when the backup was made"
+            ));
+        }
+        let why = match (self.left, self.failed, self.mixed) {
+            (0, 0, 0) => return Ok(()),
+            (0, 0, mixed) => format!("{} out of order", count(mixed, "topic")),
+            (0, failed, _) => format!("{} skipped", count(failed, "topic")),
+            (left, _, _) => format!("{} skipped", count(left, "message")),
+        };
+        Err(Failure::Unsuccessful(why))
+    }
+}
+
+/// Explains why messages were skipped, and what to do about it.
+fn skipped_note(name: &TopicName, row: &Row, missing: u64) -> String {
+    let messages = count(missing, "message");
+    if let Some(why) = &row.failed {
+        return format!("{messages} skipped: {why}");
+    }
+    match row.why {
+        Some(Decision::NoRoom) => format!(
+            "{messages} skipped: its rules leave no room. Raise them with `fanfare topic set {name} \
+             --retain-count … --retain-bytes …`, and run this again"
+        ),
+        Some(Decision::Conflict | Decision::Present | Decision::Expired | Decision::Missing)
+        | None => format!(
+            "{messages} skipped: the topic has other messages. `--append --topic {name}` adds the backup after them"
+        ),
+    }
+}

@@ -1,0 +1,117 @@
+//! Walks over topics and their retained messages one page at a time, so that memory does not grow
+//! with their number.
+
+use std::time::Duration;
+
+use fanfare_client::{
+    Admin, AdminError, Code, Machine, Position, Received, TopicPattern, TopicRow,
+};
+use futures_util::future::try_join_all;
+
+use crate::connection::RetryingAdmin;
+use crate::failure::{Failure, is_refusal};
+
+/// How long a request is retried during an outage.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
+/// How many topics are read at once. A page has about 1 MiB at most.
+const CONCURRENT_READS: usize = 16;
+/// The maximum number of items in a page.
+const PAGE_SIZE: u32 = 1_000;
+
+/// Returns the client for a scan. It can take hours, so one lost response must not end it.
+pub fn client(machine: Machine, admin: Admin) -> RetryingAdmin {
+    RetryingAdmin {
+        admin,
+        clock: machine.clock,
+        limit: RETRY_TIMEOUT,
+    }
+}
+
+/// The topics that match a pattern, in the order of their names, without system topics. Topics may
+/// be deleted between pages.
+pub struct Topics<'a> {
+    client: &'a RetryingAdmin,
+    pattern: Option<&'a TopicPattern>,
+    token: Option<String>,
+}
+
+impl<'a> Topics<'a> {
+    pub fn new(client: &'a RetryingAdmin, pattern: Option<&'a TopicPattern>) -> Self {
+        Self {
+            client,
+            pattern,
+            token: Some(String::new()),
+        }
+    }
+
+    /// Returns the next page, or `None` after the last.
+    pub async fn next_page(&mut self) -> Result<Option<Vec<TopicRow>>, AdminError> {
+        let Some(token) = self.token.take() else {
+            return Ok(None);
+        };
+        let list = async |admin: &Admin| admin.topic_rows(self.pattern, &token).await;
+        let (mut rows, next) = self.client.call(list).await?;
+        self.token = next;
+        rows.retain(|row| !row.info.name.is_system());
+        Ok(Some(rows))
+    }
+}
+
+/// Consecutive items of one topic.
+pub struct Page<'a> {
+    pub row: &'a TopicRow,
+    pub items: Vec<Received>,
+    /// Whether this is the topic's first page. Every topic has one, even if it is empty.
+    pub is_first: bool,
+}
+
+/// Calls `visit` with the pages of each topic in order, at least up to the head in its row.
+pub async fn for_each_page(
+    client: &RetryingAdmin,
+    rows: &[TopicRow],
+    mut visit: impl AsyncFnMut(Page<'_>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    for rows in rows.chunks(CONCURRENT_READS) {
+        // Most topics fit into one page. No request is left open while `visit` runs, since it may
+        // wait for a pipe for longer than the request's timeout.
+        let first = rows
+            .iter()
+            .map(|row| read(client, row, row.info.start.before()));
+        for (row, mut page) in rows.iter().zip(try_join_all(first).await?) {
+            let mut is_first = true;
+            loop {
+                let (items, next) = page;
+                let is_last = items.is_empty() || next >= row.info.head;
+                visit(Page {
+                    row,
+                    items,
+                    is_first,
+                })
+                .await?;
+                if is_last {
+                    break;
+                }
+                is_first = false;
+                page = read(client, row, next).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Reads the items after a position, and returns them with the position to continue from.
+async fn read(
+    client: &RetryingAdmin,
+    row: &TopicRow,
+    after: Position,
+) -> Result<(Vec<Received>, Position), AdminError> {
+    if after >= row.info.head {
+        return Ok((Vec::new(), after));
+    }
+    let page = client.call(async |admin| admin.read(&row.info.name, after, PAGE_SIZE).await);
+    match page.await {
+        // The topic was deleted after it was listed.
+        Err(error) if is_refusal(&error, Code::TopicNotFound) => Ok((Vec::new(), after)),
+        page => page,
+    }
+}

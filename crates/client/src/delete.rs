@@ -1,0 +1,140 @@
+//! Deletes a message or a topic: over HTTP, or over gRPC if there is no HTTP address.
+
+use std::future::IntoFuture;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use fanfare_core::code::Code;
+use fanfare_core::name::TopicName;
+use fanfare_core::position::Position;
+use fanfare_protocol::query::{DeleteMessageQuery, DeleteTopicQuery};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+
+use crate::endpoint::Address;
+use crate::error::Error;
+use crate::http::Http;
+use crate::requester::Requester;
+use crate::server_error::{Ending, ServerError};
+
+/// A builder for a deletion, returned by [`Client::delete_message`](crate::Client::delete_message).
+/// Await it to delete the message.
+#[must_use = "the message is deleted when this is awaited"]
+pub struct DeleteMessage {
+    requester: Requester,
+    topic: Result<TopicName, Error>,
+    position: Position,
+    announce: bool,
+}
+
+impl DeleteMessage {
+    pub(crate) fn new(
+        requester: Requester,
+        topic: Result<TopicName, Error>,
+        position: Position,
+    ) -> Self {
+        Self {
+            requester,
+            topic,
+            position,
+            announce: false,
+        }
+    }
+
+    /// Also appends a message with the event `$deleted` and the data `{"position": …}`, so that
+    /// subscribers who already have the message can remove it.
+    pub fn announce(mut self) -> Self {
+        self.announce = true;
+        self
+    }
+}
+
+impl IntoFuture for DeleteMessage {
+    type Output = Result<(), Error>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        async move {
+            let target = Target::Message(DeleteMessageQuery {
+                topic: self.topic?,
+                position: self.position,
+                announce: self.announce,
+            });
+            delete(&self.requester, &target).await
+        }
+        .boxed()
+    }
+}
+
+/// Deletes a topic, and returns false if there is none.
+pub(crate) async fn delete_topic(requester: &Requester, topic: TopicName) -> Result<bool, Error> {
+    let target = Target::Topic(DeleteTopicQuery { topic, epoch: None });
+    match delete(requester, &target).await {
+        Ok(()) => Ok(true),
+        Err(Error::Refused(error)) if error.is(Code::TopicNotFound) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// What to delete.
+enum Target {
+    Message(DeleteMessageQuery),
+    Topic(DeleteTopicQuery),
+}
+
+async fn delete(requester: &Requester, target: &Target) -> Result<(), Error> {
+    let (Target::Message(DeleteMessageQuery { topic, .. })
+    | Target::Topic(DeleteTopicQuery { topic, .. })) = target;
+    let is_grpc = requester.endpoints.edges.is_empty();
+    let may_be_done = &AtomicBool::new(false);
+    let attempt = |address, token| async move {
+        // The flag is set in advance, because an attempt that times out is dropped.
+        let earlier = may_be_done.swap(true, Ordering::Relaxed);
+        let response = send(requester, is_grpc, address, token, target).await;
+        match &response {
+            Err(ending) if ending.is_unknown_request() => {
+                return Err(ServerError::without_deletion().into());
+            }
+            Err(Ending::NotConnected(_)) => may_be_done.store(earlier, Ordering::Relaxed),
+            Ok(()) | Err(Ending::Cut(_) | Ending::Told(_)) => {}
+        }
+        response
+    };
+    let addresses = requester.endpoints.addresses(is_grpc);
+    let result = requester.request_with_retries(topic, addresses, attempt);
+    match result.await {
+        // `Unreachable` promises that nothing was sent.
+        Err(Error::Unreachable(why)) if may_be_done.load(Ordering::Relaxed) => {
+            let why = format!("the deletion may have been carried out, so try again: {why}");
+            let error = ServerError::local(Code::OutcomeUnknown.as_str(), why);
+            Err(Error::Refused(error.into()))
+        }
+        result => result,
+    }
+}
+
+/// Makes one attempt.
+async fn send(
+    requester: &Requester,
+    is_grpc: bool,
+    address: Address,
+    token: Option<String>,
+    target: &Target,
+) -> Result<(), Ending> {
+    if is_grpc {
+        let client = requester.machine.grpc_with(&address, token.as_deref())?;
+        let response = match target {
+            Target::Message(query) => client
+                .delete_messages(&query.topic, &[query.position], query.announce)
+                .await
+                .map(drop),
+            Target::Topic(query) => client.delete(&query.topic, query.epoch).await,
+        };
+        return response.map_err(Ending::from);
+    }
+    let url = match target {
+        Target::Message(query) => query.url(),
+        Target::Topic(query) => query.url(),
+    };
+    let mut http = Http::new(requester.machine.clone(), address);
+    http.delete(&url, token.as_deref()).await
+}

@@ -1,0 +1,98 @@
+//! Files that a state machine keeps next to its snapshot.
+//!
+//! The snapshot is then a checkpoint, and its first block lists the files. Only that block differs
+//! between replicas. A replica that receives a checkpoint fetches what it lacks from the sender, and
+//! replaces the block with a list of its own files.
+
+use std::any::Any;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fanfare_host::Disk;
+use futures_util::future::BoxFuture;
+
+use crate::{Call, Kind, OnPoison, Reserve, Route, Transport, TransportError};
+
+/// Durably writes a state's files, and then calls its argument with the block that lists them, to
+/// write the checkpoint. It blocks.
+pub type Flush = Box<dyn FnOnce(&mut dyn FnMut(Bytes) -> io::Result<()>) -> io::Result<()> + Send>;
+
+/// The files of one replica.
+pub trait StateFiles: Send + Sync + 'static {
+    /// Opens the files in the replica's directory, before its snapshot is restored. This blocks.
+    fn open(&self, dir: &Path, first_block: Option<&Bytes>) -> io::Result<()>;
+
+    /// Copies the files to the empty directory of a new replica, and continues there. This blocks.
+    fn copy_to(&self, dir: &Path) -> io::Result<()>;
+
+    /// Returns a guard that keeps the files of the latest checkpoint while it is being sent.
+    fn pin(&self) -> Arc<dyn Any + Send + Sync>;
+
+    /// Durably fetches what a received snapshot needs. Returns the block that replaces its first
+    /// one, or `None` to keep that.
+    fn fetch(
+        self: Arc<Self>,
+        first_block: Bytes,
+        sender: OtherReplica,
+    ) -> BoxFuture<'static, Result<Option<Bytes>, String>>;
+
+    /// Responds to [`OtherReplica::fetch`].
+    fn serve(self: Arc<Self>, request: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
+
+    /// Completes once nothing writes to the directory any more.
+    fn close(self: Arc<Self>) -> BoxFuture<'static, ()>;
+}
+
+/// Another replica of the group, as a source of data.
+#[derive(Clone)]
+pub struct OtherReplica {
+    wire: Arc<dyn Transport>,
+    route: Route,
+}
+
+impl OtherReplica {
+    /// Returns the replica at the end of `route`.
+    #[must_use]
+    pub fn new(wire: Arc<dyn Transport>, route: Route) -> Self {
+        Self { wire, route }
+    }
+
+    /// Sends a request to the replica's [`StateFiles::serve`].
+    pub fn fetch(&self, body: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        let (route, kind) = (self.route, Kind::Fetch);
+        self.wire.call(Call { route, kind, body })
+    }
+}
+
+/// The volume of a store, for those that write files to it.
+#[derive(Clone)]
+pub struct Volume {
+    pub disk: Arc<dyn Disk>,
+    /// A directory on the volume.
+    pub dir: PathBuf,
+    pub reserve: Reserve,
+    /// Call this if a write fails for another reason than a full volume.
+    pub on_poison: OnPoison,
+}
+
+impl Volume {
+    /// Returns true if `bytes` can be written. Work that frees space afterwards may use half of the
+    /// log's reserve. This blocks.
+    #[must_use]
+    pub fn has_room(&self, bytes: u64, frees_space: bool) -> bool {
+        // If the free space is unknown, the caller continues until a write fails.
+        self.disk.space(&self.dir).map_or(true, |space| {
+            let reserve = self.reserve.of(space.total) / if frees_space { 2 } else { 1 };
+            space.free >= reserve.saturating_add(bytes)
+        })
+    }
+
+    /// Reports a failed write. Unless the volume is only full, the node then exits.
+    pub fn report(&self, error: &io::Error) {
+        if !crate::snapshot::is_full(error) {
+            (self.on_poison)(error);
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Removes purged entries from the disk at once, instead of when their segment happens to go.
+
+use std::io;
+
+use super::{Job, Log};
+
+/// A step that the writer takes after it has committed a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Erase {
+    /// Continues in a new segment.
+    Roll,
+    /// Rewrites the live records of the segments below this one, and deletes those segments.
+    Below(u64),
+}
+
+impl Log {
+    /// Ends the current segment. Returns the number of the next, for [`Self::erase_below`].
+    pub async fn roll(&self) -> io::Result<u64> {
+        self.erase(Erase::Roll).await?;
+        Ok(self.segment_numbers().1)
+    }
+
+    /// Deletes the segments below `number`, after copying the records that are still needed. Returns
+    /// false if one remains because such a record cannot be read.
+    pub async fn erase_below(&self, number: u64) -> io::Result<bool> {
+        loop {
+            let (oldest, _) = self.segment_numbers();
+            if oldest >= number {
+                return Ok(true);
+            }
+            // One segment at a time, so that the appends of other replicas get their turn.
+            self.erase(Erase::Below(oldest + 1)).await?;
+            if self.segment_numbers().0 == oldest {
+                return Ok(false);
+            }
+        }
+    }
+
+    async fn erase(&self, step: Erase) -> io::Result<()> {
+        let mut job = Job::new(0, Vec::new());
+        job.erase = Some(step);
+        self.submit_and_wait(job).await
+    }
+}

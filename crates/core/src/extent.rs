@@ -1,0 +1,214 @@
+//! Decides which messages of a stream are retained, without reading any of them.
+//!
+//! Retention is a predicate over a message's offset and [`Stamp`]. Its inputs are replicated and
+//! only ever rise, so the retained messages are a suffix of the stream, a message that fails once
+//! fails for ever, and replicas agree on every gap, whenever each of them frees the space.
+
+use std::sync::Arc;
+
+use crate::gap::TrimmedBy;
+use crate::history::Limits;
+use crate::injected::bug;
+use crate::position::{Epoch, Offset};
+
+/// Where and when a message was appended. All fields but `wall_ms` rise with the offset.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp {
+    /// The index of the log entry, which determines the file that has the message.
+    pub entry: u64,
+    /// The running time.
+    pub time_ms: u64,
+    pub wall_ms: u64,
+    /// The total cost of the stream's earlier messages.
+    pub bytes_before: u64,
+}
+
+/// The points up to which a stream's messages are gone.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cuts {
+    /// The highest offset that is known to be gone, and the limit that removed it.
+    pub offset: Offset,
+    pub offset_by: Option<TrimmedBy>,
+    /// The lowest `bytes_before` that `retain_bytes` allows.
+    pub bytes: u64,
+    /// The lowest time that `retain_age` allows.
+    pub time_ms: u64,
+    /// The lowest `bytes_before` and the lowest entry that the disk budget allows.
+    pub budget_bytes: u64,
+    pub budget_entry: u64,
+    /// Messages from this offset on are exempt from the age limit and the budget.
+    pub kept_from: Offset,
+}
+
+/// The mark that hides a deleted message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Deletion {
+    pub offset: Offset,
+    /// The stamp of the newest message at the time. Once that would be trimmed, so is the deleted
+    /// message, and the mark can go.
+    pub bound: Stamp,
+}
+
+/// The rules that raise the cuts, and the state of the shard to which they are applied.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retention {
+    pub(crate) limits: Limits,
+    pub(crate) retain_last: u64,
+    pub(crate) now_ms: u64,
+    /// The shard's lowest entry that the disk budget allows.
+    pub(crate) floor: u64,
+}
+
+/// What a topic's row knows about its messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Extent {
+    /// Identifies the messages in files. Unlike the epoch, it does not change in a repair.
+    pub stream: Epoch,
+    /// The total cost of all messages so far.
+    pub bytes: u64,
+    pub newest: Stamp,
+    /// A message that is not newer than the oldest retained one. While it passes the cuts, the
+    /// start of the stream is known without a read.
+    pub oldest_offset: Offset,
+    pub oldest: Stamp,
+    pub cuts: Cuts,
+    /// The entry at which the cuts were last raised. Earlier rule changes are included in them.
+    pub settled: u64,
+    /// The deleted messages that may not be trimmed yet, sorted by offset.
+    pub deletions: Option<Arc<Vec<Deletion>>>,
+    /// The entry of the last deletion of a message, or 0.
+    pub last_deletion: u64,
+}
+
+impl Extent {
+    /// The maximum number of deleted messages among those that a topic retains.
+    pub const MAX_DELETIONS: usize = 100_000;
+
+    /// Returns the extent of a stream that has no messages after `head`.
+    pub(crate) fn empty(stream: Epoch, head: Offset, by: Option<TrimmedBy>, entry: u64) -> Self {
+        Self {
+            stream,
+            oldest_offset: head.next(),
+            cuts: Cuts {
+                offset: head,
+                offset_by: by,
+                kept_from: head.next(),
+                ..Cuts::default()
+            },
+            settled: entry,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the limit that has removed a message, or `None` if it is retained.
+    pub fn trimmed_by(&self, offset: Offset, stamp: &Stamp) -> Option<TrimmedBy> {
+        let cuts = &self.cuts;
+        if offset <= cuts.offset {
+            Some(cuts.offset_by.unwrap_or(TrimmedBy::Count))
+        } else if stamp.bytes_before < cuts.bytes {
+            Some(TrimmedBy::Bytes)
+        } else if offset >= cuts.kept_from {
+            None
+        } else if stamp.time_ms < cuts.time_ms {
+            Some(TrimmedBy::Age)
+        } else if stamp.bytes_before < cuts.budget_bytes || stamp.entry < cuts.budget_entry {
+            Some(TrimmedBy::Budget)
+        } else {
+            None
+        }
+    }
+
+    /// Returns true if a message is not trimmed. It may be deleted.
+    pub fn retains(&self, offset: Offset, stamp: &Stamp) -> bool {
+        self.trimmed_by(offset, stamp).is_none()
+    }
+
+    /// Returns true if the message at this offset has been deleted.
+    pub fn is_deleted(&self, offset: Offset) -> bool {
+        let found = |marks: &Arc<Vec<Deletion>>| marks.binary_search_by_key(&offset, |m| m.offset);
+        self.deletions
+            .as_ref()
+            .is_some_and(|all| found(all).is_ok())
+    }
+
+    /// Raises the cuts of a stream whose newest message is at `head`.
+    pub(crate) fn raise(&mut self, head: Offset, retention: &Retention) {
+        let Retention { limits, now_ms, .. } = *retention;
+        let cuts = &mut self.cuts;
+        let by_count = Offset(head.0.saturating_sub(limits.count));
+        if by_count > cuts.offset {
+            (cuts.offset, cuts.offset_by) = (by_count, Some(TrimmedBy::Count));
+        }
+        // The newest message is kept even if it alone is too large.
+        let by_bytes = self.bytes.saturating_sub(limits.bytes);
+        cuts.bytes = cuts.bytes.max(by_bytes.min(self.newest.bytes_before));
+        let by_age = now_ms.saturating_add(1).saturating_sub(limits.age_ms);
+        // Injected bug: a longer age limit brings messages back.
+        cuts.time_ms = match bug("B25") {
+            true => by_age,
+            false => cuts.time_ms.max(by_age),
+        };
+        cuts.budget_entry = cuts.budget_entry.max(retention.floor);
+        let kept_from = Offset(head.next().0.saturating_sub(retention.retain_last));
+        cuts.kept_from = cuts.kept_from.max(kept_from);
+    }
+
+    /// Starts to protect the newest message, unless it is already gone.
+    pub(crate) fn keep_newest(&mut self, head: Offset) {
+        if self.retains(head, &self.newest) {
+            self.cuts.kept_from = self.cuts.kept_from.min(head);
+        }
+    }
+
+    /// Records a message after `head`. The cuts must be raised before and afterwards.
+    pub(crate) fn append(&mut self, head: Offset, stamp: Stamp, cost: u64) {
+        if let Some(by) = self.trimmed_by(head, &self.newest) {
+            if head > self.cuts.offset {
+                (self.cuts.offset, self.cuts.offset_by) = (head, Some(by));
+            }
+            (self.oldest_offset, self.oldest) = (head.next(), stamp);
+            self.deletions = None;
+        }
+        self.newest = stamp;
+        self.bytes += cost;
+    }
+
+    /// Cuts all but the newest `bytes` for the disk budget. The newest message stays.
+    pub(crate) fn shrink(&mut self, bytes: u64) {
+        let cut = self
+            .bytes
+            .saturating_sub(bytes)
+            .min(self.newest.bytes_before);
+        self.cuts.budget_bytes = self.cuts.budget_bytes.max(cut);
+    }
+
+    /// Returns an upper bound of the retained bytes of a stream whose newest message is at `head`.
+    pub(crate) fn max_bytes(&self, head: Offset) -> u64 {
+        if !self.retains(head, &self.newest) {
+            return 0;
+        }
+        let mut cut = self.cuts.bytes.max(self.oldest.bytes_before);
+        if self.cuts.kept_from > head {
+            cut = cut.max(self.cuts.budget_bytes);
+        }
+        self.bytes.saturating_sub(cut)
+    }
+
+    /// Marks messages as deleted. Returns false, and marks none, if there would be too many marks.
+    pub(crate) fn delete(&mut self, offsets: &[Offset]) -> bool {
+        let bound = self.newest;
+        let old = self
+            .deletions
+            .iter()
+            .flat_map(|marks| marks.iter().copied());
+        let new = offsets.iter().map(|&offset| Deletion { offset, bound });
+        let needed = |mark: &Deletion| self.retains(mark.offset, &mark.bound);
+        let mut marks: Vec<Deletion> = old.chain(new).filter(needed).collect();
+        if marks.len() > Self::MAX_DELETIONS {
+            return false;
+        }
+        marks.sort_by_key(|mark| mark.offset);
+        self.deletions = (!marks.is_empty()).then(|| Arc::new(marks));
+        true
+    }
+}

@@ -1,0 +1,241 @@
+//! Applies entries to topics that are kept in files. It reads no message, and changes only the rows
+//! that an entry names.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Shard;
+use super::apply::{Step, note_topic};
+use super::command::{Refused, expectation_failed};
+use super::paging::{EarlierRules, Paging};
+use crate::code::Code;
+use crate::extent::Retention;
+use crate::history::Limits;
+use crate::level::ON_DISK;
+use crate::message::{Content, ContentType, EventName, Message, Meta};
+use crate::millis;
+use crate::name::TopicName;
+use crate::position::{Epoch, Offset, Position};
+use crate::rule::{Class, RuleTable, Rules};
+use crate::topic::Topic;
+
+impl Shard {
+    /// Turns all topics into paged ones, if the feature level has just begun to ask for that.
+    pub(super) fn start_paging(&mut self, entry: u64) {
+        if self.row.level < ON_DISK || self.row.paging.is_some() {
+            return;
+        }
+        let mut paging = Paging::default();
+        let now = self.row.running_ms;
+        for (name, topic) in &mut self.topics {
+            let topic = Arc::make_mut(topic);
+            paging.note_age(millis(topic.rules(name, &self.row.rules).retain_age), now);
+            if topic.used_ms == 0 {
+                topic.used_ms = now.max(1);
+            }
+            topic.page(entry);
+            if let (Some(paged), 1..) = (&mut topic.paged, self.row.rules.retain_last(name)) {
+                paged.extent.keep_newest(topic.history.head().offset);
+            }
+            self.residence.mark_changed(topic, entry);
+        }
+        paging.topics = self.topics.len() as u64;
+        self.row.paging = Some(paging);
+        self.row.sweep = None;
+        self.order = Default::default();
+        self.residence.converted_bytes = self.buffer_bytes();
+    }
+
+    /// Adds the row of a topic that has no messages.
+    pub(super) fn insert_paged(&mut self, name: &TopicName, topic: &mut Topic, entry: u64) {
+        if let Some(paging) = &mut self.row.paging {
+            paging.topics += 1;
+            topic.page(entry);
+            self.residence.mark_present(name);
+            self.residence.mark_changed(topic, entry);
+        }
+    }
+
+    /// Records that a topic's row has been taken out of the map.
+    pub(super) fn remove_paged(&mut self, name: &TopicName, topic: &Topic, entry: u64) {
+        if let Some(paging) = &mut self.row.paging {
+            paging.topics = paging.topics.saturating_sub(1);
+            self.residence.mark_removed(name, topic, entry);
+        }
+    }
+
+    /// Brings the cuts of a row up to date, calls `edit` on it, and records the change.
+    pub(super) fn edit<T>(
+        &mut self,
+        name: &TopicName,
+        step: &mut Step,
+        edit: impl FnOnce(&mut Topic, &Retention) -> T,
+    ) -> Option<T> {
+        let topic = Arc::make_mut(self.topics.get_mut(name)?);
+        let before = topic.history.bytes();
+        let limits = Limits::from(topic.cached_rules(name, &self.row.rules));
+        let retention = self.row.retention(name, limits);
+        let mut paged = topic.paged.take()?;
+        self.row.catch_up(name, topic, &mut paged.extent);
+        paged.extent.raise(topic.history.head().offset, &retention);
+        paged.extent.settled = step.index;
+        topic.paged = Some(paged);
+        let result = edit(topic, &retention);
+        topic.drop_trimmed();
+        self.bytes = (self.bytes + topic.history.bytes()).saturating_sub(before);
+        self.residence.mark_changed(topic, step.index);
+        if let Some(paging) = &mut self.row.paging {
+            paging.note_age(limits.age_ms, retention.now_ms);
+        }
+        note_topic(&mut step.digest, name, topic);
+        Some(result)
+    }
+
+    pub(super) fn append_paged(
+        &mut self,
+        name: &TopicName,
+        content: &Content,
+        wall_ms: u64,
+        step: &mut Step,
+    ) -> Option<Arc<Message>> {
+        let entry = step.index;
+        self.edit(name, step, |topic, retention| {
+            topic.used_ms = retention.now_ms.max(1);
+            topic.append(entry, content, wall_ms, retention)
+        })
+    }
+
+    /// Remembers the current rules, which `next` is about to replace.
+    pub(super) fn retire_rules(&mut self, next: &RuleTable, entry: u64) {
+        let now = self.row.running_ms;
+        let Some(paging) = self.row.paging.as_mut().filter(|all| all.topics > 0) else {
+            return;
+        };
+        paging.earlier_rules.push(EarlierRules {
+            table: self.row.rules.clone(),
+            entry,
+            running_ms: now,
+            floor: paging.floor,
+        });
+        let configured = next.rows().iter().map(|(_, rules)| &rules.rules);
+        let ages = (configured.chain([&next.defaults])).filter_map(|rules| rules.retain_age);
+        for age in ages.chain([Rules::default().retain_age]) {
+            paging.note_age(millis(age), now);
+        }
+    }
+
+    /// Applies [`Command::Sweep`](super::Command::Sweep).
+    pub(super) fn sweep_rows(&mut self, names: &[TopicName], settled: u64, step: &mut Step) {
+        for name in names {
+            self.settle_row(name, step);
+        }
+        if let Some(paging) = &mut self.row.paging {
+            paging.earlier_rules.retain(|rules| rules.entry > settled);
+        }
+    }
+
+    /// Stores a row's current cuts, and forgets the topic if it is due.
+    pub(super) fn settle_row(&mut self, name: &TopicName, step: &mut Step) {
+        let is_empty = self.edit(name, step, |topic, _| {
+            let head = topic.history.head().offset;
+            (topic.extent()).is_some_and(|extent| !extent.retains(head, &extent.newest))
+        });
+        let empty = self.topics.get(name).filter(|_| is_empty == Some(true));
+        let forget_at = empty.and_then(|topic| self.row.review(name, topic).forget_at);
+        if forget_at.is_some_and(|at| at <= self.row.running_ms) {
+            self.forget(name, step);
+        }
+    }
+
+    /// Applies [`Command::Shrink`](super::Command::Shrink).
+    pub(super) fn shrink(&mut self, names: &[TopicName], bytes: u64, step: &mut Step) {
+        for name in names {
+            self.edit(name, step, |topic, _| {
+                if let Some(paged) = &mut topic.paged {
+                    paged.extent.shrink(bytes);
+                }
+            });
+        }
+    }
+
+    /// Applies [`Command::Floor`](super::Command::Floor).
+    pub(super) fn raise_floor(&mut self, entry: u64, step: &mut Step) {
+        if let Some(paging) = &mut self.row.paging {
+            paging.floor = paging.floor.max(entry.min(step.index));
+            step.digest.number(paging.floor);
+        }
+    }
+
+    /// Gives all streams the next epoch. Rows that are not in memory get it when they are loaded.
+    pub(super) fn repair_paged(&mut self, repaired_before: Epoch) {
+        if let Some(paging) = &mut self.row.paging {
+            paging.repaired_before = repaired_before;
+        }
+        // The head of a nonexistent topic must differ from the epoch of every stream (C27).
+        self.row.counter = Epoch(self.row.repaired.0.saturating_add(2));
+        for topic in self.topics.values_mut() {
+            self.row.adopt_repair(Arc::make_mut(topic));
+        }
+    }
+
+    /// Applies [`Command::DeleteMessages`](super::Command::DeleteMessages). `announce_at` is the
+    /// wall time of the announcements, if there are to be any.
+    pub(super) fn delete_messages(
+        &mut self,
+        name: &TopicName,
+        (epoch, offsets): (Epoch, &[Offset]),
+        announce_at: Option<u64>,
+        step: &mut Step,
+    ) -> Result<u64, Refused> {
+        if !self.is_paged() {
+            return Err(Code::NotReady.into());
+        }
+        if self.class_of(name) == Class::Ephemeral {
+            return Err(Code::InvalidArgument.into());
+        }
+        self.restore_forgotten(name, step);
+        let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
+        let head = topic.history().head();
+        let exists = |offset: &Offset| (Offset(1)..=head.offset).contains(offset);
+        if epoch != head.epoch || !offsets.iter().all(exists) {
+            return Err(expectation_failed(head));
+        }
+        let mut new = offsets.to_vec();
+        new.retain(|offset| !topic.extent().is_some_and(|all| all.is_deleted(*offset)));
+        new.sort_unstable();
+        new.dedup();
+        if new.is_empty() {
+            return Ok(0);
+        }
+        let entry = step.index;
+        let is_marked = self.edit(name, step, |topic, _| {
+            let extent = &mut topic.paged.as_mut()?.extent;
+            // An edge may still cache a message that is trimmed, so that counts as a deletion too.
+            extent.delete(&new).then(|| extent.last_deletion = entry)
+        });
+        is_marked.flatten().ok_or(Code::LimitExceeded)?;
+        step.effects.erased.push(name.clone());
+        for &offset in &new {
+            step.digest.number(offset.0);
+            let Some(wall_ms) = announce_at else { continue };
+            let content = announcement(Position { epoch, offset });
+            if let Some(message) = self.append_paged(name, &content, wall_ms, step) {
+                step.record_placed(name, message);
+            }
+        }
+        Ok(new.len() as u64)
+    }
+}
+
+/// Returns the message that tells subscribers of a deletion.
+fn announcement(position: Position) -> Content {
+    Content {
+        payload: Bytes::from(format!(r#"{{"position":"{position}"}}"#)),
+        meta: Arc::new(Meta {
+            content_type: ContentType::json(),
+            event: Some(EventName::deleted()),
+            ..Meta::default()
+        }),
+    }
+}

@@ -1,0 +1,159 @@
+//! The replicated state of a shard that keeps its topics in files, and the rules that follow from it.
+//!
+//! A change of rules or a repair touches no row. Its effect on a row is computed whenever that row
+//! is used, and a [`Sweep`](super::Command::Sweep) stores it only where it matters.
+
+use super::block::Header;
+use crate::extent::{Extent, Retention};
+use crate::history::Limits;
+use crate::millis;
+use crate::name::TopicName;
+use crate::position::Epoch;
+use crate::rule::RuleTable;
+use crate::topic::Topic;
+
+/// The part of a shard's header that exists from the feature level that keeps history on disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Paging {
+    /// The number of topics that have a row.
+    pub topics: u64,
+    /// Messages of lower entries are trimmed for the disk budget.
+    pub floor: u64,
+    /// The rules that some rows have not been settled with yet, oldest first.
+    pub earlier_rules: Vec<EarlierRules>,
+    /// For each `n`, the running time until which messages expire that need a tick every 2^n seconds.
+    pub aging: [u64; Self::TICK_CLASSES],
+    /// The value of `Header::repaired` before the last repair.
+    pub repaired_before: Epoch,
+}
+
+/// Rules that have been replaced, and the state of the shard at that moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EarlierRules {
+    pub table: RuleTable,
+    pub entry: u64,
+    pub running_ms: u64,
+    pub floor: u64,
+}
+
+impl Paging {
+    pub const TICK_CLASSES: usize = 6;
+    /// With this many earlier rules, the leader sweeps before it proposes new ones.
+    pub(crate) const MAX_EARLIER_RULES: usize = 8;
+
+    /// Records that a message with this age limit may be retained now. The shard then ticks at
+    /// least 100 times before it expires, but at most once a second.
+    pub(super) fn note_age(&mut self, age_ms: u64, now_ms: u64) {
+        let class = (age_ms / 100_000).max(1).ilog2() as usize;
+        let until = &mut self.aging[class.min(Self::TICK_CLASSES - 1)];
+        *until = (*until).max(now_ms.saturating_add(age_ms));
+    }
+
+    /// Returns the running time of the next tick that lets messages expire.
+    pub(super) fn next_tick(&self, applied_ms: u64) -> Option<u64> {
+        let classes = self.aging.iter().enumerate();
+        let pending = classes.filter(|(_, until)| **until > applied_ms);
+        let next = pending.map(|(class, until)| (applied_ms + (1_000 << class)).min(*until));
+        next.min()
+    }
+}
+
+/// What a sweep has to do for a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Review {
+    /// True if earlier rules have trimmed more than the row says.
+    pub is_unsettled: bool,
+    /// The running time at which the topic is forgotten, unless it is used again.
+    pub forget_at: Option<u64>,
+}
+
+impl Header {
+    pub(super) fn retention(&self, name: &TopicName, limits: Limits) -> Retention {
+        Retention {
+            limits,
+            retain_last: self.rules.retain_last(name),
+            now_ms: self.running_ms,
+            floor: self.paging.as_ref().map_or(0, |paging| paging.floor),
+        }
+    }
+
+    /// Applies the rule changes since a topic was last settled to `extent`.
+    pub(super) fn catch_up(&self, name: &TopicName, topic: &Topic, extent: &mut Extent) {
+        let all = self.paging.iter().flat_map(|paging| &paging.earlier_rules);
+        let next = all.clone().skip(1).map(|next| &next.table);
+        let changes = all.zip(next.chain([&self.rules]));
+        let (head, settled) = (topic.history().head().offset, extent.settled);
+        for (earlier, next) in changes.filter(|(earlier, _)| earlier.entry > settled) {
+            let retention = Retention {
+                limits: Limits::from(&topic.rules(name, &earlier.table)),
+                retain_last: earlier.table.retain_last(name),
+                now_ms: earlier.running_ms,
+                floor: earlier.floor,
+            };
+            extent.raise(head, &retention);
+            if next.retain_last(name) > 0 {
+                extent.keep_newest(head);
+            }
+        }
+    }
+
+    /// Returns the extent of a paged topic, with the cuts that hold now.
+    pub(super) fn current_extent(&self, name: &TopicName, topic: &Topic) -> Option<Extent> {
+        let mut extent = topic.extent()?.clone();
+        self.catch_up(name, topic, &mut extent);
+        self.raise(name, topic, &mut extent);
+        Some(extent)
+    }
+
+    fn raise(&self, name: &TopicName, topic: &Topic, extent: &mut Extent) {
+        let limits = Limits::from(&topic.rules(name, &self.rules));
+        extent.raise(topic.history().head().offset, &self.retention(name, limits));
+    }
+
+    /// Returns the extent of a stored row as of this header. What it does not retain may be erased,
+    /// if the row and the header are of the same durable checkpoint.
+    pub fn extent_of(&self, name: &TopicName, row: crate::topic::Row) -> Extent {
+        let extent = self.current_extent(name, &row.into_topic());
+        extent.unwrap_or_default()
+    }
+
+    /// Moves a stream that predates the last repair to the epoch that the repair gave to all.
+    pub(super) fn adopt_repair(&self, topic: &mut Topic) {
+        let (Some(paging), epoch) = (&self.paging, topic.history().epoch()) else {
+            return;
+        };
+        if epoch < self.repaired {
+            let after = |repair: Epoch| Epoch(repair.0.saturating_add(1));
+            topic.set_continues(Some(match epoch < paging.repaired_before {
+                true => after(paging.repaired_before),
+                false => epoch,
+            }));
+            topic.history.change_epoch(after(self.repaired));
+        }
+    }
+
+    pub(super) fn review(&self, name: &TopicName, topic: &Topic) -> Review {
+        let differs = |stored: &Extent, current: Extent| {
+            let mut direct = stored.clone();
+            self.raise(name, topic, &mut direct);
+            let is_whole = current.retains(current.oldest_offset, &current.oldest);
+            current.cuts.kept_from != direct.cuts.kept_from
+                || (current.cuts != direct.cuts && !is_whole)
+        };
+        let has_earlier = (self.paging.as_ref()).is_some_and(|all| !all.earlier_rules.is_empty());
+        let stored = topic.extent().filter(|_| has_earlier);
+        let current = stored.and_then(|_| self.current_extent(name, topic));
+        let is_forgettable = self.forgets(topic) && self.rules.retain_last(name) == 0;
+        Review {
+            is_unsettled: (stored.zip(current)).is_some_and(|(old, new)| differs(old, new)),
+            forget_at: is_forgettable.then(|| self.unused_at(name, topic)),
+        }
+    }
+
+    /// Returns the shortest time for which any topic must be unused before it is forgotten.
+    pub(super) fn shortest_unused_ms(&self) -> u64 {
+        let configured = self.rules.rows().iter();
+        let configured = configured.filter_map(|(_, rules)| rules.forget_after);
+        millis(configured.fold(RuleTable::FORGET_AFTER, std::time::Duration::min))
+    }
+}

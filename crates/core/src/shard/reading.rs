@@ -1,0 +1,339 @@
+//! Reads a paged topic as it was at one entry. A reading does not borrow its shard, so it can wait
+//! for the disk while entries are applied.
+
+use std::sync::Arc;
+
+use super::Shard;
+use super::command::TopicInfo;
+use super::read::with_injected_bug;
+use super::snapshot::TopicDump;
+use super::walk::{Files, Walk};
+use crate::extent::{Extent, Retention, Stamp};
+use crate::gap::{Answer, Gap, GapReason, Page, Policy, Resumed, Since, TrimmedBy};
+use crate::history::{Limits, Record};
+use crate::id::Term;
+use crate::message::Message;
+use crate::name::TopicName;
+use crate::position::{Epoch, Offset, Position};
+use crate::topic::{Body, Filed, Topic};
+
+/// A paged topic with its current cuts.
+#[derive(Clone, Debug)]
+pub struct Reading {
+    /// The description, with bounds in place of the exact start and size.
+    info: TopicInfo,
+    /// The topic, which has no trimmed messages in memory.
+    topic: Topic,
+    extent: Extent,
+    /// The newest message that is not in memory.
+    filed: (Offset, Stamp),
+    retention: Retention,
+    repaired: Epoch,
+    /// A reader that has waited for the topic since this epoch has missed no earlier stream (C27).
+    waiting_from: Epoch,
+}
+
+/// The first retained offset from a wanted one on, and why the one before is gone, if it is.
+type Begin = (Offset, Option<TrimmedBy>);
+
+impl Shard {
+    /// Starts to read a topic that is loaded, or returns `None` if it has no paged row.
+    pub fn reading(&self, name: &TopicName) -> Option<Reading> {
+        self.reading_of(name, self.topics.get(name)?)
+    }
+
+    /// Starts to read a topic that a scan has visited.
+    pub fn reading_of(&self, name: &TopicName, topic: &Topic) -> Option<Reading> {
+        let extent = self.row.current_extent(name, topic)?;
+        let mut info = self.info(name, topic);
+        let mut topic = topic.clone();
+        topic.paged.as_mut()?.extent.cuts = extent.cuts;
+        topic.drop_trimmed();
+        let head = info.head.offset;
+        info.bytes = extent.max_bytes(head);
+        info.start.offset = match extent.retains(head, &extent.newest) {
+            true => extent.cuts.offset.next(),
+            false => head.next(),
+        };
+        let before_buffer = topic.paged.as_ref()?.before_buffer;
+        Some(Reading {
+            filed: (topic.history.start().offset.before(), before_buffer),
+            retention: self.row.retention(name, Limits::from(&info.rules)),
+            repaired: self.row.repaired,
+            waiting_from: self.row.forgotten.max(self.ended(name)),
+            info,
+            topic,
+            extent,
+        })
+    }
+}
+
+impl Reading {
+    /// Describes the topic without a read. The start is a lower bound, and the size an upper bound.
+    pub fn estimate(&self) -> &TopicInfo {
+        &self.info
+    }
+
+    fn at(&self, offset: Offset) -> Position {
+        Position {
+            offset,
+            ..self.info.head
+        }
+    }
+
+    fn walk<'a, F: Files>(&'a self, files: &'a F, wanted: Offset) -> Result<Walk<'a, F>, F::Error> {
+        Walk::new(files, (&self.info.name, &self.extent), self.filed, wanted)
+    }
+
+    fn begin<F: Files>(&self, files: &F, wanted: Offset) -> Result<Begin, F::Error> {
+        let cuts = &self.extent.cuts;
+        let first = wanted.max(cuts.offset.next());
+        if self.extent.retains(first, &self.extent.oldest) && first <= self.info.head.offset {
+            return Ok((first, cuts.offset_by));
+        }
+        self.walk(files, wanted).map(|walk| begin(&walk, wanted))
+    }
+
+    /// Returns the first offset that a reader at `from` wants.
+    fn wanted(&self, from: Position) -> Offset {
+        let head = self.info.head;
+        match from.epoch >= head.epoch || self.topic.continues() == Some(from.epoch) {
+            true if from > head => head.offset.next(),
+            true => from.offset.min(head.offset).next(),
+            false => Offset(1),
+        }
+    }
+
+    /// Returns the gap, if any, for a reader at `from`.
+    fn gap(&self, from: Position, (first, by): Begin) -> Option<Gap> {
+        let (head, to) = (self.info.head, self.at(first.before()));
+        let has_waited = from.offset == Offset(0) && from.epoch >= self.waiting_from;
+        if from > head {
+            return Some(Gap::new(GapReason::PositionAhead, from, head));
+        } else if from.epoch < head.epoch && from.epoch < self.repaired {
+            return Some(Gap::new(GapReason::DataLoss, from, to));
+        } else if from.epoch < head.epoch && !has_waited {
+            return Some(Gap::new(GapReason::EpochChanged, from, to));
+        }
+        (to.offset > from.offset).then(|| Gap {
+            reason: GapReason::Trimmed(by.unwrap_or(TrimmedBy::Count)),
+            from,
+            to,
+            missed: Some(to.offset.0 - from.offset.0),
+        })
+    }
+
+    /// Returns the exact start if `first` proves it, and otherwise a lower bound.
+    fn start(&self, wanted: Offset, first: Offset) -> Position {
+        match first > wanted || wanted == Offset(1) {
+            true => self.at(first),
+            false => self.info.start,
+        }
+    }
+
+    /// Like [`Shard::resume_from`].
+    pub fn resume_from<F: Files>(
+        &self,
+        files: &F,
+        since: Since,
+        term: Term,
+    ) -> Result<Resumed, F::Error> {
+        let head = self.info.head;
+        let wanted = match since {
+            Since::Latest => head.offset.next(),
+            Since::Earliest => Offset(1),
+            Since::Last(count) => Offset(head.offset.0.saturating_sub(count.into())).next(),
+            Since::After(from) => self.wanted(from),
+        };
+        let begin = self.begin(files, wanted)?;
+        Ok(with_injected_bug(Resumed {
+            answer: match since {
+                Since::Latest => Answer::Latest,
+                Since::Earliest | Since::Last(_) => Answer::Recovered(self.at(begin.0.before())),
+                Since::After(from) => {
+                    (self.gap(from, begin)).map_or(Answer::Recovered(from), Answer::Gap)
+                }
+            },
+            start: self.start(wanted, begin.0),
+            head,
+            exists: true,
+            policy: Policy::from(&self.info.rules),
+            term,
+            last_deletion: self.extent.last_deletion,
+        }))
+    }
+
+    /// Like [`Shard::page`]. A page ends before a deleted or lost message, unless it starts with
+    /// the gap for it.
+    pub fn page<F: Files>(
+        &self,
+        files: &F,
+        after: Position,
+        limit: u32,
+        bytes: u64,
+    ) -> Result<Page, F::Error> {
+        let wanted = self.wanted(after);
+        let walk = self.walk(files, wanted)?;
+        let (first, by) = begin(&walk, wanted);
+        let gap = self.gap(after, (first, by));
+        let gap = gap.filter(|gap| gap.reason != GapReason::PositionAhead);
+        let is_trimmed = gap.is_some_and(|gap| matches!(gap.reason, GapReason::Trimmed(_)));
+        let mut page = Page {
+            gap,
+            messages: Vec::new(),
+            head: self.info.head,
+            start: self.start(wanted, first),
+            last_deletion: self.extent.last_deletion,
+            trimmed_wall_ms: Some(walk.before.1.wall_ms).filter(|ms| is_trimmed && *ms != 0),
+        };
+        let mut cost = 0;
+        let mut add = |offset: Offset, wall_ms: u64, message: Result<Arc<Message>, GapReason>| {
+            let message = match self.extent.is_deleted(offset) {
+                true => Err(GapReason::Deleted),
+                false => message,
+            };
+            match message {
+                Ok(message) => {
+                    cost += message.content.cost();
+                    if limit == 0 || (cost > bytes && !page.messages.is_empty()) {
+                        return false;
+                    }
+                    page.messages.push(message);
+                    page.messages.len() < limit as usize
+                }
+                Err(reason) => {
+                    let is_gap = skip(&mut page, after, self.at(offset), reason);
+                    if is_gap {
+                        page.trimmed_wall_ms = Some(wall_ms);
+                    }
+                    is_gap
+                }
+            }
+        };
+        if walk.read(|record| add(record.offset, record.stamp.wall_ms, self.message(record)))? {
+            let in_memory = first.0.saturating_sub(self.filed.0.next().0);
+            for record in (self.topic.history).records(in_memory.try_into().unwrap_or(usize::MAX)) {
+                let message = Arc::clone(&record.message);
+                if !add(message.position.offset, message.wall_ms, Ok(message)) {
+                    break;
+                }
+            }
+        }
+        Ok(page)
+    }
+
+    fn message(&self, record: Filed) -> Result<Arc<Message>, GapReason> {
+        match record.body {
+            Body::Content(content) => Ok(Arc::new(Message {
+                position: self.at(record.offset),
+                wall_ms: record.stamp.wall_ms,
+                content,
+            })),
+            Body::Deleted => Err(GapReason::Deleted),
+            Body::Lost => Err(GapReason::DataLoss),
+        }
+    }
+
+    /// Describes the topic, with its exact start and size. Deleted messages count until they are
+    /// trimmed.
+    pub fn info<F: Files>(&self, files: &F) -> Result<TopicInfo, F::Error> {
+        let extent = &self.extent;
+        let is_whole = extent.retains(extent.oldest_offset, &extent.oldest);
+        let (start, bytes) = if is_whole && extent.oldest_offset <= self.info.head.offset {
+            let bytes = extent.bytes - extent.oldest.bytes_before;
+            (extent.oldest_offset, bytes)
+        } else {
+            let walk = self.walk(files, Offset(1))?;
+            let since = |first: &Filed| extent.bytes.saturating_sub(first.stamp.bytes_before);
+            let bytes = walk.first.as_ref().map(since);
+            let bytes = bytes.unwrap_or_else(|| self.topic.history.bytes());
+            (walk.before.0.next(), bytes)
+        };
+        Ok(TopicInfo {
+            start: self.at(start),
+            bytes,
+            ..self.info.clone()
+        })
+    }
+
+    /// Returns how many retained messages other limits would trim now.
+    pub fn excess<F: Files>(
+        &self,
+        files: &F,
+        limits: Limits,
+        retain_last: u64,
+    ) -> Result<u64, F::Error> {
+        let mut stricter = self.clone();
+        let retention = Retention {
+            limits,
+            retain_last,
+            ..self.retention
+        };
+        let head = self.info.head.offset;
+        if retain_last > 0 {
+            stricter.extent.keep_newest(head);
+        }
+        stricter.extent.raise(head, &retention);
+        if stricter.extent.cuts == self.extent.cuts {
+            return Ok(0);
+        }
+        if let Some(paged) = &mut stricter.topic.paged {
+            paged.extent.cuts = stricter.extent.cuts;
+        }
+        stricter.topic.drop_trimmed();
+        if let Some(paged) = &stricter.topic.paged {
+            let before = stricter.topic.history.start().offset.before();
+            stricter.filed = (before, paged.before_buffer);
+        }
+        let (new, _) = stricter.begin(files, Offset(1))?;
+        Ok(new.0.saturating_sub(self.begin(files, Offset(1))?.0.0))
+    }
+
+    /// Returns all retained messages that are neither deleted nor lost.
+    pub fn dump<F: Files>(&self, files: &F) -> Result<TopicDump, F::Error> {
+        let (walk, history) = (self.walk(files, Offset(1))?, &self.topic.history);
+        let mut records = Vec::new();
+        walk.read(|record| {
+            let Stamp { time_ms, entry, .. } = record.stamp;
+            let message = self.message(record).ok();
+            records.extend(message.map(|message| Record::new(message, time_ms, entry)));
+            true
+        })?;
+        records.extend(history.records(0).cloned());
+        records.retain(|record| !self.extent.is_deleted(record.message.position.offset));
+        Ok(TopicDump {
+            name: self.info.name.clone(),
+            class: self.info.rules.class,
+            start: self.at(walk.before.0.next()),
+            head: self.info.head,
+            chain: (walk.first.as_ref()).map_or(history.start_chain(), |first| first.chain),
+            records,
+        })
+    }
+}
+
+fn begin<F: Files>(walk: &Walk<'_, F>, wanted: Offset) -> Begin {
+    (walk.before.0.next().max(wanted), walk.trimmed_by())
+}
+
+/// Makes a message that cannot be delivered the page's gap, if it is the first item. Returns false
+/// if the page has to end before it.
+fn skip(page: &mut Page, after: Position, at: Position, reason: GapReason) -> bool {
+    match &mut page.gap {
+        _ if !page.messages.is_empty() => return false,
+        None => {
+            page.gap = Some(Gap {
+                missed: Some(1),
+                ..Gap::new(reason, after, at)
+            });
+        }
+        Some(Gap {
+            reason: GapReason::DataLoss,
+            to,
+            missed: Some(missed),
+            ..
+        }) if reason == GapReason::DataLoss => (*to, *missed) = (at, *missed + 1),
+        Some(_) => return false,
+    }
+    true
+}

@@ -1,0 +1,213 @@
+//! Which rows of a paged shard are in memory: loading them, writing the changed ones, and evicting.
+//!
+//! None of this is replicated, and none of it changes the result of an entry or a read. The caller
+//! does the I/O: it loads the rows that [`Shard::is_loaded`] lacks before it uses them.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use super::Shard;
+use super::block::Header;
+use super::paging::{Paging, Review};
+use crate::name::TopicName;
+use crate::topic::{Row, Topic};
+
+/// The memory that a row needs, with its name and its entry in the map.
+pub const ROW_BYTES: u64 = 640;
+
+#[derive(Debug, Default)]
+pub(super) struct Residence {
+    /// The last entry whose results are in files. Without files, all rows are in memory.
+    pub(super) written: Option<u64>,
+    /// Names that are known to have no row, with the entry that removed it if files still have it.
+    absent: BTreeMap<TopicName, Option<u64>>,
+    /// The number of rows and removals that are not written yet.
+    changed: u64,
+    /// The part of the write buffer that a conversion has put there.
+    pub(super) converted_bytes: u64,
+    /// The number of unchanged rows that the last eviction had to keep.
+    pinned: u64,
+}
+
+impl Residence {
+    pub(super) fn mark_changed(&mut self, topic: &mut Topic, entry: u64) {
+        if let Some(paged) = &mut topic.paged {
+            self.changed += u64::from(paged.changed_at.replace(entry).is_none());
+        }
+    }
+
+    pub(super) fn mark_present(&mut self, name: &TopicName) {
+        self.changed -= u64::from(self.absent.remove(name).flatten().is_some());
+    }
+
+    pub(super) fn mark_removed(&mut self, name: &TopicName, topic: &Topic, entry: u64) {
+        self.changed += u64::from(!is_changed(topic));
+        self.absent.insert(name.clone(), Some(entry));
+    }
+}
+
+fn is_changed(topic: &Topic) -> bool {
+    (topic.paged.as_ref()).is_some_and(|paged| paged.changed_at.is_some())
+}
+
+/// The changes that the files of a shard lack, as of one entry.
+pub struct Flush {
+    pub header: Header,
+    /// The changed rows in name order, each with its new messages. `None` is a removal.
+    pub rows: Vec<(TopicName, Option<Arc<Topic>>)>,
+}
+
+impl Shard {
+    /// Returns true if the shard keeps its topics in files.
+    pub fn is_paged(&self) -> bool {
+        self.row.paging.is_some()
+    }
+
+    /// Returns the replicated state of a paged shard.
+    pub fn paging(&self) -> Option<&Paging> {
+        self.row.paging.as_ref()
+    }
+
+    /// Returns a copy of the shard's own state, apart from its topics.
+    pub fn header(&self) -> Header {
+        self.row.clone()
+    }
+
+    /// Returns the last entry whose results are in files. Rows that were read from the files of
+    /// another entry may be out of date.
+    pub fn written(&self) -> Option<u64> {
+        self.residence.written
+    }
+
+    /// Returns true if the shard knows the topic's row, or knows that there is none. Otherwise
+    /// neither an entry nor a query may name the topic.
+    pub fn is_loaded(&self, name: &TopicName) -> bool {
+        self.residence.written.is_none()
+            || self.topics.contains_key(name)
+            || self.residence.absent.contains_key(name)
+    }
+
+    /// Takes what the files of [`Self::written`] have for a topic.
+    pub fn load(&mut self, name: TopicName, row: Option<Row>) {
+        match row {
+            _ if self.is_loaded(&name) => {}
+            Some(row) => drop(self.topics.insert(name, Arc::new(self.topic_of(row)))),
+            None => drop(self.residence.absent.insert(name, None)),
+        }
+    }
+
+    fn topic_of(&self, row: Row) -> Topic {
+        let mut topic = row.into_topic();
+        self.row.adopt_repair(&mut topic);
+        topic
+    }
+
+    /// Drops the rows that are neither changed nor pinned, if there are more than `max_rows`.
+    pub fn evict_rows(&mut self, max_rows: u64, is_pinned: impl Fn(&TopicName) -> bool) {
+        let unchanged = |shard: &Self| {
+            let all = shard.topics.len() + shard.residence.absent.len();
+            (all as u64).saturating_sub(shard.residence.changed)
+        };
+        // Waiting for a quarter more keeps the cost of passing over pinned rows low.
+        let pinned = self.residence.pinned;
+        if self.residence.written.is_none() || unchanged(self) <= max_rows + pinned + pinned / 4 {
+            return;
+        }
+        (self.topics).retain(|name, topic| is_changed(topic) || is_pinned(name));
+        (self.residence.absent).retain(|name, removed| removed.is_some() || is_pinned(name));
+        self.residence.pinned = unchanged(self);
+    }
+
+    /// Returns the memory of the rows and messages that are not written yet.
+    pub fn buffer_bytes(&self) -> u64 {
+        match self.is_paged() {
+            true => self.bytes + self.residence.changed * ROW_BYTES,
+            false => 0,
+        }
+    }
+
+    /// Returns the part of the write buffer that was in memory before the shard was paged.
+    pub fn converted_bytes(&self) -> u64 {
+        self.residence.converted_bytes.min(self.buffer_bytes())
+    }
+
+    /// Returns the changes to write, or `None` if the shard is not paged.
+    pub fn flush(&self) -> Option<Flush> {
+        self.paging()?;
+        let changed = self.topics.iter().filter(|(_, topic)| is_changed(topic));
+        let changed = changed.map(|(name, topic)| (name.clone(), Some(Arc::clone(topic))));
+        let removed = self.residence.absent.iter().filter(|(_, at)| at.is_some());
+        let removed = removed.map(|(name, _)| (name.clone(), None));
+        let mut rows: Vec<_> = changed.chain(removed).collect();
+        rows.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let header = self.row.clone();
+        Some(Flush { header, rows })
+    }
+
+    /// Records that a durable checkpoint has the changes of a flush.
+    pub fn flushed(&mut self, flush: &Flush) {
+        let through = flush.header.applied.index;
+        let residence = &mut self.residence;
+        (residence.written, residence.converted_bytes) = (Some(through), 0);
+        for (name, _) in &flush.rows {
+            let changed_at = match self.topics.get_mut(name).map(Arc::make_mut) {
+                None => residence.absent.get_mut(name),
+                Some(topic) => {
+                    let before = topic.history.bytes();
+                    topic.drop_written(through);
+                    self.bytes = self.bytes.saturating_sub(before - topic.history.bytes());
+                    topic.paged.as_mut().map(|paged| &mut paged.changed_at)
+                }
+            };
+            let written = changed_at.and_then(|at| at.take_if(|at| *at <= through));
+            residence.changed -= u64::from(written.is_some());
+        }
+    }
+
+    /// Visits up to `limit` topics after `after` in name order, and returns the name after which to
+    /// continue, or `None` at the end.
+    ///
+    /// `filed` has the rows that the files of [`Self::written`] have after `after` and up to
+    /// `through`, or up to their end.
+    pub fn scan(
+        &self,
+        (after, through): (Option<&TopicName>, Option<&TopicName>),
+        filed: Vec<(TopicName, Row)>,
+        limit: usize,
+        mut visit: impl FnMut(&TopicName, &Topic),
+    ) -> Option<TopicName> {
+        let range = (
+            after.map_or(Unbounded, Excluded),
+            through.map_or(Unbounded, Included),
+        );
+        let mut resident = self.topics.range::<TopicName, _>(range).peekable();
+        let filed = filed.into_iter().filter(|(name, _)| !self.is_loaded(name));
+        let mut filed = filed.peekable();
+        let mut last = None;
+        for _ in 0..limit {
+            let next_filed = filed.peek().map(|(name, _)| name);
+            let is_first = |(name, _): &(&TopicName, _)| next_filed.is_none_or(|next| *name < next);
+            last = Some(if let Some((name, topic)) = resident.next_if(is_first) {
+                visit(name, topic);
+                name.clone()
+            } else if let Some((name, row)) = filed.next() {
+                visit(&name, &self.topic_of(row));
+                name
+            } else {
+                return through.cloned();
+            });
+        }
+        last
+    }
+
+    /// Returns what a sweep has to do for a topic that a scan has visited.
+    pub fn review(&self, name: &TopicName, topic: &Topic) -> Review {
+        self.row.review(name, topic)
+    }
+
+    /// Returns the shortest time for which any topic must be unused before it is forgotten.
+    pub fn shortest_unused_ms(&self) -> u64 {
+        self.row.shortest_unused_ms()
+    }
+}

@@ -1,0 +1,162 @@
+//! Finds a stream's retained messages in its files.
+//!
+//! The row names the entry of the newest message, an entry names a file, and the stream's first
+//! record there names the entry before. So a walk touches only files that hold the stream.
+
+use crate::extent::{Extent, Stamp};
+use crate::gap::TrimmedBy;
+use crate::injected::bug;
+use crate::name::TopicName;
+use crate::position::{Epoch, Offset};
+use crate::topic::Filed;
+
+/// A shard's files of messages, as of one checkpoint.
+pub trait Files {
+    type Error;
+
+    /// Returns a stream's records from offset `from` on, in the one file that covers `entry`.
+    fn records<'a>(
+        &'a self,
+        stream: (&'a TopicName, Epoch),
+        entry: u64,
+        from: Offset,
+    ) -> impl Iterator<Item = Result<Filed, Self::Error>> + 'a;
+
+    /// Returns the error for a retained message that is not in the file that covers `entry`.
+    fn missing(&self, topic: &TopicName, entry: u64) -> Self::Error;
+}
+
+/// Fails every read, for a caller that cannot wait for a disk.
+pub struct NoFiles;
+
+/// A read needs messages that are not in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NeedsFiles;
+
+impl Files for NoFiles {
+    type Error = NeedsFiles;
+
+    fn records<'a>(
+        &'a self,
+        _: (&'a TopicName, Epoch),
+        _: u64,
+        _: Offset,
+    ) -> impl Iterator<Item = Result<Filed, NeedsFiles>> + 'a {
+        std::iter::once(Err(NeedsFiles))
+    }
+
+    fn missing(&self, _: &TopicName, _: u64) -> NeedsFiles {
+        NeedsFiles
+    }
+}
+
+/// Consecutive retained messages in the file that covers `entry`.
+#[derive(Clone, Copy, Debug)]
+struct Run {
+    entry: u64,
+    first: Offset,
+    last: Offset,
+}
+
+/// The retained messages from a wanted offset on.
+pub(super) struct Walk<'a, F> {
+    files: &'a F,
+    name: &'a TopicName,
+    extent: &'a Extent,
+    /// The runs in files, newest first.
+    runs: Vec<Run>,
+    /// The message before the first retained one that is wanted.
+    pub(super) before: (Offset, Stamp),
+    /// The first of them, if it is in a file.
+    pub(super) first: Option<Filed>,
+}
+
+impl<'a, F: Files> Walk<'a, F> {
+    /// Walks from the newest message that is not in memory down to `wanted`, or to the start.
+    pub(super) fn new(
+        files: &'a F,
+        (name, extent): (&'a TopicName, &'a Extent),
+        newest: (Offset, Stamp),
+        wanted: Offset,
+    ) -> Result<Self, F::Error> {
+        let mut walk = Self {
+            files,
+            name,
+            extent,
+            runs: Vec::new(),
+            before: newest,
+            first: None,
+        };
+        let lowest = wanted.max(extent.cuts.offset.next());
+        while let (last, stamp) = walk.before
+            && last >= lowest
+            && extent.retains(last, &stamp)
+        {
+            let first = match walk.first_retained(stamp.entry, lowest, last)? {
+                Some(first) => first,
+                // Injected bug: a missing record is taken as trimmed.
+                None if bug("B24") => break,
+                None => return Err(files.missing(name, stamp.entry)),
+            };
+            walk.runs.push(Run {
+                entry: stamp.entry,
+                first: first.offset,
+                last,
+            });
+            walk.before = (first.offset.before(), first.previous);
+            walk.first = Some(first);
+        }
+        Ok(walk)
+    }
+
+    /// Returns a file's first retained record in `lowest..=last`. The one at `last` is retained.
+    fn first_retained(
+        &self,
+        entry: u64,
+        lowest: Offset,
+        last: Offset,
+    ) -> Result<Option<Filed>, F::Error> {
+        let at_least = |from: Offset| {
+            let stream = (self.name, self.extent.stream);
+            let found = self.files.records(stream, entry, from).next().transpose()?;
+            Ok(found.filter(|record| record.offset <= last))
+        };
+        let retains = |record: &Filed| self.extent.retains(record.offset, &record.stamp);
+        let mut trimmed = match at_least(lowest)? {
+            Some(first) if !retains(&first) => first.offset,
+            first => return Ok(first),
+        };
+        let mut retained = last;
+        while trimmed.next() < retained {
+            let middle = Offset(trimmed.0 + (retained.0 - trimmed.0) / 2);
+            match at_least(middle)?.filter(|record| record.offset == middle) {
+                Some(record) if retains(&record) => retained = middle,
+                Some(_) => trimmed = middle,
+                None => return Ok(None),
+            }
+        }
+        at_least(retained)
+    }
+
+    /// Returns the limit that removed the message before the first one, if it is gone.
+    pub(super) fn trimmed_by(&self) -> Option<TrimmedBy> {
+        self.extent.trimmed_by(self.before.0, &self.before.1)
+    }
+
+    /// Calls `visit` for each record in the files, in order, until it returns false. Returns true
+    /// if it has seen them all.
+    pub(super) fn read(&self, mut visit: impl FnMut(Filed) -> bool) -> Result<bool, F::Error> {
+        for run in self.runs.iter().rev() {
+            let stream = (self.name, self.extent.stream);
+            let mut records = self.files.records(stream, run.entry, run.first);
+            for offset in run.first.0..=run.last.0 {
+                let record = records.next().transpose()?;
+                let record = record.filter(|record| record.offset.0 == offset);
+                if !visit(record.ok_or_else(|| self.files.missing(self.name, run.entry))?) {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+}

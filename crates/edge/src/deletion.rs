@@ -1,0 +1,148 @@
+//! Deletes topics and messages on the leader of their shard, and writes the audit log. The caller
+//! has checked the operator's permission.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use fanfare_core::code::Code;
+use fanfare_core::level::ON_DISK;
+use fanfare_core::link::{ReadError, Redirect};
+use fanfare_core::name::TopicName;
+use fanfare_core::position::Epoch;
+use fanfare_core::receipt::Refusal;
+use fanfare_host::within;
+use fanfare_rpc::peer::Peer;
+use fanfare_rpc::topics::{Deletion, TopicCommand};
+use futures_util::FutureExt as _;
+
+use crate::audit::Operator;
+use crate::directory::no_shards;
+use crate::leader_call::{at_leader, no_leader, outcome_unknown};
+use crate::state::EdgeState;
+
+/// How long the deletion of a topic waits to learn its size for the audit log.
+const IMPACT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Deletes a topic. If `epoch` is given, the topic must be in that epoch.
+pub(crate) async fn delete_topic(
+    state: &EdgeState,
+    operator: &Operator,
+    name: TopicName,
+    epoch: Option<Epoch>,
+) -> Result<(), Refusal> {
+    let shard = state.directory.shard_of(&name).ok_or_else(no_shards)?;
+    let get = |peer: Arc<dyn Peer>| peer.topics(shard, TopicCommand::Get { name: name.clone() });
+    let get = at_leader(state, shard, get, no_leader);
+    let held = within(&*state.deps.clock, IMPACT_TIMEOUT, get).await;
+    let touched = held.and_then(|rows| rows.ok()?.pop()).map_or_else(
+        || "not known".to_owned(),
+        |row| format!("{} messages, up to {}", row.retained(), row.head),
+    );
+    let mut entry = AuditEntry::new(operator, "topic deleted", &name, touched);
+    let command = TopicCommand::Delete {
+        name: name.clone(),
+        epoch,
+    };
+    // This is not repeated after an unknown outcome, since a publish may have created the topic
+    // again.
+    let delete = |peer: Arc<dyn Peer>| peer.topics(shard, command.clone());
+    let deleted = at_leader(state, shard, delete, outcome_unknown).await;
+    entry.result = deleted.map(drop).map_err(|why| why.topic(name.clone()));
+    entry.result.clone()
+}
+
+/// Deletes messages, and returns how many were newly deleted.
+pub(crate) async fn delete_messages(
+    state: &EdgeState,
+    operator: &Operator,
+    deletion: Deletion,
+) -> Result<u64, Refusal> {
+    let topic = &deletion.topic;
+    let shard = state.directory.shard_of(topic).ok_or_else(no_shards)?;
+    check_level(state)?;
+    let mut entry = AuditEntry::new(operator, "messages deleted", topic, describe(&deletion));
+    let is_unknown = &AtomicBool::new(false);
+    // Deleting and announcing a message twice has no further effect, so the next leader is asked
+    // again if the outcome is unknown.
+    let retry_unknown = move |result: Result<u64, ReadError>| match result {
+        Err(ReadError::Refused(why)) if why.code == Code::OutcomeUnknown => {
+            is_unknown.store(true, Ordering::Relaxed);
+            Err(ReadError::Reroute(Redirect::default()))
+        }
+        result => result,
+    };
+    let delete = |peer: Arc<dyn Peer>| {
+        let response = peer.delete_messages(shard, deletion.clone());
+        response.map(retry_unknown).boxed()
+    };
+    let deleted = at_leader(state, shard, delete, outcome_unknown).await;
+    let deleted = deleted.map_err(|why| {
+        // An outage that ends the retries says nothing about the earlier attempt.
+        match is_unknown.load(Ordering::Relaxed) && why.is_retryable() {
+            true => outcome_unknown().topic(topic.clone()),
+            false => why.topic(topic.clone()),
+        }
+    });
+    entry.result = deleted.clone().map(drop);
+    deleted
+}
+
+fn check_level(state: &EdgeState) -> Result<(), Refusal> {
+    let level = state.deps.view.borrow().level;
+    if level >= ON_DISK {
+        return Ok(());
+    }
+    let why = format!(
+        "messages can only be deleted from feature level {ON_DISK} on, and the cluster is at \
+         {level}: `fanfare cluster upgrade` raises it once every node runs the new version"
+    );
+    Err(Refusal::new(Code::InvalidArgument, why))
+}
+
+/// Describes the messages for the audit log.
+fn describe(Deletion { epoch, offsets, .. }: &Deletion) -> String {
+    let epoch = epoch.0;
+    match &offsets[..] {
+        [] => "no message".to_owned(),
+        [only] => format!("{epoch}-{}", only.0),
+        [first, .., last] => {
+            let (count, first, last) = (offsets.len(), first.0, last.0);
+            format!("{count} messages from {epoch}-{first} to {epoch}-{last}")
+        }
+    }
+}
+
+/// A line of the audit log that is written when this is dropped. A client that disconnects cancels
+/// its request but not the deletion, which must still be logged.
+struct AuditEntry<'a> {
+    operator: &'a Operator,
+    act: &'static str,
+    topic: &'a TopicName,
+    touched: String,
+    result: Result<(), Refusal>,
+}
+
+impl<'a> AuditEntry<'a> {
+    fn new(
+        operator: &'a Operator,
+        act: &'static str,
+        topic: &'a TopicName,
+        touched: String,
+    ) -> Self {
+        Self {
+            operator,
+            act,
+            topic,
+            touched,
+            result: Err(outcome_unknown()),
+        }
+    }
+}
+
+impl Drop for AuditEntry<'_> {
+    fn drop(&mut self) {
+        self.operator
+            .log_action(self.act, self.topic, &self.touched, &self.result);
+    }
+}

@@ -1,0 +1,112 @@
+//! The text form of the place where reading starts, which may be a time: `time:RFC3339`.
+
+use fanfare_core::gap::BadSince;
+use fanfare_core::seek::StartAt;
+use jiff::Timestamp;
+
+use crate::json::put_time;
+
+/// What distinguishes a time from the other places.
+pub(crate) const TIME_PREFIX: &str = "time:";
+
+/// An error from [`parse`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadStart {
+    #[error("{0}, or a time such as time:2026-03-01T10:15:30Z")]
+    Unknown(BadSince),
+    #[error(
+        "after `time:` comes a valid date, time and offset as in RFC 3339, such as \
+         time:2026-03-01T10:15:30Z or time:2026-03-01T11:15:30.250+01:00"
+    )]
+    Time,
+}
+
+/// Parses a value of `from`.
+pub fn parse(text: &str) -> Result<StartAt, BadStart> {
+    match text.strip_prefix(TIME_PREFIX) {
+        Some(time) => parse_time(time).map(StartAt::Time),
+        None => text.parse().map(StartAt::Since).map_err(BadStart::Unknown),
+    }
+}
+
+/// Formats a value of `from`.
+pub fn format(start: StartAt) -> String {
+    match start {
+        StartAt::Since(since) => since.to_string(),
+        StartAt::Time(wall_ms) => {
+            let mut out = TIME_PREFIX.as_bytes().to_vec();
+            put_time(&mut out, wall_ms);
+            // A time is ASCII.
+            String::from_utf8(out).unwrap_or_default()
+        }
+    }
+}
+
+/// Parses RFC 3339 into milliseconds since 1970. The time is rounded down, as that of a message is.
+pub(crate) fn parse_time(text: &str) -> Result<u64, BadStart> {
+    // The space that may follow the date is valid. A later one precedes the offset, and in a query
+    // it is what remains of a `+`.
+    let (date, time) = text.split_at_checked(11).ok_or(BadStart::Time)?;
+    let (clock, offset) = time.split_once(' ').unwrap_or((time, ""));
+    let offset = offset.trim_start();
+    let lacks_sign = offset.starts_with(|c: char| c.is_ascii_digit());
+    let sign = if lacks_sign { "+" } else { "" };
+    let time = format!("{date}{clock}{sign}{offset}").parse::<Timestamp>();
+    let ms = time.map_err(|_| BadStart::Time)?.as_millisecond();
+    // No message is older than 1970.
+    Ok(u64::try_from(ms).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIME: u64 = 1_772_360_130_000;
+
+    #[test]
+    fn times_are_accepted_as_people_write_them() {
+        for (text, ms) in [
+            ("2026-03-01T10:15:30Z", TIME),
+            ("2026-03-01t10:15:30z", TIME),
+            ("2026-03-01T10:15:30.1Z", TIME + 100),
+            ("2026-03-01T10:15:30.123999999Z", TIME + 123),
+            ("2026-03-01T11:15:30+01:00", TIME),
+            ("2026-03-01T11:15:30 01:00", TIME),
+            ("2026-03-01T11:15:30+0100", TIME),
+            ("2026-03-01 11:15:30 +0100", TIME),
+            ("2026-03-01 11:15:30  01:00", TIME),
+            ("2026-03-01T04:45:30-05:30", TIME),
+            ("2026-03-01T10:15Z", TIME - 30_000),
+            ("0001-01-01T00:00:00Z", 0),
+        ] {
+            let start = parse(&format!("time:{text}"));
+            assert_eq!(start, Ok(StartAt::Time(ms)), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_time_needs_a_valid_date_and_an_offset() {
+        for text in [
+            "",
+            "yesterday",
+            "1772360130000",
+            "2026-03-01",
+            "2026-03-01T10:15:30",
+            "2026-02-30T10:15:30Z",
+            "2026-03-01T25:15:30Z",
+            "2026-03-01\u{e9}10:15:30Z",
+        ] {
+            let start = parse(&format!("time:{text}"));
+            assert_eq!(start, Err(BadStart::Time), "{text}");
+        }
+        let why = parse("2026-03-01T10:15:30Z").unwrap_err().to_string();
+        assert!(why.contains("time:2026"), "{why}");
+    }
+
+    #[test]
+    fn a_start_round_trips_through_text() {
+        for text in ["first", "7-42", "time:2026-03-01T10:15:30.123Z"] {
+            assert_eq!(format(parse(text).unwrap()), text);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Proptest strategies for the values in the tables of a paged shard.
+
+use std::sync::Arc;
+
+use fanfare_core::dedup::{Narrower, Window};
+use fanfare_core::extent::{Cuts, Deletion, Extent, Stamp};
+use fanfare_core::position::{Epoch, Offset};
+use fanfare_core::topic::{Body, Filed, Row};
+use proptest::collection::vec;
+use proptest::option;
+use proptest::prelude::*;
+
+use super::{class, id, layer, message, number, position, trimmed_by};
+
+/// Generates a stamp. The default one is frequent, because it is encoded as absent.
+fn stamp() -> impl Strategy<Value = Stamp> {
+    let any = made!(Stamp {
+        entry: number(),
+        time_ms: number(),
+        wall_ms: number(),
+        bytes_before: number()
+    });
+    prop_oneof![1 => Just(Stamp::default()), 3 => any]
+}
+
+fn extent() -> impl Strategy<Value = Extent> {
+    let cuts = made!(Cuts {
+        offset: id(Offset),
+        offset_by: option::of(trimmed_by()),
+        bytes: number(),
+        time_ms: number(),
+        budget_bytes: number(),
+        budget_entry: number(),
+        kept_from: id(Offset),
+    });
+    let deletion = made!(Deletion {
+        offset: id(Offset),
+        bound: stamp()
+    });
+    made!(Extent {
+        stream: id(Epoch),
+        bytes: number(),
+        newest: stamp(),
+        oldest_offset: id(Offset),
+        oldest: stamp(),
+        cuts: cuts,
+        settled: number(),
+        deletions: option::of(vec(deletion, 1..4).prop_map(Arc::new)),
+        last_deletion: number(),
+    })
+}
+
+pub(crate) fn row() -> impl Strategy<Value = Row> {
+    let narrower = made!(Narrower {
+        ms: number(),
+        until_ms: number()
+    });
+    let row = made!(Row {
+        class: class(),
+        own: layer(),
+        head: position(),
+        chain: any::<u128>(),
+        continues: option::of(id(Epoch)),
+        used_ms: number(),
+        window: made!(Window {
+            ms: number(),
+            narrower: option::of(narrower)
+        }),
+        extent: extent().boxed(),
+    });
+    // The stream equals the epoch unless the shard was repaired, and is then encoded as absent.
+    (row, any::<bool>()).prop_map(|(mut row, is_repaired)| {
+        if !is_repaired {
+            row.extent.stream = row.head.epoch;
+        }
+        row
+    })
+}
+
+pub(crate) fn filed() -> impl Strategy<Value = Filed> {
+    let content = message().prop_map(|message| Body::Content(message.content));
+    made!(Filed {
+        offset: id(Offset),
+        stamp: stamp(),
+        previous: stamp(),
+        chain: prop_oneof![Just(0), any::<u128>()],
+        body: prop_oneof![content, Just(Body::Deleted), Just(Body::Lost)],
+    })
+}

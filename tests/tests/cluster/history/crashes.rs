@@ -1,0 +1,118 @@
+//! Nodes that are killed while they write files: the last checkpoint counts, and the log has the rest.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use fanfare_host::{Operation, StallGuard};
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::process::Processes;
+use fanfare_tests::wait::until;
+
+use super::inboxes::{Inboxes, mark};
+use super::{BUDGET, FileFaults, SCRUB, files, scrub, setup, wait_for_calls, with_file_faults};
+use crate::support::{TIMEOUT, in_temp_dir, succeeds};
+
+/// Kills a single node while `stall` stops one of its disk calls, and verifies its recovery.
+async fn crash(cluster: &Cluster, inboxes: &mut Inboxes, stall: StallGuard) -> Result<()> {
+    cluster.kill(0).await?;
+    drop(stall);
+    cluster.start_node(0).await?;
+    inboxes.verify(cluster.node(0)).await?;
+    files::wait_for_cleanup(cluster, 0).await?;
+    inboxes.publish(cluster.node(0), 1).await?;
+    scrub(cluster).await?;
+    inboxes.verify(cluster.node(0)).await
+}
+
+#[test]
+fn a_kill_between_the_files_of_a_flush_and_its_checkpoint_loses_nothing() -> Result<()> {
+    with_file_faults(setup(1), async |cluster, faults| {
+        let (mut inboxes, node) = (Inboxes::default(), cluster.node(0));
+        inboxes.publish(node, 2).await?;
+        scrub(cluster).await?;
+        let (data, checkpoints) = (cluster.data(0), &faults[0].checkpoints);
+        let stall = checkpoints.hold(Operation::Rename);
+        let (renames, before) = (checkpoints.count(Operation::Rename), files::bytes(&data)?);
+        inboxes.publish(node, 2).await?;
+        wait_for_calls(checkpoints, Operation::Rename, renames + 1).await?;
+        ensure!(files::bytes(&data)? > before, "the flush wrote no files");
+        crash(cluster, &mut inboxes, stall).await
+    })
+}
+
+/// Publishes until a merge of message files waits for its first read. Nothing else reads them.
+pub(super) async fn stall_merge(
+    cluster: &Cluster,
+    faults: &FileFaults,
+    inboxes: &mut Inboxes,
+) -> Result<StallGuard> {
+    let stall = faults.messages.hold(Operation::Read);
+    let reads = faults.messages.count(Operation::Read);
+    let has_begun = || Ok(faults.messages.count(Operation::Read) > reads);
+    inboxes.publish_until(cluster.node(0), has_begun).await?;
+    Ok(stall)
+}
+
+/// Waits until both the input and the output of a merge are on the disk.
+async fn wait_for_merged_copy(data: &Path) -> Result<()> {
+    until("the output of the merge", TIMEOUT, || async {
+        let copies = files::search(files::of_kind(data, "msgs")?, &mark(0, 1))?;
+        ensure!(copies.len() == 2, "{copies:?}");
+        Ok(())
+    })
+    .await
+}
+
+#[test]
+fn a_kill_before_a_checkpoint_lists_a_merged_file_loses_nothing() -> Result<()> {
+    with_file_faults(setup(1), async |cluster, faults| {
+        let mut inboxes = Inboxes::default();
+        let merge = stall_merge(cluster, &faults[0], &mut inboxes).await?;
+        let stall = faults[0].checkpoints.hold(Operation::Rename);
+        drop(merge);
+        wait_for_merged_copy(&cluster.data(0)).await?;
+        crash(cluster, &mut inboxes, stall).await
+    })
+}
+
+#[test]
+fn a_kill_before_the_inputs_of_a_merge_are_deleted_loses_nothing() -> Result<()> {
+    with_file_faults(setup(1), async |cluster, faults| {
+        let (mut inboxes, messages) = (Inboxes::default(), &faults[0].messages);
+        let merge = stall_merge(cluster, &faults[0], &mut inboxes).await?;
+        let stall = messages.hold(Operation::Remove);
+        drop(merge);
+        inboxes.publish(cluster.node(0), 2).await?;
+        wait_for_calls(messages, Operation::Remove, 1).await?;
+        wait_for_merged_copy(&cluster.data(0)).await?;
+        crash(cluster, &mut inboxes, stall).await
+    })
+}
+
+#[test]
+fn many_times_the_memory_budget_returns_after_sigkill_of_all_nodes() -> Result<()> {
+    in_temp_dir(async |dir| {
+        let mut cluster = Processes::prepared(3, dir, |node| {
+            node.env("FANFARE_HISTORY__BUDGET", Path::new(&BUDGET.to_string()));
+            node.env("FANFARE_LOG__SEGMENT", Path::new("1MiB"));
+        })?;
+        cluster.init(2).await?;
+        cluster.ready().await?;
+        let (mut inboxes, nodes) = (Inboxes::default(), cluster.endpoints());
+        // After the scrub, the first messages are in no log.
+        inboxes.publish(&nodes[0], 10).await?;
+        succeeds(&nodes[0], &["cluster", "status", "--wait", "2m"]).await?;
+        succeeds(&nodes[0], SCRUB).await?;
+        inboxes.publish(&nodes[1], 40).await?;
+        cluster.kill_all()?;
+        for node in &mut cluster.nodes {
+            node.start()?;
+        }
+        cluster.ready().await?;
+        inboxes.publish(&nodes[2], 1).await?;
+        for node in &nodes {
+            inboxes.verify(node).await?;
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,146 @@
+//! Damaged files on a cluster of three: readers notice nothing, and the replicas recover by themselves.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use fanfare_host::Operation;
+use fanfare_server::dev::Act;
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::wait::until;
+
+use super::inboxes::{Inboxes, mark};
+use super::{files, scrub, setup, wait_for_count, with_file_faults};
+use crate::support::{TIMEOUT, wait_for_metric};
+
+const ALL: &[usize] = &[0, 1, 2];
+
+/// Publishes messages that are then in files only.
+pub(super) async fn filed(cluster: &Cluster) -> Result<Inboxes> {
+    let mut inboxes = Inboxes::default();
+    inboxes.publish(cluster.node(0), 4).await?;
+    scrub(cluster).await?;
+    Ok(inboxes)
+}
+
+/// Returns the ID of a node's replica of the first shard.
+async fn replica_on(cluster: &Cluster, at: usize) -> Result<u64> {
+    let (node, view) = (cluster.id_of(at).await?, cluster.view().await?);
+    let mut replicas = view.shards[0].replicas.iter();
+    let own = replicas.find(|replica| replica.node == node);
+    Ok(own.context("no replica")?.id)
+}
+
+/// Damages the file of one message on a node, which then leads or follows. Its readers must get
+/// everything before the file is healed.
+fn is_served_and_healed(leads: bool, damage: impl Fn(&Path, u64) -> Result<()>) -> Result<()> {
+    with_file_faults(setup(3), async |cluster, faults| {
+        let inboxes = filed(cluster).await?;
+        let leader = cluster.leader_of_shard(0).await?;
+        let victim = if leads { leader } else { (leader + 1) % 3 };
+        let replica = replica_on(cluster, victim).await?;
+        cluster.act(victim, Act::Stop).await?;
+        let (path, at) = files::holding(&cluster.data(victim), &mark(16, 2))?;
+        damage(&path, at)?;
+        let healing = faults[victim].messages.hold(Operation::Create);
+        cluster.start_node(victim).await?;
+        if leads {
+            cluster.transfer(0, victim).await?;
+        }
+        inboxes.verify(cluster.node(victim)).await?;
+        wait_for_count(cluster, victim, "fanfare_history_damaged_replicas").await?;
+
+        drop(healing);
+        wait_for_count(cluster, victim, "fanfare_history_healed_blocks_total").await?;
+        wait_for_metric(cluster.ops(victim), "fanfare_history_damaged_replicas", 0.0).await?;
+        files::wait_for_cleanup(cluster, victim).await?;
+        ensure!(!path.exists(), "{} is still there", path.display());
+        cluster.kill(victim).await?;
+        cluster.start_node(victim).await?;
+        inboxes.verify_replicas(cluster, ALL).await?;
+        ensure!(replica_on(cluster, victim).await? == replica, "replaced");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_bad_block_on_the_leader_is_read_from_another_replica_and_healed() -> Result<()> {
+    is_served_and_healed(true, files::corrupt)
+}
+
+#[test]
+fn a_missing_message_file_is_read_from_another_replica_and_healed() -> Result<()> {
+    is_served_and_healed(false, |path, _| Ok(fs::remove_file(path)?))
+}
+
+#[test]
+fn a_short_message_file_is_read_from_another_replica_and_healed() -> Result<()> {
+    is_served_and_healed(false, |path, at| {
+        Ok(fs::File::options().write(true).open(path)?.set_len(at)?)
+    })
+}
+
+#[test]
+fn different_damage_on_all_three_replicas_loses_nothing() -> Result<()> {
+    Cluster::run_with(setup(3), async |cluster| {
+        let inboxes = filed(cluster).await?;
+        cluster.act_on_all(Act::Stop).await?;
+        // These are too far apart to share a block. The third node needs parts of both others.
+        for (node, inbox) in [(0, 2), (1, 29)] {
+            let (path, at) = files::holding(&cluster.data(node), &mark(inbox, 2))?;
+            files::corrupt(&path, at)?;
+        }
+        fs::remove_file(files::holding(&cluster.data(2), &mark(16, 2))?.0)?;
+        cluster.act_on_all(Act::Start).await?;
+        for node in cluster.nodes().iter().rev() {
+            inboxes.verify(node).await?;
+        }
+        for at in 0..3 {
+            wait_for_count(cluster, at, "fanfare_history_healed_blocks_total").await?;
+        }
+        inboxes.verify_replicas(cluster, ALL).await
+    })
+}
+
+#[test]
+fn a_scrub_finds_and_heals_damage_that_no_reader_has_met() -> Result<()> {
+    Cluster::run_with(setup(3), async |cluster| {
+        let inboxes = filed(cluster).await?;
+        let (path, at) = files::holding(&cluster.data(1), &mark(16, 2))?;
+        files::corrupt(&path, at)?;
+        scrub(cluster).await?;
+        ensure!(!path.exists(), "{} is still there", path.display());
+        inboxes.verify_replicas(cluster, ALL).await
+    })
+}
+
+/// Corrupts one kind of file on the leader, and expects a new replica in its place.
+fn gets_a_successor(extension: &str) -> Result<()> {
+    Cluster::run_with(setup(3), async |cluster| {
+        let mut inboxes = filed(cluster).await?;
+        let victim = cluster.leader_of_shard(0).await?;
+        let old = replica_on(cluster, victim).await?;
+        cluster.act(victim, Act::Stop).await?;
+        files::corrupt_all(&cluster.data(victim), extension)?;
+        cluster.start_node(victim).await?;
+        inboxes.verify(cluster.node(victim)).await?;
+        inboxes.publish(cluster.node(victim), 1).await?;
+        until("a successor", TIMEOUT, || async {
+            ensure!(replica_on(cluster, victim).await? > old, "still {old}");
+            Ok(())
+        })
+        .await?;
+        inboxes.verify_replicas(cluster, ALL).await?;
+        files::wait_for_cleanup(cluster, victim).await
+    })
+}
+
+#[test]
+fn a_replica_with_a_bad_row_file_gets_a_successor() -> Result<()> {
+    gets_a_successor("rows")
+}
+
+#[test]
+fn a_replica_with_a_bad_checkpoint_gets_a_successor() -> Result<()> {
+    gets_a_successor("snapshot")
+}

@@ -1,0 +1,107 @@
+//! Finds and damages the files in a node's data directory.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::wait::until;
+
+use crate::support::{TIMEOUT, metric};
+
+/// Returns `None` for a file that a running node has deleted meanwhile.
+fn unless_deleted<T>(result: io::Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => Ok(Some(result?)),
+    }
+}
+
+/// Returns all files below a directory, sorted by path.
+pub fn all(dir: &Path) -> Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in unless_deleted(fs::read_dir(dir))?.into_iter().flatten() {
+        let path = entry?.path();
+        match path.is_dir() {
+            true => found.extend(all(&path)?),
+            false => found.push(path),
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Returns the files of shard replicas that have this extension.
+pub fn of_kind(data: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+    let replicas = data.join("replicas");
+    let mut found = all(&replicas)?;
+    found.retain(|path| {
+        let inside = path.strip_prefix(&replicas).unwrap_or(path);
+        inside.to_string_lossy().starts_with("shard-")
+            && path.extension().is_some_and(|own| own == extension)
+    });
+    Ok(found)
+}
+
+/// Returns the total length of the first shard's files of rows and messages on a node.
+pub fn bytes(data: &Path) -> Result<u64> {
+    shard_bytes(data, 0)
+}
+
+pub fn shard_bytes(data: &Path, shard: u32) -> Result<u64> {
+    let (mut sum, replica) = (0, format!("/shard-{shard}-"));
+    let mut paths = [of_kind(data, "rows")?, of_kind(data, "msgs")?].concat();
+    paths.retain(|path| path.to_string_lossy().contains(&replica));
+    for path in paths {
+        sum += unless_deleted(fs::metadata(path))?.map_or(0, |file| file.len());
+    }
+    Ok(sum)
+}
+
+/// Returns those of the files that contain `text`, each with its first offset there.
+pub fn search(paths: Vec<PathBuf>, text: &str) -> Result<Vec<(PathBuf, u64)>> {
+    let (mut found, text) = (Vec::new(), text.as_bytes());
+    for path in paths {
+        let bytes = unless_deleted(fs::read(&path))?.unwrap_or_default();
+        let is_match = |window: &[u8]| window[0] == text[0] && window == text;
+        let at = bytes.windows(text.len()).position(is_match);
+        found.extend(at.map(|at| (path, at as u64)));
+    }
+    Ok(found)
+}
+
+/// Returns the one message file that contains `text`, and its offset there.
+pub fn holding(data: &Path, text: &str) -> Result<(PathBuf, u64)> {
+    let mut found = search(of_kind(data, "msgs")?, text)?;
+    ensure!(found.len() <= 1, "several files have {text}: {found:?}");
+    found.pop().with_context(|| format!("no file has {text}"))
+}
+
+/// Inverts two bytes of a file.
+pub fn corrupt(path: &Path, at: u64) -> Result<()> {
+    let file = fs::File::options().read(true).write(true).open(path)?;
+    let mut bytes = [0; 2];
+    file.read_exact_at(&mut bytes, at)?;
+    Ok(file.write_all_at(&bytes.map(|byte| !byte), at)?)
+}
+
+/// Corrupts all files of shard replicas that have this extension, and returns them.
+pub fn corrupt_all(data: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+    let paths = of_kind(data, extension)?;
+    ensure!(!paths.is_empty(), "there is no {extension} file");
+    paths.iter().try_for_each(|path| corrupt(path, 100))?;
+    Ok(paths)
+}
+
+/// Waits until a node has no other history files than those that it uses.
+pub async fn wait_for_cleanup(cluster: &Cluster, at: usize) -> Result<()> {
+    until("unused files to be deleted", TIMEOUT, || async {
+        let used = metric(cluster.ops(at), "fanfare_history_disk_bytes").await? as u64;
+        let stored = bytes(&cluster.data(at))?;
+        ensure!(stored == used, "{stored} bytes are stored, and {used} used");
+        Ok(())
+    })
+    .await
+}

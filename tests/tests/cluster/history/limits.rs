@@ -1,0 +1,102 @@
+//! A shard whose files outgrow its share of `history.disk`.
+
+use anyhow::{Result, ensure};
+use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::wait::until;
+use fanfare_tests::wire::grpc::pb;
+use serde_json::json;
+
+use super::inboxes::{Inboxes, dump, items, summary, topic};
+use super::{files, setup};
+use crate::support::{TIMEOUT, contains, post_batch};
+
+const DISK: u64 = 1 << 20;
+
+fn small_disk(nodes: usize) -> Setup {
+    Setup {
+        history_disk: Some(DISK),
+        ..setup(nodes)
+    }
+}
+
+#[test]
+fn the_oldest_messages_of_small_topics_are_trimmed_for_the_disk_budget() -> Result<()> {
+    const TOPICS: usize = 500;
+    Cluster::run_with(small_disk(3), async |cluster| {
+        // Each topic stays below the size from which it would be trimmed before the others.
+        let (node, data) = (cluster.node(0), "x".repeat(3_000));
+        for first in (0..TOPICS).step_by(20) {
+            let line = |n| {
+                let topic = format!("small.{n:03}");
+                format!("{}\n", json!({ "topic": topic, "data": data, "key": "1" }))
+            };
+            let lines: String = (first..first + 20).map(line).collect();
+            until("acks", TIMEOUT, || async {
+                let response = post_batch(&node.edge, None, &lines).await?.text();
+                ensure!(response.matches("\"ack\"").count() == 20, "{response}");
+                Ok(())
+            })
+            .await?;
+        }
+        let topics = until("equal replicas within the share", TIMEOUT, || async {
+            let first = dump(cluster, 0).await?;
+            for at in 0..3 {
+                let bytes = files::bytes(&cluster.data(at))?;
+                ensure!(bytes <= DISK, "node {at} has {bytes} bytes");
+                ensure!(dump(cluster, at).await? == first, "node {at} differs");
+            }
+            ensure!(first[0].rows.is_empty(), "nothing is trimmed yet");
+            Ok(first)
+        });
+        let topics = topics.await?;
+        let kept = topics.iter().skip_while(|one| one.rows.is_empty());
+        ensure!(
+            kept.clone().all(|one| one.rows.len() == 1),
+            "not the oldest"
+        );
+        let bytes = (kept.count() * data.len()) as u64;
+        ensure!(bytes > DISK / 2, "only {bytes} bytes are left");
+        for node in cluster.nodes() {
+            let oldest = items(node, "small.000", "first").await?;
+            assert_eq!(summary(&oldest), ["trimmed"]);
+            assert_eq!(
+                (&oldest[0]["by"], &oldest[0]["missed"]),
+                (&json!("budget"), &json!(1))
+            );
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn messages_that_retain_last_keeps_above_the_share_stay_and_publishes_are_refused() -> Result<()> {
+    Cluster::run_with(small_disk(1), async |cluster| {
+        let keep = |count| pb::Rules {
+            retain_last: Some(count),
+            ..pb::Rules::default()
+        };
+        cluster.put_rule("inbox.*", keep(1_000)).await?;
+        let (mut inboxes, node) = (Inboxes::default(), cluster.node(0));
+        let error = loop {
+            if let Some(error) = inboxes.try_round(node).await? {
+                break error;
+            }
+        };
+        assert_eq!(error["code"], "storage_full");
+        contains(&error.to_string(), &["retain_last"])?;
+        inboxes.verify(node).await?;
+
+        cluster.put_rule("inbox.*", keep(1)).await?;
+        until("publishing to recover", TIMEOUT, || {
+            cluster.publish(0, "news", 1..=1)
+        })
+        .await?;
+        let left = items(node, &topic(0), "first").await?;
+        ensure!(
+            left[0]["by"] == "budget" && left.len() > 1,
+            "{:?}",
+            summary(&left)
+        );
+        Ok(())
+    })
+}

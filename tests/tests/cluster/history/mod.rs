@@ -1,0 +1,98 @@
+//! History files in whole nodes: crashes, damage, failing disks, transfers, limits and erasure.
+
+mod alone;
+mod crashes;
+mod damage;
+mod disks;
+mod erasure;
+pub mod files;
+mod inboxes;
+mod limits;
+mod transfers;
+
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use fanfare_host::{Disk, DiskLayer, Faults, FaultyDisk, Operation};
+use fanfare_server::dev::Logs;
+use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::wait::until;
+
+use crate::support::{TIMEOUT, metric, succeeds};
+
+/// The memory for history. One round of [`inboxes::Inboxes`] fills the write buffer.
+const BUDGET: u64 = 256 << 10;
+const SCRUB: &[&str] = &["cluster", "scrub"];
+
+/// The faults of one node's disk, by the kind of file.
+#[derive(Clone, Debug, Default)]
+struct FileFaults {
+    messages: Faults,
+    /// These affect a checkpoint until it has its final name.
+    checkpoints: Faults,
+}
+
+impl DiskLayer for FileFaults {
+    fn wrap(&self, disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
+        let disk = Arc::new(FaultyDisk::of(disk, ".msgs", self.messages.clone()));
+        Arc::new(FaultyDisk::of(
+            disk,
+            "written.new",
+            self.checkpoints.clone(),
+        ))
+    }
+}
+
+/// Returns the setup of a cluster with one shard, which flushes often.
+fn setup(nodes: usize) -> Setup {
+    Setup {
+        shards: 1,
+        history_budget: Some(BUDGET),
+        // Small segments are quick to create and to search.
+        logs: Some(Logs {
+            segment: 1 << 20,
+            snapshot_after: 16 << 20,
+            budget: 64 << 20,
+        }),
+        ..Setup::of(nodes)
+    }
+}
+
+/// Runs a test with control over the faults of each node's files.
+fn with_file_faults(
+    mut setup: Setup,
+    story: impl AsyncFnOnce(&Cluster, &[FileFaults]) -> Result<()>,
+) -> Result<()> {
+    let count = setup.nodes + setup.spare;
+    let faults: Vec<_> = (0..count).map(|_| FileFaults::default()).collect();
+    setup.disk_layers = faults
+        .iter()
+        .map(|one| Arc::new(one.clone()) as _)
+        .collect();
+    Cluster::run_with(setup, async |cluster| story(cluster, &faults).await)
+}
+
+/// Scrubs all nodes, which writes their buffers to files and purges their logs.
+async fn scrub(cluster: &Cluster) -> Result<()> {
+    succeeds(cluster.node(0), &["cluster", "status", "--wait", "2m"]).await?;
+    succeeds(cluster.node(0), SCRUB).await.map(drop)
+}
+
+/// Waits until a metric of a node is above zero.
+async fn wait_for_count(cluster: &Cluster, at: usize, name: &str) -> Result<()> {
+    until(name, TIMEOUT, || async {
+        ensure!(metric(cluster.ops(at), name).await? > 0.0, "it is 0");
+        Ok(())
+    })
+    .await
+}
+
+/// Waits until this many calls of one kind have begun.
+async fn wait_for_calls(faults: &Faults, operation: Operation, count: u64) -> Result<()> {
+    until("a disk call", TIMEOUT, || async {
+        let found = faults.count(operation);
+        ensure!(found >= count, "{found} of {count} calls of {operation:?}");
+        Ok(())
+    })
+    .await
+}

@@ -1,0 +1,146 @@
+//! Replicas that receive files: after an absence, in a move, and when either end is killed.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use fanfare_core::id::ShardId;
+use fanfare_core::view::{Command, Outcome, Placement};
+use fanfare_host::{Faults, Operation, StallGuard};
+use fanfare_server::dev::Act;
+use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::wait::until;
+
+use super::inboxes::Inboxes;
+use super::{SCRUB, files, scrub, setup, wait_for_calls, wait_for_count, with_file_faults};
+use crate::cluster::moving::{node_at, view};
+use crate::support::{TIMEOUT, contains, metric, piped};
+
+const RECEIVED: &str = "fanfare_history_received_bytes_total";
+/// The index of the node to which the shard moves.
+const TARGET: usize = 3;
+
+#[test]
+fn a_node_behind_the_log_receives_only_the_messages_that_it_missed() -> Result<()> {
+    Cluster::run_with(setup(3), async |cluster| {
+        let (mut inboxes, node) = (Inboxes::default(), cluster.node(0));
+        inboxes.publish(node, 20).await?;
+        scrub(cluster).await?;
+        cluster.act(2, Act::Stop).await?;
+        inboxes.publish(node, 2).await?;
+        // The running nodes still purge their logs.
+        let output = piped(node, SCRUB).await?.exits(1)?;
+        contains(&output.stderr, &["not complete on n3"])?;
+        cluster.start_node(2).await?;
+        inboxes.publish(node, 1).await?;
+        inboxes.verify_replicas(cluster, &[0, 1, 2]).await?;
+        wait_for_count(cluster, 2, RECEIVED).await?;
+        let received = metric(cluster.ops(2), RECEIVED).await? as u64;
+        let all = files::bytes(&cluster.data(2))?;
+        ensure!(received < all / 4, "it received {received} of {all} bytes");
+        cluster.kill(2).await?;
+        cluster.start_node(2).await?;
+        inboxes.verify_replicas(cluster, &[0, 1, 2]).await
+    })
+}
+
+/// Moves the replica on node `source` to the target.
+async fn begin_move(cluster: &Cluster, source: usize) -> Result<()> {
+    until("the placement", TIMEOUT, || async {
+        let view = view(cluster, 0)?;
+        let (from, to) = (node_at(&view, source)?, node_at(&view, TARGET)?);
+        ensure!(view.nodes[&to].history_disk > 0, "no disk budget yet");
+        let row = view.shard(ShardId(0)).context("no shard")?;
+        let instead = |node| if node == from { to } else { node };
+        let place = Command::Place {
+            base: view.version,
+            rows: vec![Placement {
+                shard: row.id,
+                nodes: row.replicas.iter().map(|one| instead(one.node)).collect(),
+                preferred: row.preferred.map(instead),
+            }],
+        };
+        let inner = Arc::clone(cluster.inner());
+        match tokio::task::spawn_blocking(move || inner.propose(0, &place)).await?? {
+            Outcome::Done { .. } | Outcome::Added { .. } => Ok(()),
+            Outcome::Refused(refusal) => bail!("{refusal}"),
+        }
+    })
+    .await
+}
+
+/// A move of which the target has about half of the files, and waits before the next one.
+struct HalfWay {
+    inboxes: Inboxes,
+    sender: usize,
+    stall: StallGuard,
+}
+
+async fn move_half_way(cluster: &Cluster, target: &Faults) -> Result<HalfWay> {
+    let mut inboxes = Inboxes::default();
+    let sender = cluster.leader_of_shard(0).await?;
+    let data = cluster.data(sender);
+    // Each scrub ends a file. Ten of them would be merged.
+    while files::of_kind(&data, "msgs")?.len() < 5 {
+        inboxes.publish(cluster.node(0), 1).await?;
+        scrub(cluster).await?;
+    }
+    let mut stall = target.hold(Operation::Create);
+    cluster.start_node(TARGET).await?;
+    begin_move(cluster, (sender + 1) % 3).await?;
+    // Stalling the two calls in turns lets exactly one file pass.
+    for file in 1..=2 {
+        wait_for_calls(target, Operation::Create, file).await?;
+        let sync = target.hold(Operation::Sync);
+        drop(stall);
+        wait_for_calls(target, Operation::Sync, file).await?;
+        stall = target.hold(Operation::Create);
+        drop(sync);
+    }
+    wait_for_calls(target, Operation::Create, 3).await?;
+    Ok(HalfWay {
+        inboxes,
+        sender: cluster.leader_of_shard(0).await?,
+        stall,
+    })
+}
+
+fn with_spare() -> Setup {
+    Setup {
+        spare: 1,
+        ..setup(3)
+    }
+}
+
+#[test]
+fn a_move_continues_with_the_missing_files_when_the_sender_is_killed() -> Result<()> {
+    with_file_faults(with_spare(), async |cluster, faults| {
+        let half = move_half_way(cluster, &faults[TARGET].messages).await?;
+        cluster.kill(half.sender).await?;
+        drop(half.stall);
+        half.inboxes.verify_replicas(cluster, &[TARGET]).await?;
+        half.inboxes.verify(cluster.node(TARGET)).await?;
+        files::wait_for_cleanup(cluster, TARGET).await?;
+        let received = metric(cluster.ops(TARGET), RECEIVED).await? as u64;
+        let all = files::bytes(&cluster.data(TARGET))?;
+        ensure!(
+            received < all * 13 / 10,
+            "it received {received} of {all} bytes"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_move_is_completed_when_the_receiver_is_killed() -> Result<()> {
+    with_file_faults(with_spare(), async |cluster, faults| {
+        let half = move_half_way(cluster, &faults[TARGET].messages).await?;
+        cluster.kill(TARGET).await?;
+        drop(half.stall);
+        cluster.start_node(TARGET).await?;
+        (half
+            .inboxes
+            .verify_replicas(cluster, &[half.sender, TARGET]))
+        .await?;
+        files::wait_for_cleanup(cluster, TARGET).await
+    })
+}

@@ -1,0 +1,151 @@
+//! `message delete` and `topic delete` with a pattern, and backups of topics with deleted messages.
+
+use std::fs;
+
+use ::http::Method;
+use anyhow::{Context as _, Result, ensure};
+use fanfare_server::config::{Auth, Hidden};
+use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::wire::session::Node;
+use serde_json::{Value, json};
+
+use crate::support::{
+    Running, SECRET, contains, expect_status, fanfare, piped, post_batch, send_as, succeeds, token,
+};
+
+/// Returns the payloads in a backup of these topics, and the reasons of its gaps.
+async fn items(node: &Node, pattern: &str) -> Result<Value> {
+    let mut items = Vec::new();
+    for line in succeeds(node, &["backup", pattern]).await?.lines() {
+        let line: Value = serde_json::from_str(line)?;
+        items.extend(line.get("data").or(line.get("reason")).cloned());
+    }
+    Ok(Value::Array(items))
+}
+
+#[test]
+fn the_messages_of_one_author_are_counted_and_then_deleted() -> Result<()> {
+    let setup = Setup {
+        auth: Auth {
+            secret: Hidden(SECRET.to_owned()),
+            ..Auth::default()
+        },
+        ..Setup::of(1)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let node = cluster.node(0);
+        for (topic, author) in [
+            ("chat.1", "ben"),
+            ("chat.1", "anna"),
+            ("chat.1", "anna"),
+            ("chat.1", "ben"),
+            ("chat.1", "anna"),
+            ("chat.2", "ben"),
+            ("chat.2", "anna"),
+            ("news", "anna"),
+        ] {
+            let token = token(author, json!({ "publish": [">"] }));
+            let path = format!("/v1/publish?topic={topic}&timeout=30");
+            let headers = [("content-type", "text/plain")];
+            let sent = send_as(
+                &node.edge,
+                Method::POST,
+                &path,
+                Some(&token),
+                &headers,
+                author,
+            );
+            expect_status(&sent.await?, 200)?;
+        }
+        // An earlier run was interrupted after this message.
+        let position = cluster.position("chat.1", 2).await?;
+        let one = succeeds(node, &["message", "delete", "chat.1", &position]).await?;
+        assert_eq!(one, format!("chat.1 {position} deleted\n"));
+
+        let args = ["message", "delete", "--by", "anna", "chat.*"];
+        let script = piped(node, &args).await?.exits(2)?;
+        contains(&script.stderr, &["3 messages in 2 topics", "--yes"])?;
+        let (running, mut terminal) = Running::at_terminal(fanfare(node, &args)?)?;
+        terminal.wait_for("by anna. Continue?", 1).await?;
+        terminal.type_in("y")?;
+        terminal.wait_for("deleted 3 messages", 1).await?;
+        running.output().await?.done()?;
+
+        let gone = "deleted";
+        let left = json!(["ben", gone, gone, "ben", gone, "ben", gone, "anna"]);
+        assert_eq!(items(node, ">").await?, left);
+        let again = succeeds(node, &[&args[..], &["--yes", "--json"]].concat()).await?;
+        let again: Value = serde_json::from_str(&again)?;
+        assert_eq!(again["deleted"], json!({ "topics": 0, "messages": 0 }));
+        Ok(())
+    })
+}
+
+#[test]
+fn topics_that_match_a_pattern_are_deleted_only_with_consent() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        // These do not fit into one page of a list.
+        for first in [0, 505] {
+            let line = |n| format!("{{\"topic\":\"inbox.{n}\",\"data\":1}}\n");
+            let lines: String = (first..first + 505).map(line).collect();
+            expect_status(&post_batch(&node.edge, None, &lines).await?, 200)?;
+        }
+        cluster.publish(0, "news", 1..=1).await?;
+
+        let args = ["topic", "delete", "inbox.*"];
+        let script = piped(node, &args).await?.exits(2)?;
+        contains(&script.stderr, &["1010 topics with 1010 messages", "--yes"])?;
+        let (running, mut terminal) = Running::at_terminal(fanfare(node, &args)?)?;
+        terminal.wait_for("Continue?", 1).await?;
+        terminal.type_in("n")?;
+        running.output().await?.exits(1)?;
+
+        let done = succeeds(node, &[&args[..], &["--yes", "--json"]].concat()).await?;
+        assert_eq!(serde_json::from_str::<Value>(&done)?["topics"], 1_010);
+        assert_eq!(items(node, ">").await?, json!(["1"]));
+        let again = succeeds(node, &args).await?;
+        assert_eq!(again, "deleted 0 topics with 0 messages\n");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_deleted_message_is_neither_exported_nor_restored() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        cluster.publish(0, "chat", 1..=3).await?;
+        let position = cluster.position("chat", 2).await?;
+        succeeds(
+            node,
+            &["message", "delete", "chat", &position, "--announce"],
+        )
+        .await?;
+        cluster.publish(0, "chat", 4..=4).await?;
+        let exported = json!(["1", "deleted", "3", { "position": position }, "4"]);
+        assert_eq!(items(node, "chat").await?, exported);
+        let sub = ["sub", "chat", "--from", "earliest", "--until-head"];
+        contains(&succeeds(node, &sub).await?, &["deleted", "chat 4"])?;
+
+        let backup = piped(node, &["backup"]).await?.done()?;
+        ensure!(!backup.stderr.contains("expired"), "{backup:?}");
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("all.jsonl");
+        fs::write(&path, backup.stdout)?;
+        let restore = ["restore", path.to_str().context("a path")?];
+        cluster.delete_topic("chat").await?;
+        let restored = piped(node, &restore).await?.done()?;
+        let notes = [
+            "3 messages of 1 topic restored",
+            "1 message had been deleted",
+        ];
+        contains(&restored.stderr, &notes)?;
+
+        // Repeating the restore does not undo a later deletion.
+        let position = cluster.position("chat", 2).await?;
+        succeeds(node, &["message", "delete", "chat", &position]).await?;
+        succeeds(node, &restore).await?;
+        assert_eq!(items(node, "chat").await?, json!(["1", "deleted", "4"]));
+        Ok(())
+    })
+}
