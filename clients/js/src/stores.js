@@ -47,16 +47,23 @@ export function foldStore(client, topic, from, fold, start, onError) {
   let firstFolded;
   /** The deleted messages, which a node may still deliver for a few seconds. @type {Set<import("../types/index.js").Position>} */
   const deleted = new Set();
+  /**
+   * The deleted messages that `result` was folded without. None may be forgotten, or its announcement would restart the fold
+   * forever. It grows only while history is read, so the topic's retention bounds it.
+   * @type {Set<import("../types/index.js").Position>}
+   */
+  const omitted = new Set();
   /** What is shown while the topic is folded again, and up to which position. @type {{ result: any, until: string } | undefined} */
   let previous;
   const reset = () => {
     result = start;
     received = firstFolded = undefined;
+    omitted.clear();
   };
   const take = (/** @type {import("./deletions.js").Item} */ item) => {
     const [position, gone] = [positionAfter(item), deletedPosition(item)];
     // A message cannot be taken out of a result, so the topic is read again without it.
-    const isFolded = gone && item.type === "message" && !deleted.has(gone) && firstFolded && !above(firstFolded, gone);
+    const isFolded = gone && item.type === "message" && !omitted.has(gone) && !deleted.has(gone) && firstFolded && !above(firstFolded, gone);
     if (gone) remember(deleted, gone);
     if (isFolded) {
       previous ??= { result, until: position };
@@ -67,7 +74,8 @@ export function foldStore(client, topic, from, fold, start, onError) {
     }
     received = position;
     const movesBack = item.type === "gap" && item.reason === "position_ahead";
-    if (movesBack) deleted.clear();
+    if (movesBack) for (const positions of [deleted, omitted]) positions.clear();
+    if (deleted.has(position)) omitted.add(position);
     if (previous && (movesBack || !above(previous.until, position))) previous = undefined;
     changed();
     if (gone || (item.type === "message" && deleted.has(position))) return;

@@ -192,3 +192,13 @@ test("a run of deleted messages makes `from` load the data once more, not once f
   await server.settled();
   assert.deepEqual([seen, loaded], [["deleted", 5], []]);
 });
+
+test("a fold reads a topic once, however many announced deletions it has", (t) => {
+  const { client } = setUp(t, 0);
+  const subscribe = t.mock.method(client, "subscribe");
+  const { store } = fold(client), take = subscribe.mock.calls[0].arguments[1];
+  take({ type: "message", position: "7-1", data: 1 });
+  for (const n of range(2, 6000)) take({ type: "gap", reason: "deleted", from: `7-${n - 1}`, to: `7-${n}` });
+  take({ type: "message", position: "7-6001", event: "$deleted", data: { position: "7-2" } });
+  assert.deepEqual([store.get(), subscribe.mock.callCount()], ["1", 1]);
+});

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fanfare_consensus::Status;
 use fanfare_core::checksums::StateChecksums;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
-use fanfare_core::repair::Copy;
+use fanfare_core::repair::{Copies, Copy};
 use fanfare_core::shard::{At, TopicDump};
 use fanfare_rpc::peer::Peer;
 use futures_util::future::BoxFuture;
@@ -92,6 +92,7 @@ impl Broker {
         let shared = Arc::new(Shared {
             storage: Arc::new(Storage::new(volume, host, metrics, &deps.options)),
             scrubbing: Default::default(),
+            stopped_by_damage: Default::default(),
             directory: Arc::new(Directory::new(Arc::clone(&deps))),
             rounds: Arc::new(Rounds::new(Arc::clone(&deps.groups.clock))),
             deps,
@@ -177,7 +178,7 @@ impl Broker {
     /// Describes the local replicas, so that a repair can choose the best copy of a group that has
     /// lost its majority.
     #[must_use]
-    pub fn copies(&self) -> Vec<Copy> {
+    pub fn copies(&self) -> Copies {
         let copy = |(shard, local): (ShardId, crate::directory::LocalReplica)| {
             let status = local.group.status();
             let last = local.group.last_entry();
@@ -192,7 +193,22 @@ impl Broker {
                 voters: status.voters,
             }
         };
-        self.shared.directory.all().into_iter().map(copy).collect()
+        let running = self.shared.directory.all().into_iter();
+        let stopped = self.shared.stopped_by_damage.lock();
+        Copies {
+            copies: running.map(copy).collect(),
+            damaged: stopped.values().map(|(id, _)| *id).collect(),
+        }
+    }
+
+    /// Returns the shards whose local replica cannot start for a damaged file, and names that file.
+    #[must_use]
+    pub fn stopped_by_damage(&self) -> Vec<(ShardId, String)> {
+        let stopped = self.shared.stopped_by_damage.lock();
+        let named = stopped
+            .iter()
+            .map(|(shard, (_, why))| (*shard, why.clone()));
+        named.collect()
     }
 
     /// Returns the topics of a shard a few at a time, or `None` if it has no replica on this node.
@@ -212,10 +228,10 @@ impl Broker {
     /// Gives up the messages of a shard that no replica can read, so that readers get a `data_loss`
     /// gap for them. Returns the number of affected topics.
     pub fn accept_damage(&self, shard: ShardId) -> BoxFuture<'static, Result<u64, String>> {
-        let local = self.shared.directory.get(shard);
+        let (local, view) = (self.shared.directory.get(shard), self.shared.deps.view());
         Box::pin(async move {
             let local = local.ok_or("this node has no running replica of the shard")?;
-            let accepted = history::accept_damage(&local).await;
+            let accepted = history::accept_damage(&local, &view).await;
             accepted.map_err(|fault| fault.to_string())
         })
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use fanfare_consensus::{Due, OtherReplica};
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::shard::{Command, Entry};
+use fanfare_core::view::View;
 use fanfare_host::{run_blocking, within};
 
 pub(crate) use scrub::{scrub_all, scrub_when_due};
@@ -133,7 +134,7 @@ async fn heal_table(
     let _turn = archive.storage.merging.lock().await;
     // A scrub may have healed it while this waited for its turn.
     if archive.is_damaged_at(damage) {
-        let healed = archive.heal(damage, sources, false).await?;
+        let healed = archive.heal(damage, sources).await?;
         reach(local, healed.checkpoint).await?;
         archive.adopt(healed).await?;
         checkpoint(local).await?;
@@ -184,12 +185,20 @@ async fn propose(lead: &Leadership, command: Command) -> Result<(), Fault> {
 }
 
 /// Gives up what no replica of a shard can read. Returns the number of affected topics.
-pub(crate) async fn accept_damage(local: &LocalReplica) -> Result<u64, Fault> {
-    let (archive, sources) = (&local.replica.archive, others(local));
+pub(crate) async fn accept_damage(local: &LocalReplica, view: &View) -> Result<u64, Fault> {
+    let (archive, mut voters) = (&local.replica.archive, local.group.status().voters);
+    let is_alone = voters == [local.id];
+    // A node that has lost its disk never responds, and must not block the repair.
+    let has_data = |id: ReplicaId| {
+        view.node_of(id)
+            .is_some_and(|node| view.may_have_data(node))
+    };
+    voters.retain(|id| *id != local.id && has_data(*id));
+    let sources: Vec<_> = voters.iter().map(|id| local.group.other(*id)).collect();
     let _turn = archive.storage.merging.lock().await;
     let mut topics = 0;
     if archive.has_damaged_rows() {
-        let leader = local.leader.as_ref().filter(|_| sources.is_empty());
+        let leader = local.leader.as_ref().filter(|_| is_alone);
         let why = "a file of rows is damaged, and another replica has to replace this one";
         let leader = leader.ok_or_else(|| Fault::Unavailable(why.to_owned()))?;
         // The new epochs come first, so that no rebuilt head is ever served under an old one.

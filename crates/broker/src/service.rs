@@ -306,10 +306,11 @@ async fn resume_one(
             return Ok(resumed);
         }
         if late {
-            let why = match request.min_position {
-                Some(_) => "the topic's head has not reached the requested position yet",
-                None => "the topic's shard was only just created and is not ready yet",
-            };
+            // A new shard is about to begin, so the edge retries as it does without a leader.
+            if resumed.is_none() {
+                return Err(ReadError::Reroute(lead.redirect()));
+            }
+            let why = "the topic's head has not reached the requested position yet";
             return Err(ReadError::Refused(
                 Refusal::new(Code::NotReady, why).topic(request.topic),
             ));

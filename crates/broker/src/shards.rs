@@ -203,6 +203,10 @@ impl State {
             active.leader.tell(messages::Msg::Tick);
         }
         let view = self.shared.deps.view();
+        (self.shared.stopped_by_damage.lock()).retain(|shard, (id, _)| {
+            let row = view.shard(*shard);
+            row.is_some_and(|row| row.present().any(|replica| replica.id == *id))
+        });
         for row in &view.shards {
             // A leaving replica votes until its group has removed it.
             let mut present = row.present();
@@ -274,6 +278,12 @@ impl State {
         started: Result<Group<ShardMachine>, StartError>,
         me: &ShardsRef,
     ) {
+        let damage = replica.archive.damage();
+        let damage = damage.filter(|_| started.is_err() && replica.archive.has_damaged_rows());
+        match damage {
+            Some(damage) => (self.shared.stopped_by_damage.lock()).insert(shard, (id, damage.why)),
+            None => self.shared.stopped_by_damage.lock().remove(&shard),
+        };
         let group = match started {
             Ok(group) => group,
             Err(error) => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use fanfare_core::id::NodeId;
+use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -20,6 +20,8 @@ pub(crate) struct Shared {
     pub(crate) storage: Arc<Storage>,
     /// Held during a scrub.
     pub(crate) scrubbing: tokio::sync::Mutex<()>,
+    /// The replicas whose last start has failed for damaged rows, with a text that names the file.
+    pub(crate) stopped_by_damage: Mutex<BTreeMap<ShardId, (ReplicaId, String)>>,
     pub(crate) rounds: Arc<Rounds>,
     /// Cancelled at shutdown, to stop the watch and tick tasks and the readers of publish links.
     pub(crate) stop: CancellationToken,

@@ -78,12 +78,12 @@ impl Snapshots {
             let same = earlier.get(&local.id).filter(|(old, _)| *old == written);
             let since = same.map_or(now, |(_, since)| *since);
             self.behind.insert(local.id, (written, since));
-            let patience = if bytes == 0 { LIST_AFTER } else { FLUSH_AFTER };
+            let max_age = if bytes == 0 { LIST_AFTER } else { FLUSH_AFTER };
             // With many idempotency keys a checkpoint is large, so it waits for as much log, if the
             // buffers allow that.
             let pays = local.group.logged() >= local.group.snapshot_bytes();
             let is_full = bytes > 0 && buffered >= if pays { limit } else { limit / 2 * 3 };
-            let is_old = now.saturating_sub(since) >= patience;
+            let is_old = now.saturating_sub(since) >= max_age;
             (is_full || is_old || is_converted || archive.is_flush_wanted())
                 .then_some((bytes, *shard))
         });

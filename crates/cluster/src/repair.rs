@@ -11,7 +11,7 @@ use fanfare_consensus::{
     rebootstrap,
 };
 use fanfare_core::id::{NodeId, ReplicaId};
-use fanfare_core::repair::Copy;
+use fanfare_core::repair::{Copies, Copy};
 use fanfare_core::shard::At;
 use fanfare_core::view::{NodeState, Outcome, Refusal, StoreState, View};
 use fanfare_rpc::members::CallError;
@@ -53,7 +53,7 @@ impl ClusterHandle {
 
     /// Asks every node in the newest view which replicas it stores. The result has the nodes that
     /// responded, including this one.
-    pub async fn survey(&self) -> BTreeMap<NodeId, Vec<Copy>> {
+    pub async fn survey(&self) -> BTreeMap<NodeId, Copies> {
         let shared = self.shared();
         let me = self.identity().node;
         let view = shared.newest_view();
@@ -64,7 +64,7 @@ impl ClusterHandle {
         let calls = others.map(|id| async move { (id, shared.ask_copies(id).await) });
         let responses = join_all(calls).await.into_iter();
         let reported = responses.filter_map(|(id, response)| Some((id, response.ok()?)));
-        let mut all: BTreeMap<NodeId, Vec<Copy>> = reported.collect();
+        let mut all: BTreeMap<NodeId, Copies> = reported.collect();
         if let Ok(own) = shared.copies().await {
             all.insert(me, own);
         }
@@ -111,11 +111,14 @@ impl ClusterHandle {
 
 impl Shared {
     /// Lists this node's stored replicas of all groups, whether or not they are running.
-    pub(crate) async fn copies(&self) -> Result<Vec<Copy>, CallError> {
+    pub(crate) async fn copies(&self) -> Result<Copies, CallError> {
         let failed = |what: &dyn std::fmt::Display| CallError::Unreachable(what.to_string());
         let listed = self.stored_replicas().await;
         let listed = listed.map_err(|error| failed(&error))?;
-        let running = self.deps.copies.borrow().clone();
+        let Copies {
+            copies: running,
+            damaged,
+        } = self.deps.copies.borrow().clone();
         let meta = self.group();
         let store = &self.deps.groups.store;
         let copy = |(group, replica): (GroupId, ReplicaId)| {
@@ -147,7 +150,8 @@ impl Shared {
                 serves,
             }
         };
-        Ok(listed.into_iter().map(copy).collect())
+        let copies = listed.into_iter().map(copy).collect();
+        Ok(Copies { copies, damaged })
     }
 
     /// Returns this node's newest metadata replica that has data. `given` is the replica that the
@@ -176,7 +180,7 @@ impl Shared {
         Ok(found.await?)
     }
 
-    async fn ask_copies(&self, node: NodeId) -> Result<Vec<Copy>, CallError> {
+    async fn ask_copies(&self, node: NodeId) -> Result<Copies, CallError> {
         let target = self.deps.routes.node(node).ok_or(CallError::NoAnswer)?;
         let envelope = self.envelope(node).ok_or(CallError::NoAnswer)?;
         // Ask even if its heartbeats are missing. A node that responds is not lost, and may have

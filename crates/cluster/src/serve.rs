@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fanfare_consensus::{Identity, IdentityError, ProposeError as GroupError};
 use fanfare_core::id::{Generation, NodeId, ReplicaId, ShardId};
-use fanfare_core::repair::Copy;
+use fanfare_core::repair::Copies;
 use fanfare_core::view::{Command, Outcome, Refusal, View};
 use fanfare_rpc::members::{
     Adopt, AdoptError, CallError, Envelope, Heartbeat, JoinError, Known, Members, NodeInfo,
@@ -91,7 +91,7 @@ impl Members for Cluster {
         async move { response }.boxed()
     }
 
-    fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Vec<Copy>, CallError>> {
+    fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Copies, CallError>> {
         let shared = Arc::clone(&self.shared);
         async move {
             shared.check(&envelope, false)?;

@@ -8,7 +8,7 @@ use fanfare_consensus::barrier::Barriers;
 use fanfare_consensus::{GroupConfig, GroupDeps, GroupId};
 use fanfare_core::id::ReplicaId;
 use fanfare_core::readiness::Reach;
-use fanfare_core::repair::Copy;
+use fanfare_core::repair::Copies;
 use fanfare_core::view::Addresses;
 use fanfare_host::{Clock, Disk, Rng};
 use fanfare_rpc::members::{Dial, ReplicaStatus};
@@ -149,7 +149,7 @@ pub struct Deps {
     pub access: Arc<dyn Fn() -> u32 + Send + Sync>,
     /// The shard replicas that run on this node, which are used to assess a group that has lost its
     /// majority.
-    pub copies: watch::Receiver<Vec<Copy>>,
+    pub copies: watch::Receiver<Copies>,
     /// The hooks with which tests pause a membership change.
     pub barriers: Barriers,
     /// Stops all membership tasks.

@@ -82,6 +82,12 @@ pub async fn rebootstrap<M: StateMachine>(
         }
         let mut last = None;
         let snapshots = store.snapshots(group, from)?;
+        let extent = store.log().extent(from.0);
+        // Opening the files would delete all of them, because no checkpoint lists them.
+        if snapshots.current().is_none() && extent.purged.is_some() {
+            let text = "the log was shortened, and the snapshot of that part is missing";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
         if let Some(files) = machine.files() {
             snapshots.open_files(&*files)?;
         }
@@ -89,7 +95,6 @@ pub async fn rebootstrap<M: StateMachine>(
             file.restore(&mut machine)?;
             last = file.meta.last_log_id;
         }
-        let extent = store.log().extent(from.0);
         let log = LogStore::<M>::new(store.log().clone(), from.0);
         let end = extent.last.map(|at| at.index);
         last = replay(&log, end, last, &mut machine, codec.as_ref())?;

@@ -23,6 +23,14 @@ pub struct Copy {
     pub serves: bool,
 }
 
+/// The replicas of all groups on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Copies {
+    pub copies: Vec<Copy>,
+    /// Those that cannot start, because the rows that their log needs are damaged.
+    pub damaged: Vec<ReplicaId>,
+}
+
 /// The state of a group, and whether it can be repaired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Findings {
@@ -71,7 +79,7 @@ pub enum Verdict {
 pub fn assess(
     view: &View,
     shard: Option<ShardId>,
-    responses: &BTreeMap<NodeId, Vec<Copy>>,
+    responses: &BTreeMap<NodeId, Copies>,
     lost: &BTreeSet<NodeId>,
 ) -> Findings {
     // Replicas from before an earlier repair of the group do not count.
@@ -81,12 +89,16 @@ pub fn assess(
     };
     let mut copies: Vec<(NodeId, Copy)> = Vec::new();
     for (node, reported) in responses {
-        let of_group = reported.iter().filter(|copy| copy.shard == shard);
+        let of_group = reported.copies.iter().filter(|copy| copy.shard == shard);
         let of_group = of_group.filter(|copy| copy.last.is_some() && !over(copy.replica));
         copies.extend(of_group.map(|copy| (*node, copy.clone())));
     }
-    // An abandoned replica may have entries that others lack, but it never runs or votes again.
-    let runs = |id: ReplicaId| shard.is_none_or(|shard| !view.is_given_up(shard, id));
+    // An abandoned or damaged replica may have entries that others lack, but it never runs or votes
+    // again.
+    let runs = |id: ReplicaId| {
+        shard.is_none_or(|shard| !view.is_given_up(shard, id))
+            && responses.values().all(|node| !node.damaged.contains(&id))
+    };
     copies
         .sort_by_key(|(_, copy)| std::cmp::Reverse((copy.last, runs(copy.replica), copy.replica)));
 
@@ -156,8 +168,17 @@ mod tests {
         (NodeId(node), vec![copy])
     }
 
+    fn survey(responses: &[(NodeId, Vec<Copy>)]) -> BTreeMap<NodeId, Copies> {
+        let sound = |copies| Copies {
+            copies,
+            damaged: Vec::new(),
+        };
+        let all = responses.iter().cloned();
+        all.map(|(node, copies)| (node, sound(copies))).collect()
+    }
+
     fn verdict(view: &View, responses: &[(NodeId, Vec<Copy>)], lost: &[u64]) -> Verdict {
-        let responses = responses.iter().cloned().collect();
+        let responses = survey(responses);
         let lost = lost.iter().copied().map(NodeId).collect();
         assess(view, SHARD, &responses, &lost).verdict
     }
@@ -212,12 +233,23 @@ mod tests {
     }
 
     #[test]
+    fn damaged_replicas_are_no_majority_and_a_sound_one_is_preferred() {
+        let view = running_cluster(3, 1);
+        let mut responses = survey(&[1, 2, 3].map(|node| copy(&view, node, 4, 90)));
+        for node in responses.values_mut().skip(1) {
+            node.damaged.push(node.copies[0].replica);
+        }
+        let found = assess(&view, SHARD, &responses, &BTreeSet::new());
+        assert_eq!(found.verdict, ready(&view, 1));
+    }
+
+    #[test]
     fn a_leader_is_not_trusted_if_its_majority_was_not_reached() {
         let view = running_cluster(3, 1);
         let mut responses = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
         responses[0].1[0].serves = true;
         let verdict_of = |responses: &[(NodeId, Vec<Copy>)]| {
-            let responses = responses.iter().cloned().collect();
+            let responses = survey(responses);
             assess(&view, SHARD, &responses, &BTreeSet::new())
         };
         assert!(verdict_of(&responses[..1]).needs_another_survey());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use fanfare_core::checksums::StateChecksums;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::readiness::Reach;
-use fanfare_core::repair::Copy;
+use fanfare_core::repair::Copies;
 use fanfare_core::view::{Addresses, Command, NodeState, Outcome, Refusal, StoreState, View};
 use futures_util::future::BoxFuture;
 
@@ -45,7 +45,7 @@ pub trait Members: Send + Sync + 'static {
     fn view(&self, envelope: Envelope) -> BoxFuture<'static, Result<Arc<View>, CallError>>;
 
     /// Returns the node's replicas of all groups, with the end of each log.
-    fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Vec<Copy>, CallError>>;
+    fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Copies, CallError>>;
 }
 
 /// Creates a [`Members`] client for the `HOST:PORT` of a peer listener. It connects lazily, and

@@ -1,7 +1,10 @@
 //! The ways in which reading a table can fail.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+/// The error number of a bad sector, which is the same on every Unix.
+const EIO: i32 = 5;
 
 /// An error from reading a table.
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +23,19 @@ pub enum Error {
         error: io::Error,
         keys: KeyRange,
     },
+}
+
+impl Error {
+    /// Returns the file and the keys that are lost, or `None` if a later read may succeed.
+    pub fn damage(&self) -> Option<(&Path, &KeyRange)> {
+        match self {
+            Self::Corrupt(Damage { path, keys, .. }) => Some((path, keys)),
+            Self::Io { path, error, keys } if error.raw_os_error() == Some(EIO) => {
+                Some((path, keys))
+            }
+            Self::Io { .. } | Self::NotCached | Self::Unsupported { .. } => None,
+        }
+    }
 }
 
 /// A part of a table that is missing or differs from what was written.

@@ -22,6 +22,7 @@ pub struct Merge {
     heads: BinaryHeap<Reverse<(Vec<u8>, usize, Bytes)>>,
     /// The scans whose next record is not in `heads` yet.
     behind: Vec<usize>,
+    skips_damage: bool,
 }
 
 impl Merge {
@@ -32,6 +33,15 @@ impl Merge {
             scans: newest_first.map(|table| table.scan(from, access)).collect(),
             heads: BinaryHeap::new(),
             behind: (0..tables.len()).collect(),
+            skips_damage: false,
+        }
+    }
+
+    /// Like [`Self::new`], but leaves out the damaged parts of each table without an error.
+    pub fn readable(tables: &[Arc<Table>], from: &[u8]) -> Self {
+        Self {
+            skips_damage: true,
+            ..Self::new(tables, from, Access::Uncached)
         }
     }
 }
@@ -41,7 +51,11 @@ impl Iterator for Merge {
 
     fn next(&mut self) -> Option<Self::Item> {
         while let Some(scan) = self.behind.pop() {
-            match self.scans[scan].next() {
+            let next = match self.skips_damage {
+                true => self.scans[scan].next_readable(),
+                false => self.scans[scan].next(),
+            };
+            match next {
                 Some(Ok(Record { key, value })) => self.heads.push(Reverse((key, scan, value))),
                 Some(Err(error)) => {
                     self.heads.clear();

@@ -159,6 +159,18 @@ pub struct Scan {
 }
 
 impl Scan {
+    /// Like [`Iterator::next`], but continues after damage. Other errors still end the scan.
+    pub(crate) fn next_readable(&mut self) -> Option<Result<Record, Error>> {
+        loop {
+            let next = self.next()?;
+            let Some((_, lost)) = next.as_ref().err().and_then(Error::damage) else {
+                return Some(next);
+            };
+            let after = [&lost.through.as_ref()?[..], &[0]].concat();
+            *self = self.table.scan(&after, self.access);
+        }
+    }
+
     fn try_next(&mut self) -> Result<Option<Record>, Error> {
         let (table, from, access) = (&*self.table, &self.from[..], self.access);
         let root = match &mut self.root {

@@ -73,15 +73,30 @@ pub fn run(plan: Plan) -> Result<Outcome> {
     let (mut world, load) = start(plan)?;
     random_faults::inject(&mut world)?;
     world.pass(world.plan.settle)?;
-    // A list that is settling until the end reports no departure, and every run must check at least
-    // one.
+    // Faults excuse most of what members do, so the load continues until every kind of presence
+    // event has been checked.
     let end = world.now() + SETTLE;
-    let is_departure =
-        |event: &Event| matches!(event, Event::Change { roll, .. } if !roll.left.is_empty());
-    while world.plan.users > 0 && world.events.count(is_departure) == 0 && world.now() < end {
-        world.pass(Duration::from_secs(1))?;
+    while world.plan.users > 0 && world.now() < end {
+        let report = world
+            .events
+            .verify(checker_settings(&world, world.plan.nodes.min(3))?);
+        if report.presence.lacks().is_none() {
+            break;
+        }
+        world.pass(Duration::from_secs(10))?;
     }
     load.finish(world)
+}
+
+fn checker_settings(world: &World, replicas: usize) -> Result<Run> {
+    Ok(Run {
+        heal_ms: u64::try_from(HEAL.as_millis())?,
+        // Four hops: from a client to its node and on to the leader, each behind data already in
+        // flight.
+        lag_ms: 100 + 4 * u64::try_from(world.latency().as_millis())?,
+        relink_ms: RELINK_MS,
+        ..Run::with_replicas(replicas)
+    })
 }
 
 /// Starts the cluster and its load, and lets them run for a moment without faults.
@@ -115,14 +130,7 @@ impl Load {
         world.finish("readers at the head", &self.readers, SETTLE)??;
         let replicas = dump(&mut world)?;
         ensure!(world.safety.states() > 0, "no invariant was checked");
-        let run = Run {
-            heal_ms: u64::try_from(HEAL.as_millis())?,
-            // Four hops: from a client to its node and on to the leader, each behind data already
-            // in flight.
-            lag_ms: 100 + 4 * u64::try_from(world.latency().as_millis())?,
-            relink_ms: RELINK_MS,
-            ..Run::with_replicas(replicas)
-        };
+        let run = checker_settings(&world, replicas)?;
         let lines = world.events.take();
         let report = verify(&lines, run);
         ensure_untrimmed(&world.plan, &lines)?;

@@ -47,6 +47,11 @@ impl EventLog {
         self.clock.now()
     }
 
+    /// Checks the observations so far.
+    pub fn verify(&self, run: Run) -> Report {
+        verify(&self.state.lock().lines, run)
+    }
+
     /// Records an observation of the client `by`.
     pub fn record(&self, by: &str, event: Event) {
         // The checker relates the two clocks to within a millisecond, so a preemption between the

@@ -144,7 +144,7 @@ impl Job for Audit {
         while read < STEP_BYTES {
             if self.pending.is_none() {
                 let next = self.messages.next().transpose();
-                self.pending = next.map_err(|error| self.tables.fault(error))?;
+                self.pending = next.map_err(|error| self.tables.fault(&error))?;
             }
             let name = self
                 .pending
@@ -182,7 +182,8 @@ impl Archive {
         for table in audited.rows.clone() {
             let tables = Arc::clone(&audited);
             // A scan does not read the filters.
-            let verify = move |_: &Self, _: &_| table.verify().map_err(|error| tables.fault(error));
+            let verify =
+                move |_: &Self, _: &_| table.verify().map_err(|error| tables.fault(&error));
             self.write(verify).await?;
         }
         let dirty = self.run(Audit::new(&audited, None), true).await?.dirty;

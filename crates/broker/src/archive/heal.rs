@@ -1,12 +1,13 @@
-//! Writes a damaged table of messages anew, with the unreadable records from other replicas.
+//! Writes a damaged table of messages again, with the unreadable records from other replicas.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use fanfare_consensus::OtherReplica;
 use fanfare_rpc::convert::stored::tables::RecordsRequest;
-use fanfare_store::{Access, KeyRange, Kind, Scan, Table};
+use fanfare_store::{Access, KeyRange, Kind, Merge, Scan, Table};
 
 use super::job::{Job, Output, STEP_BYTES};
 use super::merge::Purpose;
@@ -39,7 +40,7 @@ impl Job for CopyIntact {
         let mut read = 0;
         while read < STEP_BYTES {
             let next = self.scan.next().transpose();
-            let record = match next.map_err(|error| self.tables.fault(error)) {
+            let record = match next.map_err(|error| self.tables.fault(&error)) {
                 Ok(Some(record)) => record,
                 Ok(None) => return Ok(false),
                 Err(Fault::Damaged(damage)) => {
@@ -71,13 +72,11 @@ pub(crate) struct Healed {
 }
 
 impl Archive {
-    /// Writes the replacement for a damaged table of messages. With `accepts_loss`, it leaves out
-    /// what no replica can read.
+    /// Writes the replacement for a damaged table of messages.
     pub(crate) async fn heal(
         self: &Arc<Self>,
         damage: &Damage,
         sources: &[OtherReplica],
-        accepts_loss: bool,
     ) -> Result<Healed, Fault> {
         let tables = self.tables();
         let old = tables.covering(damage.entry).cloned();
@@ -85,9 +84,7 @@ impl Archive {
         let mut pull = Pull::new(Output::new(self, Kind::Messages, entries.clone()));
         let mut ranges = 0;
         // Nothing says where a record is missing from intact blocks, so all of them are fetched.
-        let local = old
-            .as_ref()
-            .filter(|_| damage.keys.is_some() || accepts_loss);
+        let local = old.as_ref().filter(|_| damage.keys.is_some());
         loop {
             let mut unreadable = Some(KeyRange::default());
             if let Some(table) = local {
@@ -106,11 +103,8 @@ impl Archive {
                 through: through.clone().map(Bytes::from).unwrap_or_default(),
                 ..RecordsRequest::default()
             };
-            match self.pull(sources, request, &mut pull).await {
-                Ok(()) => ranges += 1,
-                Err(Fault::Unavailable(_)) if accepts_loss && pull.output.is_some() => {}
-                Err(fault) => return Err(fault),
-            }
+            self.pull(sources, request, &mut pull).await?;
+            ranges += 1;
             let Some(through) = through else { break };
             pull.after = through;
         }
@@ -120,6 +114,50 @@ impl Archive {
             entries,
             ranges,
             checkpoint: pull.checkpoint,
+        })
+    }
+
+    /// Like [`Self::heal`], but leaves out what no replica can read. Fails unless every source has
+    /// sent all that it can read.
+    pub(super) async fn heal_partly(
+        self: &Arc<Self>,
+        damage: &Damage,
+        sources: &[OtherReplica],
+    ) -> Result<Healed, Fault> {
+        let tables = self.tables();
+        let old = tables.covering(damage.entry).cloned();
+        let entries = tables.entries_around(damage.entry);
+        let request = RecordsRequest {
+            first_entry: *entries.start(),
+            last_entry: *entries.end(),
+            skips_damage: true,
+            ..RecordsRequest::default()
+        };
+        let (mut copies, mut checkpoint) = (Vec::new(), 0);
+        for source in sources.chunks(1) {
+            // If this times out, the pull fails with the reason.
+            self.wait_for_checkpoint(&source[0], *entries.end()).await;
+            let mut pull = Pull::new(Output::new(self, Kind::Messages, entries.clone()));
+            self.pull(source, request.clone(), &mut pull).await?;
+            copies.extend(self.finish(&mut pull).await?);
+            self.has_garbage.store(true, Ordering::SeqCst);
+            checkpoint = pull.checkpoint.max(checkpoint);
+        }
+        copies.extend(old.clone());
+        let mut output = Output::new(self, Kind::Messages, entries.clone());
+        let merged = self.write(move |_, _| {
+            for record in Merge::readable(&copies, &[]) {
+                let record = record.map_err(|error| tables.fault(&error))?;
+                output.add(&record.key, &record.value)?;
+            }
+            Ok(output.finish()?)
+        });
+        Ok(Healed {
+            new: merged.await?,
+            old,
+            entries,
+            ranges: 0,
+            checkpoint,
         })
     }
 

@@ -91,7 +91,7 @@ impl Job for Rewrite {
         let mut read = 0;
         while read < STEP_BYTES {
             let next = self.input.next().transpose();
-            let Some(record) = next.map_err(|error| self.tables.fault(error))? else {
+            let Some(record) = next.map_err(|error| self.tables.fault(&error))? else {
                 self.result = self.output.finish()?;
                 return Ok(false);
             };
@@ -146,12 +146,13 @@ impl Archive {
     }
 
     /// Rewrites the tables of messages of which at least `min_dead` percent seem to be trimmed or
-    /// deleted, and merges the rows if `with_rows` is set.
+    /// deleted, and merges the rows if `with_rows` is set. Returns the dead bytes that it could not free.
     pub(crate) async fn reclaim(
         self: &Arc<Self>,
         min_dead: u64,
         with_rows: bool,
-    ) -> Result<(), Fault> {
+    ) -> Result<u64, Fault> {
+        let mut unfreed = 0;
         let firsts: Vec<u64> = (self.tables().messages.iter())
             .map(|table| *table.listing().entries.start())
             .collect();
@@ -165,17 +166,19 @@ impl Archive {
             let dead = self
                 .write(move |_, _| dead_percent(&of_task, &sampled))
                 .await;
-            let rewritten = match dead {
-                Ok(dead) if dead >= min_dead => {
-                    let live = table.listing().length / 100 * (100 - dead);
-                    self.rewrite(&tables, &[table], Purpose::Reclaim(live))
-                        .await
-                }
-                other => other.map(drop),
+            let length = table.listing().length;
+            let live = match dead {
+                Ok(dead) if dead >= min_dead => length / 100 * (100 - dead),
+                Ok(_) | Err(Fault::Damaged(_)) => continue,
+                Err(fault) => return Err(fault),
             };
-            match rewritten {
+            match self
+                .rewrite(&tables, &[table], Purpose::Reclaim(live))
+                .await
+            {
+                Ok(()) => {}
                 // Other tables may be intact, or small enough for the space that is left.
-                Ok(()) | Err(Fault::Damaged(_) | Fault::Unavailable(_)) => {}
+                Err(Fault::Damaged(_) | Fault::Unavailable(_)) => unfreed += length - live,
                 Err(fault) => return Err(fault),
             }
         }
@@ -185,7 +188,7 @@ impl Archive {
             let purpose = Purpose::Reclaim(tables.row_bytes());
             self.rewrite(&tables, &tables.rows, purpose).await?;
         }
-        Ok(())
+        Ok(unfreed)
     }
 
     /// Replaces consecutive tables of `tables` by one. The caller holds the node's turn to merge.
@@ -248,7 +251,9 @@ impl Archive {
 
 /// Estimates the percentage of a table of messages that a rewrite would free. This blocks.
 fn dead_percent(tables: &Tables, table: &Table) -> Result<u64, Fault> {
-    let samples = table.sample(SAMPLES).map_err(|error| tables.fault(error))?;
+    let samples = table
+        .sample(SAMPLES)
+        .map_err(|error| tables.fault(&error))?;
     let mut dead = 0;
     for Record { key, value } in &samples {
         let (name, stream, offset) = format::split_message_key(key).map_err(undecodable)?;

@@ -27,7 +27,7 @@ impl Reader<'_> {
         let Self(tables, access) = *self;
         for table in tables.rows.iter().rev() {
             let found = table.get(name.as_str().as_bytes(), access);
-            if let Some(value) = found.map_err(|error| tables.fault(error))? {
+            if let Some(value) = found.map_err(|error| tables.fault(&error))? {
                 return format::decode_row(&value).map_err(undecodable);
             }
         }
@@ -48,7 +48,7 @@ impl Reader<'_> {
         let from = next.as_deref().unwrap_or_default().max(prefix);
         let mut rows = Vec::new();
         for (scanned, record) in Merge::new(&tables.rows, from, access).enumerate() {
-            let Record { key, value } = record.map_err(|error| tables.fault(error))?;
+            let Record { key, value } = record.map_err(|error| tables.fault(&error))?;
             if !key.starts_with(prefix) {
                 break;
             }
@@ -85,7 +85,7 @@ impl Files for Reader<'_> {
             filed.transpose()
         };
         scan.into_iter().flatten().map_while(move |record| {
-            let record = record.map_err(|error| tables.fault(error));
+            let record = record.map_err(|error| tables.fault(&error));
             let filed = record.and_then(|record| decode(record).map_err(undecodable));
             filed.transpose()
         })
@@ -128,7 +128,7 @@ impl Extents {
         if self.next.is_none() {
             let begin = || Merge::new(&self.tables.rows, from, Access::Uncached);
             let next = self.rows.get_or_insert_with(begin).next().transpose();
-            self.next = next.map_err(|error| self.tables.fault(error))?;
+            self.next = next.map_err(|error| self.tables.fault(&error))?;
         }
         Ok(self.next.as_ref().map(|record| &record.key[..]))
     }

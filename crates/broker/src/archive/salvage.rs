@@ -36,7 +36,7 @@ impl Archive {
         // Until the holes are filled, readers of them get an error, as they did before.
         let holes = loop {
             while let Some(damage) = self.damage().filter(|one| one.kind == Kind::Messages) {
-                let healed = self.heal(&damage, sources, true).await?;
+                let healed = self.heal_partly(&damage, sources).await?;
                 reach(healed.checkpoint).await?;
                 self.adopt(healed).await?;
             }
@@ -89,7 +89,7 @@ impl Archive {
         let inputs: Vec<_> = old.iter().cloned().chain(headers.finish()?).collect();
         let mut output = Output::new(self, Kind::Messages, entries.clone());
         for record in Merge::new(&inputs, &[], Access::Uncached) {
-            let Record { key, value } = record.map_err(|error| tables.fault(error))?;
+            let Record { key, value } = record.map_err(|error| tables.fault(&error))?;
             output.add(&key, &value)?;
         }
         self.replace(Kind::Messages, (old.as_slice(), &entries), output.finish()?);
@@ -139,7 +139,7 @@ impl Archive {
         readable.rows.extend(rebuilt.finish()?);
         let mut output = Output::new(self, Kind::Rows, entries.clone());
         for record in Merge::new(&readable.rows, &[], Access::Uncached) {
-            let Record { key, value } = record.map_err(|error| readable.fault(error))?;
+            let Record { key, value } = record.map_err(|error| readable.fault(&error))?;
             output.add(&key, &value)?;
         }
         self.replace(Kind::Rows, (&old.rows, &entries), output.finish()?);
@@ -177,7 +177,7 @@ fn is_removed(tables: &Tables, name: &TopicName, entry: u64) -> Result<bool, Fau
     let is_later = |table: &&Arc<Table>| *table.listing().entries.end() >= entry;
     for table in tables.rows.iter().rev().take_while(is_later) {
         let found = table.get(name.as_str().as_bytes(), Access::Disk);
-        if let Some(value) = found.map_err(|error| tables.fault(error))? {
+        if let Some(value) = found.map_err(|error| tables.fault(&error))? {
             return Ok(value.is_empty());
         }
     }
@@ -193,7 +193,7 @@ fn newest_rows(
     let mut decoder = format::FiledDecoder::default();
     let mut current: Option<(TopicName, Row)> = None;
     for record in Merge::new(&tables.messages, &[], Access::Uncached) {
-        let Record { key, value } = record.map_err(|error| tables.fault(error))?;
+        let Record { key, value } = record.map_err(|error| tables.fault(&error))?;
         let (name, stream, offset) = format::split_message_key(&key).map_err(undecodable)?;
         if !ranges.iter().any(|range| range.contains(name)) {
             continue;

@@ -13,9 +13,6 @@ use fanfare_store::{Error, KeyRange, Kind, Listing, Table};
 
 use super::{Damage, Fault};
 
-/// The error number of a bad sector, which is the same on every Unix.
-const EIO: i32 = 5;
-
 /// The tables of a replica. Those of each kind are ordered by their entries, which do not overlap.
 #[derive(Clone, Default)]
 pub(crate) struct Tables {
@@ -95,16 +92,16 @@ impl Tables {
     }
 
     /// Converts an error from one of these tables.
-    pub(super) fn fault(&self, error: Error) -> Fault {
+    pub(super) fn fault(&self, error: &Error) -> Fault {
+        if let Error::NotCached = error {
+            return Fault::NotCached;
+        }
         let why = error.to_string();
-        let (path, keys) = match error {
-            Error::NotCached => return Fault::NotCached,
-            Error::Corrupt(damage) => (damage.path, damage.keys),
-            Error::Io { path, error, keys } if error.raw_os_error() == Some(EIO) => (path, keys),
-            Error::Io { .. } | Error::Unsupported { .. } => return Fault::Unavailable(why),
+        let Some((path, keys)) = error.damage() else {
+            return Fault::Unavailable(why);
         };
         match self.all().find(|table| table.path() == path) {
-            Some(table) => damaged(table, keys, why),
+            Some(table) => damaged(table, keys.clone(), why),
             None => Fault::Unavailable(why),
         }
     }

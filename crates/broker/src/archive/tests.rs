@@ -12,12 +12,13 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use fanfare_consensus::OtherReplica;
 use fanfare_core::gap::{Answer, Gap, GapReason, TrimmedBy};
 use fanfare_core::level::ON_DISK;
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::shard::{At, Command, Entry};
 use fanfare_core::testing::{retain, retain_age, topic};
-use fanfare_host::{JournalDisk, Open, Rng as _, SeededRng};
+use fanfare_host::{Faults, FaultyDisk, JournalDisk, Open, Rng as _, SeededRng, Space};
 
 use super::Fault;
 use logs::{Log, Mix, TOPICS, pick};
@@ -36,7 +37,7 @@ async fn maintain(node: &mut Node, rng: &SeededRng) {
         0..4 => node.freeze(),
         4..12 => node.checkpoint(),
         12..18 => drop(node.archive().merge().await.unwrap()),
-        18 => node.archive().reclaim(0, rng.below(2) == 0).await.unwrap(),
+        18 => drop(node.archive().reclaim(0, rng.below(2) == 0).await.unwrap()),
         19 => drop(node.archive().collect_garbage().await.unwrap()),
         20 if rng.below(3) == 0 => node.scrub().await,
         _ => {}
@@ -268,7 +269,7 @@ async fn an_absent_record_is_damage_and_not_a_gap() {
 
     let (archive, sources) = (node.archive(), [sound.as_source()]);
     let damage = archive.damage().unwrap();
-    let healed = archive.heal(&damage, &sources, false).await.unwrap();
+    let healed = archive.heal(&damage, &sources).await.unwrap();
     archive.adopt(healed).await.unwrap();
     node.assert_equals(&sound).await;
 }
@@ -290,7 +291,7 @@ async fn any_bad_byte_is_healed_from_replicas_that_have_other_damage() {
 
         let (archive, sources) = (node.archive(), sources.each_ref().map(Node::as_source));
         let damage = archive.damage().unwrap();
-        let healed = archive.heal(&damage, &sources, false).await.unwrap();
+        let healed = archive.heal(&damage, &sources).await.unwrap();
         archive.adopt(healed).await.unwrap();
         node.scrub().await;
         node.assert_equals(&sound).await;
@@ -319,6 +320,53 @@ async fn accepted_damage_becomes_a_gap_and_the_other_messages_stay() {
         (GapReason::DataLoss, Some(30 - read as u64))
     );
     assert!(read >= 27);
+}
+
+/// Accepts the damage of a replica, and returns the number of messages that it can read then.
+async fn salvage(node: &Node, sources: &[OtherReplica]) -> Result<usize, Fault> {
+    assert!(matches!(node.read_all().await, Err(Fault::Damaged(_))));
+    let salvaged = node
+        .archive()
+        .salvage_messages(sources, |_| async { Ok(()) });
+    salvaged.await?;
+    let start = node.list().await[0].start.before();
+    let pages = node.pages(&topic("a"), start).await?;
+    Ok(pages.iter().map(|page| page.messages.len()).sum())
+}
+
+#[tokio::test]
+async fn accepting_damage_keeps_what_follows_the_bad_block_of_another_replica() {
+    let ((node, _), (other, _)) = (three_tables().await, three_tables().await);
+    corrupt(&node, &node.files("msgs")[1], 100);
+    corrupt(&other, &other.files("msgs")[1], 30);
+    // A block holds two messages.
+    assert_eq!(salvage(&node, &[other.as_source()]).await.unwrap(), 28);
+}
+
+#[tokio::test(start_paused = true)]
+async fn accepting_damage_gives_nothing_up_while_another_replica_cannot_respond() {
+    let (node, log) = three_tables().await;
+    corrupt(&node, &node.files("msgs")[1], 50);
+    let mut unflushed = Node::after(&log.entries).await;
+    let refused = salvage(&node, &[unflushed.as_source()]).await;
+    assert!(matches!(refused, Err(Fault::Unavailable(_))), "{refused:?}");
+    unflushed.checkpoint();
+    assert_eq!(salvage(&node, &[unflushed.as_source()]).await.unwrap(), 30);
+}
+
+#[tokio::test]
+async fn trimmed_bytes_are_reported_if_the_disk_has_no_room_to_free_them() {
+    let faults = Faults::default();
+    let disk = Arc::new(FaultyDisk::of(new_disk(), ".msgs", faults.clone()));
+    let (mut node, mut log) = (Node::start(disk, 0), Log::at_level(ON_DISK));
+    write_table(&mut node, &mut log, 1..21).await;
+    log.set_rules([("a", retain(10).into())]);
+    write_table(&mut node, &mut log, 0..0).await;
+    faults.set_space(Some(Space { free: 0, total: 1 }));
+    let unfreed = node.archive().reclaim(5, false).await.unwrap();
+    assert!((30_000..32_000).contains(&unfreed), "{unfreed}");
+    faults.set_space(None);
+    assert_eq!(node.archive().reclaim(5, false).await.unwrap(), 0);
 }
 
 #[tokio::test]
@@ -355,7 +403,7 @@ async fn healing_brings_back_nothing_that_was_erased() {
 
     let (archive, sources) = (node.archive(), [unscrubbed.as_source()]);
     let damage = archive.damage().unwrap();
-    let healed = archive.heal(&damage, &sources, false).await.unwrap();
+    let healed = archive.heal(&damage, &sources).await.unwrap();
     archive.adopt(healed).await.unwrap();
     node.checkpoint();
     assert!(node.stores("message 14;") && !node.stores("message 15;"));

@@ -225,7 +225,7 @@ impl Archive {
 
     /// Asks another replica for a checkpoint that has the entry `index`. Returns false if it has not
     /// written one in time.
-    async fn wait_for_checkpoint(&self, other: &OtherReplica, index: u64) -> bool {
+    pub(super) async fn wait_for_checkpoint(&self, other: &OtherReplica, index: u64) -> bool {
         let no_entries = format::encode(&RecordsRequest {
             first_entry: index + 1,
             last_entry: index,
@@ -287,8 +287,12 @@ impl Archive {
         };
         let from = [&request.after[..], &[0]].concat();
         let (mut read, mut taken) = (0, 0);
-        for record in Merge::new(&inputs, &from, Access::Uncached) {
-            let Record { key, value } = match record.map_err(|error| tables.fault(error)) {
+        let records = match request.skips_damage {
+            true => Merge::readable(&inputs, &from),
+            false => Merge::new(&inputs, &from, Access::Uncached),
+        };
+        for record in records {
+            let Record { key, value } = match record.map_err(|error| tables.fault(&error)) {
                 Ok(record) => record,
                 Err(fault) => {
                     self.note(&fault);

@@ -49,16 +49,19 @@ pub(super) async fn enforce(
         let reclaim = || async {
             checkpoint_if_behind(local).await?;
             let has_many_rows = archive.tables().row_bytes() > share / 8;
-            archive.reclaim(RECLAIM_PERCENT, has_many_rows).await
+            let unfreed = archive.reclaim(RECLAIM_PERCENT, has_many_rows).await?;
+            // Otherwise each round would trim more, to make up for the same dead bytes.
+            let live = archive.tables().bytes().saturating_sub(unfreed);
+            Ok::<_, Fault>(disk::excess(live, share))
         };
-        reclaim().await?;
+        let mut left = reclaim().await?;
         if let Some(lead) = lead.filter(|lead| lead.serves()) {
-            if let Some(needed) = excess()
+            if let Some(needed) = left
                 && shrink_large_topics(lead, needed, share).await?
             {
-                reclaim().await?;
+                left = reclaim().await?;
             }
-            if let Some(needed) = excess()
+            if let Some(needed) = left
                 && raise_floor(lead, needed).await?
             {
                 reclaim().await?;

@@ -85,7 +85,7 @@ pub(crate) async fn scrub_all(shared: &Shared) -> Vec<(ShardId, String)> {
 }
 
 /// Repeats `attempt` until it has a result, for a limited time.
-async fn patiently<T, F: Future<Output = Result<Option<T>, Fault>>>(
+async fn retry<T, F: Future<Output = Result<Option<T>, Fault>>>(
     local: &LocalReplica,
     what: &str,
     attempt: impl Fn() -> F,
@@ -101,7 +101,7 @@ async fn patiently<T, F: Future<Output = Result<Option<T>, Fault>>>(
 
 /// Waits until the replica has applied all that was acknowledged, and returns that entry.
 async fn catch_up(local: &LocalReplica) -> Result<u64, Fault> {
-    let target = patiently(local, "the shard has no leader that responds", || async {
+    let target = retry(local, "the shard has no leader that responds", || async {
         let role = local.role.borrow().clone();
         let applied = match role.leader.filter(|leader| *leader != local.id) {
             Some(leader) => Archive::applied_at(&local.group.other(leader)).await,
@@ -156,12 +156,12 @@ async fn scrub_files(local: &LocalReplica, began_ms: Option<u64>) -> Result<(), 
                 }
                 // The other replicas may first have to write their buffers.
                 let what = format!("{fault}, and no other replica could send that part");
-                patiently(local, &what, || async { Ok(heal(local).await.ok()) }).await?;
+                retry(local, &what, || async { Ok(heal(local).await.ok()) }).await?;
             }
             Err(fault) => return Err(fault),
         }
     }
-    patiently(
+    retry(
         local,
         "a transfer or a read still uses files from before the scrub",
         || async {

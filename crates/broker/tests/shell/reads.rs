@@ -3,7 +3,7 @@
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Answer, GapReason, Since};
 use fanfare_core::level::OWN_RULES;
-use fanfare_core::link::{Ended, ResumeRequest};
+use fanfare_core::link::{Ended, ReadError, ResumeRequest};
 use fanfare_core::position::Position;
 use fanfare_core::rule::{Class, RuleLayer, Slow};
 use fanfare_core::testing::{ephemeral, retain};
@@ -11,6 +11,22 @@ use fanfare_rpc::topics::TopicCommand;
 
 use crate::clients::{Edge, Publisher, code, page, request, resume, resume_from};
 use crate::world::{N1, SHARD, World, eventually_async, with_timeout};
+
+#[tokio::test]
+async fn a_resume_on_a_new_shard_is_retried_and_never_refused() {
+    let mut world = World::unplaced(1).await;
+    world.place(1);
+    let first_response = async {
+        loop {
+            match resume_from(world.peer(N1), request("news", Since::Latest), 0).await {
+                Err(ReadError::Reroute(_)) => tokio::task::yield_now().await,
+                response => return response,
+            }
+        }
+    };
+    let response = with_timeout("the shard begins", first_response).await;
+    assert_eq!(response.unwrap().answer, Answer::Latest);
+}
 
 #[tokio::test]
 async fn a_resume_waits_for_its_minimum_position_until_the_timeout() {

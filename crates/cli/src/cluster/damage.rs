@@ -70,6 +70,13 @@ impl Damage {
         )];
         let details = self.damaged.iter();
         lines.extend(details.map(|(node, detail)| format!("  {}: {detail}", name(node))));
+        if self.others.is_empty() && self.damaged.iter().any(|(_, why)| why.contains(".rows")) {
+            lines.push(
+                "Topics whose rows are rebuilt lose their own rules, and messages that were deleted \
+                 since the last scrub can reappear: repeat those deletions after the repair."
+                    .to_owned(),
+            );
+        }
         let others: Vec<String> = self.others.iter().map(name).collect();
         lines.push(match (self.topics, others.is_empty()) {
             (Some(topics), _) => format!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_consensus::{RaftServer, TransportError};
 use fanfare_core::id::NodeId;
-use fanfare_core::repair::Copy;
+use fanfare_core::repair::Copies;
 use fanfare_core::view::{Command, Outcome, View};
 use fanfare_rpc::members::{
     Adopt, AdoptError, CallError, Dial, Envelope, Heartbeat, JoinError, Members, NodeInfo,
@@ -218,7 +218,7 @@ impl Members for Remote {
         .boxed()
     }
 
-    fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Vec<Copy>, CallError>> {
+    fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Copies, CallError>> {
         let up = self.net.members(&self.from, &self.address);
         let lag = self.net.0.lock().lag;
         async move {

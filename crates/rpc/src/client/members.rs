@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::id::NodeId;
-use fanfare_core::repair::Copy;
+use fanfare_core::repair::Copies;
 use fanfare_core::view::{Command, Outcome, View};
 use futures_util::future::{BoxFuture, FutureExt as _};
 
@@ -224,7 +224,7 @@ impl Members for RemoteMembers {
         self.call(body, self.settings.short_timeout, send)
     }
 
-    fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Vec<Copy>, CallError>> {
+    fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Copies, CallError>> {
         let (envelope, within) = (Some(envelope.into()), self.settings.short_timeout);
         let send = async |mut client: Client, call| client.copies(call).await;
         self.call(pb::CopiesRequest { envelope }, within, send)

@@ -15,7 +15,7 @@ use fanfare_core::link::{
 use fanfare_core::message::{Draft, Message};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_core::repair::Copy;
+use fanfare_core::repair::{Copies, Copy};
 use fanfare_core::shard::Toll;
 use fanfare_core::testing::{self, draft, publish_request};
 use fanfare_core::view::{Command, NodeState, Outcome, View};
@@ -289,7 +289,7 @@ impl Members for Script {
         .boxed()
     }
 
-    fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Vec<Copy>, CallError>> {
+    fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Copies, CallError>> {
         let copies = [None, Some(ShardId(4))].map(|shard| Copy {
             shard,
             replica: ReplicaId(envelope.to.0),
@@ -300,7 +300,8 @@ impl Members for Script {
             voters: vec![ReplicaId(1), ReplicaId(2)],
             serves: shard.is_none(),
         });
-        std::future::ready(Ok(copies.to_vec())).boxed()
+        let (copies, damaged) = (copies.to_vec(), vec![ReplicaId(2)]);
+        std::future::ready(Ok(Copies { copies, damaged })).boxed()
     }
 
     fn view(&self, _envelope: Envelope) -> BoxFuture<'static, Result<Arc<View>, CallError>> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::id::{Generation, NodeId};
-use fanfare_core::repair::Copy;
+use fanfare_core::repair::Copies;
 use fanfare_core::view::{Command, Outcome, View};
 
 use super::wire::{Required, Wire, wire, wire_inner, wire_oneof};
@@ -26,12 +26,12 @@ wire! {
     NodeInfo as { name, cluster_name, addresses, level, stage: member, you }
         = pb::Card { name, cluster_name, addresses, level, member, you }
     Adopt = pb::AdoptRequest { cluster, node, disk, view }
-    Vec<Copy> as copies = pb::Copies { copies }
+    Copies = pb::Copies { copies, damaged }
 
     CallError as error = pb::CallError { error in Required }
     Result<NodeInfo, CallError> as result = pb::IdentifyAnswer { result in Required }
     Result<Heartbeat, CallError> as result = pb::HeartbeatAnswer { result in Required }
-    Result<Vec<Copy>, CallError> as result = pb::CopiesAnswer { result in Required }
+    Result<Copies, CallError> as result = pb::CopiesAnswer { result in Required }
     Result<Arc<View>, CallError> as result = pb::ViewAnswer { result in Required }
     Result<(), AdoptError> as result = pb::AdoptAnswer { result in Required }
     Result<NodeId, JoinError> as result = pb::JoinAnswer { result in Required }
@@ -51,7 +51,7 @@ wire_oneof! {
     }
     Result<NodeInfo, CallError> = identify_answer::Result { values { Ok = Card, Err = Error } }
     Result<Heartbeat, CallError> = heartbeat_answer::Result { values { Ok = Beat, Err = Error } }
-    Result<Vec<Copy>, CallError> = copies_answer::Result { values { Ok = Copies, Err = Error } }
+    Result<Copies, CallError> = copies_answer::Result { values { Ok = Copies, Err = Error } }
     Result<Arc<View>, CallError> = view_answer::Result { values { Ok = View, Err = Error } }
     Result<(), AdoptError> = adopt_answer::Result {
         rows {

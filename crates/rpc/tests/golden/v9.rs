@@ -141,6 +141,7 @@ fn checkpoints_and_transfers_keep_their_encoding() {
         last_entry: 15,
         after: Bytes::from_static(b"chat"),
         through: Bytes::from_static(b"orders"),
+        skips_damage: false,
     };
     let response = RecordsResponse {
         keys: vec![Bytes::from_static(b"inbox.7")],

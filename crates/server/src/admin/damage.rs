@@ -15,14 +15,15 @@ use crate::remarks::Remarks;
 pub(crate) fn report_damage(
     remarks: &Remarks,
     held: &[ShardStatus],
+    stopped: Vec<(ShardId, String)>,
     before: &BTreeSet<ShardId>,
 ) -> BTreeSet<ShardId> {
     let subject = |shard: ShardId| format!("damage in shard {shard}");
     let mut damaged = BTreeSet::new();
-    for row in held {
-        let (shard, Some(damage)) = (row.shard, &row.damage) else {
-            continue;
-        };
+    let running = held
+        .iter()
+        .filter_map(|row| Some((row.shard, row.damage.clone()?)));
+    for (shard, damage) in running.chain(stopped) {
         let remark = format!(
             "shard {shard} is damaged: {damage}. Other replicas heal it; if none has a sound copy, \
              `fanfare cluster repair {shard}` turns it into a `data_loss` gap"

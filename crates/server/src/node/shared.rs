@@ -14,7 +14,7 @@ use fanfare_consensus::{GroupDeps, OnPoison, Pace, RaftServer, Reserve, Store, S
 use fanfare_core::checksums::Reports;
 use fanfare_core::id::NodeId;
 use fanfare_core::readiness::Reach;
-use fanfare_core::repair::Copy;
+use fanfare_core::repair::Copies;
 use fanfare_core::view::{Addresses, View};
 use fanfare_edge::config::Tokens;
 use fanfare_host::{Connector, Disk, Operation, PowerLost, run_blocking_for};
@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     pub(crate) identity: watch::Sender<Option<Identity>>,
     pub(crate) views: watch::Sender<Arc<View>>,
     pub(crate) replicas: watch::Sender<Vec<ReplicaStatus>>,
-    pub(crate) copies: watch::Sender<Vec<Copy>>,
+    pub(crate) copies: watch::Sender<Copies>,
     pub(crate) reach: watch::Sender<Option<Reach>>,
     /// The nodes whose disks are full.
     pub(crate) full: watch::Sender<BTreeSet<NodeId>>,
@@ -121,7 +121,7 @@ impl Shared {
         };
 
         let (replicas, replicas_rx) = watch::channel(Vec::new());
-        let (copies, copies_rx) = watch::channel(Vec::new());
+        let (copies, copies_rx) = watch::channel(Copies::default());
         let (reach, reach_rx) = watch::channel(None);
         let deps = fanfare_cluster::Deps {
             groups: groups.clone(),

@@ -222,7 +222,8 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
     loop {
         let held = broker.status();
         shared.metrics.gauges.update_usage(&held);
-        damaged = report_damage(&shared.metrics.remarks, &held, &damaged);
+        let stopped = broker.stopped_by_damage();
+        damaged = report_damage(&shared.metrics.remarks, &held, stopped, &damaged);
         if rounds.is_multiple_of(COMPARE_EVERY) {
             let view = shared.views.borrow();
             let log_budget = shared.config.log.budget_at(view.level);

@@ -31,8 +31,12 @@ async fn is_unreadable(cluster: &Cluster, inbox: usize, file: &str) -> Result<()
         &error.context("it was read")?.to_string(),
         &["\"internal\""],
     )?;
+    status_names(cluster, file).await
+}
+
+async fn status_names(cluster: &Cluster, file: &str) -> Result<()> {
     until("the status to name the file", TIMEOUT, || async {
-        let status = piped(node, &["cluster", "status"]).await?.stdout;
+        let status = piped(cluster.node(0), &["cluster", "status"]).await?.stdout;
         contains(&status, &["shard 0 is damaged", file])
     })
     .await
@@ -102,6 +106,8 @@ fn a_repair_rebuilds_bad_rows_from_the_message_files() -> Result<()> {
         let refused = http::post(&cluster.node(0).edge, &path, "text/plain", "new").await?;
         contains(&refused.text(), &["not_placed"])?;
 
+        let preview = piped(cluster.node(0), &["cluster", "repair", "0"]).await?;
+        contains(&preview.exits(1)?.stdout, &["lose their own rules"])?;
         succeeds(cluster.node(0), ACCEPT).await?;
         verify_rebuilt(cluster, inboxes, &position).await?;
         scrub(cluster).await
@@ -118,7 +124,10 @@ fn a_repair_rebuilds_bad_rows_that_keep_the_log_from_being_replayed() -> Result<
         cluster.kill(0).await?;
         drop(flush);
         files::corrupt_all(&cluster.data(0), "rows")?;
-        let repair = until("the repair", TIMEOUT, || succeeds(node, ACCEPT));
+        let repair = async {
+            status_names(cluster, ".rows").await?;
+            until("the repair", TIMEOUT, || succeeds(node, ACCEPT)).await
+        };
         tokio::try_join!(cluster.start_node(0), repair)?;
         verify_rebuilt(cluster, inboxes, &position).await
     })

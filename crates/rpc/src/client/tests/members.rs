@@ -93,7 +93,9 @@ async fn a_proposal_is_unknown_only_if_it_was_sent() {
 #[tokio::test]
 async fn a_node_reports_its_copies() {
     let pair = pair().await;
-    let copies = pair.members().copies(envelope(2)).await.unwrap();
+    let reported = pair.members().copies(envelope(2)).await.unwrap();
+    assert_eq!(reported.damaged, [ReplicaId(2)]);
+    let copies = reported.copies;
     assert_eq!(copies.len(), 2);
     assert_eq!((copies[0].shard, copies[0].last), (None, None));
     assert_eq!(copies[1].last.unwrap().index, 8);
