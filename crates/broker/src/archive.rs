@@ -141,7 +141,8 @@ impl Archive {
         };
         let mut known = self.damage.lock();
         let key = (damage.kind == Kind::Rows, damage.entry);
-        if known.len() < MAX_DAMAGED && known.insert(key, damage.clone()).is_none() {
+        let has_room = known.len() < MAX_DAMAGED || damage.kind == Kind::Rows;
+        if has_room && known.insert(key, damage.clone()).is_none() {
             self.storage.metrics.bad_blocks.inc();
             self.storage.work.notify_one();
             tracing::error!(why = damage.why, "a file of the history is damaged");

@@ -59,7 +59,8 @@ pub(crate) async fn maintain(shared: Arc<Shared>) {
             }
             match step(&shared, (shard, &local), schedule).await {
                 Ok(has_worked) => is_busy |= has_worked,
-                Err(Fault::Damaged(_)) => is_busy = true,
+                // New damage is logged when it is found, and starts the next round at once.
+                Err(Fault::Damaged(_)) => {}
                 Err(fault) => {
                     tracing::warn!(%shard, %fault, "the files of a shard could not be maintained");
                     schedule.retry_at = shared.deps.now() + RETRY_DELAY;

@@ -138,6 +138,13 @@ impl StateMachine for ShardMachine {
 
     fn prepare(&mut self, entry: &Entry) -> Option<BoxFuture<'static, io::Result<()>>> {
         self.replica.is_applying.store(true, Ordering::SeqCst);
+        if self.replica.read().written().is_none() {
+            // The first flush may end before the entry is applied.
+            self.replica
+                .shard
+                .write()
+                .keep_loaded(entry.command.topics());
+        }
         let missing = self.replica.missing(entry.command.topics());
         let is_overloaded = self.replica.archive.storage.is_overloaded();
         if missing.is_none() && !is_overloaded {
@@ -262,6 +269,9 @@ impl FrozenState for FrozenShard {
                 .flush(&flush, write_checkpoint, |switch_tables| {
                     let mut shard = replica.shard.write();
                     switch_tables();
+                    if let Some(watched) = &*replica.watched.read() {
+                        watched.keep_loaded(&mut shard);
+                    }
                     shard.flushed(&flush);
                     replica.evict(&mut shard);
                     replica.account(&shard);

@@ -12,7 +12,7 @@ use fanfare_core::id::Term;
 use fanfare_core::message::Message;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Epoch;
-use fanfare_core::shard::{Effects, EpochBlock};
+use fanfare_core::shard::{Effects, EpochBlock, Shard};
 use parking_lot::Mutex;
 
 /// A callback that wakes an actor. It only casts a message, so it never blocks.
@@ -176,6 +176,11 @@ impl WatchedTopics {
 
     pub(crate) fn has(&self, topic: &TopicName) -> bool {
         self.state.lock().watchers.contains_key(topic)
+    }
+
+    /// Calls [`Shard::keep_loaded`] for all watched topics.
+    pub(crate) fn keep_loaded(&self, shard: &mut Shard) {
+        shard.keep_loaded(self.state.lock().watchers.keys());
     }
 
     pub(crate) fn unwatch(&self, topic: &TopicName) {

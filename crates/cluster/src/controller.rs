@@ -164,7 +164,7 @@ impl Shared {
             return;
         }
         let reports = self.reports();
-        let (plan, warning) = moves::fitting(view, plan, &reports);
+        let (plan, warning) = moves::fitting(view, plan, &reports, away);
         let before = self.blocked_moves.send_replace(warning.clone());
         if let (None, Some(warning)) = (before, warning) {
             tracing::warn!("{warning}");

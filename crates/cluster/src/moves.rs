@@ -26,16 +26,29 @@ enum Progress {
 
 /// Removes the rows of `plan` that would give a shard a disk share below its size, because the move
 /// would trim its history. Also returns a warning about the first of them.
+///
+/// A new replica lowers the shares of all shards on its node. The others are ignored if it replaces
+/// a missing copy, so that one full shard cannot keep a cluster from restoring its replicas.
 pub(crate) fn fitting(
     view: &View,
     mut plan: Vec<Placement>,
     reports: &[ReplicaStatus],
+    away: &BTreeSet<NodeId>,
 ) -> (Vec<Placement>, Option<String>) {
     if view.level < level::ON_DISK {
         return (plan, None);
     }
     let leaders = leaders(reports);
     let mut held = budget::replica_counts(view);
+    let mut largest: BTreeMap<NodeId, (u64, ShardId)> = BTreeMap::new();
+    let add = |largest: &mut BTreeMap<_, _>, node: NodeId, shard: ShardId| {
+        let size = (leaders.get(&shard).map_or(0, |leader| leader.bytes), shard);
+        let known = largest.entry(node).or_insert(size);
+        *known = size.max(*known);
+    };
+    for row in &view.shards {
+        (row.replicas.iter()).for_each(|replica| add(&mut largest, replica.node, row.id));
+    }
     let mut warning = None;
     plan.retain(|next| {
         let (Some(row), Some(leader)) = (view.shard(next.shard), leaders.get(&next.shard)) else {
@@ -44,6 +57,9 @@ pub(crate) fn fitting(
         // A leaving replica that is taken back has its files already.
         let is_new = |id: &&NodeId| row.present().all(|r| r.node != **id);
         let targets = next.nodes.iter().filter(is_new);
+        let nodes = row.replicas.iter().map(|replica| replica.node);
+        let copies = nodes.filter(|node| view.may_have_data(*node) && !away.contains(node));
+        let has_all_copies = copies.count() >= next.nodes.len();
         for node in targets.clone().filter_map(|id| view.nodes.get(id)) {
             // A node reports its budget right after it has joined.
             if node.history_disk == 0 && leader.bytes > 0 {
@@ -51,15 +67,18 @@ pub(crate) fn fitting(
             }
             let replicas = held.get(&node.id).copied().unwrap_or(0) + 1;
             let share = budget::disk_share_on(node, replicas);
-            if share < leader.bytes {
+            let own = (leader.bytes, row.id);
+            let other = largest.get(&node.id).filter(|_| has_all_copies);
+            let mut sizes = std::iter::once(&own).chain(other);
+            if let Some((bytes, shard)) = sizes.find(|(bytes, _)| share < *bytes) {
                 warning.get_or_insert_with(|| {
                     format!(
-                        "shard {} cannot move to {}: it has {} MiB of history, and its share there \
-                         would be {} MiB. Raise `history.disk` on that node, add a node, or retain \
-                         less",
+                        "shard {} cannot move to {}: shard {shard} has {} MiB of history, and its \
+                         share there would be {} MiB. Raise `history.disk` on that node, add a \
+                         node, or retain less",
                         row.id,
                         node.name,
-                        leader.bytes.div_ceil(1 << 20),
+                        bytes.div_ceil(1 << 20),
                         share >> 20,
                     )
                 });
@@ -68,6 +87,7 @@ pub(crate) fn fitting(
         }
         for node in targets {
             *held.entry(*node).or_default() += 1;
+            add(&mut largest, *node, row.id);
         }
         true
     });
@@ -331,16 +351,28 @@ mod tests {
         }
         let mut moves_with = |history_disk| {
             view.nodes.get_mut(&NodeId(4)).unwrap().history_disk = history_disk;
-            let (rows, warning) = fitting(&view, placement::plan(&view, &NONE), &reports);
+            let (rows, warning) = fitting(&view, placement::plan(&view, &NONE), &reports, &NONE);
             (moving(&view, &rows).len(), warning)
         };
         assert_eq!(moves_with(0), (0, None), "it has not reported yet");
         assert_eq!(moves_with(60 << 20), (6, None));
         let (moves, warning) = moves_with(25 << 20);
         assert_eq!(moves, 2);
-        let why =
-            "cannot move to new: it has 10 MiB of history, and its share there would be 8 MiB";
+        let why = "has 10 MiB of history, and its share there would be 8 MiB";
         assert!(warning.unwrap().contains(why));
+    }
+
+    #[test]
+    fn only_a_missing_copy_may_take_the_share_that_a_larger_shard_needs() {
+        let mut view = cluster(3, 8);
+        join(&mut view, "new");
+        view.nodes.get_mut(&NodeId(4)).unwrap().history_disk = 25 << 20;
+        let (mut plan, mut reports) = (placement::plan(&view, &NONE), settled(&view));
+        plan.retain(|row| row.nodes.contains(&NodeId(4)));
+        reports[plan[0].shard.0 as usize].bytes = 10 << 20;
+        let allowed = |away: &_| fitting(&view, plan.clone(), &reports, away).0.len();
+        assert_eq!(allowed(&NONE), 2);
+        assert_eq!(allowed(&BTreeSet::from([NodeId(1)])), 6);
     }
 
     #[test]

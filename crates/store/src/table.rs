@@ -1,6 +1,7 @@
 //! Reads and verifies the blocks of a complete table.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,6 +16,8 @@ use crate::listing::Listing;
 
 /// The number of bytes that [`Table::verify`] reads at a time.
 const VERIFY_CHUNK: u64 = 1 << 20;
+/// The smallest part of a file that a disk can lose.
+const SECTOR: u64 = 4 << 10;
 
 /// A table's file, which is not deleted while this exists.
 pub(crate) struct Location {
@@ -59,16 +62,27 @@ impl Table {
         self.location.cache.close(self.key);
     }
 
-    /// Copies the file to `target`, with zeros for the parts that cannot be read.
+    /// Copies the file to `target`, with zeros for bad sectors. Any other read error is returned.
     pub(crate) fn copy_to(&self, target: &dyn File) -> io::Result<()> {
-        let (all, length) = (KeyRange::default(), self.listing.length);
-        let found = self.file().and_then(|file| file.len()).unwrap_or(0);
-        for offset in (0..found.min(length)).step_by(VERIFY_CHUNK as usize) {
-            let len = VERIFY_CHUNK.min(found.min(length) - offset) as usize;
-            let bytes = self.read(offset, len, &all);
-            target.write_all_at(&bytes.unwrap_or_else(|_| vec![0; len]), offset)?;
-        }
+        let length = match self.file().and_then(|file| file.len()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            found => found?.min(self.listing.length),
+        };
+        self.copy_range(target, 0..length, VERIFY_CHUNK)?;
         target.sync()
+    }
+
+    fn copy_range(&self, target: &dyn File, range: Range<u64>, chunk: u64) -> io::Result<()> {
+        for offset in range.clone().step_by(chunk as usize) {
+            let len = chunk.min(range.end - offset);
+            match self.read(offset, len as usize, &KeyRange::default()) {
+                Ok(bytes) => target.write_all_at(&bytes, offset)?,
+                Err(error) if error.damage().is_none() => return Err(io::Error::other(error)),
+                Err(_) if len > SECTOR => self.copy_range(target, offset..offset + len, SECTOR)?,
+                Err(_) => target.write_all_at(&vec![0; len as usize], offset)?,
+            }
+        }
+        Ok(())
     }
 
     /// Reads the whole file from the disk, and compares it with its listing. This blocks.

@@ -94,6 +94,16 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
             Ok(())
         })
         .await?;
+        // The other two nodes can acknowledge the messages without the one that survives.
+        let shard = cluster.shard_of(DURABLE).await?;
+        until("the survivor to have all messages", TIMEOUT, || async {
+            let mut admin = cluster.admin(0).await?;
+            let dump = admin.dump_shard(pb::DumpShardRequest { shard }).await?;
+            let topic = dump.into_inner().message().await?;
+            ensure!(topic.is_some_and(|topic| topic.rows.len() == 5), "it lags");
+            Ok(())
+        })
+        .await?;
 
         for at in [1, 2] {
             cluster.kill(at).await?;

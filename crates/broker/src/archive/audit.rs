@@ -11,7 +11,7 @@ use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::shard::Files as _;
 use fanfare_core::topic::Body;
 use fanfare_rpc::convert::stored::tables as format;
-use fanfare_store::{Access, Merge, Record};
+use fanfare_store::{Access, Listing, Merge, Record};
 
 use super::job::{Job, STEP_BYTES};
 use super::merge::{Fate, Purpose, fate};
@@ -171,9 +171,9 @@ impl Job for Audit {
 }
 
 impl Archive {
-    /// Verifies all tables, and rewrites those that hold anything which was trimmed or deleted as of
-    /// the last checkpoint. The replaced files stay until the next one.
-    pub(crate) async fn scrub(self: &Arc<Self>) -> Result<(), Fault> {
+    /// Verifies all tables. Returns those of messages that hold anything which was trimmed or
+    /// deleted as of the last checkpoint.
+    pub(crate) async fn audit(self: &Arc<Self>) -> Result<Vec<Listing>, Fault> {
         // A merge that began before the checkpoint would keep what is to be erased.
         let audited = {
             let _turn = self.storage.merging.lock().await;
@@ -188,17 +188,27 @@ impl Archive {
         }
         let dirty = self.run(Audit::new(&audited, None), true).await?.dirty;
         self.damage.lock().retain(|(is_rows, _), _| !is_rows);
-        for old in dirty
+        let dirty = dirty
             .into_iter()
-            .filter_map(|entry| audited.covering(entry))
-        {
-            let _turn = self.storage.merging.lock().await;
-            let tables = self.tables();
-            if tables.messages.iter().any(|table| Arc::ptr_eq(table, old)) {
-                let inputs = std::slice::from_ref(old);
-                self.rewrite(&tables, inputs, Purpose::Scrub).await?;
-            }
-        }
+            .filter_map(|entry| audited.covering(entry));
+        Ok(dirty.map(|table| table.listing().clone()).collect())
+    }
+
+    /// Rewrites a table that an audit has returned, unless a merge has done that meanwhile. The
+    /// replaced file stays until the next checkpoint.
+    pub(crate) async fn erase_messages(self: &Arc<Self>, dirty: &Listing) -> Result<(), Fault> {
+        let _turn = self.storage.merging.lock().await;
+        let tables = self.tables();
+        let old = tables
+            .messages
+            .iter()
+            .find(|old| old.listing() == dirty)
+            .cloned();
+        self.rewrite(&tables, old.as_slice(), Purpose::Scrub).await
+    }
+
+    /// Merges all tables of rows, which drops the names of removed topics.
+    pub(crate) async fn erase_rows(self: &Arc<Self>) -> Result<(), Fault> {
         let _turn = self.storage.merging.lock().await;
         let tables = self.tables();
         self.rewrite(&tables, &tables.rows, Purpose::Scrub).await

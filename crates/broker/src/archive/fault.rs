@@ -29,7 +29,7 @@ pub(crate) enum Fault {
 pub(crate) struct Damage {
     pub(crate) kind: Kind,
     /// An entry that the table covers.
-    pub(super) entry: u64,
+    pub(crate) entry: u64,
     /// The keys that cannot be read, or `None` if a record is missing from intact blocks.
     pub(super) keys: Option<Box<KeyRange>>,
     /// A description that names the file.

@@ -1,6 +1,7 @@
 //! Scrubs a node: verifies all files of its replicas, and erases from them and from the log what is
 //! deleted or trimmed (C37).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(3_600);
 /// How often a scrub tries a step that waits for others, and the pause in between.
 const ATTEMPTS: (u32, Duration) = (60, Duration::from_millis(250));
+/// A scrub writes a checkpoint, which frees the files that it has replaced, once they are this large.
+const MAX_REPLACED_BYTES: u64 = 64 << 20;
 
 /// Scrubs the node whenever the last scrub of one of its replicas is `history.scrub_every` ago.
 pub(crate) async fn scrub_when_due(shared: Arc<Shared>) {
@@ -144,14 +147,32 @@ async fn purge(local: &LocalReplica, index: u64) -> Result<(), Fault> {
         .ok_or_else(why)
 }
 
+/// Verifies the files of a replica, and rewrites those that hold anything trimmed or deleted.
+async fn verify_and_erase(local: &LocalReplica) -> Result<(), Fault> {
+    let (archive, mut replaced) = (&local.replica.archive, 0);
+    for table in archive.audit().await? {
+        archive.erase_messages(&table).await?;
+        replaced += table.length;
+        if replaced >= MAX_REPLACED_BYTES {
+            checkpoint(local).await?;
+            replaced = 0;
+        }
+    }
+    archive.erase_rows().await
+}
+
 /// Scrubs the files of a replica, and records `began_ms` as the date of that.
 async fn scrub_files(local: &LocalReplica, began_ms: Option<u64>) -> Result<(), Fault> {
     let archive = &local.replica.archive;
+    let mut healed = BTreeSet::new();
     loop {
-        match archive.scrub().await {
+        match verify_and_erase(local).await {
             Ok(()) => break,
-            Err(fault @ Fault::Damaged(_)) => {
-                if archive.has_damaged_rows() || others(local).is_empty() {
+            Err(Fault::Damaged(damage)) => {
+                // If a record is missing on every replica, healing succeeds without restoring it.
+                let is_back = !healed.insert(damage.entry);
+                let fault = Fault::Damaged(damage);
+                if is_back || archive.has_damaged_rows() || others(local).is_empty() {
                     return Err(fault);
                 }
                 // The other replicas may first have to write their buffers.

@@ -26,17 +26,23 @@ pub(crate) async fn run(lead: Arc<Leadership>) {
         let mut walked_at = lead.clock.now();
         loop {
             lead.clock.sleep(CHECK_INTERVAL).await;
-            let (rules, topics, settled) = {
+            let (rules, topics, settled, forgets) = {
                 let shard = lead.replica.read();
                 let Some(paging) = shard.paging() else {
                     continue;
                 };
                 let settled = paging.earlier_rules.last().map(|rules| rules.entry);
-                (shard.rules_version(), paging.topics, settled)
+                (
+                    shard.rules_version(),
+                    paging.topics,
+                    settled,
+                    shard.may_forget(),
+                )
             };
             let pause = PAUSE_PER_ROW.saturating_mul(topics.try_into().unwrap_or(u32::MAX));
             let has_rested = lead.clock.now() >= walked_at + pause.max(Duration::from_secs(1));
-            let may_forget = has_rested && (version != Some(rules) || lead.running_ms() >= due_ms);
+            let may_forget =
+                forgets && has_rested && (version != Some(rules) || lead.running_ms() >= due_ms);
             if !(may_forget || settled.is_some()) || !lead.serves() || !lead.has_room() {
                 continue;
             }
@@ -65,9 +71,12 @@ async fn walk(lead: &Leadership, settled: Option<u64>) -> Result<u64, Fault> {
             .replica
             .scan(None, after.as_ref(), |shard, name, topic| {
                 let review = shard.review(name, topic);
-                let later = review.forget_at.filter(|at| *at > now_ms);
-                next_ms = next_ms.min(later.unwrap_or(u64::MAX));
-                if review.is_unsettled || review.forget_at != later {
+                let forget_at = review.forget_at.unwrap_or(u64::MAX);
+                let is_due = forget_at <= now_ms && shard.may_forget();
+                if !is_due {
+                    next_ms = next_ms.min(forget_at);
+                }
+                if review.is_unsettled || is_due {
                     names.push(name.clone());
                 }
             });

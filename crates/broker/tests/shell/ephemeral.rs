@@ -104,6 +104,8 @@ async fn admin_commands_see_the_stream_of_an_ephemeral_topic() {
         limit,
     };
     assert_eq!(topics(list(None, 10)).await.unwrap(), seen);
+    // The shard's first files do not hide the topics that have no row.
+    assert_eq!(world.nodes[&N1].broker.scrub().await, []);
     assert_eq!(topics(list(None, 1)).await.unwrap(), seen[..1]);
     assert_eq!(
         topics(list(Some("live.made"), 10)).await.unwrap(),

@@ -80,8 +80,8 @@ pub enum Command {
     /// disks.
     Repair,
     /// Stores the effect of earlier rules in these rows, and forgets the topics that are due. The
-    /// rules that were replaced up to entry `settled` are then dropped. This and the following
-    /// commands require feature level 9.
+    /// earlier rules are then dropped, unless some were replaced after entry `settled`. This and the
+    /// following commands require feature level 9.
     Sweep {
         topics: Vec<TopicName>,
         settled: u64,

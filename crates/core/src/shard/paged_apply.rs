@@ -20,6 +20,9 @@ use crate::position::{Epoch, Offset, Position};
 use crate::rule::{Class, RuleTable, Rules};
 use crate::topic::Topic;
 
+/// The number of traces in a cluster up to which unused topics are always forgotten.
+const USUAL_TRACES: u32 = 100_000;
+
 impl Shard {
     /// Turns all topics into paged ones, if the feature level has just begun to ask for that.
     pub(super) fn start_paging(&mut self, entry: u64) {
@@ -130,8 +133,15 @@ impl Shard {
         for name in names {
             self.settle_row(name, step);
         }
-        if let Some(paging) = &mut self.row.paging {
-            paging.earlier_rules.retain(|rules| rules.entry > settled);
+        // The walk has skipped the rows for which all earlier rules together change nothing, so
+        // they can only be dropped together.
+        if let Some(paging) = &mut self.row.paging
+            && paging
+                .earlier_rules
+                .iter()
+                .all(|rules| rules.entry <= settled)
+        {
+            paging.earlier_rules.clear();
         }
     }
 
@@ -143,9 +153,17 @@ impl Shard {
         });
         let empty = self.topics.get(name).filter(|_| is_empty == Some(true));
         let forget_at = empty.and_then(|topic| self.row.review(name, topic).forget_at);
-        if forget_at.is_some_and(|at| at <= self.row.running_ms) {
+        if forget_at.is_some_and(|at| at <= self.row.running_ms) && self.may_forget() {
             self.forget(name, step);
         }
+    }
+
+    /// Returns true if unused topics are forgotten now. A trace needs memory and a row does not, so
+    /// beyond a few traces that happens only if the shard is short of topics or of disk space.
+    pub fn may_forget(&self) -> bool {
+        self.traces.len() < (USUAL_TRACES / self.shards.max(1)) as usize
+            || self.topic_count() > self.max_topics() / 2
+            || self.paging().is_some_and(|paging| paging.floor > 0)
     }
 
     /// Applies [`Command::Shrink`](super::Command::Shrink).

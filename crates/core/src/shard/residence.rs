@@ -97,6 +97,16 @@ impl Shard {
         }
     }
 
+    /// Makes these topics stay loaded when the shard gets its first files. Until then, a topic
+    /// without a row counts as loaded although nothing records that.
+    pub fn keep_loaded<'a>(&mut self, names: impl Iterator<Item = &'a TopicName>) {
+        if self.is_paged() && self.residence.written.is_none() {
+            for name in names.filter(|name| !self.topics.contains_key(*name)) {
+                self.residence.absent.entry(name.clone()).or_default();
+            }
+        }
+    }
+
     fn topic_of(&self, row: Row) -> Topic {
         let mut topic = row.into_topic();
         self.row.adopt_repair(&mut topic);
@@ -111,7 +121,7 @@ impl Shard {
         };
         // Waiting for a quarter more keeps the cost of passing over pinned rows low.
         let pinned = self.residence.pinned;
-        if self.residence.written.is_none() || unchanged(self) <= max_rows + pinned + pinned / 4 {
+        if !self.is_paged() || unchanged(self) <= max_rows + pinned + pinned / 4 {
             return;
         }
         (self.topics).retain(|name, topic| is_changed(topic) || is_pinned(name));

@@ -140,3 +140,14 @@ fn files_that_are_not_tables_are_left_alone() {
     open(&disk, &[]);
     assert_eq!(paths(&*disk).len(), 4);
 }
+
+#[test]
+fn a_temporary_read_error_fails_an_import_instead_of_damaging_the_copy() {
+    let faults = Faults::default();
+    let disk: Arc<dyn Disk> = Arc::new(FaultyDisk::new(new_disk(), faults.clone()));
+    let table = try_write(&open(&disk, &[]).0, Kind::Rows, &numbered(5, 6, 100)).unwrap();
+    let (target, _) = open(&new_disk(), &[]);
+    faults.fail(Operation::Read, 1, io::ErrorKind::TimedOut);
+    assert!(target.import(&table).is_err());
+    target.import(&table).unwrap().verify().unwrap();
+}

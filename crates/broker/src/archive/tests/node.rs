@@ -122,9 +122,17 @@ impl Node {
     }
 
     pub(super) async fn apply_at(&mut self, index: usize, entry: &Entry) -> Outcome {
+        self.prepare(entry).await;
+        self.apply_prepared(index, entry)
+    }
+
+    pub(super) async fn prepare(&mut self, entry: &Entry) {
         if let Some(work) = self.machine.prepare(entry) {
             work.await.unwrap();
         }
+    }
+
+    pub(super) fn apply_prepared(&mut self, index: usize, entry: &Entry) -> Outcome {
         let at = LogPosition {
             term: Term(1),
             index: index as u64,
@@ -161,7 +169,10 @@ impl Node {
     pub(super) async fn scrub(&mut self) {
         self.frozen = None;
         self.checkpoint();
-        self.archive().scrub().await.unwrap();
+        for table in self.archive().audit().await.unwrap() {
+            self.archive().erase_messages(&table).await.unwrap();
+        }
+        self.archive().erase_rows().await.unwrap();
         self.checkpoint();
         assert!(self.archive().collect_garbage().await.unwrap());
     }

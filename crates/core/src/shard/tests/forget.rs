@@ -11,28 +11,29 @@ fn after(ms: u64) -> PatternRules {
 
 #[test]
 fn one_topic_per_user_does_not_fill_the_cluster_permanently() {
-    let mut world = World::in_memory();
-    // The limit is two topics per shard, plus an eighth.
-    world.apply(Command::SetRules(at_most(2 * u64::from(SHARDS))));
-    world.later(1);
-    for user in ["user.1", "user.2", "user.3"] {
-        world.publish(user);
+    for mut world in [World::in_memory(), World::new()] {
+        // The limit is two topics per shard, plus an eighth.
+        world.apply(Command::SetRules(at_most(2 * u64::from(SHARDS))));
+        world.later(1);
+        for user in ["user.1", "user.2", "user.3"] {
+            world.publish(user);
+        }
+        let full = refused(Code::LimitExceeded);
+        assert_eq!(world.place(draft("user.4", "hi")), full);
+        world.idle(7 * DAY - 1);
+        assert_eq!(world.place(draft("user.4", "hi")), full, "not yet");
+        world.idle(1);
+        assert_eq!(
+            (world.shard.topic_count(), world.shard.trace_count()),
+            (0, 3)
+        );
+        assert_eq!(world.publish("user.4"), pos(104, 1));
+        // A topic that existed before is never refused.
+        world.publish("user.5");
+        world.publish("user.6");
+        assert_eq!(world.place(draft("user.7", "hi")), full);
+        assert_eq!(world.publish("user.2"), pos(102, 2));
     }
-    let full = refused(Code::LimitExceeded);
-    assert_eq!(world.place(draft("user.4", "hi")), full);
-    world.idle(7 * DAY - 1);
-    assert_eq!(world.place(draft("user.4", "hi")), full, "not yet");
-    world.idle(1);
-    assert_eq!(
-        (world.shard.topic_count(), world.shard.trace_count()),
-        (0, 3)
-    );
-    assert_eq!(world.publish("user.4"), pos(104, 1));
-    // A topic that existed before is never refused.
-    world.publish("user.5");
-    world.publish("user.6");
-    assert_eq!(world.place(draft("user.7", "hi")), full);
-    assert_eq!(world.publish("user.2"), pos(102, 2));
 }
 
 #[test]
@@ -69,35 +70,36 @@ fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
 
 #[test]
 fn topics_that_must_be_kept_are_not_forgotten() {
-    let mut world = World::in_memory();
-    let (day, known) = (retain_age(86_400), dedup_age(86_400));
-    let hour = Some(Duration::from_secs(3_600));
-    let mut rules = table(1);
-    assert!(rules.put(">".parse().unwrap(), after(HOUR)));
-    assert!(rules.put("held".parse().unwrap(), PatternRules::new(day, hour)));
-    assert!(rules.put("keyed".parse().unwrap(), PatternRules::new(known, hour)));
-    assert!(rules.put("rare".parse().unwrap(), after(30 * DAY)));
-    world.apply(Command::SetRules(rules));
-    world.create("own", retain(5)).unwrap();
-    world.create("ticker", ephemeral()).unwrap();
-    world.create("plain", RuleLayer::default()).unwrap();
-    for topic in ["held", "rare", "busy", "idle"] {
-        world.publish(topic);
+    for mut world in [World::in_memory(), World::new()] {
+        let (day, known) = (retain_age(86_400), dedup_age(86_400));
+        let hour = Some(Duration::from_secs(3_600));
+        let mut rules = table(1);
+        assert!(rules.put(">".parse().unwrap(), after(HOUR)));
+        assert!(rules.put("held".parse().unwrap(), PatternRules::new(day, hour)));
+        assert!(rules.put("keyed".parse().unwrap(), PatternRules::new(known, hour)));
+        assert!(rules.put("rare".parse().unwrap(), after(30 * DAY)));
+        world.apply(Command::SetRules(rules));
+        world.create("own", retain(5)).unwrap();
+        world.create("ticker", ephemeral()).unwrap();
+        world.create("plain", RuleLayer::default()).unwrap();
+        for topic in ["held", "rare", "busy", "idle"] {
+            world.publish(topic);
+        }
+        world.place(keyed("keyed", "hi", "k"));
+        world.idle(HOUR - 1);
+        world.publish("busy");
+        world.idle(HOUR / 2);
+        let here = |world: &World| {
+            let rows = world.shard.list(None, None, 10);
+            let names = rows.iter().map(|row| row.name.to_string());
+            names.collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(here(&world), "busy held keyed own rare ticker");
+        world.idle(DAY);
+        assert_eq!(here(&world), "own rare ticker");
+        let shown = |topic: &str| world.shard.get(&name(topic)).unwrap().forget_after;
+        assert_eq!((shown("idle"), shown("own")), (hour, None));
     }
-    world.place(keyed("keyed", "hi", "k"));
-    world.idle(HOUR - 1);
-    world.publish("busy");
-    world.idle(HOUR / 2);
-    let here = |world: &World| {
-        let rows = world.shard.list(None, None, 10);
-        let names = rows.iter().map(|row| row.name.to_string());
-        names.collect::<Vec<_>>().join(" ")
-    };
-    assert_eq!(here(&world), "busy held keyed own rare ticker");
-    world.idle(DAY);
-    assert_eq!(here(&world), "own rare ticker");
-    let shown = |topic: &str| world.shard.get(&name(topic)).unwrap().forget_after;
-    assert_eq!((shown("idle"), shown("own")), (hour, None));
 }
 
 #[test]
@@ -112,36 +114,38 @@ fn no_topic_is_forgotten_if_creation_is_explicit() {
 
 #[test]
 fn a_key_is_still_deduplicated_after_its_topic_was_forgotten() {
-    let mut world = World::in_memory();
-    world.rules(">", after(1_000));
-    world.store(keyed("news", "a", "k"));
-    world.idle(2 * HOUR);
-    assert_eq!(world.shard.topic_count(), 0);
-    world.rules("news", dedup_age(86_400));
-    // The key was remembered for two minutes, and was first sent before the last message.
-    let again = aged(2 * HOUR, keyed("news", "a", "k"));
-    assert_eq!(world.place(again), refused(Code::IdempotencyExpired));
-    let other = aged(HOUR, keyed("news", "b", "k2"));
-    assert_eq!(world.store(other), pos(101, 2));
+    for mut world in [World::in_memory(), World::new()] {
+        world.rules(">", after(1_000));
+        world.store(keyed("news", "a", "k"));
+        world.idle(2 * HOUR);
+        assert_eq!(world.shard.topic_count(), 0);
+        world.rules("news", dedup_age(86_400));
+        // The key was remembered for two minutes, and was first sent before the last message.
+        let again = aged(2 * HOUR, keyed("news", "a", "k"));
+        assert_eq!(world.place(again), refused(Code::IdempotencyExpired));
+        let other = aged(HOUR, keyed("news", "b", "k2"));
+        assert_eq!(world.store(other), pos(101, 2));
+    }
 }
 
 #[test]
 fn a_forgotten_topic_can_be_ended_and_created_like_any_other() {
-    let mut world = World::in_memory();
-    for topic in ["news", "chat", "live"] {
-        world.publish(topic);
+    for mut world in [World::in_memory(), World::new()] {
+        for topic in ["news", "chat", "live"] {
+            world.publish(topic);
+        }
+        world.idle(8 * DAY);
+        assert_eq!(world.delete("news"), Ok(Epoch(104)));
+        let gap = world.gap("news", pos(101, 1));
+        assert_eq!(gap.reason, GapReason::EpochChanged);
+        // Its stream continues under the new rules.
+        let made = world.create("chat", retain(5)).unwrap();
+        assert_eq!((made.head, made.rules.retain_count), (pos(102, 1), 5));
+        assert_eq!(world.publish("chat"), pos(102, 2));
+        world.create("live", ephemeral()).unwrap();
+        assert_eq!(world.shard.class_of(&name("live")), Class::Ephemeral);
+        assert_eq!(world.shard.trace_count(), 0);
     }
-    world.idle(8 * DAY);
-    assert_eq!(world.delete("news"), Ok(Epoch(104)));
-    let gap = world.gap("news", pos(101, 1));
-    assert_eq!(gap.reason, GapReason::EpochChanged);
-    // Its stream continues under the new rules.
-    let made = world.create("chat", retain(5)).unwrap();
-    assert_eq!((made.head, made.rules.retain_count), (pos(102, 1), 5));
-    assert_eq!(world.publish("chat"), pos(102, 2));
-    world.create("live", ephemeral()).unwrap();
-    assert_eq!(world.shard.class_of(&name("live")), Class::Ephemeral);
-    assert_eq!(world.shard.trace_count(), 0);
 }
 
 #[test]
@@ -207,4 +211,19 @@ fn an_accepted_loss_discards_the_positions_of_forgotten_topics() {
     world.apply(Command::Repair);
     assert_eq!(world.gap("news", read).reason, GapReason::DataLoss);
     assert!(world.publish("news").epoch > read.epoch);
+}
+
+#[test]
+fn many_unused_topics_keep_their_rows_on_disk_until_the_shard_needs_room() {
+    for pressure in [Command::Floor(1), Command::SetRules(at_most(1))] {
+        let mut world = World::new();
+        for n in 0..6_300 {
+            world.publish(&format!("user.{n}"));
+        }
+        world.idle(8 * DAY);
+        assert_eq!(world.shard.trace_count(), 6_250);
+        world.apply(pressure);
+        world.idle(1);
+        assert!(world.shard.topic_count() <= 1);
+    }
 }

@@ -168,6 +168,10 @@ impl World {
         while self.shard.needs_tick(self.now) {
             self.apply(Command::Tick);
         }
+        if self.shard.is_paged() {
+            let topics = self.shard.topics.keys().cloned().collect();
+            self.apply(Command::Sweep { topics, settled: 0 });
+        }
     }
 
     pub(crate) fn blocks(&self) -> Vec<Block> {
