@@ -8,7 +8,6 @@ use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::level::ON_DISK;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Position};
-use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{RuleChange, Toll};
 use fanfare_protocol::json::Received;
@@ -45,14 +44,15 @@ pub struct Admin {
     pub(crate) unresponsive: Mutex<BTreeSet<NodeId>>,
 }
 
-/// Replaces the error for an unknown call with one that says what to do.
-fn explain_older_node(error: CallError) -> CallError {
-    let CallError::Other(_) = error else {
-        return error;
-    };
-    let why = "the node does not know `retain_last` and `max_payload`: install the new version on \
-               every node, and run `fanfare cluster upgrade`";
-    CallError::Refused(Refusal::new(Code::InvalidArgument, why))
+/// Turns an older node's response to an unknown call into the refusal `unsupported`. It would
+/// otherwise look like a lost response, which callers retry.
+fn explain_older_node(error: AdminError) -> AdminError {
+    match &error {
+        AdminError::NoAnswer(why) if why.starts_with(UNIMPLEMENTED) => {
+            AdminError::Refused(ServerError::too_old().into())
+        }
+        AdminError::NoAnswer(_) | AdminError::Refused(_) | AdminError::Unreachable(_) => error,
+    }
 }
 
 /// A callback that runs before each wait for nodes that are starting.
@@ -196,12 +196,7 @@ impl Admin {
             client.delete_messages(topic, positions, announce).await
         })
         .await
-        .map_err(|error| match error {
-            AdminError::NoAnswer(why) if why.starts_with(UNIMPLEMENTED) => {
-                AdminError::Refused(ServerError::without_deletion().into())
-            }
-            error => error,
-        })
+        .map_err(explain_older_node)
     }
 
     /// Changes a topic's own rules. With `whole`, `rules` replaces all of them. Otherwise those
@@ -220,6 +215,7 @@ impl Admin {
     pub async fn weigh_rules(&self, change: &RuleChange) -> Result<Toll, AdminError> {
         self.call_with_retries(async |client| client.weigh_rules(change.clone()).await)
             .await
+            .map_err(explain_older_node)
     }
 
     /// Sets the rules for all topics that match a pattern.
@@ -237,11 +233,12 @@ impl Admin {
             // An older node would ignore the rules that it does not know, and report success. It
             // also lacks the call for the defaults.
             if rules.level() >= ON_DISK {
-                client.defaults().await.map_err(explain_older_node)?;
+                client.defaults().await?;
             }
             client.put_rule(of, rules.clone()).await
         })
         .await
+        .map_err(explain_older_node)
     }
 
     /// Deletes the rules of a pattern.
@@ -266,6 +263,7 @@ impl Admin {
     pub async fn defaults(&self) -> Result<Rules, AdminError> {
         self.call_with_retries(async |client| client.defaults().await)
             .await
+            .map_err(explain_older_node)
     }
 
     /// Changes those defaults that are set in `rules`, also for existing topics, and returns all of
@@ -273,12 +271,14 @@ impl Admin {
     pub async fn set_defaults(&self, rules: &RuleLayer) -> Result<Rules, AdminError> {
         self.call_with_retries(async |client| client.set_defaults(rules.clone()).await)
             .await
+            .map_err(explain_older_node)
     }
 
     /// Returns how [`set_defaults`](Self::set_defaults) would affect existing topics.
     pub async fn weigh_defaults(&self, rules: &RuleLayer) -> Result<Toll, AdminError> {
         self.call_with_retries(async |client| client.weigh_defaults(rules.clone()).await)
             .await
+            .map_err(explain_older_node)
     }
 
     /// Returns one node's view of the cluster.

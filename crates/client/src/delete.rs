@@ -92,7 +92,7 @@ async fn delete(requester: &Requester, target: &Target) -> Result<(), Error> {
         let response = send(requester, is_grpc, address, token, target).await;
         match &response {
             Err(ending) if ending.is_unknown_request() => {
-                return Err(ServerError::without_deletion().into());
+                return Err(ServerError::too_old().into());
             }
             Err(Ending::NotConnected(_)) => may_be_done.store(earlier, Ordering::Relaxed),
             Ok(()) | Err(Ending::Cut(_) | Ending::Told(_)) => {}

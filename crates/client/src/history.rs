@@ -17,6 +17,7 @@ use crate::http::Http;
 use crate::item::Delivery;
 use crate::progress::wall_ms;
 use crate::requester::Requester;
+use crate::server_error::ServerError;
 use crate::transport::malformed;
 
 /// Messages of a topic's history, returned by [`Client::history`](crate::Client::history).
@@ -82,7 +83,11 @@ impl ReadHistory {
         }
         let attempt = |address, token: Option<String>| async move {
             let mut http = Http::new(requester.machine.clone(), address);
-            let body = http.get(url, token.as_deref()).await?;
+            let response = http.get(url, token.as_deref()).await;
+            let body = response.map_err(|ending| match ending.is_unknown_request() {
+                true => ServerError::too_old().into(),
+                false => ending,
+            })?;
             HistoryBody::read(&body).map_err(malformed)
         };
         let body = requester.request_with_retries(&query.topic, edges, attempt);

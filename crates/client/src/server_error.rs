@@ -104,10 +104,10 @@ impl ServerError {
         Self::local(UNSUPPORTED, detail)
     }
 
-    /// Returns the error that replaces an older node's response to a deletion.
-    pub(crate) fn without_deletion() -> Self {
+    /// Returns the error that replaces an older node's response to a request that it does not know.
+    pub(crate) fn too_old() -> Self {
         let detail =
-            "this node cannot delete: upgrade all nodes, then run `fanfare cluster upgrade`";
+            "the node is too old for this: upgrade all nodes, then run `fanfare cluster upgrade`";
         Self::local(UNSUPPORTED, detail)
     }
 

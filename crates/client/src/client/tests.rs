@@ -1,5 +1,6 @@
 //! Tests of the client against fake nodes, none of which supports WebSockets.
 
+mod history;
 mod holes;
 mod logout;
 mod recovery;
