@@ -100,7 +100,8 @@ async fn delete(requester: &Requester, target: &Target) -> Result<(), Error> {
         response
     };
     let addresses = requester.endpoints.addresses(is_grpc);
-    let result = requester.request_with_retries(topic, addresses, attempt);
+    let login = Some(requester.tokens.login());
+    let result = requester.request_as(login, topic, addresses, attempt);
     match result.await {
         // `Unreachable` promises that nothing was sent.
         Err(Error::Unreachable(why)) if may_be_done.load(Ordering::Relaxed) => {

@@ -11,7 +11,7 @@ use crate::endpoint::{Address, Endpoints};
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::reconnect::{Next, ReconnectPolicy, wait_before};
-use crate::server_error::Ending;
+use crate::server_error::{Ending, ServerError};
 use crate::tokens::{Need, Store};
 
 /// The timeout for one attempt.
@@ -30,6 +30,18 @@ impl Requester {
     /// `addresses`, and the value of the `authorization` header.
     pub(crate) async fn request_with_retries<T, F: Future<Output = Result<T, Ending>>>(
         &self,
+        topic: &TopicName,
+        addresses: &[Address],
+        attempt: impl Fn(Address, Option<String>) -> F,
+    ) -> Result<T, Error> {
+        self.request_as(None, topic, addresses, attempt).await
+    }
+
+    /// Like [`request_with_retries`](Self::request_with_retries). With a `login`, the request is a
+    /// change that belongs to that user, so it is never sent after their logout (B23).
+    pub(crate) async fn request_as<T, F: Future<Output = Result<T, Ending>>>(
+        &self,
+        login: Option<u64>,
         topic: &TopicName,
         addresses: &[Address],
         attempt: impl Fn(Address, Option<String>) -> F,
@@ -58,6 +70,9 @@ impl Requester {
                     return Err(self.tokens.why_missing(denial).into());
                 }
             };
+            if login.is_some_and(|login| login != token.login) {
+                return Err(Error::Refused(ServerError::logged_out().into()));
+            }
             let header = token.header();
             credential.on_connect(token);
             let attempt_deadline = machine
@@ -69,7 +84,8 @@ impl Requester {
                 response = attempt(address.clone(), header) => match response {
                     // The response is for a user who has logged out, so repeat the request for the
                     // current user.
-                    Ok(_) if credential.has_logged_out() || self.tokens.ended().is_some() => continue,
+                    Ok(_) if login.is_none()
+                        && (credential.has_logged_out() || self.tokens.ended().is_some()) => continue,
                     Ok(response) => {
                         credential.on_accepted();
                         return Ok(response);

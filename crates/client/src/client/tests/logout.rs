@@ -150,3 +150,30 @@ async fn waiting_messages_and_open_streams_fail_at_logout() {
     assert_error(&error, "signed_out", Outcome::NotPlaced);
     assert_eq!(writer.end("done").await.unwrap_err().code(), "signed_out");
 }
+
+#[tokio::test]
+async fn a_deletion_is_not_sent_again_for_the_next_user() {
+    let cases = [
+        (200, r#"{"deleted":true}"#.to_owned(), None),
+        (503, problem("no_quorum", "retry_later"), Some("signed_out")),
+    ];
+    for (status, body, code) in cases {
+        let (requested, release) = (CancellationToken::new(), CancellationToken::new());
+        let (on_request, released) = (requested.clone(), release.clone());
+        let edge = FakeEdge::start(move |_| {
+            on_request.cancel();
+            held_back(respond(status, &body), released.clone())
+        })
+        .await;
+        let app = App::of_anna(&edge);
+        let switch = async {
+            requested.cancelled().await;
+            app.switch_to("").await;
+            app.switch_to("ben").await;
+            release.cancel();
+        };
+        let (deleted, ()) = tokio::join!(app.client.delete_topic("news"), switch);
+        assert_eq!(deleted.as_ref().err().map(Error::code), code);
+        assert_eq!(edge.uris().len(), 1);
+    }
+}
