@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::http::Http;
 use crate::requester::Requester;
 use crate::server_error::{Ending, ServerError};
+use crate::transport::malformed;
 
 /// A builder for a deletion, returned by [`Client::delete_message`](crate::Client::delete_message).
 /// Await it to delete the message.
@@ -137,5 +138,11 @@ async fn send(
         Target::Topic(query) => query.url(),
     };
     let mut http = Http::new(requester.machine.clone(), address);
-    http.delete(&url, token.as_deref()).await
+    let body = http.delete(&url, token.as_deref()).await?;
+    // A proxy may respond with 200 too, for example with its login page.
+    let body: serde_json::Value = serde_json::from_slice(&body).map_err(malformed)?;
+    match body["deleted"].as_bool() {
+        Some(true) => Ok(()),
+        Some(false) | None => Err(malformed("the response does not confirm the deletion")),
+    }
 }

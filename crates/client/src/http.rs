@@ -117,10 +117,14 @@ impl Http {
         self.fetch(request.map_err(not_connected)?).await
     }
 
-    /// Sends a `DELETE`, and returns an error unless it succeeds.
-    pub(crate) async fn delete(&mut self, path: &[u8], header: Option<&str>) -> Result<(), Ending> {
+    /// Sends a `DELETE`, and returns the body of a successful response.
+    pub(crate) async fn delete(
+        &mut self,
+        path: &[u8],
+        header: Option<&str>,
+    ) -> Result<Bytes, Ending> {
         let request = authorized(Request::delete(path), header)?.body(Full::default());
-        self.fetch(request.map_err(not_connected)?).await.map(drop)
+        self.fetch(request.map_err(not_connected)?).await
     }
 
     /// Sends a request, and returns the streaming body if the status is 200.

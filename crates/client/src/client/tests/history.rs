@@ -52,3 +52,12 @@ async fn history_is_unsupported_on_an_older_node() {
     let error = client(&[&older]).history("news").await.unwrap_err();
     assert_eq!(error.code(), "unsupported");
 }
+
+#[tokio::test]
+async fn a_page_from_a_proxy_does_not_count_as_a_deletion() {
+    for body in ["<h1>Sign in</h1>", "{}"] {
+        let proxy = FakeEdge::start(move |_| respond(200, body)).await;
+        let error = client(&[&proxy]).delete_topic("news").await.unwrap_err();
+        assert_eq!(error.code(), "outcome_unknown");
+    }
+}
