@@ -83,13 +83,15 @@ impl Progress {
         self.wanted.contains_key(topic)
     }
 
-    /// Returns whether to deliver an item: every gap, and each message above the highest processed
-    /// position.
+    /// Returns whether to deliver an item: each message above the highest processed position, and
+    /// every gap. The gap of a deleted message counts as that message, so it is not repeated.
     pub fn is_new(&self, item: &Received) -> bool {
+        let is_above = |topic: &TopicName, at: Position| {
+            self.highest(topic).is_none_or(|highest| at > highest)
+        };
         match item {
-            Received::Message(received) => self
-                .highest(&received.topic)
-                .is_none_or(|highest| received.message.position > highest),
+            Received::Message(received) => is_above(&received.topic, received.message.position),
+            Received::Gap(gap) if gap.reason.is_deleted() => is_above(&gap.topic, gap.to),
             Received::Gap(_) => true,
             Received::Other(_) => false,
         }
@@ -361,6 +363,20 @@ mod tests {
         assert!(take(&mut progress, &message("news", 7, 42)));
         progress.on_attached(&news, Position::new(7, 40));
         assert_eq!(progress.highest(&news), Some(Position::new(7, 42)));
+    }
+
+    #[test]
+    fn each_deleted_message_is_reported_once() {
+        let mut progress = Progress::default();
+        assert!(take(&mut progress, &message("news", 7, 1)));
+        let gaps = [
+            ("7-0", "7-1"),
+            ("7-1", "7-2"),
+            ("7-1", "7-2"),
+            ("7-2", "7-3"),
+        ];
+        let taken = gaps.map(|(from, to)| take(&mut progress, &gap("news", "deleted", from, to)));
+        assert_eq!(taken, [false, true, false, true]);
     }
 
     #[test]
