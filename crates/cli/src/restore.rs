@@ -1,10 +1,12 @@
 //! `fanfare restore`: publishes the output of `fanfare backup` or `fanfare sub --json`, skipping
 //! messages that already exist.
 
+mod batch;
+mod lookup;
 mod report;
 mod topic_state;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +17,7 @@ use fanfare_client::{
     ReceivedMessage, RuleChange, RuleLayer, TopicName, TopicPattern,
 };
 use fanfare_core::rule::RuleTable;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
 use tokio::io::AsyncRead;
 
@@ -25,8 +28,9 @@ use crate::failure::{Failure, is_refusal, or_usage_error};
 use crate::progress::Progress;
 use crate::text::Lines;
 use crate::{backup, connection, output, token, topic};
+use batch::Batch;
 use report::{Report, Row};
-use topic_state::{Decision, TopicState};
+use topic_state::Decision;
 
 /// Maximum number of unacknowledged messages.
 const MAX_PENDING: usize = 256;
@@ -34,8 +38,10 @@ const MAX_PENDING: usize = 256;
 const MAX_PENDING_LARGE: usize = 4;
 /// Interval between notes about a stall.
 const STALL_NOTE_INTERVAL: Duration = Duration::from_secs(5);
-/// Number of messages at each end of a topic that are compared with the backup.
-const COMPARED_MESSAGES: u32 = 100;
+/// How many topics are created or looked up at once. A lookup holds a page of about 1 MiB at most.
+const CONCURRENT_TOPICS: usize = 32;
+/// How long a batch waits for more lines, so that slow input is still restored as it arrives.
+const BATCH_DELAY: Duration = Duration::from_millis(50);
 /// When this many topics, or fingerprints of their messages, are in memory, those topics are
 /// reported and forgotten. A backup has each topic in one piece, and the output of `fanfare sub`
 /// mixes far fewer.
@@ -71,6 +77,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             fingerprints: 0,
             messages: 0,
             report: Report::default(),
+            batch: Batch::default(),
             pending: VecDeque::new(),
         };
         let read = if args.file == "-" {
@@ -79,6 +86,8 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             let file = or_usage_error(&args.file, tokio::fs::File::open(&args.file).await)?;
             run.read(Lines::text(file)).await
         };
+        // The lines before an unreadable one are restored too.
+        let read = read.and(run.flush().await);
         if read.is_err() {
             // After a read error, wait only for the messages in flight, not for the end of an
             // outage.
@@ -114,14 +123,30 @@ struct Run<'a> {
     messages: u64,
     report: Report,
     progress: Progress,
+    batch: Batch,
     pending: VecDeque<(TopicName, Pending)>,
 }
 
 impl Run<'_> {
     async fn read(&mut self, mut lines: Lines<impl AsyncRead + Unpin>) -> Result<(), Failure> {
         let mut number = 0;
+        let clock = self.client.clock.clone();
+        let mut due = Duration::ZERO;
         loop {
-            let Some(line) = or_usage_error(&self.args.file, lines.next().await)? else {
+            if self.batch.is_full() {
+                self.flush().await?;
+            }
+            if self.batch.is_empty() {
+                due = clock.now().saturating_add(BATCH_DELAY);
+            }
+            let line = tokio::select! { biased;
+                line = lines.next() => line,
+                () = clock.sleep_until(due), if !self.batch.is_empty() => {
+                    self.flush().await?;
+                    continue;
+                }
+            };
+            let Some(line) = or_usage_error(&self.args.file, line)? else {
                 return Ok(());
             };
             number += 1;
@@ -136,7 +161,7 @@ impl Run<'_> {
             let read = Received::read(&text);
             let read = read.map_err(|e| Failure::Usage(unreadable(number, &line, &e)))?;
             match read {
-                Received::Message(message) => self.message(message).await?,
+                Received::Message(message) => self.add_message(message, line.len()),
                 Received::Gap(gap) if gap.reason.is_deleted() => {
                     if self.is_wanted(&gap.topic) {
                         self.report.deleted += gap.missed.unwrap_or(1);
@@ -169,6 +194,10 @@ impl Run<'_> {
     /// Existing rules are kept, because they may have been changed on purpose.
     async fn rules(&mut self, kind: &str, line: &Value) -> Result<(), Failure> {
         let text = |name: &str| line[name].as_str().unwrap_or_default();
+        // New rules must not apply to the lines before them.
+        if kind != "topic" {
+            self.flush().await?;
+        }
         match kind {
             "rules" | "defaults" if !self.only.is_empty() => {}
             "defaults" => {
@@ -222,22 +251,11 @@ impl Run<'_> {
                     return Ok(());
                 }
                 let own = topic::rules_of(&line["own"]).rules;
-                let made = self
-                    .client
-                    .call(async |admin| admin.create(&name, &own).await);
-                match made.await {
-                    Ok(_) => {}
-                    Err(error) if is_refusal(&error, Code::TopicExists) => {
-                        output::note(&format!("{name}: keeps its current rules: {error}"));
-                    }
-                    // Under different rules, the topic might not retain the same messages.
-                    Err(AdminError::Refused(server_error)) => {
-                        let why = format!("it cannot be created as it was: {server_error}");
-                        self.make_room().await?;
-                        self.topics.entry(name).or_default().failed = Some(why);
-                    }
-                    Err(error) => return Err(error.into()),
+                // The creations of a batch run first, so this one would overtake the earlier lines.
+                if self.batch.topics.contains(&name) {
+                    self.flush().await?;
                 }
+                self.batch.add_creation(name, own);
             }
             other => {
                 let why = format!("`fanfare backup` does not write lines of type `{other}`");
@@ -252,25 +270,88 @@ impl Run<'_> {
         only.is_empty() || only.iter().any(|pattern| pattern.matches(name))
     }
 
-    async fn message(&mut self, mut message: ReceivedMessage) -> Result<(), Failure> {
-        let name = message.topic.clone();
+    fn add_message(&mut self, message: ReceivedMessage, size: usize) {
         // Only a node can publish `$deleted`, and the position that it names does not survive a
         // restore.
         let event = message.message.content.meta.event.as_ref();
         let is_announcement = event.is_some_and(|event| event.as_str() == EventName::DELETED);
-        if is_announcement || !self.is_wanted(&name) {
+        if !is_announcement && self.is_wanted(&message.topic) {
+            self.messages += 1;
+            self.batch.add_message(message, size);
+        }
+    }
+
+    /// Restores the batch. Its last messages stay in flight while the next batch is prepared.
+    async fn flush(&mut self) -> Result<(), Failure> {
+        if self.batch.is_empty() {
             return Ok(());
         }
-        self.messages += 1;
-        if !self.topics.contains_key(&name) {
-            self.make_room().await?;
-            let row = Row {
-                state: self.read_state(&name).await?,
-                ..Row::default()
-            };
-            self.fingerprints += row.state.fingerprints();
-            self.topics.insert(name.clone(), row);
+        let batch = std::mem::take(&mut self.batch);
+        if self.topics.len() >= MAX_OPEN_TOPICS || self.fingerprints >= MAX_FINGERPRINTS {
+            // A topic that continues in this batch needs the state that it has reached.
+            self.close_topics(&batch.topics).await?;
         }
+        self.create_topics(batch.creations).await?;
+        self.open_topics(&batch.messages).await?;
+        for message in batch.messages {
+            self.message(message).await?;
+        }
+        Ok(())
+    }
+
+    async fn create_topics(
+        &mut self,
+        creations: Vec<(TopicName, RuleLayer)>,
+    ) -> Result<(), Failure> {
+        let client = &self.client;
+        let results = stream::iter(creations).map(|(name, own)| async move {
+            let made = client
+                .call(async |admin| admin.create(&name, &own).await)
+                .await;
+            (name, made)
+        });
+        let results: Vec<_> = results.buffered(CONCURRENT_TOPICS).collect().await;
+        for (name, made) in results {
+            match made {
+                Ok(_) => {}
+                Err(error) if is_refusal(&error, Code::TopicExists) => {
+                    output::note(&format!("{name}: keeps its current rules: {error}"));
+                }
+                // Under different rules, the topic might not retain the same messages.
+                Err(AdminError::Refused(server_error)) => {
+                    let why = format!("it cannot be created as it was: {server_error}");
+                    self.topics.entry(name).or_default().failed = Some(why);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks up the topics of these messages, except those that are already open.
+    async fn open_topics(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
+        let names = messages.iter().map(|message| &message.topic);
+        let names = names.filter(|name| !self.topics.contains_key(*name));
+        let names: BTreeSet<TopicName> = names.cloned().collect();
+        let (client, table) = (&self.client, &self.table);
+        let states = stream::iter(names).map(|name| async move {
+            let state = lookup::read_state(client, table, &name).await;
+            state.map(|state| (name, state))
+        });
+        let states: Vec<_> = states
+            .buffer_unordered(CONCURRENT_TOPICS)
+            .try_collect()
+            .await?;
+        for (name, state) in states {
+            self.fingerprints += state.fingerprints();
+            self.topics.entry(name).or_default().state = state;
+        }
+        Ok(())
+    }
+
+    /// Publishes a message of an open topic, if it is missing there.
+    async fn message(&mut self, mut message: ReceivedMessage) -> Result<(), Failure> {
+        let name = message.topic.clone();
         // Set the author first, because it counts towards the size of the message.
         message.message.content.sign(self.by.clone());
         let row = self.topics.entry(name.clone()).or_default();
@@ -334,71 +415,18 @@ impl Run<'_> {
         }
     }
 
-    /// Reads the state of a topic before anything is restored to it.
-    async fn read_state(&self, name: &TopicName) -> Result<TopicState, AdminError> {
-        let row = self
-            .client
-            .call(async |admin| topic::optional(admin.topic_row(name).await));
-        let Some(row) = row.await? else {
-            let rules = self.table.resolve(name, &RuleLayer::default());
-            return Ok(TopicState::empty(&rules));
-        };
-        let (rules, head, retained) = (&row.info.rules, row.info.head, row.retained());
-        if retained == 0 {
-            return Ok(TopicState::empty(rules));
-        }
-        let mut state = TopicState::held(rules, head, retained, row.info.bytes);
-        let first = row.info.start.before();
-        let mut last = first;
-        last.offset.0 = head
-            .offset
-            .0
-            .saturating_sub(COMPARED_MESSAGES.into())
-            .max(first.offset.0);
-        for mut after in [first, last] {
-            let end = head
-                .offset
-                .0
-                .min(after.offset.0 + u64::from(COMPARED_MESSAGES));
-            // A page ends early at a deleted message, or if the messages are large.
-            while after.epoch == head.epoch && after.offset.0 < end {
-                let limit = u32::try_from(end - after.offset.0).unwrap_or(COMPARED_MESSAGES);
-                let read = self
-                    .client
-                    .call(async |admin| admin.read(name, after, limit).await);
-                let (items, next) = read.await?;
-                for item in items {
-                    if let Received::Message(message) = item {
-                        state.record(&message);
-                    }
-                }
-                if next <= after {
-                    break;
-                }
-                after = next;
-            }
-            if end == head.offset.0 {
-                break;
-            }
-        }
-        Ok(state)
-    }
-
-    /// Keeps memory bounded before another topic is opened.
-    async fn make_room(&mut self) -> Result<(), Failure> {
-        match self.topics.len() >= MAX_OPEN_TOPICS || self.fingerprints >= MAX_FINGERPRINTS {
-            true => self.close_topics().await,
-            false => Ok(()),
-        }
-    }
-
-    /// Waits for the messages in flight, reports the result of each open topic, and forgets it.
-    async fn close_topics(&mut self) -> Result<(), Failure> {
+    /// Waits for the messages in flight, then reports and forgets the open topics, except `keep`.
+    async fn close_topics(&mut self, keep: &BTreeSet<TopicName>) -> Result<(), Failure> {
         while !self.pending.is_empty() {
             self.outcome().await;
         }
         self.fingerprints = 0;
         for (name, row) in std::mem::take(&mut self.topics) {
+            if keep.contains(&name) {
+                self.fingerprints += row.state.fingerprints();
+                self.topics.insert(name, row);
+                continue;
+            }
             self.unmatched.retain(|wanted| !wanted.matches(&name));
             self.report.add(&name, &row, self.args.json)?;
         }
@@ -407,7 +435,7 @@ impl Run<'_> {
 
     /// Reports the remaining topics, and the sums.
     async fn end(mut self) -> Result<(), Failure> {
-        self.close_topics().await?;
+        self.close_topics(&BTreeSet::new()).await?;
         let result = self.report.finish();
         match self.unmatched.first() {
             Some(wanted) => Err(Failure::Unsuccessful(format!(

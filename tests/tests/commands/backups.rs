@@ -82,6 +82,35 @@ fn a_history_of_ten_times_the_budget_is_exported_and_restored() -> Result<()> {
 }
 
 #[test]
+fn topics_that_span_batches_keep_their_rules_and_order_up_to_an_unreadable_line() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        cluster.publish(0, "news", 1..=3).await?;
+        let news = succeeds(node, &["backup"]).await?;
+        cluster.delete_topic("news").await?;
+        let mut backup = String::new();
+        for n in 0..300 {
+            let topic = json!(format!("inbox.{n:03}"));
+            let own = json!({ "type": "topic", "topic": topic, "own": { "retain_count": 77 } });
+            let lines = news.replace("\"news\"", &topic.to_string());
+            backup.push_str(&format!("{own}\n{}\n", lines.trim_end()));
+        }
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("cut.jsonl");
+        fs::write(&path, format!("{backup}cut off"))?;
+
+        for note in ["900 messages of 300 topics restored", "900 already there"] {
+            let restored = piped(node, &["restore", path.to_str().context("a path")?]).await?;
+            contains(&restored.stderr, &[note, "line 1201"])?;
+        }
+        let copy = succeeds(node, &["backup"]).await?;
+        ensure!(messages(&copy)? == messages(&backup)?, "the copy differs");
+        assert_eq!(copy.matches(r#""retain_count":77"#).count(), 300);
+        Ok(())
+    })
+}
+
+#[test]
 fn a_restore_publishes_and_reports_progress_before_its_input_ends() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);

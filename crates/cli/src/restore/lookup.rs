@@ -1,0 +1,61 @@
+//! Reads what a topic already has, for the comparison with the backup.
+
+use fanfare_client::{AdminError, Received, RuleLayer, TopicName};
+use fanfare_core::rule::RuleTable;
+
+use super::topic_state::TopicState;
+use crate::connection::RetryingAdmin;
+use crate::topic;
+
+/// Number of messages at each end of a topic that are compared with the backup.
+const COMPARED_MESSAGES: u32 = 100;
+
+/// Reads the state of a topic before anything is restored to it.
+pub async fn read_state(
+    client: &RetryingAdmin,
+    table: &RuleTable,
+    name: &TopicName,
+) -> Result<TopicState, AdminError> {
+    let row = client.call(async |admin| topic::optional(admin.topic_row(name).await));
+    let Some(row) = row.await? else {
+        let rules = table.resolve(name, &RuleLayer::default());
+        return Ok(TopicState::empty(&rules));
+    };
+    let (rules, head, retained) = (&row.info.rules, row.info.head, row.retained());
+    if retained == 0 {
+        return Ok(TopicState::empty(rules));
+    }
+    let mut state = TopicState::held(rules, head, retained, row.info.bytes);
+    let first = row.info.start.before();
+    let mut last = first;
+    last.offset.0 = head
+        .offset
+        .0
+        .saturating_sub(COMPARED_MESSAGES.into())
+        .max(first.offset.0);
+    for mut after in [first, last] {
+        let end = head
+            .offset
+            .0
+            .min(after.offset.0 + u64::from(COMPARED_MESSAGES));
+        // A page ends early at a deleted message, or if the messages are large.
+        while after.epoch == head.epoch && after.offset.0 < end {
+            let limit = u32::try_from(end - after.offset.0).unwrap_or(COMPARED_MESSAGES);
+            let read = client.call(async |admin| admin.read(name, after, limit).await);
+            let (items, next) = read.await?;
+            for item in items {
+                if let Received::Message(message) = item {
+                    state.record(&message);
+                }
+            }
+            if next <= after {
+                break;
+            }
+            after = next;
+        }
+        if end == head.offset.0 {
+            break;
+        }
+    }
+    Ok(state)
+}
