@@ -13,8 +13,10 @@ use crate::failure::{Failure, is_refusal};
 use crate::output;
 
 pub async fn run(admin: &Admin, typed: &RuleLayer, yes: bool, json: bool) -> Result<(), Failure> {
+    // This comes first for a change too, because it says so if the node is too old.
+    let current = admin.defaults().await?;
     if *typed == RuleLayer::default() {
-        let rules = PatternRules::from(without_class(admin.defaults().await?.to_layer()));
+        let rules = PatternRules::from(without_class(current.to_layer()));
         let line = json!({ "rules": rules_json(&rules) });
         return output::result(json, line, format!("defaults: {rules}"));
     }

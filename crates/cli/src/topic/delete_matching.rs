@@ -88,14 +88,19 @@ async fn delete_matching(
     let mut topics = Topics::new(client, Some(pattern));
     while let Some(rows) = topics.next_page().await? {
         let deletions = stream::iter(&rows).map(|row| async move {
-            let deleted = client.call(async |admin| admin.delete(&row.info.name, None).await);
+            // With the epoch, a repeated attempt cannot delete a topic that was created again.
+            let (name, epoch) = (&row.info.name, Some(row.info.head.epoch));
+            let deleted = client.call(async |admin| admin.delete(name, epoch).await);
             (row, deleted.await)
         });
         let mut deletions = deletions.buffer_unordered(CONCURRENT_DELETES);
         while let Some((row, deleted)) = deletions.next().await {
+            // An attempt whose response was lost may have deleted the topic.
+            let gone = [Code::TopicNotFound, Code::ExpectationFailed];
             match deleted {
-                // A topic is not found if an attempt whose response was lost has deleted it.
-                Err(error) if !is_refusal(&error, Code::TopicNotFound) => return Err(error),
+                Err(error) if !gone.iter().any(|code| is_refusal(&error, *code)) => {
+                    return Err(error);
+                }
                 Ok(()) | Err(_) => totals.add(row),
             }
             progress.update(|| format!("deleted {}", totals.describe()));
