@@ -298,6 +298,7 @@ async fn resume_one(
             Err(Unreadable::TopicNotFound) => return Err(not_found(&request.topic)),
             Err(Unreadable::NotBegun | Unreadable::NotLoaded | Unreadable::OnDisk) => None,
         };
+        let has_begun = resumed.is_some();
         let low = |head: Position| request.min_position.is_some_and(|min| head < min);
         if let Some(resumed) = resumed.filter(|resumed| !low(resumed.head)) {
             if let Answer::Gap(gap) = resumed.answer {
@@ -307,7 +308,7 @@ async fn resume_one(
         }
         if late {
             // A new shard is about to begin, so the edge retries as it does without a leader.
-            if resumed.is_none() {
+            if !has_begun {
                 return Err(ReadError::Reroute(lead.redirect()));
             }
             let why = "the topic's head has not reached the requested position yet";

@@ -1,6 +1,6 @@
 //! `fanfare topic delete PATTERN`: deletes all topics that match a pattern.
 
-use fanfare_client::{AdminError, Code, TopicPattern, TopicRow};
+use fanfare_client::{AdminError, Class, Code, TopicPattern, TopicRow};
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 
@@ -89,7 +89,9 @@ async fn delete_matching(
     while let Some(rows) = topics.next_page().await? {
         let deletions = stream::iter(&rows).map(|row| async move {
             // With the epoch, a repeated attempt cannot delete a topic that was created again.
-            let (name, epoch) = (&row.info.name, Some(row.info.head.epoch));
+            // That of an ephemeral topic also changes with its leader.
+            let epoch = (row.info.rules.class == Class::Durable).then_some(row.info.head.epoch);
+            let name = &row.info.name;
             let deleted = client.call(async |admin| admin.delete(name, epoch).await);
             (row, deleted.await)
         });
