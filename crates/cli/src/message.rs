@@ -27,7 +27,10 @@ fn delete_one(args: &DeleteMessage) -> Result<(), Failure> {
         let positions = [position];
         let deleted = admin.delete_messages(&name, &positions, args.announce);
         if deleted.await? == 0 {
-            output::note("the message was already gone");
+            output::note(match args.announce {
+                true => "the message was already gone, so nothing is announced",
+                false => "the message was already gone",
+            });
         }
         let json =
             json!({ "topic": name.as_str(), "position": position.to_string(), "deleted": true });
@@ -50,7 +53,11 @@ fn delete_by(args: &DeleteMessage, author: &str) -> Result<(), Failure> {
             totals = search.run(Action::Count).await?;
         }
         if totals.messages > 0 {
-            let act = format!("this deletes {} by {author}", totals.describe());
+            let mut act = format!("this deletes {} by {author}", totals.describe());
+            if args.announce && totals.displaced > 0 {
+                let displaced = count(totals.displaced, "old message");
+                act += &format!(", and the announcements trim {displaced} (see --retain-count)");
+            }
             require_confirmation(&act).await?;
         }
         if args.yes || totals.messages > 0 {
@@ -106,6 +113,8 @@ struct Totals {
     /// The number of messages that were found or deleted, and of their topics.
     messages: u64,
     topics: u64,
+    /// The number of messages that announcements would push beyond `retain_count`.
+    displaced: u64,
     /// True if the epoch of a topic changed while it was read.
     is_incomplete: bool,
 }
@@ -132,7 +141,7 @@ impl Search<'_> {
             Action::Count => "found",
             Action::Delete { .. } => "deleted",
         };
-        let mut is_topic_counted = false;
+        let (mut is_topic_counted, mut room) = (false, 0);
         let mut topics = Topics::new(&self.client, Some(&self.pattern));
         while let Some(mut rows) = topics.next_page().await? {
             let listed = rows.len();
@@ -142,9 +151,12 @@ impl Search<'_> {
                 if page.is_first {
                     totals.searched += 1;
                     is_topic_counted = false;
+                    room = (page.row.info.rules.retain_count).saturating_sub(page.row.retained());
                 }
                 let messages = self.visit(&page, action, &mut totals).await?;
                 totals.messages += messages;
+                totals.displaced += messages.saturating_sub(room);
+                room = room.saturating_sub(messages);
                 if messages > 0 && !std::mem::replace(&mut is_topic_counted, true) {
                     totals.topics += 1;
                 }

@@ -112,6 +112,13 @@ async fn read(
     match page.await {
         // The topic was deleted after it was listed.
         Err(error) if is_refusal(&error, Code::TopicNotFound) => Ok((Vec::new(), after)),
+        Err(error) if is_refusal(&error, Code::Forbidden) => {
+            let name = &row.info.name;
+            crate::output::note(&format!(
+                "reading {name} needs the permission `history` for it"
+            ));
+            Err(error)
+        }
         page => page,
     }
 }

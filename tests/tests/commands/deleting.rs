@@ -6,11 +6,13 @@ use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_server::config::{Auth, Hidden};
 use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::wait::until;
 use fanfare_tests::wire::session::Node;
 use serde_json::{Value, json};
 
 use crate::support::{
-    Running, SECRET, contains, expect_status, fanfare, piped, post_batch, send_as, succeeds, token,
+    Running, SECRET, TIMEOUT, contains, expect_status, fanfare, piped, post_batch, send_as,
+    succeeds, token,
 };
 
 /// Returns the payloads in a backup of these topics, and the reasons of its gaps.
@@ -65,6 +67,12 @@ fn the_messages_of_one_author_are_counted_and_then_deleted() -> Result<()> {
         let args = ["message", "delete", "--by", "anna", "chat.*"];
         let script = piped(node, &args).await?.exits(2)?;
         contains(&script.stderr, &["3 messages in 2 topics", "--yes"])?;
+        succeeds(node, &["topic", "set", "chat.*", "--retain-count", "6"]).await?;
+        until("a warning about the full topic", TIMEOUT, || async {
+            let announced = piped(node, &[&args[..], &["--announce"]].concat()).await?;
+            contains(&announced.exits(2)?.stderr, &["trim 1 old message"])
+        })
+        .await?;
         let (running, mut terminal) = Running::at_terminal(fanfare(node, &args)?)?;
         terminal.wait_for("by anna. Continue?", 1).await?;
         terminal.type_in("y")?;

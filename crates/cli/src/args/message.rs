@@ -39,7 +39,8 @@ pub struct DeleteMessage {
     /// Delete all messages of this author: the `sub` of the token that published them.
     #[arg(long, value_name = "SUBJECT")]
     pub by: Option<String>,
-    /// For each deleted message, append a message with the event `$deleted` and its position.
+    /// For each deleted message, append a message with the event `$deleted` and its position. In a
+    /// full topic, each of them trims the oldest message.
     #[arg(long)]
     pub announce: bool,
     /// With --by: do not count the messages first, and do not ask for confirmation.

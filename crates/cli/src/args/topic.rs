@@ -67,7 +67,7 @@ Examples:
   fanfare topic set 'documents.>' --max-payload 1MiB --retain-bytes 64MiB
 
 Rules that you omit are unchanged. If the change would drop messages, the command prints how \
-many and asks for confirmation.
+many and, in a terminal, asks for confirmation.
 
 If several patterns match a topic, the most specific one applies. A new pattern starts with the rules that \
 applied to its topics before.")]
@@ -101,7 +101,7 @@ Examples:
 
 The defaults apply wherever neither a pattern nor the topic sets a rule, also to existing topics. \
 Rules that you omit are unchanged. If the change would drop messages, the command prints how many \
-and asks for confirmation.")]
+and, in a terminal, asks for confirmation.")]
     Defaults {
         #[command(flatten)]
         rules: Rules,

@@ -122,9 +122,10 @@ async fn reads(
 async fn until_idle(node: &Process) -> Result<()> {
     let began = Instant::now();
     while began.elapsed() < TIMEOUT {
-        let before = usage::reads(node)?;
+        let before = usage::bytes_read(node)?;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        if usage::reads(node)? - before <= 20 {
+        // An idle node still reads its memory use and limit from the kernel.
+        if usage::bytes_read(node)? - before <= 64 << 10 {
             return Ok(());
         }
     }

@@ -75,6 +75,11 @@ pub(super) fn reads(node: &Process) -> Result<u64> {
     field(node, "io", "syscr:")
 }
 
+/// Returns the bytes that those calls have read.
+pub(super) fn bytes_read(node: &Process) -> Result<u64> {
+    field(node, "io", "rchar:")
+}
+
 /// Returns the number after `name` in a file of `/proc/PID`.
 fn field(node: &Process, file: &str, name: &str) -> Result<u64> {
     let path = format!("/proc/{}/{file}", node.pid().context("not running")?);
