@@ -5,8 +5,8 @@ use std::io::Write as _;
 use clap::Parser;
 use fanfare_tests::measure::{
     self, AbusePlan, AckPlan, CapacityPlan, CatchUpPlan, EdgesPlan, FailoverPlan, HeadersPlan,
-    HistoryPlan, IdleClusterPlan, IdlePlan, InboxesPlan, MembersPlan, MovePlan, PositionsPlan,
-    ReturnsPlan, StalledPlan, TopicsPlan,
+    IdleClusterPlan, IdlePlan, InboxesPlan, MembersPlan, MovePlan, PositionsPlan, ReturnsPlan,
+    StalledPlan, TopicsPlan,
 };
 
 /// Measure performance on this machine. Only a --release build gives meaningful figures.
@@ -30,7 +30,6 @@ enum Command {
     Topics(TopicsPlan),
     Failover(FailoverPlan),
     Positions(PositionsPlan),
-    History(HistoryPlan),
     Members(MembersPlan),
     Edges(EdgesPlan),
     Inboxes(InboxesPlan),
@@ -54,7 +53,6 @@ fn main() -> anyhow::Result<()> {
         Command::IdleCluster(plan) => runtime.block_on(measure::idle_cluster(&plan))?,
         Command::Topics(plan) => runtime.block_on(measure::topics(&plan))?,
         Command::Failover(plan) => runtime.block_on(measure::failover(&plan))?,
-        Command::History(plan) => runtime.block_on(measure::history(&plan))?,
         Command::Members(plan) => runtime.block_on(measure::members(&plan))?,
         Command::Edges(plan) => runtime.block_on(measure::edges(&plan))?,
         Command::Inboxes(plan) => runtime.block_on(measure::inboxes(&plan))?,

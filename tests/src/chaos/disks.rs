@@ -16,7 +16,7 @@ use super::docker::run;
 use crate::wait;
 
 /// Bytes of a volume; the node keeps 256 MiB of it free.
-const SIZE: u64 = 2 << 30;
+const SIZE: u64 = 6 << 30;
 const RESERVE: u64 = 256 << 20;
 /// The user that the image's node runs as.
 const USER: u32 = 65_532;

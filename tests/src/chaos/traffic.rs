@@ -21,8 +21,10 @@ const EPHEMERAL: usize = 4;
 /// Messages that the first topic of each class keeps.
 const FEW: u64 = 200;
 const MANY: u64 = 1_000_000;
-/// Bytes that each topic retains, which is more than a run publishes to it.
-const BYTES: u64 = 1 << 30;
+/// Bytes that each durable topic retains, which is more than a run publishes to it.
+const BYTES: u64 = 256 << 20;
+/// The same with an older binary, which keeps history in memory.
+const BYTES_IN_MEMORY: u64 = 16 << 20;
 /// The bytes of history files for each publish, on average. Seven of twelve topics retain everything,
 /// and a message takes about 720 bytes.
 pub(super) const RETAINED_PER_PUBLISH: u64 = 420;
@@ -101,7 +103,12 @@ pub(super) async fn start(
         ("chaos.live.>", pb::Class::Ephemeral, MANY),
         ("chaos.live.0", pb::Class::Ephemeral, FEW),
     ] {
-        grpc::retain(address, pattern, class, count, BYTES).await?;
+        // A rule may not exceed a shard's share, which is small for topics in memory.
+        let bytes = match plan.old_binary {
+            Some(_) => Some(BYTES_IN_MEMORY),
+            None => (class == pb::Class::Durable).then_some(BYTES),
+        };
+        grpc::retain(address, pattern, class, count, bytes).await?;
     }
     let mut clients = Clients::new(Machine::real(), nodes, ENDLESS, SETTLE);
     let topics = Arc::new(topics());

@@ -5,7 +5,6 @@ mod abuse;
 mod acks;
 mod edges;
 mod headers;
-mod history;
 mod idle;
 mod inboxes;
 mod members;
@@ -19,7 +18,6 @@ pub use abuse::{AbusePlan, abuse};
 pub use acks::{AckPlan, acks};
 pub use edges::{EdgesPlan, edges};
 pub use headers::{HeadersPlan, headers};
-pub use history::{HistoryPlan, history};
 pub use idle::{IdlePlan, idle};
 pub use inboxes::{
     CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, capacity, catch_up, inboxes, move_shard,

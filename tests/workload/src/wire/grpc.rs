@@ -36,14 +36,14 @@ pub async fn retain(
     pattern: &str,
     class: pb::Class,
     count: u64,
-    bytes: u64,
+    bytes: impl Into<Option<u64>>,
 ) -> Result<()> {
     let request = pb::PutRuleRequest {
         pattern: pattern.to_owned(),
         rules: Some(pb::Rules {
             class: class.into(),
             retain_count: Some(count),
-            retain_bytes: Some(bytes),
+            retain_bytes: bytes.into(),
             ..pb::Rules::default()
         }),
     };
