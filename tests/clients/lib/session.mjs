@@ -4,7 +4,7 @@ import { unseen } from "./paper.mjs";
 import { until } from "./until.mjs";
 
 /** What no test waits for. */
-const REST = /# (the leader dies|two hours later)$|then Close 1012/;
+const REST = /# (the leader dies|eight days later)$|then Close 1012/;
 const NEWEST = 42;
 
 /** Proves each command of a session by what it prints. */
