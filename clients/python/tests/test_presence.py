@@ -148,6 +148,9 @@ def test_a_member_whose_node_is_killed_is_never_reported_as_left(nodes: Cluster)
                 return await until(room, lambda: room.count == count)
 
             await asyncio.gather(*(story_of(room, 3) for room in followers))
+            # A list that was complete before anything read it still has the joins to report.
+            for room in followers:
+                room._roster.take_news()
             watching = asyncio.gather(*(story_of(room, 2) for room in followers))
             await asyncio.to_thread(nodes.act, 0, "kill")
             for room, changes in zip(followers, await watching, strict=True):
