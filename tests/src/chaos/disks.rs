@@ -147,8 +147,9 @@ impl Disk {
     /// of one. Newer files may be missing from the checkpoint, and would be deleted unread.
     pub(super) fn rot_history(&self, rng: &mut StdRng) -> Result<Vec<Rot>> {
         let (mut messages, mut rows) = (Vec::new(), Vec::new());
-        for replica in sorted_paths(&self.mount.join("replicas"))? {
-            let files = sorted_paths(&replica)?;
+        let replicas = sorted_paths(&self.mount.join("replicas"))?;
+        for replica in replicas.iter().filter(|path| path.is_dir()) {
+            let files = sorted_paths(replica)?;
             let oldest = |wanted: &str| {
                 let has_extension =
                     |path: &&PathBuf| path.extension().is_some_and(|own| own == wanted);

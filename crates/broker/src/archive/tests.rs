@@ -24,6 +24,7 @@ use node::{DIR, Node, new_disk};
 use reads::Responses;
 
 /// Returns the seeds to try, and prints each as it begins.
+#[expect(clippy::disallowed_methods, reason = "it selects the seeds of a test")]
 fn seeds(default: u64) -> impl Iterator<Item = u64> {
     let count = std::env::var("FANFARE_MODEL_SEEDS").map_or(default, |text| text.parse().unwrap());
     (0..count).inspect(|seed| println!("seed {seed}"))
@@ -56,7 +57,7 @@ fn comparable(responses: &Responses) -> impl PartialEq + std::fmt::Debug {
         .iter()
         .map(|resumed| match resumed.answer {
             Answer::Gap(gap) => (Answer::Gap(any_limit(gap)), resumed.head),
-            other => (other, resumed.head),
+            other @ (Answer::Recovered(_) | Answer::Latest) => (other, resumed.head),
         });
     let pages = responses.pages.iter().flatten().map(|page| {
         let positions: Vec<_> = page.messages.iter().map(|one| one.position).collect();

@@ -15,9 +15,7 @@ pub async fn current(admin: &Admin) -> Result<RuleLayer, AdminError> {
     }
 }
 
-pub(super) fn without_class(rules: RuleLayer) -> RuleLayer {
-    RuleLayer {
-        class: None,
-        ..rules
-    }
+pub(super) fn without_class(mut rules: RuleLayer) -> RuleLayer {
+    rules.class = None;
+    rules
 }

@@ -140,7 +140,7 @@ fn propose_error(why: ProposeFailed) -> Refusal {
 /// The part of the admin service that depends on the role of the node.
 #[derive(Clone)]
 pub(crate) enum RoleAdmin {
-    Storage(StorageAdmin),
+    Storage(Box<StorageAdmin>),
     Edge(EdgeMember),
 }
 

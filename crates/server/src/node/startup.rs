@@ -100,7 +100,7 @@ async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Opti
         .storage_admin()
         .context("the broker has not started")?;
     shared.run(storage.clone().run_scrubs());
-    let (role, tokens) = (RoleAdmin::Storage(storage), shared.tokens.clone());
+    let (role, tokens) = (RoleAdmin::Storage(Box::new(storage)), shared.tokens.clone());
     let clients =
         ClientServices::build(shared, &shared.config, tokens, &shared.clients, role).await?;
     let (edge, health) = (Arc::clone(&clients.edge), clients.grpc_health.clone());

@@ -47,7 +47,7 @@ pub(super) async fn verify(
         anyhow::Ok(())
     };
     let began = Instant::now();
-    let readers = channels.iter().cycle().take(READERS).map(|one| read(one));
+    let readers = channels.iter().cycle().take(READERS).map(&read);
     with_progress(
         ("inboxes read", count),
         || next.get(),

@@ -234,7 +234,7 @@ async fn purge_logs(cluster: &Processes) -> Result<()> {
         Ok(())
     };
     let endpoints = status::endpoints(cluster);
-    let scrubs = endpoints.iter().map(|address| scrub(address));
+    let scrubs = endpoints.iter().map(&scrub);
     futures_util::future::try_join_all(scrubs).await.map(drop)
 }
 
