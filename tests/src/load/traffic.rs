@@ -96,12 +96,21 @@ impl Traffic {
 
     /// Stops publishing, waits for all responses and deliveries, reads the stored data and runs the
     /// checker. All nodes must be running.
-    pub async fn finish(mut self) -> Result<(Outcome, Vec<Line>)> {
+    pub async fn finish(self) -> Result<(Outcome, Vec<Line>)> {
+        self.finish_with(|_| true).await
+    }
+
+    /// Like [`Self::finish`], but checks only the observations that `is_checked` selects.
+    pub async fn finish_with(
+        mut self,
+        is_checked: fn(&Line) -> bool,
+    ) -> Result<(Outcome, Vec<Line>)> {
         let behind = self.clients.finish().await?;
         let node = self.endpoints().at(0).context("no node is known")?;
         let topics: Vec<String> = (0..self.plan.topics).map(Plan::topic).collect();
         let replicas = record_replicas(self.events(), &node, &topics).await?;
-        let lines = self.events().take();
+        let mut lines = self.events().take();
+        lines.retain(is_checked);
         let run = setup(&self.plan, replicas, &self.endpoints().all());
         let mut outcome = Outcome::new(&lines, verify(&lines, run), behind);
         outcome.through_edges = self.plan.edges > 0;

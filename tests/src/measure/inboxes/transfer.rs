@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_checker::Trouble;
+use fanfare_checker::{Event, Line, Trouble};
 
 use super::fill::Filler;
-use super::{Inboxes, Options, Report, TIMEOUT, read, stable, start, usage, with_progress};
+use super::{Inboxes, Options, PREFIX, Report, TIMEOUT, read, stable, start, usage, with_progress};
 use crate::load::{Plan, Traffic, status};
 use crate::measure::testbed::mib;
 use crate::process::{Process, Processes};
@@ -126,7 +126,9 @@ pub async fn move_shard(plan: &MovePlan) -> Result<String> {
     traffic.events().trouble(&node.node, Trouble::Down, true);
     cluster.nodes[leaving].exited(TIMEOUT).await?;
     stable(&cluster).await?;
-    let (outcome, _) = traffic.finish().await?;
+    // The checker has not seen the inboxes being published, so they are verified below instead.
+    let is_of_load = |line: &Line| !matches!(&line.event, Event::Final { topic, .. } if topic.starts_with(PREFIX));
+    let (outcome, _) = traffic.finish_with(is_of_load).await?;
     ensure!(outcome.is_clean() && outcome.report.gaps == 0, "{outcome}");
     report.add("the subscribers of a light load received every message, without a gap".to_owned());
     let endpoint = lead_all(&cluster, target, 1).await?;
