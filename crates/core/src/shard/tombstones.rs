@@ -55,6 +55,10 @@ impl Tombstones {
         Some(oldest.time_ms.saturating_add(Self::KEPT_MS))
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Tombstone> {
+        self.order.iter()
+    }
+
     pub(super) fn freeze(&self) -> Ring<Tombstone, 256> {
         self.order.clone()
     }
