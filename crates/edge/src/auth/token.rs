@@ -8,6 +8,7 @@ mod keys;
 mod tests;
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
@@ -110,6 +111,18 @@ pub fn read(
     rules: &TokenRules,
     wall_ms: u64,
 ) -> Result<Rights, BadToken> {
+    let (claims, by) = verify_signature(token, keys)?;
+    claims::read(claims, by, rules, wall_ms)
+}
+
+/// Returns the subject of a token that a trusted issuer has signed, whatever its other claims are.
+pub(super) fn signed_subject(token: &str, keys: &Keys, rules: &TokenRules) -> Option<Arc<str>> {
+    let (claims, by) = verify_signature(token, keys).ok()?;
+    claims::read_subject(claims, by, rules)
+}
+
+/// Returns the encoded claims of a token, and the key that has signed them.
+fn verify_signature<'a>(token: &'a str, keys: &Keys) -> Result<(&'a str, keys::Signer), BadToken> {
     check_size(token)?;
     let parts = token.rsplit_once('.');
     let parts = parts.and_then(|(text, mark)| Some((text, text.split_once('.')?, mark)));
@@ -117,6 +130,5 @@ pub fn read(
         let why = "it is not a JSON Web Token: those have three parts with dots between them";
         return Err(BadToken::unsigned(why));
     };
-    let by = keys.signer(head, text, signature)?;
-    claims::read(claims, by, rules, wall_ms)
+    Ok((claims, keys.signer(head, text, signature)?))
 }
