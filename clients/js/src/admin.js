@@ -22,7 +22,7 @@ export function admin(client) {
     rules: () => get("rules", "rules"),
     setRule: async (pattern, rules) => client._call("rules", undefined, { pattern: required(pattern, "pattern") }, "pattern", "PUT", rules),
     deleteRule: async (pattern) => void (await client._call("rules", undefined, { pattern: required(pattern, "pattern") }, "deleted", "DELETE")),
-    sessions: (query) => get("sessions", "sessions", query),
+    sessions: async (query = {}) => get("sessions", "sessions", "subject" in query ? { ...query, subject: required(query.subject, "subject") } : query),
     async disconnect(target) {
       const ids = Object.entries(typeof target === "object" ? target : { subject: target }).map(([field, value]) => [field, required(value, field)]);
       return client._call("disconnect", undefined, {}, "closed", "POST", Object.fromEntries(ids));

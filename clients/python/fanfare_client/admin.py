@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
+from types import EllipsisType
 from typing import Generic, TypeVar
 from uuid import UUID
 
@@ -73,13 +74,15 @@ class Admin(Generic[_Result]):
     def sessions(
         self,
         *,
-        subject: Subject | None = None,
+        subject: Subject | EllipsisType = ...,
         topic: str | None = None,
         after: str | None = None,
         limit: int = 100,
     ) -> _Result:
         """Lists open `sessions`. While `more` is true, pass the last session as `after`."""
-        params = _query(subject=subject, topic=topic, after=after, limit=limit)
+        if subject is None:
+            raise ValueError("subject: the id is None; to list the sessions of all users, omit it")
+        params = _query(subject=None if subject is ... else subject, topic=topic, after=after, limit=limit)
         return self._send(AdminRequest("GET", "/v1/sessions", "sessions", params))
 
     def disconnect(

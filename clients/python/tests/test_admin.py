@@ -33,6 +33,8 @@ def test_a_user_is_listed_traced_disconnected_and_revoked(guarded):
         async with backend, user, user.subscribe("news") as news:
             with pytest.raises(Failure, match="forbidden"):
                 await user.admin.sessions()
+            with pytest.raises(ValueError, match="subject"):
+                await backend.admin.sessions(subject=None)
             (session,) = (await backend.admin.sessions(subject=name, topic="news"))["sessions"]
             event = (await backend.admin.trace(name))["events"][0]
             assert (event["kind"], event["session"]) == ("connected", session["session"])

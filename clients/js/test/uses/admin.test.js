@@ -37,6 +37,7 @@ test("a user is listed, disconnected and traced, and may not do that to others",
   await news.ready;
   await assert.rejects(admin(user).sessions(), { code: "forbidden" });
   await assert.rejects(api.revoke(undefined), { code: "invalid_argument", field: "subject" });
+  await assert.rejects(api.sessions({ subject: undefined }), { code: "invalid_argument", field: "subject" });
   const { sessions: [{ session, patterns }] } = await api.sessions({ subject: 17 });
   assert.deepEqual([patterns, (await api.disconnect("nobody")).closed, (await api.disconnect({ session })).closed], [["news.>"], 0, 1]);
   await assert.rejects(news.done, { code: "disconnected" });
