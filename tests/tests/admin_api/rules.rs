@@ -147,6 +147,16 @@ fn a_rules_file_is_applied_once_and_not_at_all_if_it_has_a_mistake() -> Result<(
         contains(&apply(text, &["--prune"]).await?.done()?.stdout, &["- old"])?;
         let after = call(node, "GET /v1/rules", "").await?;
         ensure!(after["rules"] == json!([{ "pattern": "chat.>", "retain_count": 2 }]));
+
+        // Deleting either of two nested rules drops nothing, because the other one still applies.
+        succeeds(node, &["topic", "set", "chat.*", "--retain-count", "2"]).await?;
+        let unconfirmed = apply("[[rule]]\npattern = 'other'", &["--prune"])
+            .await?
+            .exits(2)?;
+        contains(
+            &unconfirmed.stderr,
+            &["the changes affect each other", "--yes"],
+        )?;
         Ok(())
     })
 }

@@ -12,7 +12,7 @@ use fanfare_server::rules_file::{Mistake, RulesFile, Section};
 use super::change::{confirm_drop, describe_dropped, dropped, estimate_impact};
 use super::{default_layer, retention};
 use crate::args::ApplyOptions;
-use crate::ask::count;
+use crate::ask::{count, require_confirmation};
 use crate::failure::{Failure, is_refusal, or_usage_error};
 use crate::{output, text};
 use plan::{Change, Plan};
@@ -102,7 +102,15 @@ pub async fn run(
     } else if options.dry_run {
         format!("dry run: {changes} not applied")
     } else {
-        confirm_drop(impact, options.yes).await?;
+        let deletes = plan
+            .changes
+            .iter()
+            .any(|change| matches!(change, Change::Delete { .. }));
+        if deletes && !options.yes && impact.is_none_or(|impact| impact.messages > 0) {
+            require_confirmation("this deletes rules, and may drop messages").await?;
+        } else {
+            confirm_drop(impact, options.yes).await?;
+        }
         let advice = "some changes may have been applied: run the command again to complete them";
         execute(admin, &plan)
             .await
@@ -139,7 +147,18 @@ async fn preview(
         }
         output::result(json, object, text)?;
     }
-    Ok(impacts.iter().all(Option::is_some).then_some(total))
+    let why = match (
+        impacts.iter().any(Option::is_none),
+        plan.has_combined_effects(),
+    ) {
+        (false, false) => return Ok(Some(total)),
+        (true, _) => "not every shard could count them",
+        (false, true) => "the changes affect each other",
+    };
+    output::note(&format!(
+        "warning: this may drop messages that are not counted above, because {why}"
+    ));
+    Ok(None)
 }
 
 async fn check(

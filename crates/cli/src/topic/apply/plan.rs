@@ -90,6 +90,32 @@ impl<'a> Plan<'a> {
         }
     }
 
+    /// Returns true if the changes may drop more together than one by one: a topic may fall back on
+    /// a rule or on defaults that change too.
+    pub fn has_combined_effects(&self) -> bool {
+        let (mut changed, mut deleted, mut lowers_defaults) = (Vec::new(), Vec::new(), false);
+        for change in &self.changes {
+            match *change {
+                Change::Put { pattern, .. } => changed.push(pattern),
+                Change::Delete { pattern, .. } => deleted.push(pattern),
+                Change::Defaults { old, new } => {
+                    let new = new.rules.with(old);
+                    lowers_defaults = new.retain_count < old.retain_count
+                        || new.retain_bytes < old.retain_bytes
+                        || new.retain_age < old.retain_age;
+                }
+                Change::Policy { .. } => {}
+            }
+        }
+        changed.extend(deleted.iter().copied());
+        let overlaps = |one: &TopicPattern| {
+            changed
+                .iter()
+                .any(|other| *other != one && other.overlaps(one))
+        };
+        deleted.into_iter().any(overlaps) || (lowers_defaults && !changed.is_empty())
+    }
+
     /// Returns the number of patterns that have no rules yet.
     pub fn added(&self) -> usize {
         let is_new = |change: &&Change<'_>| matches!(change, Change::Put { old: None, .. });
