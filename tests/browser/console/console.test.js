@@ -157,9 +157,8 @@ describe("the console", () => {
     await n3.subscribe(token("user-4", allowed), { topic: "order.1042" });
     const [first] = await n1.publish(...range(5, (step) => ({ topic, data: { step } })));
     await n2.subscribe(token("user-3", allowed), { topic, from: first, _client: "web-shop" });
-    await e1.subscribe(token("user-6", allowed), { pattern: "orders.*" });
 
-    const causes = ["No permission", "Expired token", "Trimmed history", "Wrong topic", "Never connected", "No failure found"];
+    const causes = ["No permission", "Expired token", "Trimmed history", "Wrong topic", "Never connected"];
     const finding = (cause) => tab.page.locator(".notice:first-child > strong", { hasText: cause }).waitFor();
     for (const [index, cause] of causes.entries()) {
       await tab.go("users");
@@ -171,6 +170,9 @@ describe("the console", () => {
       assert.deepEqual(await tab.texts(".timeline strong"), ["Gap", "Subscribed", "Connected"]);
       await tab.audit("user");
     }
+    await e1.subscribe(token("user-6", allowed), { pattern: "orders.*" });
+    await tab.go("users", { subject: "user-6", topic });
+    await finding("Subscribed without history");
   });
 
   test("disconnects and revokes a user on other nodes", async () => {

@@ -38,9 +38,23 @@ test("a refusal of another topic is the cause only if it failed the whole reques
 });
 
 test("a pattern counts as a subscription if it matches the topic", () => {
-  assert.deepEqual(findings(subscribed("latest", undefined, "orders.>")), ["No failure found"]);
+  assert.deepEqual(findings(subscribed("latest", undefined, "orders.>")), ["Subscribed without history"]);
+  assert.deepEqual(findings(subscribed("recovered", undefined, "orders.>")), ["No failure found"]);
+  assert.deepEqual(findings(subscribed("recovered", undefined, "orders.>"), { kind: "disconnected" }), ["Offline"]);
   assert.deepEqual(findings(subscribed("latest", undefined, "orders.*.>")), ["Wrong topic"]);
   assert.deepEqual(findings({ kind: "connected" }), ["Not subscribed"]);
+});
+
+test("a refused token comes before an older subscription to another topic", () => {
+  const [news, expired] = [subscribed("latest", "1-0", "news"), { kind: "refused", code: "token_expired" }];
+  assert.deepEqual(findings(news, expired), ["Expired token", "Wrong topic"]);
+  assert.deepEqual(findings(expired, news), ["Wrong topic", "Expired token"]);
+});
+
+test("a trace that has only just begun does not prove that a user never connected", (t) => {
+  t.mock.method(Date, "now", () => 60_000);
+  const title = (ms) => diagnose({ trace: { events: [], unresponsive: [], since: new Date(ms).toISOString() }, sessions: [] })[0].title;
+  assert.deepEqual([title(0), title(60_000)], ["Never connected", "No record of this user"]);
 });
 
 test("rates leave out a node that restarted or did not report before", () => {

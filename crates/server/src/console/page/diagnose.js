@@ -36,6 +36,9 @@ const CAUSES = {
     advice: "Raise the topic's retention (see its Rules tab), and make the application reload its data after a gap.",
   },
 };
+/** A shorter trace proves nothing: it is turned off, or a node has just started. */
+const MIN_TRACE_MS = 5000;
+const OFFLINE = { title: "Offline", advice: "Nothing is lost if the client resumes within the topic's retention." };
 const OTHER_GAP = { title: "Gap in the topic", advice: "Make the application reload its data after a gap." };
 
 /** @param {TraceEvent} event */
@@ -78,12 +81,12 @@ function failures(events) {
 
 /** @param {Trace} trace @returns {Finding} */
 function neverConnected({ since, unresponsive }) {
-  const complete = since && unresponsive.length === 0;
+  const complete = since && unresponsive.length === 0 && Math.abs(Date.now() - Date.parse(since)) > MIN_TRACE_MS;
   return {
     tone: complete ? "bad" : "warn",
     title: complete ? "Never connected" : "No record of this user",
-    evidence: `No node${complete ? "" : " that responded"} has seen this user${since ? ` since ${dateTime(since)}` : ""}. ` +
-      "The trace does not reach further back.",
+    evidence: `No node${unresponsive.length === 0 ? "" : " that responded"} has seen this user${since ? ` since ${dateTime(since)}` : ""}. ` +
+      "Anything earlier is unknown: a node's trace is lost when it restarts, and limited by `trace.buffer`.",
     advice: "Check that this ID is exactly the token's `sub`. Then check that the client starts, has the right URL, and " +
       "sends a correctly signed token: without one, a node cannot tell who it is.",
   };
@@ -112,14 +115,15 @@ function emptyTopics({ topics }, names) {
 function lateStart(events, topic) {
   const starts = events.filter(({ kind }) => kind === "subscribed");
   const start = starts.findLast(({ code }) => code === "latest") ?? starts.at(0);
-  if (!start?.position || offset(start.position) === 0) return [];
-  const evidence = `At ${dateTime(start.time)}, the user subscribed to the messages after ${start.position}.`;
+  if (!start || (start.position && offset(start.position) === 0)) return [];
+  // A subscription to a pattern has no position.
+  const evidence = `At ${dateTime(start.time)}, the user subscribed to the messages after ${start.position ?? "that time"}.`;
   if (start.code === "latest") {
     const advice = "If the message is older, subscribe with a stored position or with `from`. The default is only new messages.";
     return [{ tone: "warn", title: "Subscribed without history", evidence, advice }];
   }
   // A start at `earliest` has no gap, even if older messages were trimmed.
-  const atOldest = start.code === "recovered" && distance(start.position, topic.start) === 1;
+  const atOldest = start.code === "recovered" && start.position && distance(start.position, topic.start) === 1;
   return atOldest ? [{ tone: "warn", ...CAUSES.trimmed, evidence: `${evidence} The topic no longer has the earlier ones.` }] : [];
 }
 
@@ -132,11 +136,18 @@ function unsent(events, following, { topic, start, head }) {
   }
   const last = events.findLast(({ kind, positions = {} }) => kind === "subscribed" || Object.hasOwn(positions, topic));
   const position = last?.positions?.[topic];
-  if (!last || !position || distance(position, head) <= 0) return [];
+  if (!last) return [];
+  if (!position) {
+    // For a pattern, a disconnect lists only the topics of the last few messages.
+    const end = events.slice(events.indexOf(last)).find(({ kind, session }) => kind === "disconnected" && session === last.session);
+    const trimmed = offset(start) > 1 ? ` The messages before ${start} have been trimmed.` : "";
+    return end ? [{ tone: "warn", ...OFFLINE, evidence: `The user disconnected at ${dateTime(end.time)}, and has not resumed.${trimmed}` }] : [];
+  }
+  if (distance(position, head) <= 0) return [];
   const evidence = `The user disconnected at ${dateTime(last.time)} after position ${position}, and has not resumed. ` +
     `The topic has had ${plural(distance(position, head), "message")} since then.`;
   if (distance(position, start) > 1) return [{ tone: "bad", ...CAUSES.trimmed, evidence: `${evidence} Those before ${start} are gone.` }];
-  return [{ tone: "warn", title: "Offline", evidence, advice: "Nothing is lost if the client resumes within the topic's retention." }];
+  return [{ tone: "warn", ...OFFLINE, evidence }];
 }
 
 /** @param {Evidence} evidence @param {string[]} names @returns {Finding} */
@@ -161,16 +172,17 @@ export function diagnose(evidence) {
   const { topic, trace, sessions, following, topics } = evidence;
   if (trace.events.length === 0 && sessions.length === 0) return [neverConnected(trace)];
   const names = subscribedNames(trace.events, sessions);
-  const events = trace.events
-    .filter((event) => !topic || !event.topic || matches(event.topic, topic))
-    .toSorted((a, b) => Date.parse(lastTime(a)) - Date.parse(lastTime(b)));
+  const ordered = trace.events.toSorted((a, b) => Date.parse(lastTime(a)) - Date.parse(lastTime(b)));
+  const events = ordered.filter((event) => !topic || !event.topic || matches(event.topic, topic));
   const found = failures(events);
   const subscribed = following.length > 0 || names.some((name) => !topic || matches(name, topic));
   if (!subscribed) {
     // One forbidden topic fails a whole request, so a refusal of another topic can be the cause.
-    const refused = found.length === 0 && names.length === 0 ? failures(trace.events) : found;
+    const refused = found.length === 0 && names.length === 0 ? failures(ordered) : found;
     if (events.some((event) => event.topic) || names.length === 0) return refused.length > 0 ? refused : [notSubscribed(names)];
-    return [notSubscribed(names), ...refused];
+    // A request with a bad token is refused before its topics are known, so it may have been for this one.
+    const lastRequest = ordered.findLast(({ kind }) => kind === "subscribed" || kind === "refused");
+    return lastRequest?.kind === "refused" ? [...refused, notSubscribed(names)] : [notSubscribed(names), ...refused];
   }
   const stored = topics.get(topic);
   const others = stored ? [...unsent(events, following, stored), ...lateStart(events, stored)] : emptyTopics(evidence, topic ? [topic] : names);
