@@ -22,12 +22,22 @@ const WORK_TIME: Duration = Duration::from_millis(250);
 /// The limits on the searches that wait for their next request. The newest is always kept.
 const MAX_KEPT: usize = 256;
 const MAX_KEPT_TOPICS: usize = 500_000;
+/// A search that has not advanced its reader is evicted last for this long. Starting it again would
+/// not advance the reader either.
+const PROTECTION_TIME: Duration = Duration::from_secs(10);
+
+/// A search that waits for its next request.
+struct Kept {
+    replica: Weak<Replica>,
+    search: Search,
+    protected_until: Option<Duration>,
+}
 
 /// The searches of a node.
 pub(crate) struct Searches {
     turns: Semaphore,
     /// The unfinished searches, oldest first.
-    kept: Mutex<VecDeque<(Weak<Replica>, Search)>>,
+    kept: Mutex<VecDeque<Kept>>,
     pub(crate) work_time: Duration,
 }
 
@@ -83,32 +93,39 @@ impl Searches {
         }
         let (matches, search) = page.finish(&replica.read());
         if matches.more {
-            self.keep(replica, search);
+            let (now, is_stuck) = (clock.now(), matches.through.index == request.after.index);
+            let new = Kept {
+                replica: Arc::downgrade(replica),
+                search,
+                protected_until: is_stuck.then_some(now + PROTECTION_TIME),
+            };
+            self.keep(new, now);
         }
         Ok(matches)
     }
 
     fn take(&self, replica: &Arc<Replica>, request: &MatchRequest) -> Option<Search> {
         let mut kept = self.kept.lock();
-        let usable = kept.iter().enumerate().filter(|(_, (of, search))| {
-            of.as_ptr() == Arc::as_ptr(replica) && search.serves(request)
+        let usable = kept.iter().enumerate().filter(|(_, one)| {
+            one.replica.as_ptr() == Arc::as_ptr(replica) && one.search.serves(request)
         });
         // The others belong to readers that are further behind, and would have to start again.
-        let (at, _) = usable.max_by_key(|(_, (_, search))| search.after())?;
-        kept.remove(at).map(|(_, search)| search)
+        let (at, _) = usable.max_by_key(|(_, one)| one.search.after())?;
+        kept.remove(at).map(|one| one.search)
     }
 
-    fn keep(&self, replica: &Arc<Replica>, search: Search) {
+    fn keep(&self, new: Kept, now: Duration) {
         let mut kept = self.kept.lock();
-        let mut topics = search.topic_count();
-        let newest = kept.iter().rev().take(MAX_KEPT - 1);
-        let staying = newest.take_while(|(_, older)| {
-            topics += older.topic_count();
-            topics <= MAX_KEPT_TOPICS
-        });
-        let dropped = kept.len() - staying.count();
-        kept.drain(..dropped);
-        kept.push_back((Arc::downgrade(replica), search));
+        let all = kept.iter().chain([&new]);
+        let mut topics: usize = all.map(|one| one.search.topic_count()).sum();
+        while kept.len() >= MAX_KEPT || topics > MAX_KEPT_TOPICS {
+            let unprotected = kept.iter().position(|one| one.protected_until < Some(now));
+            let Some(evicted) = kept.remove(unprotected.unwrap_or(0)) else {
+                break;
+            };
+            topics -= evicted.search.topic_count();
+        }
+        kept.push_back(new);
     }
 }
 
@@ -129,4 +146,40 @@ async fn list(
         search.list_filed(rows, through);
     }
     Ok(search.wanted_rows().is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use fanfare_core::id::ShardId;
+    use fanfare_core::name::TopicPattern;
+
+    use super::*;
+
+    #[test]
+    fn a_protected_search_outlasts_newer_ones_until_it_is_abandoned() {
+        let request = MatchRequest {
+            shard: ShardId(0),
+            pattern: TopicPattern::all(),
+            after: Default::default(),
+            until: None,
+            min_index: 0,
+            limit: 1,
+            bytes: 1,
+        };
+        let kept = |protected_until| Kept {
+            replica: Weak::new(),
+            search: Search::new(&request, 1),
+            protected_until,
+        };
+        let searches = Searches::default();
+        searches.keep(kept(Some(PROTECTION_TIME)), Duration::ZERO);
+        for (now, stays) in [(Duration::ZERO, true), (PROTECTION_TIME * 2, false)] {
+            (0..MAX_KEPT).for_each(|_| searches.keep(kept(None), now));
+            let all = searches.kept.lock();
+            assert_eq!(
+                (all.len(), all[0].protected_until.is_some()),
+                (MAX_KEPT, stays)
+            );
+        }
+    }
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use fanfare_checker::Event;
 use fanfare_sim::disk::{Fullness, MESSAGES, ROWS};
 use fanfare_sim::plan::{MIN_HISTORY_BUDGET, Plan};
 use fanfare_sim::story::{story, story_that};
@@ -193,13 +194,14 @@ fn patterns_follow_topics_that_are_created_while_nodes_die() {
             world.revive(victim);
             world.pass(secs(4))?;
         }
+        // Member lists have a gap with each new leader.
+        let is_gap =
+            |event: &Event| matches!(event, Event::Gap { topic, .. } if !topic.starts_with('$'));
+        ensure!(world.events.count(is_gap) == 0, "a pattern had a gap");
         Ok(())
     };
     story_that(plan, script, |report| {
-        ensure!(
-            report.gaps == 0 && report.messages > 3 * report.acked_durable,
-            "{report}"
-        );
+        ensure!(report.messages > 3 * report.acked_durable, "{report}");
         Ok(())
     });
 }

@@ -28,7 +28,8 @@ pub struct SearchPage {
     size: (usize, u64),
     /// The topics that return to the agenda.
     visited: Vec<(u64, TopicName)>,
-    gaps: usize,
+    /// The reasons of the gaps that a gap of the pattern may replace.
+    gaps: Vec<GapReason>,
 }
 
 impl SearchPage {
@@ -48,7 +49,7 @@ impl SearchPage {
             entries: BTreeMap::new(),
             size: (0, 0),
             visited: Vec::new(),
-            gaps: 0,
+            gaps: Vec::new(),
         }
     }
 
@@ -64,7 +65,7 @@ impl SearchPage {
 
     /// Takes the next topic that may have items for this response.
     pub(super) fn next_topic(&mut self) -> Option<TopicName> {
-        let is_open = matches!(self.search.listing, Listing::Done) && self.gaps <= MAX_GAPS;
+        let is_open = matches!(self.search.listing, Listing::Done) && self.gaps.len() <= MAX_GAPS;
         let agenda = &mut self.search.agenda;
         agenda
             .first()
@@ -99,7 +100,7 @@ impl SearchPage {
                 if is_excused {
                     return;
                 }
-                self.gaps += 1;
+                self.gaps.push(reason);
             }
         }
         if item.entry > self.bound {
@@ -124,11 +125,11 @@ impl SearchPage {
 
     /// Adds a gap for each deleted topic of which the reader lacks messages.
     fn add_deleted(&mut self, shard: &Shard) {
-        for stone in shard.tombstones.iter() {
-            if self.gaps > MAX_GAPS {
+        for stone in shard.tombstones.after(self.after()) {
+            if self.gaps.len() > MAX_GAPS {
                 break;
             }
-            if stone.newest_index > self.after() && self.search.pattern.matches(&stone.topic) {
+            if self.search.pattern.matches(&stone.topic) {
                 let to = Position::new(stone.counter.0, 0);
                 self.add(Matched {
                     entry: stone.newest_index,
@@ -146,10 +147,12 @@ impl SearchPage {
             return None;
         } else if forgotten > self.after() {
             return Some((GapReason::Trimmed(TrimmedBy::Age), forgotten));
+        } else if let Some(reason) = self.gaps.get(MAX_GAPS) {
+            return Some((*reason, self.goal));
         }
         // A gap beyond the goal cannot be owed, because a busy topic would push it on for ever.
         let (entry, reason) = self.search.last_loss?;
-        (self.gaps > MAX_GAPS || entry > self.goal).then_some((reason, self.goal))
+        (entry > self.goal).then_some((reason, self.goal))
     }
 
     /// Returns the response, and the search for the next request.
