@@ -213,6 +213,21 @@ impl ActivityLog {
 
     /// Appends an event, and drops old ones as needed.
     pub fn record(&mut self, origin: &Arc<Origin>, activity: Activity, wall_ms: u64) {
+        self.append(origin, activity, wall_ms);
+        while self.bytes > self.limit
+            && let Some((_, name)) = self.oldest.pop_first()
+            && let Some(dropped) = self.drop_oldest(&name)
+        {
+            self.since_ms = self.since_ms.max(dropped.time_ms);
+            // The last occurrence of a repeated event may be within the time that the log covers.
+            if dropped.last_ms > self.since_ms {
+                self.append(&dropped.origin, dropped.activity, dropped.last_ms);
+            }
+        }
+    }
+
+    /// Appends an event, and keeps its subject within its share.
+    fn append(&mut self, origin: &Arc<Origin>, activity: Activity, wall_ms: u64) {
         self.last_seq += 1;
         let record = Record {
             seq: self.last_seq,
@@ -244,16 +259,10 @@ impl ActivityLog {
             self.drop_oldest(name);
             must_drop = self.subjects.get(name).is_some_and(is_too_large);
         }
-        while self.bytes > self.limit
-            && let Some((_, name)) = self.oldest.pop_first()
-        {
-            let time_ms = self.drop_oldest(&name).unwrap_or(0);
-            self.since_ms = self.since_ms.max(time_ms);
-        }
     }
 
-    /// Drops a subject's oldest event, and returns its time.
-    fn drop_oldest(&mut self, name: &Arc<str>) -> Option<u64> {
+    /// Removes and returns a subject's oldest event.
+    fn drop_oldest(&mut self, name: &Arc<str>) -> Option<Record> {
         let subject = self.subjects.get_mut(name)?;
         let record = subject.records.pop_front()?;
         let cost = record.cost();
@@ -269,7 +278,7 @@ impl ActivityLog {
         } else {
             self.subjects.remove(name);
         }
-        Some(record.time_ms)
+        Some(record)
     }
 
     /// Counts another occurrence of the subject's recent event with this key. Returns false if the
@@ -363,6 +372,17 @@ mod tests {
         assert!(page(&log, &since.to_string()).events.is_empty());
         assert_eq!(page(&log, &(since + 1).to_string()).events.len(), 1);
         assert!(log.bytes <= log.limit && log.subjects.len() < 200);
+    }
+
+    #[test]
+    fn a_full_log_keeps_the_last_poll_of_a_client_that_began_long_ago() {
+        let mut log = ActivityLog::new(64 << 10, 0);
+        record(&mut log, "poller", TraceKind::Connected, 1);
+        for time in 2..1_000 {
+            assert!(log.repeat("poller", TraceKind::Connected as u64, time));
+            record(&mut log, &time.to_string(), TraceKind::Connected, time);
+        }
+        assert_eq!(page(&log, "poller").events[0].last_ms, 999);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use fanfare_core::grant::Rights;
 use fanfare_core::receipt::Refusal;
 use tokio::sync::watch;
 
-use crate::auth::{Access, Client};
+use crate::auth::{Access, Client, token};
 use crate::config::{EdgeConfig, EdgeDeps};
 use crate::directory::Directory;
 use crate::limits::Limiter;
@@ -52,6 +52,10 @@ impl EdgeState {
         transport: &'static str,
         why: &Refusal,
     ) {
+        // A flood of forged tokens must not cost a second verification each.
+        if !self.trace.is_enabled() || why.detail == token::UNSIGNED {
+            return;
+        }
         let subject = self.access.subject_of(credential);
         if let Some(tracer) = self.trace.tracer(subject.as_ref(), client, transport, None) {
             tracer.refused(why.topic.as_ref(), why);

@@ -44,6 +44,10 @@ impl Trace {
         })
     }
 
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.config.bytes > 0 || self.config.log
+    }
+
     /// Returns the recorder for a session or request, unless it is not traced.
     pub(crate) fn tracer(
         self: &Arc<Self>,
@@ -52,7 +56,7 @@ impl Trace {
         transport: &'static str,
         session: Option<u64>,
     ) -> Option<Tracer> {
-        let subject = subject.filter(|_| self.config.bytes > 0 || self.config.log)?;
+        let subject = subject.filter(|_| self.is_enabled())?;
         let origin = Origin {
             subject: Arc::clone(subject),
             session,

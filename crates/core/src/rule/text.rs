@@ -105,7 +105,7 @@ pub fn age(time: Duration) -> String {
     }
 }
 
-/// Parses a retention period. This is stricter than [`duration`], because a mistake drops messages.
+/// Parses a retention period. This is stricter than [`parse_duration`], because a mistake drops messages.
 pub fn parse_age(raw: &str) -> Result<Duration, String> {
     // In a node's configuration file, `M` means months.
     if raw.trim_end().ends_with('M') {

@@ -12,6 +12,11 @@ use crate::link::Run;
 use crate::matching::{MatchRequest, Matched, Matches, ShardPlace};
 use crate::name::TopicPattern;
 
+/// A reader stays with one shard for this many pages, because replicas remember only a few searches.
+const PAGES_PER_TURN: u64 = 16;
+/// While other shards need pages too, a shard that has failed is retried once in this many pages.
+const PAGES_PER_RETRY: u64 = 256;
+
 /// What a reader passes to its client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output<T> {
@@ -51,6 +56,8 @@ pub struct Reader<T> {
     page: Option<Page<T>>,
     /// The shard that is first in line for a page.
     turn: usize,
+    /// The number of pages requested.
+    pages: u64,
 }
 
 impl<T: From<Matched>> Reader<T> {
@@ -70,6 +77,7 @@ impl<T: From<Matched>> Reader<T> {
             reading: None,
             page: None,
             turn,
+            pages: 0,
         }
     }
 
@@ -277,12 +285,19 @@ impl<T: From<Matched>> Reader<T> {
             return None;
         }
         let count = self.shards.len();
+        let is_retry_due = (self.pages + 1).is_multiple_of(PAGES_PER_RETRY);
         let (shard, mark) = self.behind(cursor, followed).min_by_key(|(shard, mark)| {
             // Finishing an entry first keeps the cursor short.
             let is_urgent = mark.inside.is_some() && !self.shards[*shard].failed;
-            (!is_urgent, (shard + count - self.turn % count) % count)
+            let must_wait = self.shards[*shard].failed != is_retry_due;
+            (
+                must_wait,
+                !is_urgent,
+                (shard + count - self.turn % count) % count,
+            )
         })?;
         (self.reading, self.turn) = (Some(shard), shard + 1);
+        self.pages += 1;
         let head = self
             .goal
             .as_ref()
@@ -317,6 +332,10 @@ impl<T: From<Matched>> Reader<T> {
         };
         state.failed = state.verified && !matches.more && matches.through == mark.place;
         state.verified = true;
+        let is_searching = matches.through == mark.place;
+        if matches.more && (is_searching || !self.pages.is_multiple_of(PAGES_PER_TURN)) {
+            self.turn = shard;
+        }
         // After these gaps, the entry that the reader was in no longer exists.
         let is_reset = matches!(
             matches.gap,

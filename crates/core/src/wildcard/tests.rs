@@ -199,6 +199,26 @@ fn a_former_leader_cannot_move_the_tail() {
     assert!(!world.followed.is_current(NOW));
 }
 
+#[test]
+fn a_reader_stays_with_a_shard_unless_it_fails() {
+    for (fails, expected) in [(false, [0, 0, 1, 1]), (true, [0, 1, 1, 0])] {
+        let mut world = World::new(origin());
+        (0..8).for_each(|n| world.publish(n % 2, 1, true));
+        for shard in expected {
+            world
+                .reader
+                .drain(&mut world.cursor, &world.followed, |_, _| true);
+            let (request, _) = world
+                .reader
+                .next_request(&world.cursor, &world.followed)
+                .unwrap();
+            assert_eq!(request.shard, ShardId(shard));
+            let page = (!fails || shard == 1).then(|| world.page(&request));
+            world.reader.on_page(&world.cursor, page);
+        }
+    }
+}
+
 proptest! {
     #[test]
     fn any_mix_of_tails_pages_and_reconnects_delivers_each_message_once(

@@ -25,6 +25,9 @@ pub use keys::{BadKey, Keys};
 const MAX_TOKEN_BYTES: usize = 16 << 10;
 /// The retry delay while the keys of a token's issuer have not been fetched.
 const RETRY_MS: u64 = 2_000;
+/// The error text for a token whose signature is not valid.
+pub(crate) const UNSIGNED: &str =
+    "this cluster does not accept the credential: `fanfare token inspect` says why";
 
 /// Fetches the current keys of a token issuer.
 pub trait Issuer: fmt::Debug + Send + Sync + 'static {
@@ -71,10 +74,9 @@ impl BadToken {
 impl From<BadToken> for Refusal {
     fn from(bad: BadToken) -> Self {
         match bad {
-            BadToken::Unsigned(_) | BadToken::UnknownKey { .. } => Self::new(
-                Code::Unauthenticated,
-                "this cluster does not accept the credential: `fanfare token inspect` says why",
-            ),
+            BadToken::Unsigned(_) | BadToken::UnknownKey { .. } => {
+                Self::new(Code::Unauthenticated, UNSIGNED)
+            }
             BadToken::Claims(_) | BadToken::TooLarge(_) => Self::new(
                 Code::Unauthenticated,
                 format!("the token is not valid: {bad}"),

@@ -155,6 +155,14 @@ impl Follower {
     }
 
     fn on_batches(&mut self, batches: Vec<(NodeId, Vec<Followed>)>, now: Duration) {
+        // Trimming comes first, so that subscribers can take even a batch that exceeds the budget.
+        let state = &self.relay.state;
+        let patterns = state.deps.metrics.patterns.get().max(1);
+        let budget = state.config.sessions.tail_bytes / TAIL_SHARE / patterns;
+        self.relay
+            .followed
+            .write()
+            .trim(budget.min(MAX_TAIL_BYTES), now);
         let mut must_wake = false;
         for (node, events) in batches {
             if events.is_empty() {
@@ -165,13 +173,7 @@ impl Follower {
                 self.on_event(node, event, now);
             }
         }
-        let state = &self.relay.state;
-        let patterns = state.deps.metrics.patterns.get().max(1);
-        let budget = state.config.sessions.tail_bytes / TAIL_SHARE / patterns;
-        self.relay
-            .followed
-            .write()
-            .trim(budget.min(MAX_TAIL_BYTES), now);
+
         self.relay.responded.notify_waiters();
         if must_wake {
             self.relay.wake_subscribers();
