@@ -16,7 +16,6 @@ mod many;
 mod names;
 mod opening;
 mod outside;
-mod patterns;
 mod payloads;
 mod places;
 mod poll;

@@ -21,13 +21,6 @@ pub fn put_body(
     more: bool,
     cursor: &str,
 ) {
-    put_topics(out, topics);
-    put_list(out, "items", items, put_item);
-    put_end(out, more, cursor);
-}
-
-/// Appends the beginning of a body.
-pub(crate) fn put_topics(out: &mut Vec<u8>, topics: &[Subscribed]) {
     out.extend_from_slice(b"{\"topics\":{");
     for row in topics {
         if out.last() != Some(&b'{') {
@@ -39,10 +32,7 @@ pub(crate) fn put_topics(out: &mut Vec<u8>, topics: &[Subscribed]) {
         out.push(b'}');
     }
     out.push(b'}');
-}
-
-/// Appends what follows the items of a body.
-pub(crate) fn put_end(out: &mut Vec<u8>, more: bool, cursor: &str) {
+    put_list(out, "items", items, put_item);
     put_number(out, "more", more);
     put_string_field(out, "cursor", cursor);
     out.push(b'}');
@@ -64,26 +54,21 @@ impl PollBody {
     /// Reads the body of a response with status 200.
     pub fn read(json: &[u8]) -> Result<Self, Malformed> {
         let mut members = Members::read(json).ok_or(Malformed::NotAnObject)?;
+        let mut topics = Vec::new();
+        if let Some(raw) = members.raw("topics") {
+            let rows = Members::read_up_to(raw.as_bytes(), MAX_TOPICS);
+            let rows = rows.ok_or_else(|| InvalidMember::new("topics", "must be an object"))?;
+            for (name, raw) in rows.into_rows() {
+                topics.push(read_topic(&name, raw)?);
+            }
+        }
         Ok(Self {
-            topics: read_topics(&mut members)?,
+            topics,
             items: read_items(&mut members)?,
             more: members.flag("more")?,
             cursor: members.need_text("cursor")?.into(),
         })
     }
-}
-
-/// Takes the member `topics`.
-pub(crate) fn read_topics(members: &mut Members<'_>) -> Result<Vec<Subscribed>, Malformed> {
-    let mut topics = Vec::new();
-    if let Some(raw) = members.raw("topics") {
-        let rows = Members::read_up_to(raw.as_bytes(), MAX_TOPICS);
-        let rows = rows.ok_or_else(|| InvalidMember::new("topics", "must be an object"))?;
-        for (name, raw) in rows.into_rows() {
-            topics.push(read_topic(&name, raw)?);
-        }
-    }
-    Ok(topics)
 }
 
 fn read_topic(name: &str, raw: &str) -> Result<Subscribed, Malformed> {
@@ -143,9 +128,6 @@ pub fn next_url(base: &str, query: &ReadQuery, cursor: Option<&str>) -> String {
     };
     for (topic, _) in &starts {
         put("topic", topic.as_str());
-    }
-    for pattern in &query.patterns {
-        put("pattern", pattern.as_str());
     }
     query.joins.put(&mut put);
     if query.format == BodyFormat::Html {

@@ -9,7 +9,6 @@ pub mod edges;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 pub mod identity;
-pub mod inspect;
 pub mod items;
 pub mod keys;
 pub mod members;
@@ -25,4 +24,3 @@ pub mod storage;
 #[cfg(test)]
 mod testing;
 pub mod topics;
-pub mod trace;

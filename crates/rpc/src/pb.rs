@@ -19,7 +19,7 @@ pub(crate) mod subscriber {
 
 /// The protocol between nodes, package `fanfare.peer.v1`.
 pub(crate) mod peer {
-    include!(concat!(env!("OUT_DIR"), "/peer/fanfare.peer.v1.rs"));
+    tonic::include_proto!("fanfare.peer.v1");
 }
 
 /// The stored formats, package `fanfare.stored.v1`.

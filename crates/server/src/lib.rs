@@ -3,7 +3,6 @@
 
 mod admin;
 pub mod config;
-mod console;
 mod deferred_peer;
 mod deps;
 mod descriptors;
@@ -17,7 +16,6 @@ pub mod node;
 mod ops;
 mod raft_transport;
 mod remarks;
-pub mod rules_file;
 pub mod telemetry;
 #[cfg(test)]
 mod testing;
@@ -33,9 +31,6 @@ pub const VERSION: &str = match option_env!("FANFARE_BUILD") {
 
 /// Points at which tests can pause a node during a membership change.
 pub use fanfare_consensus::barrier;
-
-/// The JSON of the admin routes, which commands print too.
-pub use fanfare_gateway::admin_json;
 
 /// Signing and verification of tokens.
 pub mod token {

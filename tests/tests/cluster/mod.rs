@@ -24,4 +24,3 @@ mod snapshots;
 mod stage;
 mod stored;
 mod unread;
-mod wildcards;

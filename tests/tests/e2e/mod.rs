@@ -18,6 +18,4 @@ mod refusals;
 mod resume;
 mod slow;
 mod sse;
-mod trace;
 mod websocket;
-mod wildcards;

@@ -5,7 +5,6 @@
 
 mod logs;
 mod node;
-mod patterns;
 mod reads;
 mod stories;
 

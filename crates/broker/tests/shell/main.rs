@@ -11,7 +11,6 @@ mod divergence;
 mod ephemeral;
 mod fast_path;
 mod handover;
-mod patterns;
 mod publish;
 mod reads;
 mod snapshots;

@@ -311,7 +311,6 @@ impl PresenceTask {
         let is_repeated = self.last_seen_at.is_some() || self.polls();
         let wanted = SessionRequest {
             topics: Vec::new(),
-            pattern: None,
             cursor: None,
             heartbeat: HEARTBEAT,
             fresh: std::collections::BTreeSet::new(),
@@ -383,7 +382,6 @@ impl PresenceTask {
             | SessionEvent::Welcome { .. }
             | SessionEvent::Refreshed(_)
             | SessionEvent::Refused(_)
-            | SessionEvent::Pattern(_)
             | SessionEvent::Attached(..)
             | SessionEvent::Items(..) => {}
         }

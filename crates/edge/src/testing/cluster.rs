@@ -6,7 +6,6 @@
 mod admin;
 mod delivery;
 mod node;
-mod patterns;
 mod replicas;
 
 use std::collections::BTreeMap;
@@ -94,8 +93,6 @@ struct Inner {
     replicas: replicas::Replicas,
     /// The topics whose attachments get no response.
     ignored: Vec<TopicName>,
-    /// Notified after each entry.
-    applied: tokio::sync::watch::Sender<()>,
     tracker: Tasks,
 }
 
@@ -305,7 +302,6 @@ impl Inner {
             },
         );
         self.pass_on(effects);
-        self.applied.send_replace(());
         outcome
     }
 

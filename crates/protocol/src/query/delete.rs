@@ -69,10 +69,7 @@ impl DeleteTopicQuery {
     }
 }
 
-pub(super) fn parameters<'a>(
-    query: &'a str,
-    known: &[&str],
-) -> Result<SingleParameters<'a>, Refusal> {
+fn parameters<'a>(query: &'a str, known: &[&str]) -> Result<SingleParameters<'a>, Refusal> {
     let mut given = SingleParameters::default();
     for pair in pairs(query) {
         match pair? {
@@ -83,10 +80,7 @@ pub(super) fn parameters<'a>(
     Ok(given)
 }
 
-pub(super) fn required<'a>(
-    given: &'a SingleParameters<'_>,
-    name: &str,
-) -> Result<&'a str, Refusal> {
+fn required<'a>(given: &'a SingleParameters<'_>, name: &str) -> Result<&'a str, Refusal> {
     let value = given.get(name);
     value.ok_or_else(|| refused(name, "this parameter is required"))
 }

@@ -8,7 +8,6 @@ mod channel;
 mod edges;
 mod failure;
 mod generations;
-mod inspect;
 mod lane;
 mod link;
 mod members;
