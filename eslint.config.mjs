@@ -46,7 +46,7 @@ const EXEMPT = [
 ];
 
 export default [
-  { ignores: [...EXEMPT, "**/target/", "**/venv/", "**/.venv/", "clients/js/cjs/"] },
+  { ignores: [...EXEMPT, "**/target/", "**/venv/", "**/.venv/", "clients/js/cjs/", "crates/server/src/console/page/vendor/"] },
   {
     // The second pattern is for scripts without an extension.
     files: ["**/*.{js,mjs,cjs,jsx}", "**/!(*.*)"],
@@ -68,7 +68,7 @@ export default [
   },
   {
     // This code runs in browsers, so it must not depend on Node.
-    files: ["clients/js/src/**", "crates/server/src/dev/page/**"],
+    files: ["clients/js/src/**", "crates/server/src/{console,dev}/page/**"],
     rules: { "no-restricted-globals": ["error", "Buffer", "__dirname", "__filename", "global", "process", "require", "setImmediate"] },
   },
 ];

@@ -64,6 +64,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
+          - { script: openapi }
           - { script: clients, packages: "nginx:nginx-light" }
           - { script: libraries }
           - { script: browser }

@@ -25,7 +25,7 @@ fn main() -> Fallible {
     let out = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("no OUT_DIR")?);
     public(&out)?;
     subscriber(&out.join("subscriber"))?;
-    internal()
+    internal(&out.join("peer"))
 }
 
 /// Generates the public services, and their descriptors for reflection.
@@ -66,7 +66,11 @@ fn subscriber(out: &Path) -> Fallible {
 }
 
 /// Generates the stored formats and the protocol between nodes.
-fn internal() -> Fallible {
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a build script writes its output"
+)]
+fn internal(peer_out: &Path) -> Fallible {
     let stored = protox::compile(
         [
             "fanfare/stored/v1/shard.proto",
@@ -77,18 +81,23 @@ fn internal() -> Fallible {
     tonic_prost_build::configure()
         .bytes(".")
         .compile_fds(stored)?;
+    // These import public files, whose output must not be overwritten.
+    std::fs::create_dir_all(peer_out)?;
     let peer = protox::compile(
         [
             "fanfare/peer/v1/peer.proto",
             "fanfare/peer/v1/raft.proto",
             "fanfare/peer/v1/members.proto",
             "fanfare/peer/v1/edges.proto",
+            "fanfare/peer/v1/inspect.proto",
         ],
         [ROOT],
     )?;
     tonic_prost_build::configure()
         .bytes(".")
         .extern_path(".fanfare.stored.v1", "crate::pb::stored")
+        .extern_path(".fanfare.v1", "crate::pb::v1")
+        .out_dir(peer_out)
         .compile_fds(peer)?;
     Ok(())
 }

@@ -22,12 +22,12 @@ export async function until(what, ask, limit = LIMIT) {
 }
 
 /** Starts `fanfare dev` and waits until its page is there. */
-export async function start() {
+export async function start(...flags) {
   const binary = process.env.FANFARE_BIN;
   if (!binary) throw new Error("FANFARE_BIN names the binary to test");
   const dir = mkdtempSync(join(tmpdir(), "fanfare-browser-"));
   const at = await reserveOffset();
-  const child = spawn(binary, ["dev", "--port-offset", String(at), "--dir", join(dir, "data"), "--fresh"], {
+  const child = spawn(binary, ["dev", "--port-offset", String(at), "--dir", join(dir, "data"), "--fresh", ...flags], {
     stdio: ["ignore", "pipe", "pipe"],
   });
   let log = "";

@@ -26,6 +26,8 @@ export const ROWS = [
     "docs/test-tools.md",
     "CONTRIBUTING.md",
     "clients/conformance/README.md",
+    "docs/admin-api.md",
+    "docs/rules-file.md",
   ],
 ];
 
@@ -33,6 +35,8 @@ export const ROWS = [
 export const ELSEWHERE = {
   "ARCHITECTURE.md": "none: its only block is a diagram",
   "docs/inbox.md": "stories/inbox.mjs",
+  "docs/private-chat.md": "clients/python/tests/test_readme.py, and its page in clients/js/test/uses/admin.test.js",
+  "docs/pytest.md": "clients/python/tests/test_readme.py",
   "docs/operations.md": "tests/tests/operations",
   "docs/enable-auth.md": "tests/tests/operations",
   "docs/scaling.md": "tests/tests/operations",

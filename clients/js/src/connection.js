@@ -30,7 +30,7 @@ const FAST_PING_TIMEOUT = 1500;
 const REQUEST_TIMEOUT = 10e3, IDLE_TIMEOUT = 10e3;
 
 /**
- * @param {Pick<To, "urls" | "heartbeat" | "fetch" | "WebSocket" | "name"> & { transports: To["via"][], share: NonNullable<import("../types/index.js").Options["share"]> }} settings
+ * @param {Pick<To, "urls" | "heartbeat" | "fetch" | "WebSocket" | "name" | "pattern"> & { transports: To["via"][], share: NonNullable<import("../types/index.js").Options["share"]> }} settings
  * @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
  * @param {{ joins(): import("./presence/joins.js").Joins | undefined, onFrame(line: Line, frame: any): void, onLost(line: Line, end: End): void,
  *   onEnd(why: Failure): void }} client
@@ -267,7 +267,7 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     suspend() {
       for (const conn of lines()) drop(conn);
       reconnectAt = Infinity;
-      const token = tokens.get();
+      const token = settings.pattern ? undefined : tokens.get();
       return (line = token && open("post", token));
     },
 

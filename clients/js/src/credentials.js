@@ -4,6 +4,7 @@
 import { advice, backOff, needsToken } from "./course.js";
 import { failure, guard } from "./failure.js";
 import { claimsOf, credential, timeLeft } from "./jwt.js";
+import { isPattern } from "./progress.js";
 import { randomInt, clock } from "./wake.js";
 
 /**
@@ -94,9 +95,10 @@ export function newTokens(source, { due, soon }, client) {
     const others = [...new Set([...[...refusedTopics].reverse(), ...client.waiting().map(granted)])].slice(0, MAX_NAMED);
     const named = new Set([...[...client.held(), ...[...parked].map(({ topic }) => topic)].map(granted), ...others]);
     const call = (pending = { number: ++calls, began: clock(), named });
+    const patterns = [...named].filter(isPattern);
     if (denied) lastForDenial = call.began;
     try {
-      deliver(await (typeof source === "function" ? source(why, { topics: [...named].filter(isTopic) }) : source), call);
+      deliver(await (typeof source === "function" ? source(why, { topics: [...named].filter(isTopic), ...(patterns.length && { patterns }) }) : source), call);
     } catch (cause) {
       fail(call, { cause });
     }

@@ -19,7 +19,7 @@ li[data-open] { white-space: pre-wrap; overflow-wrap: anywhere; }
 `;
 
 /** Returns a one-line summary of an item. @param {Json} item */
-const line = ({ type, topic, position, missed, data }) => (type === "gap" ? `${topic}: gap, ${missed ?? "some"} missed` : `${topic} ${position} ${JSON.stringify(data) ?? "(bytes)"}`);
+const line = ({ type, pattern, topic = pattern, position, missed, data }) => (type === "gap" ? `${topic}: gap, ${missed ?? "some"} missed` : `${topic} ${position} ${JSON.stringify(data) ?? "(bytes)"}`);
 
 /** @param {string} name @param {Json} [members] @param {(Node | string)[]} children */
 const element = (name, members = {}, ...children) => {
@@ -66,14 +66,14 @@ export function inspect() {
   function gap() {
     for (const [topic, position] of topics) {
       const item = { type: "gap", topic, reason: "trimmed", by: "count", from: position, to: position, missed: 5 };
-      for (const line of lines) line.handleFrame({ type: "items", items: [item] });
+      for (const line of lines) if (!line.pattern) line.handleFrame({ type: "items", items: [item] });
     }
   }
 
   /** @param {string} sign @param {Json} frame */
   function show(sign, frame) {
     const full = JSON.stringify(frame, (name, value) => (name === "token" ? "…" : value), 2);
-    const { type, code, topic, position, from, data, items = [] } = frame;
+    const { type, code, topic = frame.pattern, position, from, data, items = [] } = frame;
     const brief = [type, code, topic, position ?? from, JSON.stringify(data), ...items.map(line)].filter(Boolean).join(" ");
     const when = `${new Date().toTimeString().slice(0, 8)} ${sign} `;
     const row = element("li", { textContent: when + brief });
@@ -92,14 +92,15 @@ export function inspect() {
     table.replaceChildren(...[...topics].map((row) => element("tr", {}, ...row.map((text) => element("td", {}, text)))));
   }
 
-  /** @typedef {{ via: string, handleFrame(frame: Json): void, end(why: { code: string, detail: string }): void }} Line */
+  /** @typedef {{ via: string, pattern?: string, handleFrame(frame: Json): void, end(why: { code: string, detail: string }): void }} Line */
   return (open) => (to) => {
     let over = false;
     const handleFrame = (/** @type {Json} */ frame) => {
       if (silent || over) return;
       show("←", frame);
       to.onFrame(frame);
-      note(frame);
+      // A pattern may match too many topics for the table.
+      note(to.pattern ? {} : frame);
     };
     const close = () => {
       over = true;
@@ -114,7 +115,7 @@ export function inspect() {
       to.onEnd(why);
     };
     /** @type {Line} */
-    const me = { via: to.via, handleFrame, end };
+    const me = { via: to.via, pattern: to.pattern, handleFrame, end };
     lines.add(me);
     const wire = blocked && to.via === "ws" ? undefined : open({ ...to, onFrame: handleFrame, onEnd: end });
     if (!wire) setTimeout(() => end({ code: "unreachable", detail: "blocked by the panel" }));

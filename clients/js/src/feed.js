@@ -4,7 +4,12 @@
 import { newReader } from "./access.js";
 import { isBinary, newKey } from "./content.js";
 import { deletedPosition, remember } from "./deletions.js";
+import { patternFeed } from "./pattern-stores.js";
 import { above, distance, positionAfter } from "./position.js";
+import { isPattern } from "./progress.js";
+import { coalesced, later, LINGER } from "./timing.js";
+
+export { coalesced, later, LINGER };
 
 /** @typedef {import("../types/index.js").Position} Position */
 /** @typedef {import("../types/index.js").Failure} Failure */
@@ -14,8 +19,6 @@ import { above, distance, positionAfter } from "./position.js";
 /** @typedef {import("../types/feed.js").Row} Row */
 /** @typedef {import("../types/feed.js").View} View */
 
-/** How long a feed without listeners stays subscribed, so that it survives a route change. */
-export const LINGER = 1000;
 /** The limits of one call of `older()`, which reads on while it finds only deleted messages and their announcements. */
 const MAX_PAGES = 10, MAX_PAGE_SIZE = 1000;
 
@@ -34,34 +37,8 @@ function asReceived(data) {
   return isBinary(data) && "byteLength" in data ? new Uint8Array(/** @type {ArrayBuffer} */ (data)).slice() : data;
 }
 
-/** Starts a timer that does not keep a Node process alive. @param {() => void} fn @param {number} ms */
-export function later(fn, ms) {
-  const timer = setTimeout(fn, ms);
-  /** @type {any} */ (timer).unref?.();
-  return timer;
-}
-
-/**
- * Returns a function that calls `fn` once after a burst of changes, because the messages of a frame are handled one by one.
- * @param {() => void} fn
- */
-export function coalesced(fn) {
-  let [changes, waiting] = [0, false];
-  return async () => {
-    changes += 1;
-    if (waiting) return;
-    waiting = true;
-    for (let seen = 0; seen !== changes; ) {
-      seen = changes;
-      for (let turn = 0; turn < 5; turn += 1) await null;
-    }
-    waiting = false;
-    fn();
-  };
-}
-
 /** @type {typeof import("../types/feed.js").feed} */
-export const feed = (client, topic, options) => new Feed(client, topic, options);
+export const feed = (client, topic, options) => (isPattern(topic) ? patternFeed(client, topic, options) : new Feed(client, topic, options));
 
 class Feed {
   /** The rows that have a position, in topic order. @type {Row[]} */

@@ -10,9 +10,12 @@ export { ending, request };
 /** The values of `from` that every release of the nodes understands. */
 const KNOWN_FROM = /^(latest|earliest|last:([1-9]\d{0,2}|1000)|(0|[1-9]\d{0,18})-(0|[1-9]\d{0,18}))$/;
 
+/** The number of items in a poll of a pattern, which also limits the length of their cursors. */
+const PATTERN_LIMIT = 250;
+
 /** @type {import("../types/index.js").Open} */
 export function http(to) {
-  const { url, via, fetch: fetchFn, heartbeat, name, onFrame, onEnd } = to;
+  const { url, via, fetch: fetchFn, heartbeat, name, pattern, onFrame, onEnd } = to;
   /** The `subscribe` frame of each topic. @type {Map<string, any>} */
   const topics = new Map();
   /** @type {string | undefined} */
@@ -21,7 +24,11 @@ export function http(to) {
   let streams = new AbortController(), onePerStream = false, scheduled = false;
 
   /** @param {string} topic */
-  const parameters = (topic) => `${new URLSearchParams({ topic })}&from=${encodeURIComponent(topics.get(topic).from).replace("%3A", ":")}`;
+  function parameters(topic) {
+    const { from, cursor } = topics.get(topic);
+    if (pattern) return `${new URLSearchParams({ pattern, ...(cursor && { cursor }) })}`;
+    return `${new URLSearchParams({ topic })}&from=${encodeURIComponent(from).replace("%3A", ":")}`;
+  }
 
   /** Opens new streams from the current positions. Changes in one tick are combined. */
   function restart() {
@@ -46,25 +53,30 @@ export function http(to) {
       if (frame.type === "disconnect") throw frame;
       if (signal.aborted) return;
       if (frame.type !== "subscribed") return onFrame(frame);
-      onFrame({ ...frame, id: topics.get(frame.topic)?.id });
+      onFrame({ ...frame, id: topics.get(pattern ?? frame.topic)?.id });
       if (groups.accept(frame.topic, topics.keys())) restart();
     };
+    /** The id of the current event, which only a pattern needs. @type {{ cursor: string } | undefined} */
+    let eventId;
     /** @param {string} line */
     const emitLine = (line) => {
       if (line[0] === ":") emit({ type: "heartbeat" });
-      if (line.startsWith("data: {")) emit(JSON.parse(line.slice(6)));
+      if (!line) eventId = undefined;
+      if (pattern && line.startsWith("id: ")) eventId = { cursor: line.slice(4).trim() };
+      if (line.startsWith("data: {")) emit(Object.assign(JSON.parse(line.slice(6)), eventId));
     };
     let target = "";
     try {
       for (let wait = 0; !signal.aborted; ) {
-        const how = via === "sse" ? `heartbeat=${heartbeat / 1e3}${nameParameter(name)}` : `limit=1000&wait=${wait}`;
+        const how = via === "sse" ? `heartbeat=${heartbeat / 1e3}${nameParameter(name)}` : `limit=${pattern ? PATTERN_LIMIT : 1000}&wait=${wait}`;
         target = `${url}/v1/${via}?${names.map(parameters).join("&")}&${how}`;
         const response = await request(fetchFn, target, token, { signal });
         if (via === "sse") await readLines(response, (lines) => lines.forEach(emitLine));
-        const { topics: all, items, more } = await response.json();
-        if (!all || !items) throw { code: "bad_response" };
+        const { topics: all, patterns, items, more, cursor } = await response.json();
+        if (!(pattern ? patterns?.[pattern] : all) || !items) throw { code: "bad_response" };
         for (const topic in all) emit({ ...all[topic], type: "subscribed", topic });
-        emit({ type: "items", items });
+        if (pattern) emit({ ...patterns[pattern], type: "subscribed", pattern, cursor });
+        emit({ type: "items", items, ...(pattern && { cursor }) });
         wait = more ? 0 : 25;
       }
     } catch (error) {
@@ -93,7 +105,7 @@ export function http(to) {
 
   return {
     send(frame) {
-      const { type, id, topic } = frame;
+      const { type, id, topic = frame.pattern } = frame;
       token = frame.token ?? token;
       if (type === "publish") return publish(frame);
       if (type === "subscribe") topics.set(topic, frame);

@@ -5,6 +5,7 @@ import { addresses } from "./addresses.js";
 import { newConnection } from "./connection.js";
 import { newTokens } from "./credentials.js";
 import { defer, Failure, failure, guard } from "./failure.js";
+import { newPatterns } from "./patterns.js";
 import { above, distance } from "./position.js";
 import { newPublishing } from "./publishing.js";
 import { newReading } from "./reading.js";
@@ -45,7 +46,7 @@ export function connect(url, options = {}) {
   const scheduler = newScheduler({
     turn,
     after() {
-      tokens.reconcile(connection.lines().length > 0);
+      tokens.reconcile(lines().length > 0);
       notifyStatus();
     },
     onError: (cause) => finish(failure({ code: "internal", detail: "an unexpected error in the client", cause })),
@@ -54,12 +55,13 @@ export function connect(url, options = {}) {
   const tokens = newTokens(token, scheduler, {
     held: () => [...subscriptions.topics(), ...(joins?.topics() ?? [])],
     waiting: () => [...reading.topics(), ...publishing.topics()],
-    onLogin: () => connection.restart(),
+    onLogin: restart,
     onLogout,
     onEnd: finish,
   });
+  const settings = { urls, transports, share, heartbeat, name, fetch, WebSocket };
   /** @type {import("./connection.js").Connection} */
-  const connection = newConnection({ urls, transports, share, heartbeat, name, fetch, WebSocket }, scheduler, tokens, {
+  const connection = newConnection(settings, scheduler, tokens, {
     joins: () => joins,
     onFrame: (line, frame) => void (publishing.handleFrame(frame) || joins?.handleFrame(line, frame) || subscriptions.handleFrame(line, frame)),
     onLost(line, end) {
@@ -72,19 +74,22 @@ export function connect(url, options = {}) {
     onEnd: finish,
   });
   const reading = newReading({ fetch, timeout }, scheduler, tokens, connection, () => addressError ?? endReason());
-  const subscriptions = newSubscriptions(scheduler, tokens, connection, reading);
+  const patterns = newPatterns(scheduler, tokens, (pattern, on) => newConnection({ ...settings, pattern }, scheduler, tokens, { ...on, joins: () => undefined, onEnd: finish }));
+  const subscriptions = newSubscriptions(scheduler, tokens, connection, reading, patterns);
   const publishing = newPublishing(timeout, scheduler, tokens, { connectionError: connection.why, onAck: subscriptions.acked });
   const stopListening = onWake(wake, suspend);
 
   /** Returns whether a subscription or join needs a persistent connection. */
   const held = () => Boolean(subscriptions.size() || joins?.size());
   const busy = () => held() || publishing.size() > 0;
+  const connections = () => [connection, ...patterns.connections()];
+  const lines = () => connections().flatMap((one) => one.lines());
   const endReason = () => fatal ?? (closed ? failure({ code: "closed" }) : undefined);
 
   /** Performs all pending work. Returns whether the client is busy. @param {boolean} slept */
   function turn(slept) {
-    if (busy() && addressError) finish(addressError);
-    if (held() && !transports.length) {
+    if ((busy() || patterns.size()) && addressError) finish(addressError);
+    if ((held() || patterns.size()) && !transports.length) {
       finish(failure({ code: "invalid_argument", field: "transports", detail: "none can be used: pass a `WebSocket`, or allow `sse` or `poll`" }));
     }
     if (closed) return false;
@@ -92,12 +97,17 @@ export function connect(url, options = {}) {
     publishing.expire();
     connection.reconcile({ busy: busy(), held: held(), inFlight: publishing.oldestSent() < Infinity });
     subscriptions.reconcile();
+    patterns.reconcile();
     joins?.reconcile(connection.lines());
     const line = publishing.size() && connection.writable();
     if (line) publishing.send(line, subscriptions.unreadySince(Math.min(SUBSCRIBE_WAIT, timeout / 2)));
     connection.check(publishing.oldestSent());
     if (closing && (!publishing.size() || scheduler.due(closing + CLOSE_WAIT))) finish();
-    return busy();
+    return busy() || patterns.size() > 0;
+  }
+
+  function restart() {
+    for (const one of connections()) one.restart();
   }
 
   /** @param {"online" | "retry" | "slept" | "shown"} reason */
@@ -107,12 +117,13 @@ export function connect(url, options = {}) {
       tokens.resetBackoff();
       reading.resetBackoff();
     }
-    connection.wake(reason);
+    for (const one of connections()) one.wake(reason);
   }
 
   /** Saves positions and sends the last messages when the page is left. */
   function suspend() {
     subscriptions.save();
+    for (const one of patterns.connections()) one.suspend();
     if (!busy() && !connection.lines().length) return;
     const line = connection.suspend();
     if (line) publishing.sendLast(line);
@@ -125,13 +136,16 @@ export function connect(url, options = {}) {
     for (const watcher of [...signOutWatchers]) guard(watcher);
     publishing.failAll(why);
     joins?.end(why, true);
-    connection.restart();
+    restart();
   }
 
   /** Reports the status if it has changed. */
   function notifyStatus() {
+    // The connection in the worst state stands for all.
+    const all = [connection.status(busy()), ...patterns.statuses()];
+    const [worst] = ["connecting", "checking", "live", "idle"].flatMap((wanted) => all.filter(({ state }) => state === wanted));
     /** @type {any} */
-    const next = { ...(closed ? { state: "closed", why: fatal } : connection.status(busy())), since: status.since };
+    const next = { ...(closed ? { state: "closed", why: fatal } : worst), since: status.since };
     if (JSON.stringify(next) === JSON.stringify(status)) return;
     status = { ...next, since: Date.now() };
     for (const watcher of watchers) guard(() => watcher(status));
@@ -149,7 +163,7 @@ export function connect(url, options = {}) {
     joins?.end(reason);
     publishing.close();
     publishing.failAll(reason ?? { code: "closed" });
-    connection.close();
+    for (const one of connections()) one.close();
     scheduler.stop();
     notifyStatus();
     finished.resolve();
@@ -177,6 +191,12 @@ export function connect(url, options = {}) {
         get head() {
           return listener.topic?.head;
         },
+        get cursor() {
+          return listener.cursor;
+        },
+        get leavesOut() {
+          return listener.topic?.leavesOut;
+        },
         close: () => listener.end(),
       };
     },
@@ -202,7 +222,7 @@ export function connect(url, options = {}) {
       if (tokens.fixed) return;
       const after = tokens.mark(), logouts = tokens.logouts(), deadline = clock() + timeout;
       tokens.resetBackoff();
-      const applied = () => tokens.newerThan(after) && connection.lines().every((line) => line.token.call.number > after);
+      const applied = () => tokens.newerThan(after) && lines().every((line) => line.token.call.number > after);
       if (!(await scheduler.until(applied, deadline))) {
         throw endReason() ?? tokens.problem() ?? failure({ code: "token_failed", detail: "no new token was in use within the timeout" });
       }
@@ -210,7 +230,7 @@ export function connect(url, options = {}) {
       if (tokens.user() === "" && logouts === tokens.logouts()) subscriptions.checkLoading();
       // A logout waits until the private subscriptions have ended, so that the next login does not inherit them. It has already
       // taken effect in the client, so it also succeeds if no node can check them.
-      await scheduler.until(() => tokens.user() !== "" || subscriptions.allChecked() || connection.offline(), deadline);
+      await scheduler.until(() => tokens.user() !== "" || (patterns.allChecked() && (subscriptions.allChecked() || connection.offline())), deadline);
       // The `done` promises of refused subscriptions settle a few microtasks later, and must do so before this one.
       for (let ticks = 0; ticks < 3; ticks++) await null;
     },
@@ -223,6 +243,7 @@ export function connect(url, options = {}) {
       scheduler.soon();
       return finished.promise;
     },
+    _call: reading.call,
     _user: tokens.user,
     _onNewToken: tokens.onNewToken,
     _onSignOut(watcher) {

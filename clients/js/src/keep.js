@@ -1,10 +1,14 @@
 // Stores positions for the option `keep`. Each of the three keys holds a position, so that a store that ignores keys works too:
-//   NAME@TOPIC  the position in that topic
+//   NAME@TOPIC  the position in that topic, or the cursor of a pattern
 //   NAME@       exists once positions are stored for each topic
 //   NAME        the last position stored, which is all that earlier releases read and write
 
 import { failure, guard } from "./failure.js";
 import { valid } from "./position.js";
+import { isCursor, isPattern } from "./progress.js";
+
+/** @param {unknown} value */
+const isStored = (value) => valid(value) || isCursor(value);
 
 /** @param {string} name @param {string} topic @param {import("../types/index.js").Start["store"]} given */
 export function keeper(name, topic, given) {
@@ -35,10 +39,10 @@ export function keeper(name, topic, given) {
     async load() {
       const last = await store.getItem(name);
       // An application starts over by removing its key.
-      if (!valid(last)) return undefined;
-      marked = valid(await store.getItem(marker));
+      if (!isStored(last)) return undefined;
+      marked = isStored(await store.getItem(marker));
       const position = marked ? await store.getItem(own) : last;
-      return valid(position) ? String(position) : undefined;
+      return (isPattern(topic) ? isCursor : valid)(position) ? String(position) : undefined;
     },
     /** @param {string} position */
     save(position) {

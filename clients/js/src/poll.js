@@ -2,6 +2,7 @@
 // request, which is the same for all readers at that position. Browsers add `If-None-Match` automatically.
 
 import { refuseLossy } from "./content.js";
+import { isPattern } from "./progress.js";
 
 const MAX_DELAY = 60_000;
 /** A member's maximum delay after a failure, unless its normal interval is longer. */
@@ -37,7 +38,9 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
   const joins = joining(topic, every, join);
   // In a members topic a full list follows each gap, so nothing is missing.
   gap ??= topic.startsWith("$members.") ? () => {} : undefined;
-  const first = { topic, from: `last:${last}` };
+  /** @type {Record<string, string>} */
+  const target = isPattern(topic) ? { pattern: topic } : { topic };
+  const first = target.pattern ? target : { topic, from: `last:${last}` };
   /** @type {Record<string, string>} */
   let query = first;
   let failures = 0;
@@ -54,7 +57,7 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
   /** @param {any} item */
   async function deliver({ data_base64: raw, ...item }) {
     try {
-      if (item.type === "gap") await (gap ?? console.warn)(item);
+      if (item.type === "gap") await (gap ?? console.warn)({ topic, from: "0-0", to: "0-0", ...item });
       else await on({ ...item, ...(raw !== undefined && { data: Uint8Array.from(atob(raw), (one) => one.charCodeAt(0)) }), backlog: !begun });
     } catch (error) {
       (globalThis.reportError ?? console.error)(error);
@@ -87,7 +90,7 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
     const { status, ok } = response;
     if (ok && body.cursor) {
       for (const item of body.items) if (!end.signal.aborted) await deliver(item);
-      query = { topic, cursor: body.cursor };
+      query = { ...target, cursor: body.cursor };
       begun ||= !body.more;
       failures = 0;
       return body.more ? 0 : every;
@@ -95,6 +98,7 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
     if (body.code === "bad_cursor" && query !== first) {
       // The cursor is from another cluster, so the topic is read from the start again.
       query = first;
+      if (target.pattern) await deliver({ type: "gap", ...target, reason: "bad_cursor", missed: null });
       return every;
     }
     if (body.field === "data_age_ms" && sendsAge) {

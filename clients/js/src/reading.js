@@ -12,7 +12,8 @@ import { randomInt, clock } from "./wake.js";
  * @typedef {import("./course.js").End} End @typedef {ReturnType<typeof newReading>} Reading
  *
  * `deadline` is when to give up, and `wanted` returns whether the result is still needed. Without a `method`, it is a read.
- * @typedef {{ deadline?: number, wanted?(): boolean, method?: "DELETE" }} Limits
+ * `json` is the body.
+ * @typedef {{ deadline?: number, wanted?(): boolean, method?: "DELETE" | "PUT" | "POST", json?: unknown }} Limits
  */
 
 /** The bounds of the timeout of one attempt. */
@@ -29,10 +30,10 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
 
   /**
    * Makes one attempt, including reading the body.
-   * @param {string} path @param {string} token @param {number} deadline @param {Limits["method"]} method
+   * @param {string} path @param {string} token @param {number} deadline @param {Limits["method"]} method @param {unknown} json
    */
-  async function attempt(path, token, deadline, method) {
-    const abort = new AbortController();
+  async function attempt(path, token, deadline, method, json) {
+    const abort = new AbortController(), body = JSON.stringify(json);
     /** @type {any} */
     let timer;
     // A replacement of `fetch` may ignore the signal.
@@ -40,7 +41,7 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
       timer = setTimeout(reject, Math.min(Math.max(deadline - clock(), MIN_ATTEMPT_TIMEOUT), MAX_ATTEMPT_TIMEOUT), { code: "unreachable", detail: "no node responded in time" });
     });
     try {
-      return await Promise.race([timedOut, request(fetchFn, `${nodes.url()}/v1/${path}`, token, { method, signal: abort.signal }).then((response) => response.json())]);
+      return await Promise.race([timedOut, request(fetchFn, `${nodes.url()}/v1/${path}`, token, { method, body, signal: abort.signal }).then((response) => response.json())]);
     } catch (error) {
       abort.abort();
       throw ending(error);
@@ -50,11 +51,11 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
   }
 
   /**
-   * Repeats a request about a topic until a node responds.
-   * @param {string} route @param {string} topic @param {(last?: End) => string} query Receives the last error. @param {Limits} [limits]
+   * Repeats a request about a topic until a node responds. An admin request has no topic.
+   * @param {string} route @param {string | undefined} topic @param {(last?: End) => string} query Receives the last error. @param {Limits} [limits]
    */
-  async function get(route, topic, query, { deadline = clock() + timeout, wanted = () => true, method } = {}) {
-    const entry = { topic, at: 0 }, access = tokens.access(topic), logouts = tokens.logouts();
+  async function get(route, topic, query, { deadline = clock() + timeout, wanted = () => true, method, json } = {}) {
+    const entry = { topic: topic ?? "", at: 0 }, access = tokens.access(entry.topic), logouts = tokens.logouts();
     /** @type {import("./credentials.js").Token | undefined} */
     let token;
     /** @type {End | undefined} */
@@ -68,7 +69,7 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
         // One user's deletion is never sent with another user's token.
         if (method && logouts !== tokens.logouts()) throw failure({ code: "signed_out", topic });
         try {
-          const body = await attempt(`${route}?${new URLSearchParams({ topic })}&${query(last)}`.replace(/&$/, ""), used.text, deadline, method);
+          const body = await attempt(`${route}?${topic === undefined ? "" : `${new URLSearchParams({ topic })}&`}${query(last)}`.replace(/[?&]$/, ""), used.text, deadline, method, json);
           // This response is for a user who has logged out, so the request is repeated for the current one.
           if (!method && used.logouts !== tokens.logouts()) continue;
           tokens.accept(used);
@@ -110,20 +111,21 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
 
   /**
    * Requests a route that older nodes do not have. `field` is one that every valid response has.
-   * @param {string} route @param {string} topic @param {Record<string, any>} params @param {string} field @param {Limits["method"]} [method]
-   * @returns {Promise<any>}
+   * @param {string} route @param {string | undefined} topic @param {Record<string, any>} params @param {string} field @param {Limits["method"]} [method]
+   * @param {unknown} [json] @returns {Promise<any>}
    */
-  async function call(route, topic, params, field, method) {
-    const body = await get(route, topic, () => `${new URLSearchParams(params)}`, { method }).catch((error) => {
-      throw error.code === "no_route" ? failure({ code: "unsupported", topic, detail: "the node is too old for this: upgrade the cluster" }) : error;
+  async function call(route, topic, params, field, method, json) {
+    const body = await get(route, topic, () => `${new URLSearchParams(params)}`, { method, json }).catch((error) => {
+      throw /^(no_route|method_not_allowed)$/.test(error.code) ? failure({ code: "unsupported", topic, detail: "the node is too old for this: upgrade the cluster" }) : error;
     });
-    if (!body?.[field]) throw failure({ code: "bad_response", topic });
+    if (!body?.[field] && body?.[field] !== 0) throw failure({ code: "bad_response", topic });
     return body;
   }
 
   return {
     get,
     read,
+    call,
     topics: () => [...pending].map(({ topic }) => topic),
 
     /** Skips the remaining backoff. */

@@ -3,9 +3,11 @@
 import { needsNewToken, newReader } from "./access.js";
 import { deletedPosition, remember } from "./deletions.js";
 import { guard } from "./failure.js";
-import { coalesced, later, LINGER } from "./feed.js";
+import { patternFold } from "./pattern-stores.js";
 import { above, positionAfter } from "./position.js";
 import { join, members } from "./presence.js";
+import { isPattern } from "./progress.js";
+import { coalesced, later, LINGER } from "./timing.js";
 
 /**
  * @typedef {import("../types/index.js").Fanfare} Fanfare @typedef {import("../types/index.js").Failure} Failure
@@ -38,6 +40,7 @@ function listening(reader) {
  * @param {(error: Failure | undefined) => void} [onError] Gets a refusal, and `undefined` once the topic is accepted after one.
  */
 export function foldStore(client, topic, from, fold, start, onError) {
+  if (isPattern(topic)) return patternFold(client, topic, fold, start, onError);
   let result = start;
   let hidden = false;
   let refused = false;

@@ -4,7 +4,8 @@
 import { advice, needsToken, retryAfter } from "./course.js";
 import { failure } from "./failure.js";
 import { above, positionAfter, receive, valid } from "./position.js";
-import { newListener } from "./topic.js";
+import { isPattern } from "./progress.js";
+import { HIGH_WATERMARK, LOW_WATERMARK, newListener } from "./topic.js";
 import { clock } from "./wake.js";
 
 /**
@@ -15,17 +16,15 @@ import { clock } from "./wake.js";
  * client's own last message. `at` is the time of the next attempt, and `paused` means that its listeners' queues are full.
  * `logouts` is the number of logouts when a node last accepted it.
  * @typedef {{ name: string, from: string, listeners: Set<Listener>, access: import("./credentials.js").Access, position?: Position,
- *   head?: Position, acked?: Position, at: number, logouts: number, paused?: boolean }} Topic
+ *   head?: Position, acked?: Position, at: number, logouts: number, paused?: boolean, leavesOut?: string[] }} Topic
  */
-
-/** The watermarks of a listener's queue: delivery pauses at the first and resumes below the second. */
-const HIGH_WATERMARK = 1000, LOW_WATERMARK = 500;
 
 /**
  * @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
  * @param {import("./connection.js").Connection} connection @param {import("./reading.js").Reading} reading
+ * @param {import("./patterns.js").Patterns} patterns
  */
-export function newSubscriptions({ due, soon, until, id }, tokens, connection, reading) {
+export function newSubscriptions({ due, soon, until, id }, tokens, connection, reading, patterns) {
   /** @type {Map<string, Topic>} */
   const topics = new Map();
   /** All listeners, including those whose start position is not known yet. @type {Set<Listener>} */
@@ -40,7 +39,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
 
   /** @param {string} name @param {import("../types/index.js").Start} options */
   function listen(name, options) {
-    const listener = newListener(name, options, { attach, leave, soon, checked });
+    const listener = newListener(name, options, { attach: isPattern(name) ? patterns.attach : attach, leave, soon, checked });
     listener.after = tokens.mark();
     listeners.add(listener);
     return listener;
@@ -64,7 +63,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
     listeners.delete(listener);
     probes.delete(listener);
     soon();
-    if (!topic?.listeners.delete(listener)) return;
+    if (!topic?.listeners.delete(listener) || isPattern(topic.name)) return;
     const others = [...topic.listeners];
     if (others.length && (topic.position || others.some(({ from }) => from === topic.from))) return;
     // The stream was to start where this listener wanted, which suits none of the others.
@@ -195,7 +194,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
     size: () => topics.size,
     topics: () => [...listeners].map(({ name }) => name),
     /** Returns whether nodes have accepted or refused every topic since the last logout. */
-    allChecked: () => !probes.size && [...topics.values()].every(checked),
+    allChecked: () => [...probes].every(({ name, topic }) => topic && isPattern(name)) && [...topics.values()].every(checked),
 
     listen,
 

@@ -10,6 +10,7 @@ import { above, minPosition } from "./position.js";
 import { withJoins } from "./presence/requests.js";
 import { sharedJoins } from "./presence/shared.js";
 import { ending, request } from "./request.js";
+import { sharedPattern } from "./tabs/pattern.js";
 
 /** @typedef {import("../types/index.js").Open} Open @typedef {Parameters<Open>[0]} To @typedef {Record<string, any>} Json */
 
@@ -49,8 +50,10 @@ const cloneable = (frame) => (frame.cause ? { ...frame, cause: String(frame.caus
 export function tabs(user) {
   if (user === undefined || user === null || user === "") throw new TypeError("tabs() needs the id of the user: tabs of different users never share a connection");
   let alone = false;
+  /** The patterns whose next connection is not shared. @type {Set<string | undefined>} */
+  const unshared = new Set();
   return (open) => (to) => {
-    if (alone || !globalThis.navigator?.locks || !globalThis.BroadcastChannel || to.via === "post") return open(to);
+    if (alone || unshared.delete(to.pattern) || !globalThis.navigator?.locks || !globalThis.BroadcastChannel || to.via === "post") return open(to);
     /** @type {ReturnType<typeof member> | undefined} */
     let wire;
     /** @type {string | undefined} */
@@ -59,7 +62,8 @@ export function tabs(user) {
       // The first frame is `hello`, which has the token.
       send(frame) {
         rights ??= permissions(frame.token);
-        wire ??= member(open, to, `fanfare ${JSON.stringify([to.via, [...to.urls].sort(), String(user), to.user, rights])}`, () => (alone = true));
+        const stopSharing = () => (to.pattern ? unshared.add(to.pattern) : (alone = true));
+        wire ??= member(open, to, `fanfare ${JSON.stringify([to.via, [...to.urls].sort(), String(user), to.user, rights])}${to.pattern ?? ""}`, stopSharing);
         if (frame.type === "refresh" && permissions(frame.token) !== rights) wire.move("the token has other permissions");
         else wire.send(frame);
       },
@@ -117,6 +121,11 @@ function member(open, to, name, stopSharing) {
 
   /** Passes on the parts of a frame that concern this client. @param {Json} frame */
   function handleFrame(frame) {
+    if (frame.type === "unshared") {
+      stopSharing();
+      return move("the shared stream is at another cursor");
+    }
+    if (to.pattern) return to.onFrame(frame);
     if (frame.code === "limit_exceeded") {
       // The topics of all tabs count toward the limits of the connection.
       stopSharing();
@@ -265,7 +274,9 @@ function hub(open, to, name) {
   /** @type {any} */ (channel).unref?.();
   const post = (/** @type {Json} */ message) => over.signal.aborted || channel.postMessage({ hub: me, ...message });
 
-  const joins = sharedJoins({ id: () => (ids += 1), send: (frame) => wire?.send(frame), post: (to, frame) => post({ to, frame }) });
+  /** @type {Parameters<typeof sharedPattern>[1]} */
+  const link = { id: () => (ids += 1), send: (frame) => wire?.send(frame), post: (to, frame) => post({ to, frame }) };
+  const joins = sharedJoins(link), stream = to.pattern ? sharedPattern(to.pattern, link) : undefined;
 
   const finish = (/** @type {Json} */ why) => {
     if (over.signal.aborted) return;
@@ -295,6 +306,7 @@ function hub(open, to, name) {
   function leave(from) {
     if (!members.delete(from)) return;
     for (const name of topics.keys()) unsubscribe(from, name);
+    stream?.unsubscribe(from);
     joins.lost(from);
     linger();
   }
@@ -317,7 +329,8 @@ function hub(open, to, name) {
       return post({ to: from, frame: { ...welcome, ...left, id } });
     }
     if (type === "join" || type === "leave") return joins.take(from, frame);
-    if (type === "unsubscribe") return unsubscribe(from, name);
+    if (stream && type === "subscribe") return stream.subscribe(from, frame);
+    if (type === "unsubscribe") return stream ? stream.unsubscribe(from) : unsubscribe(from, name);
     if (type === "subscribe" && topic) {
       topic.asked.set(from, frame);
       return topic.live && attach(from, frame);
@@ -333,7 +346,7 @@ function hub(open, to, name) {
     const mine = { ...to, onFrame: distribute, onEnd: finish };
     // Over HTTP no node responds to a `refresh`: the next request shows whether the token is good.
     if (!wire || (type === "refresh" && to.via !== "ws")) unverifiedToken = frame.token ?? "";
-    wire ??= withJoins(open(mine), mine, () => !topics.size);
+    wire ??= stream ? open(mine) : withJoins(open(mine), mine, () => !topics.size);
     wire.send({ ...frame, id: ids });
   }
 
@@ -352,6 +365,7 @@ function hub(open, to, name) {
     // The ack or error of a message follows its `forwarded`.
     if (type !== "forwarded") asked.delete(id);
     if (one) return post({ to: one.from, frame: { ...frame, id: one.id } });
+    if (stream) return stream.distribute(cloneable(message));
     const [name, topic] = [...topics].find(([name, topic]) => (id ? topic.id === id : name === frame.topic)) ?? [];
     if (topic && name && type === "subscribed" && !topic.live) {
       topic.live = true;

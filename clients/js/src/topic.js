@@ -4,12 +4,16 @@ import { backOff } from "./course.js";
 import { defer, report } from "./failure.js";
 import { keeper } from "./keep.js";
 import { above, distance, positionAfter, receive, valid, withTime } from "./position.js";
+import { isPattern } from "./progress.js";
 import { randomInt, clock, sleep } from "./wake.js";
 
 /**
  * @typedef {import("../types/index.js").Position} Position @typedef {import("../types/index.js").Start} Start
  * @typedef {ReturnType<typeof newListener>} Listener
  */
+
+/** The watermarks of a listener's queue: delivery pauses at the first and resumes below the second. */
+export const HIGH_WATERMARK = 1000, LOW_WATERMARK = 500;
 
 /** Converts an item to the form that the application receives. @param {any} item @param {boolean} backlog */
 export const toPublicItem = ({ data_base64: raw, ...item }, backlog) =>
@@ -31,7 +35,7 @@ function partOf({ base, seen }, gap) {
  *   `checked` returns false from a logout until a node has accepted the topic again.
  */
 export function newListener(name, { from = "latest", keep, store }, { attach, leave, soon, checked }) {
-  const ready = defer();
+  const ready = defer(), ofPattern = isPattern(name);
   /** @type {any[]} */
   let queue = [];
   let wake = () => {};
@@ -82,11 +86,17 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
           continue;
         }
         soon();
+        if (ofPattern) listener.cursor = item.cursor;
+        // A pattern's cursor also moves without items.
+        if (!item.type) {
+          mark(item.cursor);
+          continue;
+        }
         const given = toPublicItem(item, !above(positionAfter(item), firstHead));
         if (handle) await handle(given);
         else yield given;
-        mark(positionAfter(item));
-        if (item.type !== "gap" || typeof from !== "function") continue;
+        mark(listener.cursor ?? positionAfter(item));
+        if (ofPattern || item.type !== "gap" || typeof from !== "function") continue;
         // A function that never returns must not keep a closed subscription from ending.
         const loaded = await Promise.race([load(from), ended.promise]);
         if (!valid(loaded)) continue;
@@ -105,7 +115,9 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
   items.return = (value) => (listener.end(), back(value));
 
   const listener = {
-    name, items, ready, read,
+    name, items, ready, read, keep,
+    /** For a pattern, the cursor after the last item that the application has received. @type {string | undefined} */
+    cursor: undefined,
     /** Resumes a reader whose queue was held. */
     resume: () => wake(),
     /** The requested start, once it is known. */
@@ -144,11 +156,17 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
       }
       wake();
     },
+    /** Queues the items of a pattern, whose stream has removed the duplicates. @param {any[]} items */
+    append(items) {
+      queue.push(...items);
+      wake();
+    },
     /** Starts the listener once a node has responded. @param {Position} start @param {Position} head */
     begin(start, head) {
       if (listener.start || listener.over) return;
       listener.start = listener.base = listener.seen = start;
       firstHead = head;
+      if (ofPattern) listener.cursor = start;
       mark(start);
       ready.resolve();
     },

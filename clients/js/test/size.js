@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { minify } from "terser";
 
-const BUDGET = 17_300;
+const BUDGET = 19_400;
 
 const { outputFiles: [file], metafile } = await build({
   entryPoints: [fileURLToPath(new URL("../src/index.js", import.meta.url))],

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { backOff, newCourse } from "../src/course.js";
 import { newOutbox } from "../src/outbox.js";
 import { above, distance, receive, valid } from "../src/position.js";
+import { isCursor, newProgress } from "../src/progress.js";
 
 const read = (name) => JSON.parse(readFileSync(new URL(`../../conformance/vectors/${name}.json`, import.meta.url), "utf8"));
 
@@ -67,6 +68,18 @@ for (const { name, steps } of read("outbox")) {
       } else if (step.broken) assert.deepEqual(outbox.broken(at).map(told), step.broken);
       else if (step.expire) assert.deepEqual(outbox.expire(at).map(told), step.expire);
       else assert.fail(`unknown: ${JSON.stringify(step)}`);
+    }
+  });
+}
+
+for (const { name, from, invalid, steps = [] } of read("patterns")) {
+  test(`patterns: ${name}`, () => {
+    assert.equal(isCursor(from), !invalid);
+    let progress = newProgress(from);
+    for (const { items, cursor, deliver, stop, saved } of steps) {
+      const fresh = progress.receive(items.map((item, index) => ({ ...item, index })), cursor).slice(0, stop && deliver.length);
+      assert.deepEqual([fresh.map(({ index }) => index), fresh.at(-1)?.cursor ?? progress.text()], [deliver, saved]);
+      if (stop) progress = newProgress(saved);
     }
   });
 }

@@ -2,7 +2,12 @@
 
 import type { Draft, Failure, Fanfare, Gap, Message, Page, Position } from "./index.js";
 
-/** Creates a feed for a topic. The feed is subscribed while it has a listener. */
+/**
+ * Creates a feed for a topic. The feed is subscribed while it has a listener.
+ *
+ * The feed of a pattern lists new messages of all matching topics as they arrive, up to `maxRows`. It loads no older ones,
+ * `unread` counts its rows, and `send` throws.
+ */
 export function feed<T = any>(client: Fanfare, topic: string, options?: FeedOptions<T>): Feed<T>;
 
 export interface FeedOptions<T = any> {

@@ -9,12 +9,12 @@ export function connect(url?: string | string[], options?: Options): Fanfare;
 /**
  * Fetches a token. It is called at the start (`"first"`), before the token expires (`"expiring"`, also for `refreshToken()`), and
  * after a node has refused the token or a topic (`"refused"`). `topics` lists the topics that the client uses, so that your
- * server can grant them.
+ * server can grant them. `patterns` is present if the client subscribes to patterns.
  *
  * Return `""` for an anonymous client, or `null` to close the client with `signed_out`. A token for another user closes it with
  * `user_changed`. If the function throws or takes more than 15 s, the status shows `token_failed` and it is called again.
  */
-export type TokenFunction = (why: "first" | "expiring" | "refused", wanted: { topics: string[] }) => string | null | Promise<string | null>;
+export type TokenFunction = (why: "first" | "expiring" | "refused", wanted: { topics: string[]; patterns?: string[] }) => string | null | Promise<string | null>;
 
 export interface Options {
   /** A token, or a function that fetches one. */
@@ -48,6 +48,8 @@ export type Open = (to: {
   heartbeat: number;
   /** The client's `name`. */
   name?: string;
+  /** Set if the connection carries only this pattern. Its `subscribe` frame has the current `cursor` instead of `from`. */
+  pattern?: string;
   fetch: typeof fetch;
   WebSocket: any;
   onFrame(frame: any): void;
@@ -65,9 +67,9 @@ export interface Wire {
 
 /** A client. For presence, pass it to `join`, `members` or `who` from `fanfare-client/presence`. */
 export interface Fanfare {
-  /** Calls `on` for each message of a topic, one at a time. */
+  /** Calls `on` for each message of a topic, one at a time. A pattern such as `orders.>` follows all matching durable topics. */
   subscribe<T = any>(topic: string, on: (message: Message<T>) => unknown, options?: Start & { gap?(gap: Gap): unknown }): Subscription;
-  /** Returns the messages and gaps of a topic for `for await`. It subscribes when called, and leaving the loop unsubscribes. */
+  /** Returns the messages and gaps of a topic or pattern for `for await`. It subscribes when called, and leaving the loop unsubscribes. */
   items<T = any>(topic: string, options?: Start): AsyncIterableIterator<Message<T> | Gap>;
   /**
    * Publishes a message: JSON, a string, or bytes (`Uint8Array`, `ArrayBuffer`, any view of one, `Blob`). Resolves when it is
@@ -128,6 +130,8 @@ export interface Fanfare {
   _onSignOut(fn: () => void): () => void;
   /** @internal Used by hooks. Returns the token's `sub`: `""` if anonymous, `undefined` without a token yet or if it is not a JWT. */
   _user(): string | undefined;
+  /** @internal Used by the admin API. Repeats a request until a node responds. `field` is a member of every valid response. */
+  _call(route: string, topic: undefined, params: Record<string, any>, field: string, method?: "DELETE" | "PUT" | "POST", json?: unknown): Promise<any>;
 }
 
 /** A message for `publishMany`. */
@@ -149,6 +153,8 @@ export interface Start {
    * Where to start. `first` is the topic's first message, or a gap if that is no longer retained; `earliest` is the oldest one
    * retained. A time starts with the first message of that time or later. A function is called at the start and again after every
    * gap: load your data in it, and return the position that the data reflects. Default: `latest`.
+   *
+   * A pattern starts at `latest`, or after the `cursor` of one of its items. A function returns either, and is called only once.
    */
   from?: "latest" | "earliest" | "first" | `last:${number}` | Position | Time | (() => Promise<Position>);
   /** A name under which the last processed position of each topic is stored. A stored position takes precedence over `from`. */
@@ -166,6 +172,10 @@ export interface Subscription {
   start?: Position;
   /** The topic's last known position. */
   head?: Position;
+  /** For a pattern: the `from` that resumes after the last item received. It is set once the subscription is ready. */
+  cursor?: string;
+  /** For a pattern: the rules that make matching topics ephemeral. Such topics are not delivered. */
+  leavesOut?: string[];
   close(): void;
 }
 
@@ -183,6 +193,8 @@ export interface Message<T = any> {
   data: T;
   /** True if the message existed before the subscription started. Use it to suppress notifications. */
   backlog: boolean;
+  /** In a wildcard subscription: the `from` that resumes after this message. `backlog` is always false there. */
+  cursor?: string;
 }
 
 /** Stands for messages that cannot be delivered: those after `from`, up to and including `to`. */
@@ -195,6 +207,10 @@ export interface Gap {
   from: Position;
   to: Position;
   missed: number | null;
+  /** Set if messages are missing in topics that the node cannot name. Then `topic` is the pattern, and `from` and `to` are `0-0`. */
+  pattern?: string;
+  /** In a wildcard subscription: the `from` that resumes after this gap. */
+  cursor?: string;
   data?: undefined;
   event?: undefined;
 }

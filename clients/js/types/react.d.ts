@@ -14,7 +14,7 @@ export function FanfareProvider(props: { client: Fanfare; children?: ReactNode }
 export function useFanfare(): Fanfare;
 
 /**
- * Returns a topic as a list (see `fanfare-client/feed`). Pass `null` while there is no topic, for example until the user is
+ * Returns a topic or pattern as a list (see `fanfare-client/feed`). Pass `null` while there is no topic, for example until the user is
  * known. Components with the same topic and `last` share one list.
  */
 export function useTopic<T = any>(topic: string | null | undefined, options?: FeedOptions<T>): View<T>;
@@ -25,6 +25,8 @@ export function useTopic<T = any>(topic: string | null | undefined, options?: Fe
  *
  * `fold` gets no deleted messages, and no gaps or announcements for them. If the deletion of a message that it has folded is
  * announced, the topic is read and folded again, and the old result is shown until that is done.
+ *
+ * A pattern is folded from its next message on. It cannot be read again, so `fold` does get the gaps and announcements of deletions.
  *
  * `fold` must not mutate its arguments. `onError` receives the error if the topic is refused, and `undefined` when a later token
  * is accepted or the topic changes, so it can be a state setter.

@@ -10,6 +10,7 @@ For code without asyncio, use the blocking `Publisher`.
 """
 
 from ._pending import Pending
+from .admin import Admin
 from .bulk import BulkFailure
 from .client import Fanfare, Subscription, connect
 from .failure import Failure
@@ -24,6 +25,7 @@ from .token import grant, segment
 
 __all__ = [
     "Ack",
+    "Admin",
     "BlockingWriter",
     "BulkFailure",
     "Change",

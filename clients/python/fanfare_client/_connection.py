@@ -10,6 +10,7 @@ from ._clock import chance, now
 from ._credentials import Credential
 from ._ladder import Ladder
 from ._poll import PollLink
+from ._reading import Topics
 from ._session import Session
 from ._ws import Link, WsLink
 from .course import ReconnectPolicy
@@ -34,6 +35,10 @@ _REFRESH_RETRY_DELAY = 1_000
 class Connection:
     """The current session, and the state for reconnects and upgrades. Times are milliseconds."""
 
+    _poll_link = PollLink
+    # Whether the client's messages are published over this connection.
+    _publishes = True
+
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._settings, self._credentials = engine.settings, engine.state.credentials
@@ -52,6 +57,11 @@ class Connection:
         self._is_offline = False
         # A warning about this outage has been logged.
         self._has_warned = False
+
+    @property
+    def topics(self) -> Topics:
+        """The subscriptions that this connection carries."""
+        return self._topics
 
     @property
     def _is_wanted(self) -> bool:
@@ -145,7 +155,7 @@ class Connection:
             header = None if credential.fits_frame else credential.text
             link = WsLink(url, header, settings.context, on_frame, on_end)
         else:
-            link = PollLink(self._engine.http, url, credential, on_frame, on_end)
+            link = self._poll_link(self._engine.http, url, credential, on_frame, on_end)
         session = Session(link, credential, settings.heartbeat, now())
         hello: Json = {"heartbeat_ms": settings.heartbeat, "client": settings.name}
         if credential.fits_frame:
@@ -167,7 +177,7 @@ class Connection:
         if is_current:
             self._topics.on_dropped()
             self._joins.on_dropped()
-            if session.via == "ws" and self._engine.state.ending is None:
+            if self._publishes and session.via == "ws" and self._engine.state.ending is None:
                 self._sender.on_broken(cut("the connection was cut"))
 
     def on_end(self, session: Session, ending: Ending) -> None:
@@ -199,7 +209,8 @@ class Connection:
             )
             self._has_warned |= level == logging.WARNING
             _log.log(level, "%s; connecting again in %.1f s", ending, retry.after / 1000)
-        self._sender.on_unreachable(ending)
+        if self._publishes:
+            self._sender.on_unreachable(ending)
         self._engine.schedule_step()
 
     # Tokens.

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Literal
 
+from ._progress import is_pattern
 from .course import back_off
 from .failure import SIGNED_OUT, USER_CHANGED, Ending, Failure, Json, Verdict, token_failed
 from .member import MEMBERS
@@ -74,6 +75,7 @@ class Call:
     number: int
     why: Reason
     topics: tuple[str, ...]
+    patterns: tuple[str, ...] = ()
 
 
 @dataclass(eq=False)
@@ -224,6 +226,7 @@ class Credentials:
         """
         if self._abandon_at is not None and now - self._called_at >= _CALL_TIMEOUT:
             self._set_problem(token_failed("the token function has not returned for 15 s"))
+        in_use = list(in_use)
         topics = dict.fromkeys(filter(None, map(_named, in_use)))
         # Refused requests must make progress even if the subscriptions alone fill the list. That includes
         # those that have a token by now, or each renewal would take their grant away again.
@@ -243,7 +246,7 @@ class Credentials:
         why: Reason = "first"
         if self.current is not None:
             why = "refused" if self._requests or self.current.refusal else "expiring"
-        return Call(self.calls, why, tuple(topics))
+        return Call(self.calls, why, tuple(topics), tuple(dict.fromkeys(filter(is_pattern, in_use))))
 
     def on_result(self, call: Call, result: object, now: int, wall: int, chance: int) -> Effect:
         """Handles the result of a call. `wall` is the time in milliseconds since 1970."""

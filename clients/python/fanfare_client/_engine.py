@@ -10,6 +10,7 @@ import logging
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from itertools import chain
 from weakref import WeakSet
 
@@ -20,7 +21,9 @@ from ._credentials import Effect
 from ._http import AsyncHttp, Ended, Method, Params, ssl_context
 from ._joining import Joins
 from ._paging import Request
+from ._patterns import PatternConnection
 from ._pending import Group, Pending
+from ._progress import is_pattern
 from ._reading import Topics
 from ._sender import Sender
 from ._signal import Signal
@@ -35,6 +38,7 @@ _log = logging.getLogger("fanfare_client")
 _LOOP_ENDED = client_error("closed", "its event loop has ended: subscribe or join again in the new one")
 # The minimum timeout of a token refresh or a request, in ms.
 _MIN_TIMEOUT = 1_000
+_WORST_FIRST = ("connecting", "checking", "live", "idle")
 
 
 class Engine:
@@ -50,6 +54,7 @@ class Engine:
             settings.urls, self.http, credentials, state.results, self.topics.on_ack, self.schedule_step
         )
         self._connection = Connection(self)
+        self._patterns: dict[Reader, PatternConnection] = {}
         self._tokens = Tokens(credentials, state.function, self._on_token)
         self._alarm = Alarm(self.schedule_step, self._on_wake)
         # Its event loop has ended, or the client has moved to another one.
@@ -64,12 +69,23 @@ class Engine:
         # The readers whose `from_` function has not returned a position yet.
         self.loading: WeakSet[Reader] = WeakSet()
 
+    @property
+    def _connections(self) -> list[Connection]:
+        return [self._connection, *self._patterns.values()]
+
+    def topics_of(self, reader: Reader) -> Topics:
+        """Returns the subscriptions of the connection that carries a reader."""
+        return self._patterns.get(reader, self._connection).topics
+
     # Calls from the application.
 
     def subscribe(self, reader: Reader) -> None:
         self.loading.discard(reader)
         self.state.readers.add(reader)
-        self.topics.join(reader)
+        if is_pattern(reader.topic):
+            self._patterns[reader] = PatternConnection(self, reader)
+        else:
+            self.topics.join(reader)
 
     def publish(self, draft: Draft, key: str, group: Group | None = None) -> Pending:
         results, ending = self.state.results, self.state.ending
@@ -78,7 +94,8 @@ class Engine:
         if failure is not None:
             results.fail(pending, failure, False)
         else:
-            self.sender.take(pending, draft, self.topics.unready())
+            unready = [reader for one in self._connections for reader in one.topics.unready()]
+            self.sender.take(pending, draft, unready)
             self.schedule_step()
         return pending
 
@@ -90,12 +107,19 @@ class Engine:
         """Returns the response to a DELETE request, which is retried like a read."""
         return await self._read(params, path, max(_MIN_TIMEOUT, self.settings.timeout), "DELETE")
 
+    async def administer(self, path: str, params: Params, method: Method, json: Json | None) -> Json:
+        """Returns the response to a request of the admin API."""
+        return await self._read(params, path, max(_MIN_TIMEOUT, self.settings.timeout), method, json)
+
     async def _read_until_done(self, params: Params) -> Json:
         return await self._read(params, "/v1/poll", None)
 
-    async def _read(self, params: Params, path: str, timeout: int | None, method: Method = "GET") -> Json:
+    async def _read(
+        self, params: Params, path: str, timeout: int | None, method: Method = "GET", json: Json | None = None
+    ) -> Json:
         credentials, urls = self._credentials, self.settings.urls
-        caller, send = credentials.identity, self.http.get if method == "GET" else self.http.delete
+        caller = credentials.identity
+        send = self.http.get if method == "GET" else partial(self.http.send, method, json=json)
         request, url = Request(credentials, params, len(urls), timeout, now()), 0
         self._reading[request.topic] += 1
         try:
@@ -108,7 +132,7 @@ class Engine:
                 if used is None or credentials.is_waiting(request.need):
                     raise request.without_token()
                 identity = credentials.identity
-                if method == "DELETE" and identity != caller:
+                if method != "GET" and identity != caller:
                     # One user's deletion is never sent with another user's token.
                     raise credentials.identity_end.failure(topic=request.topic)
                 try:
@@ -118,7 +142,7 @@ class Engine:
                     again = request.on_end(used, ended.ending, now(), chance())
                 else:
                     credentials.on_accepted(used)
-                    if credentials.identity == identity or method == "DELETE":
+                    if credentials.identity == identity or method != "GET":
                         return body
                     # The response was for a user who has logged out since.
                     continue
@@ -144,10 +168,13 @@ class Engine:
 
         def is_done() -> bool:
             new = credentials.usable(now())
-            if new is None or not new.is_newer(since) or not self._connection.has_applied(new):
+            if new is None or not new.is_newer(since):
                 return False
             # A logout waits until the private subscriptions have ended, or a quick login could inherit them.
-            return new.text is not None or not self.topics.is_held or self._connection.is_offline
+            return all(
+                one.has_applied(new) and (new.text is not None or not one.topics.is_held or one.is_offline)
+                for one in self._connections
+            )
 
         self._refreshes += 1
         try:
@@ -165,7 +192,8 @@ class Engine:
         if new is None or not new.is_newer(since):
             raise credentials.problem.failure()
         # A logout has taken effect in the client, even if no node has responded.
-        is_logout = credentials.identity != identity or (new.text is None and self.topics.is_held)
+        is_held = any(one.topics.is_held for one in self._connections)
+        is_logout = credentials.identity != identity or (new.text is None and is_held)
         if not is_logout:
             raise cut("no node has confirmed the new token in time").failure()
 
@@ -181,12 +209,14 @@ class Engine:
         """Reconnects now, and tries the preferred transport."""
         if not self._is_stopped:
             self._on_wake()
-            self._connection.upgrade()
+            for connection in self._connections:
+                connection.upgrade()
 
     def _on_wake(self) -> None:
         self._credentials.hurry()
         self.sender.hurry()
-        self._connection.hurry()
+        for connection in self._connections:
+            connection.hurry()
         self.schedule_step()
 
     async def close(self) -> None:
@@ -224,9 +254,12 @@ class Engine:
     def _step(self, at: int) -> None:
         self._alarm.check_sleep()
         outbox, connection = self.state.results.outbox, self._connection
-        is_in_use = bool(self.topics or self.joins or outbox or self._reading or self._refreshes)
+        for reader in [reader for reader, one in self._patterns.items() if not one.topics]:
+            self._patterns.pop(reader).close()
+        is_subscribed = self.topics or self._patterns or self.joins
+        is_in_use = bool(is_subscribed or outbox or self._reading or self._refreshes)
         if is_in_use:
-            in_use = chain(self.topics.names(), self.joins.names())
+            in_use = chain(*(one.topics.names() for one in self._connections), self.joins.names())
             self._tokens.fetch(at, in_use, chain(self._reading, outbox.topics()))
         was_connected = connection.session is not None
         connection.maintain(at)
@@ -240,9 +273,11 @@ class Engine:
         ending = self.sender.pump(session, connection.is_about_to_open_ws(at), at)
         if session is not None and ending is not None:
             connection.on_end(session, ending)
+        pattern_times = [time for one in self._patterns.values() for time in one.step(at)]
         if self._is_stopped:
             return
         times = [
+            *pattern_times,
             self._credentials.call_at(at) if is_in_use else None,
             self.sender.next_deadline(at),
             self.topics.next_deadline(at),
@@ -265,7 +300,8 @@ class Engine:
             self.sender.stop()
             self.state.results.end(SIGNED_OUT)
             self.joins.end(SIGNED_OUT.failure())
-        self._connection.apply_token(now())
+        for connection in self._connections:
+            connection.apply_token(now())
         if effect == "logout":
             self._check_loading()
         self.schedule_step()
@@ -283,8 +319,8 @@ class Engine:
         await probe.ready.wait()
         if probe.failure is not None:
             reader.end(probe.failure)
-            self.topics.leave(reader)
-        self.topics.leave(probe)
+            self.topics_of(reader).leave(reader)
+        self.topics_of(probe).leave(probe)
 
     def run(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)
@@ -302,7 +338,8 @@ class Engine:
         self.state.ending, self.state.failure = ending, failure
         self._stop()
         self.state.results.end(client_error(ending.code, ending.why, ending.cause))
-        self.topics.end(failure)
+        for connection in self._connections:
+            connection.topics.end(failure)
         self.joins.end(failure)
         self.show()
 
@@ -315,7 +352,8 @@ class Engine:
         with suppress(RuntimeError):
             self._stop()
         with suppress(RuntimeError):
-            self.topics.end(_LOOP_ENDED.failure())
+            for connection in self._connections:
+                connection.topics.end(_LOOP_ENDED.failure())
             self.joins.end(_LOOP_ENDED.failure())
 
     def take_over(self) -> None:
@@ -331,11 +369,14 @@ class Engine:
         self._tokens.stop()
         for task in self._tasks:
             task.cancel()
-        self._connection.close()
+        for connection in self._connections:
+            connection.close()
         self.sender.stop()
 
     def show(self) -> Status:
         """Returns the current status, and notifies the watchers if it has changed."""
         if self.state.ending is not None:
             return self.state.show(Status("closed", 0.0, why=self.state.failure))
-        return self.state.show(self._connection.status())
+        # The connection in the worst state stands for all.
+        statuses = (connection.status() for connection in self._connections)
+        return self.state.show(min(statuses, key=lambda status: _WORST_FIRST.index(status.state)))

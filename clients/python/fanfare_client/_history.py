@@ -51,7 +51,7 @@ def explaining_old_nodes() -> Iterator[None]:
     try:
         yield
     except Failure as failure:
-        if failure.code != "no_route":
+        if failure.code not in ("no_route", "method_not_allowed"):
             raise
         why = "the node is too old for this: upgrade all nodes, then run `fanfare cluster upgrade`"
         raise Failure("unsupported", why, topic=failure.topic) from None

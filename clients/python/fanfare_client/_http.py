@@ -29,7 +29,7 @@ NOT_A_NODE = "the response is not from a fanfare node"
 # Proxies commonly refuse a request line above 8 KiB. The rest is for the path and the fixed parameters.
 MAX_QUERY_LENGTH = 7_000
 Params = Sequence[tuple[str, str]]
-Method = Literal["GET", "DELETE"]
+Method = Literal["GET", "DELETE", "PUT", "POST"]
 _T = TypeVar("_T")
 
 
@@ -242,18 +242,15 @@ class AsyncHttp:
         return self._client
 
     async def get(self, url: str, params: Params, token: str | None, timeout: float) -> Json:
-        return await self._send("GET", url, params, token, timeout)
+        return await self.send("GET", url, params, token, timeout)
 
-    async def delete(self, url: str, params: Params, token: str | None, timeout: float) -> Json:
-        return await self._send("DELETE", url, params, token, timeout)
-
-    async def _send(
-        self, method: Method, url: str, params: Params, token: str | None, timeout: float
+    async def send(
+        self, method: Method, url: str, params: Params, token: str | None, timeout: float, **body: Any
     ) -> Json:
         progress = _Progress()
         request = _request(token, timeout, timeout, progress.note_async)
         try:
-            response = await self._open().request(method, url, params=list(params), **request)
+            response = await self._open().request(method, url, params=list(params), **body, **request)
         except Exception as error:
             raise progress.ended(url, error) from error
         return _read_response(url, response)
@@ -299,16 +296,15 @@ class BlockingHttp:
             return self._client
 
     def get(self, url: str, params: Params, token: str | None, timeout: float) -> Json:
-        return self._send("GET", url, params, token, timeout)
+        return self.send("GET", url, params, token, timeout)
 
-    def delete(self, url: str, params: Params, token: str | None, timeout: float) -> Json:
-        return self._send("DELETE", url, params, token, timeout)
-
-    def _send(self, method: Method, url: str, params: Params, token: str | None, timeout: float) -> Json:
+    def send(
+        self, method: Method, url: str, params: Params, token: str | None, timeout: float, **body: Any
+    ) -> Json:
         progress = _Progress()
         request = _request(token, timeout, timeout, progress.note)
         try:
-            response = self._open().request(method, url, params=list(params), **request)
+            response = self._open().request(method, url, params=list(params), **body, **request)
         except Exception as error:
             raise progress.ended(url, error) from error
         return _read_response(url, response)

@@ -62,12 +62,12 @@ def page_of(
 
 
 class Request:
-    """The attempts of one GET or DELETE. Times are in ms. Without a `timeout`, it never gives up."""
+    """The attempts of one request. Times are in ms. Without a `timeout`, it never gives up."""
 
     def __init__(
         self, credentials: Credentials, params: Params, addresses: int, timeout: int | None, now: int
     ) -> None:
-        self.topic = dict(params)["topic"]
+        self.topic = dict(params).get("topic", "")
         self.need: Need = ("read", self.topic)
         self.deadline = None if timeout is None else now + timeout
         self._credentials = credentials

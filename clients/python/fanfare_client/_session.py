@@ -9,6 +9,7 @@ from typing import Literal
 
 from ._credentials import Credential
 from ._poll import GRACE, WAIT
+from ._progress import is_pattern
 from ._ws import Link
 from .failure import Ending, Json, cut
 from .outbox import Due
@@ -79,11 +80,14 @@ class Session:
 
     def subscribe(self, topic: str, from_: str) -> None:
         self.topics[topic] = "asked"
-        self.subscribes[self.request("subscribe", topic=topic, **{"from": from_})] = topic
+        members = {"topic": topic, "from": from_}
+        if is_pattern(topic):
+            members = {"pattern": topic} if from_ == "latest" else {"pattern": topic, "cursor": from_}
+        self.subscribes[self.request("subscribe", **members)] = topic
 
     def unsubscribe(self, topic: str) -> None:
         self.topics[topic] = "leaving"
-        self.request("unsubscribe", topic=topic)
+        self.request("unsubscribe", **{"pattern" if is_pattern(topic) else "topic": topic})
 
     def publish(self, due: Due) -> None:
         number = next(self._ids)

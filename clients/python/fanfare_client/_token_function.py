@@ -27,7 +27,7 @@ class TokenFunction:
 
     def call(self, call: Call) -> object:
         """Calls the function in this thread."""
-        arguments = {"topics": list(call.topics), "why": call.why}
+        arguments = {"topics": list(call.topics), "patterns": list(call.patterns), "why": call.why}
         return self._function(**{name: arguments[name] for name in self._keywords})
 
     def start(self, call: Call) -> Future[object]:
@@ -72,7 +72,7 @@ class TokenFunction:
 
 
 def _keywords(function: Callable[..., object]) -> list[str]:
-    """Returns those of `topics` and `why` that the function takes."""
+    """Returns those of `topics`, `patterns` and `why` that the function takes."""
     try:
         parameters = inspect.signature(function).parameters
     except (TypeError, ValueError):
@@ -89,4 +89,4 @@ def _keywords(function: Callable[..., object]) -> list[str]:
         is_bound = parameter.default is not parameter.empty and bool(parameter.default)
         return parameter.kind is not parameter.POSITIONAL_ONLY and not is_bound
 
-    return [name for name in ("topics", "why") if takes(name)]
+    return [name for name in ("topics", "patterns", "why") if takes(name)]

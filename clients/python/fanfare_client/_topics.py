@@ -35,6 +35,9 @@ class Reader:
         # Where it entered the topic's stream. Gaps up to here were meant for other readers.
         self.entry: str | None = None
         self.head: str | None = None
+        # For a pattern: the cursor after the last item taken, and the rules of its ephemeral topics.
+        self.cursor: str | None = None
+        self.leaves_out: list[str] = []
         self.failure: BaseException | None = None
         self.ready = asyncio.Event()
         # Its user has logged out, and no node has accepted it since then. Nothing is handed over.
@@ -63,6 +66,15 @@ class Reader:
             return
         self._queue.append(item)
         self._changed.set()
+
+    def extend(self, items: list[Item], cursor: str) -> None:
+        """Queues the items of a pattern, whose stream has removed the duplicates."""
+        self._queue.extend(items)
+        self._changed.set()
+        if not self._queue:
+            self.cursor = cursor
+        elif self.is_full:
+            self.state = "full"
 
     def _own_part(self, gap: Gap) -> Gap | None:
         """Returns the part of a gap that concerns this reader, since it may be meant for another one."""
@@ -94,7 +106,9 @@ class Reader:
                     raise self.failure
                 return None
             await self.changed()
-        return self._queue.popleft()
+        item = self._queue.popleft()
+        self.cursor = item.cursor
+        return item
 
     async def changed(self) -> None:
         """Waits for the next item, release or end."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from datetime import datetime
 from types import TracebackType
 from typing import Any, Literal
@@ -22,12 +22,14 @@ from ._history import (
 from ._http import AGENT, read_urls
 from ._paging import page_of
 from ._pending import Pending
+from ._progress import Progress, is_pattern
 from ._state import Settings, State
 from ._token_function import Token
 from ._topics import Reader
 from ._who import explain_unsupported, who_of
+from .admin import Admin, AdminRequest
 from .bulk import Outgoing
-from .failure import Failure
+from .failure import Failure, Json
 from .join import Join
 from .member import MEMBERS, MemberPage
 from .members import Members
@@ -54,9 +56,9 @@ def connect(
 
     `url`: the address of a node or a proxy, or a list of node addresses.
     `token`: a token or an API key, or a plain or async function that returns one. The function is called at
-    the start, before the token expires, and after a refusal, with the keywords `topics` and `why` if it
-    accepts them. It returns `""` for an anonymous client. `None` means signed out and closes the client, as
-    does a token of another user.
+    the start, before the token expires, and after a refusal, with the keywords `topics`, `patterns` and `why`
+    if it accepts them. It returns `""` for an anonymous client. `None` means signed out and closes the
+    client, as does a token of another user.
     `transports`: the transports to use, in order of preference.
     `timeout`: how many seconds a message or request waits for a token and for a node. Default: 30.
     `patience`: a deprecated alias of `timeout`. It is ignored if `timeout` is given.
@@ -89,6 +91,9 @@ class Fanfare:
         retained), `last:50`, the position of the last message that you have processed, a `datetime` with a
         zone (the first message of that time or later), or an async function that loads your data and returns
         the position at which it was read. The function is called at the start, and again after every gap.
+
+        A pattern such as `orders.>` follows all matching durable topics. It starts at `latest`, or after the
+        `cursor` of one of its items. A function returns either, and is called only once.
         """
         return Subscription(self._engine, topic, from_)
 
@@ -208,6 +213,16 @@ class Fanfare:
             return False
         return True
 
+    @property
+    def admin(self) -> Admin[Coroutine[None, None, Json]]:
+        """The admin API, for a token or API key with `admin`."""
+        return Admin(self._administer)
+
+    async def _administer(self, request: AdminRequest) -> Json:
+        with explaining_old_nodes():
+            body = await self._engine.administer(request.path, request.params, request.method, request.body)
+        return request.verify(body)
+
     def join(
         self, topic: str, *, member: str | int | None = None, guest: bool = False, data: Any = None
     ) -> Join:
@@ -311,6 +326,16 @@ class Subscription:
         """The topic's last position when the subscription started, or `None` until then."""
         return self._reader.head
 
+    @property
+    def cursor(self) -> str | None:
+        """For a pattern that is ready: the `from_` that resumes after the last item received."""
+        return self._reader.cursor
+
+    @property
+    def leaves_out(self) -> list[str]:
+        """For a pattern: the rules that make matching topics ephemeral. Such topics are not delivered."""
+        return self._reader.leaves_out
+
     async def ready(self) -> None:
         """Waits until a node has accepted the subscription, and raises if it is refused.
 
@@ -324,7 +349,7 @@ class Subscription:
         """Ends the subscription. Further calls do nothing."""
         if self._begun is not None:
             self._begun.cancel()
-        self._engine.topics.leave(self._reader)
+        self._engine.topics_of(self._reader).leave(self._reader)
 
     def __aiter__(self) -> Subscription:
         return self
@@ -337,9 +362,9 @@ class Subscription:
         item = await self._reader.take()
         if item is None:
             raise StopAsyncIteration
-        self._after_gap = isinstance(item, Gap)
+        self._after_gap = isinstance(item, Gap) and not is_pattern(self.topic)
         if self._reader.state == "full" and self._reader.has_room_again:
-            self._engine.topics.on_room(self._reader)
+            self._engine.topics_of(self._reader).on_room(self._reader)
         return item
 
     async def __aenter__(self) -> Subscription:
@@ -359,12 +384,13 @@ class Subscription:
         # This cleans up after `break`. It may run in another thread, or after the event loop has closed.
         reader = getattr(self, "_reader", None)
         if reader is not None and reader.state != "ended" and not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._engine.topics.leave, reader)
+            self._loop.call_soon_threadsafe(self._engine.topics_of(reader).leave, reader)
 
 
 async def _begin(engine: Engine, reader: Reader, load: Callable[[], Awaitable[str]]) -> None:
     try:
-        reader.start = _checked(await load())
+        start = await load()
+        reader.start = (str(Progress(start)) or "latest") if is_pattern(reader.topic) else _checked(start)
     except Exception as error:
         reader.end(error)
         return

@@ -42,6 +42,8 @@ class Message:
     by: str | None = None
     # The message existed before the subscription started. Use this to suppress notifications.
     backlog: bool = False
+    # In a wildcard subscription: the `from_` that resumes after this item.
+    cursor: str | None = field(default=None, repr=False, compare=False)
 
 
 @dataclass(frozen=True)
@@ -59,6 +61,10 @@ class Gap:
     # The number of missed messages, if it is known.
     missed: int | None
     by: str | None = None
+    # Set if the node cannot name the topics. Then `topic` is the pattern, and `from_` and `to` are `0-0`.
+    pattern: str | None = field(default=None, repr=False)
+    # In a wildcard subscription: the `from_` that resumes after this item.
+    cursor: str | None = field(default=None, repr=False, compare=False)
 
     @property
     def position(self) -> str:

@@ -8,6 +8,7 @@ import ssl
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
+from functools import partial
 from types import TracebackType
 from typing import Any, Literal
 
@@ -19,6 +20,7 @@ from ._history import confirm_deletion, deletion_params, explaining_old_nodes, h
 from ._http import BlockingHttp, Ended, Method, Params, read_urls, ssl_context
 from ._paging import Request, page_of
 from ._who import explain_unsupported, who_of
+from .admin import Admin, AdminRequest
 from .bulk import Bulk, Outgoing
 from .failure import Failure, Json
 from .member import MemberPage
@@ -152,6 +154,15 @@ class Publisher:
             return False
         return True
 
+    @property
+    def admin(self) -> Admin[Json]:
+        """The admin API, for a token or API key with `admin`."""
+        return Admin(self._administer)
+
+    def _administer(self, request: AdminRequest) -> Json:
+        with explaining_old_nodes():
+            return request.verify(self._read(request.path, request.params, request.method, request.body))
+
     def who(
         self, topic: str, *, limit: int = 100, after: str | None = None, among: Iterable[str] | None = None
     ) -> MemberPage:
@@ -181,12 +192,12 @@ class Publisher:
             self._opened.setdefault(process, Nodes(self._urls, http, BlockingTokens(self._token)))
         return self._opened[process]
 
-    def _read(self, path: str, params: Params, method: Method = "GET") -> Json:
+    def _read(self, path: str, params: Params, method: Method = "GET", json: Json | None = None) -> Json:
         nodes = self._nodes()
         tokens, credentials = nodes.tokens, nodes.tokens.credentials
         request = Request(credentials, params, len(self._urls), self._timeout, now())
         identity, deadline = credentials.identity, now() + self._timeout
-        send = nodes.http.get if method == "GET" else nodes.http.delete
+        send = nodes.http.get if method == "GET" else partial(nodes.http.send, method, json=json)
         while True:
             used = tokens.get(
                 [request.topic], identity, deadline, lambda _: not credentials.is_waiting(request.need)

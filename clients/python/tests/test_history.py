@@ -153,7 +153,7 @@ def test_an_old_node_and_a_page_of_a_proxy_are_errors(monkeypatch: pytest.Monkey
         raise Ended(server_error({"code": "no_route", "advice": "give_up"}, http=404))
 
     monkeypatch.setattr(BlockingHttp, "get", old)
-    monkeypatch.setattr(BlockingHttp, "delete", lambda *_: {"hello": "sign in"})
+    monkeypatch.setattr(BlockingHttp, "send", lambda *_, **__: {"hello": "sign in"})
     with pytest.raises(Failure, match="unsupported"):
         Publisher().history("news")
     with pytest.raises(Failure, match="bad_response"):
@@ -164,13 +164,13 @@ def test_a_deletion_is_not_retried_after_a_logout(monkeypatch: pytest.MonkeyPatc
     tokens, attempts = [grant("s" * 32, "anna", RIGHTS)], []
 
     async def story(_: Node, push: Fanfare) -> None:
-        async def log_out(*request: object) -> None:
+        async def log_out(*request: object, **_: object) -> None:
             attempts.append(request)
             tokens.append("")
             await push.refresh_token()
             raise Ended(server_error({"code": "no_quorum", "advice": "retry_later"}, http=503))
 
-        monkeypatch.setattr(AsyncHttp, "delete", log_out)
+        monkeypatch.setattr(AsyncHttp, "send", log_out)
         assert await code_of(push.delete_message("news", "7-1")) == "signed_out"
 
     play(story, token=lambda: tokens[-1])

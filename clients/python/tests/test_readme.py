@@ -21,7 +21,8 @@ from fanfare_client import Publisher, connect
 from .cluster import ClosedNode, Cluster, binary, cluster, nobody
 from .test_presence import until
 
-PAGES = "".join((Path(__file__).parents[1] / name).read_text() for name in ("README.md", "recipes.md"))
+NAMES = ("README.md", "recipes.md", "../../docs/private-chat.md", "../../docs/pytest.md")
+PAGES = "".join((Path(__file__).parents[1] / name).read_text() for name in NAMES)
 SITE = """
 import os
 import django
@@ -63,12 +64,6 @@ class Shop(AppConfig):
 
     def ready(self):
         from . import signals
-"""
-APP_TEST = """
-from fanfare_client import Publisher
-
-def test_it(fanfare_url):
-    assert Publisher(fanfare_url, timeout=60).publish("news", "hello").position
 """
 VISIT = """
 from fastapi.testclient import TestClient
@@ -153,12 +148,12 @@ def test_the_program_that_logs_in_and_out(guarded: ClosedNode, tmp_path: Path) -
     assert (done.returncode, done.stdout, done.stderr) == (0, "in chat.8\n", "")
 
 
-def test_the_fixture_starts_a_node(tmp_path: Path) -> None:
-    (tmp_path / "conftest.py").write_text(program("conftest.py", ""))
-    (tmp_path / "test_app.py").write_text(APP_TEST)
+def test_the_private_chat_passes_the_tests_of_the_pytest_recipe(tmp_path: Path) -> None:
+    for name in ("conftest.py", "chat.py", "test_chat.py"):
+        (tmp_path / name).write_text(program(name, ""))
     (tmp_path / "fanfare").symlink_to(Path(binary()).resolve())
     done = run(tmp_path, "-mpytest", PATH=f"{tmp_path}:{os.environ['PATH']}")
-    assert "1 passed" in done.stdout, done
+    assert "2 passed" in done.stdout, done.stdout
 
 
 def shop(directory: Path, url: str) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from fanfare_client import position
+from fanfare_client._progress import Progress
 from fanfare_client.course import ReconnectPolicy, back_off
 from fanfare_client.failure import Ending, Failure, cut, not_connected, server_error
 from fanfare_client.outbox import Draft, Outbox
@@ -109,3 +110,20 @@ def test_outbox(case: Case) -> None:
             assert len(told_now) == len(expected), step
             for (number, failure), one in zip(told_now, expected, strict=True):
                 assert has({"id": number, **(report(failure) or {})}, one), step
+
+
+@cases("patterns")
+def test_patterns(case: Case) -> None:
+    if case.get("invalid"):
+        with pytest.raises(ValueError, match="from_"):
+            Progress(case["from"])
+        return
+    progress = Progress(case["from"])
+    for step in case["steps"]:
+        content = {"time": "", "data": "", "content_type": ""}
+        items = [{**item, **content, "by": str(index)} for index, item in enumerate(step["items"])]
+        fresh = progress.receive(items, step["cursor"])
+        if step.get("stop"):
+            fresh, progress = fresh[: len(step["deliver"])], Progress(step["saved"])
+        assert [item.by for item in fresh] == [str(index) for index in step["deliver"]]
+        assert (fresh[-1].cursor if fresh else str(progress)) == step["saved"]

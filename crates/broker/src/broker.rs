@@ -91,6 +91,7 @@ impl Broker {
         let (volume, metrics) = (deps.groups.store.volume(), Arc::clone(&deps.metrics));
         let shared = Arc::new(Shared {
             storage: Arc::new(Storage::new(volume, host, metrics, &deps.options)),
+            searches: Default::default(),
             scrubbing: Default::default(),
             stopped_by_damage: Default::default(),
             directory: Arc::new(Directory::new(Arc::clone(&deps))),
@@ -217,6 +218,12 @@ impl Broker {
     pub fn dump(&self, shard: ShardId) -> Option<BoxStream<'static, Result<TopicDump, String>>> {
         let replica = self.shared.directory.get(shard)?.replica;
         Some(dump::topics(replica))
+    }
+
+    /// Returns the version of the rules that the local replica of a shard has applied.
+    pub fn rules_version(&self, shard: ShardId) -> Option<u64> {
+        let replica = self.shared.directory.get(shard)?.replica;
+        Some(replica.read().rules_version())
     }
 
     /// Verifies the files of all local replicas, and erases from them and from the log what was

@@ -99,10 +99,18 @@ impl StateMachine for ShardMachine {
                     command: entry.command.clone(),
                 });
                 let entry = by_own_clock.as_ref().unwrap_or(entry);
+                let (patterns, id) = (&self.replica.patterns, self.ids.0);
                 Some(match &*self.replica.watched.read() {
-                    None => shard.apply_unwatched(place, entry),
+                    None if patterns.lock().is_empty() => shard.apply_unwatched(place, entry),
+                    // Links still follow a leadership that has just ended.
+                    None => {
+                        let (outcome, effects) = shard.apply(place, entry);
+                        patterns.lock().note(id, shard.head_place(), &effects);
+                        outcome
+                    }
                     Some(watched) => {
                         let (outcome, effects) = shard.apply(place, entry);
+                        patterns.lock().note(id, shard.head_place(), &effects);
                         watched.note(at.term, &effects);
                         // Only the leader gets here, so each deletion is counted once. Benchmark
                         // topics are excluded, because their cleanup would hide accidental ones.
@@ -204,6 +212,10 @@ impl StateMachine for ShardMachine {
             let mut replaced = replica.shard.write();
             *replaced = shard;
             switch_tables();
+            replica
+                .patterns
+                .lock()
+                .skip(self.ids.0, replaced.head_place());
             replica.marks.lock().clear();
             replica.account(&replaced);
         };

@@ -13,10 +13,11 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use crate::archive::{Archive, Fault, Reader, Storage, Tables};
+use crate::pattern_feed::PatternFeed;
 use crate::watched::WatchedTopics;
 
 /// The number of topics that one step of a scan visits under the shard's lock.
-const SCAN_STEP: usize = 1_024;
+pub(crate) const SCAN_STEP: usize = 1_024;
 
 /// A replica's state. The writer holds the lock for one entry, and a reader for one page.
 pub(crate) struct Replica {
@@ -27,6 +28,7 @@ pub(crate) struct Replica {
     pub(crate) shard: RwLock<Shard>,
     pub(crate) archive: Arc<Archive>,
     pub(crate) watched: RwLock<Option<Arc<WatchedTopics>>>,
+    pub(crate) patterns: Mutex<PatternFeed>,
     /// The most recent checksums at the indexes where all replicas record one, newest first.
     pub(crate) marks: Mutex<VecDeque<Mark>>,
     /// Set while the state differs from that of the other replicas and must not be read.
@@ -46,6 +48,7 @@ impl Replica {
             shard: RwLock::new(Shard::new(shards).with_keys(keys)),
             archive: Arc::new(Archive::new(Arc::clone(storage))),
             watched: RwLock::default(),
+            patterns: Mutex::default(),
             marks: Mutex::default(),
             quarantined: AtomicBool::new(false),
             is_applying: AtomicBool::new(false),

@@ -4,6 +4,7 @@
 mod deletion;
 mod describe;
 mod pages;
+mod patterns;
 mod topics;
 
 use std::sync::Arc;
@@ -20,8 +21,9 @@ use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
+use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::message::Draft;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
@@ -37,6 +39,7 @@ use crate::deliver::{DeliveryLink, Shards};
 use crate::directory::Directory;
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
+use crate::pattern_link::PatternLink;
 use crate::pending::{Pending, Reply};
 use crate::presence_link::PresenceLink;
 use crate::publish::PublishLink;
@@ -190,6 +193,32 @@ impl Peer for Service {
                 return Err(ReadError::Reroute(redirect));
             }
             page(&local, serving, request, redirect).await
+        })
+    }
+
+    fn follow(
+        &self,
+        pattern: TopicPattern,
+        shards: mpsc::Receiver<Follow>,
+    ) -> mpsc::Receiver<Followed> {
+        PatternLink::open(&self.shared, pattern, shards)
+    }
+
+    fn matching(&self, request: MatchRequest) -> Read<Matches> {
+        let shared = Arc::clone(&self.shared);
+        Box::pin(async move { patterns::matching(&shared, request).await })
+    }
+
+    fn heads(
+        &self,
+        shards: Vec<ShardId>,
+    ) -> BoxFuture<'static, Vec<Result<ShardPlace, ReadError>>> {
+        let shared = Arc::clone(&self.shared);
+        Box::pin(async move {
+            let heads = shards
+                .into_iter()
+                .map(|shard| patterns::head(&shared, shard));
+            join_all(heads).await
         })
     }
 

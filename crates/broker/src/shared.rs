@@ -12,12 +12,14 @@ use crate::archive::Storage;
 use crate::directory::Directory;
 use crate::options::BrokerDeps;
 use crate::rounds::Rounds;
+use crate::search::Searches;
 
 /// The shared state of one broker.
 pub(crate) struct Shared {
     pub(crate) deps: Arc<BrokerDeps>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) storage: Arc<Storage>,
+    pub(crate) searches: Searches,
     /// Held during a scrub.
     pub(crate) scrubbing: tokio::sync::Mutex<()>,
     /// The replicas whose last start has failed for damaged rows, with a text that names the file.
@@ -25,7 +27,7 @@ pub(crate) struct Shared {
     pub(crate) rounds: Arc<Rounds>,
     /// Cancelled at shutdown, to stop the watch and tick tasks and the readers of publish links.
     pub(crate) stop: CancellationToken,
-    /// Cancelled once all leaderships have ended, to close the delivery and presence links.
+    /// Cancelled once all leaderships have ended, to close the delivery, pattern and presence links.
     pub(crate) links: CancellationToken,
     /// The token that closes each node's presence link. A node may have only one link, or its
     /// members would be counted twice.

@@ -1,6 +1,7 @@
 //! The offline checker, which reads observations in time order and reports contract violations. It
 //! keeps a compact record of every message, and runs in linear time.
 
+mod patterns;
 mod publishing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use crate::presence::Presence;
 use crate::run::Run;
 use crate::slots::{Slot, Slots};
 use crate::verdict::{Report, Verdict};
+use patterns::{Patterns, is_pattern};
 
 /// Everything that is known about one topic.
 #[derive(Debug, Default)]
@@ -50,6 +52,7 @@ pub struct ContractChecker {
     topics: Vec<Topic>,
     drafts: Drafts,
     presence: Presence,
+    patterns: Patterns,
     /// The topics of each session.
     sessions: BTreeMap<String, BTreeSet<TopicId>>,
     /// The nodes that samples and dumps came from.
@@ -90,7 +93,11 @@ impl ContractChecker {
             self.end = self.end.max(line.t);
         }
         self.presence.see(line, &mut self.report);
+        self.patterns.see(line, &mut self.report);
         match &line.event {
+            Event::Subscribe { topic, .. } if is_pattern(topic) => self.report.sessions += 1,
+            Event::Attached { topic, .. } if is_pattern(topic) => {}
+            Event::Gap { topic, .. } if is_pattern(topic) => self.report.gaps += 1,
             Event::Publish { .. } => self.publish(line),
             Event::Acked { .. } => self.acked(line),
             Event::Refused { op, code, outcome } => self.refused(line, *op, code, outcome),
@@ -194,7 +201,8 @@ impl ContractChecker {
         } = &mut self;
         for topic in topics {
             let durable = topic.durable.unwrap_or(true);
-            let loss_allowed = topic.loss_allowed || *accepted;
+            topic.loss_allowed |= *accepted;
+            let loss_allowed = topic.loss_allowed;
             let name = topic.name.as_str();
             let id = (topic.id, name);
             topic.slots.check(id, durable, loss_allowed, drafts, report);
@@ -229,6 +237,9 @@ impl ContractChecker {
                 });
             }
         }
+        let until = (ended > healed).then_some(until);
+        self.patterns
+            .check(&self.topics, &self.drafts, until, &mut self.report);
         self.presence.check(&self.run, ended, &mut self.report);
         self.report
     }

@@ -57,7 +57,7 @@ pub enum Event {
     },
     /// The outcome of the attempt is unknown.
     Unknown { op: u64, why: String },
-    /// A subscriber subscribes to a topic in a session.
+    /// A subscriber subscribes in a session. `topic` may be a pattern, here and in `attached`.
     Subscribe {
         sub: String,
         session: String,
@@ -85,7 +85,7 @@ pub enum Event {
         draft: String,
         hash: String,
     },
-    /// A gap arrived.
+    /// A gap arrived. That of a whole pattern has the pattern as its `topic`, and positions `0-0`.
     Gap {
         session: String,
         topic: String,

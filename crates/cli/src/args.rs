@@ -12,7 +12,6 @@ mod topic;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use clap::{Args as Group, Parser, Subcommand};
 use fanfare_server::config;
@@ -20,6 +19,7 @@ use fanfare_server::config;
 pub use bench::*;
 pub use cluster::*;
 pub use diagnostics::*;
+pub use fanfare_core::rule::{parse_age as age, parse_duration as duration};
 pub use message::*;
 pub use monitoring::*;
 pub use presence::*;
@@ -60,6 +60,7 @@ pub enum Command {
     Restore(Restore),
     Sessions(Sessions),
     Disconnect(Disconnect),
+    Trace(Trace),
     Clients(Clients),
     Top(Top),
     Bench(Bench),
@@ -80,6 +81,7 @@ pub enum Command {
 Examples:
   fanfare dev                      # three nodes; data is kept in ./.fanfare-dev
   fanfare dev --nodes 1 --fresh    # one node, starting empty
+  fanfare dev --rules rules.toml   # with the topic rules of your application
   fanfare dev --port-offset 100    # run alongside another dev cluster
 
 In a container:
@@ -116,6 +118,9 @@ pub struct Dev {
     /// Delete the data of earlier runs first. Fails if the directory contains other files.
     #[arg(long)]
     pub fresh: bool,
+    /// Apply the rules of this file at the start, as `fanfare topic apply` does.
+    #[arg(long, value_name = "FILE")]
+    pub rules: Option<PathBuf>,
     /// Log filter, such as `info` or `fanfare=debug`. Default: only warnings that need your
     /// attention.
     #[arg(long)]
@@ -336,6 +341,7 @@ Examples:
   fanfare sub news chat.7 --from last:10 --transport sse
   fanfare sub news chat.7 --from 7-42 --from 9-5
   fanfare sub orders --from earliest --cursor-file orders.cursor
+  fanfare sub 'orders.>' --cursor-file all.cursor   # every matching topic
   fanfare sub run.42 --from first   # every message, or a gap if some expired
   fanfare sub news --count 1 --json
   fanfare sub news --from earliest --until-head --json >news.jsonl
@@ -347,7 +353,8 @@ file, it also resumes after a restart. If messages are no longer available, it p
 instead.")]
 pub struct Subscribe {
     /// Topics to subscribe to, up to the nodes' `edge.max_topics` (100 by default). Optional with
-    /// --join.
+    /// --join. A pattern, in quotes, follows all matching durable topics from their next message
+    /// on, or from the cursor file: `*` matches one segment, and `>` all remaining ones.
     #[arg(required_unless_present = "join")]
     pub topics: Vec<String>,
     /// Transports, separated by commas: ws, sse, longpoll, poll, tail, grpc. Each reconnect uses
@@ -376,45 +383,6 @@ pub struct Subscribe {
     pub joins: Joins,
     #[command(flatten)]
     pub connection: ConnectionArgs,
-}
-
-/// Parses a retention period. This is stricter than [`duration`], because a mistake drops messages.
-pub fn age(raw: &str) -> Result<Duration, String> {
-    // In a node's configuration file, `M` means months.
-    if raw.trim_end().ends_with('M') {
-        let why = "is it minutes or months? Write `m` for minutes, and days for months, as in 30d";
-        return Err(format!("`{raw}`: {why}"));
-    }
-    duration(raw)
-}
-
-/// Parses a number with a unit, such as `500ms`, `90s`, `15m`, `24h`, `7d` or `1 day`.
-pub fn duration(raw: &str) -> Result<Duration, String> {
-    let text = raw.trim();
-    let split = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let number: u64 = number
-        .parse()
-        .map_err(|_| format!("`{raw}` is not a time, such as 90s, 24h or 30d"))?;
-    let unit_ms = match &*unit.trim().to_lowercase() {
-        "ms" => 1,
-        "s" | "sec" | "second" | "seconds" => 1_000,
-        "m" | "min" | "minute" | "minutes" => 60_000,
-        "h" | "hour" | "hours" => 3_600_000,
-        "d" | "day" | "days" => 86_400_000,
-        "w" | "week" | "weeks" => 604_800_000,
-        _ => {
-            return Err(format!(
-                "`{raw}` needs a unit: ms, s, m, h, d or w, as in 30d"
-            ));
-        }
-    };
-    let ms = number
-        .checked_mul(unit_ms)
-        .ok_or(format!("`{raw}` is too long"))?;
-    Ok(Duration::from_millis(ms))
 }
 
 /// Print the version.

@@ -3,12 +3,15 @@
 //! The file is replaced atomically and synced before the command continues. Items printed after the
 //! last save are printed again after a restart. Only one command can use a file at a time.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 
-use fanfare_client::{BadProgress, Progress};
+use fanfare_client::{BadProgress, PatternProgress, Progress, TopicPattern};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::failure::Failure;
@@ -17,6 +20,57 @@ use crate::text;
 /// The file is saved after this many items even if more are ready. This bounds the number of items
 /// that are repeated after a crash.
 const BATCH: u32 = 256;
+
+/// The content of a cursor file: the progress of the topics, and then a line `pattern PATTERN
+/// PROGRESS` for each pattern.
+#[derive(Debug, Default)]
+pub struct Saved {
+    pub topics: Progress,
+    pub patterns: BTreeMap<TopicPattern, PatternProgress>,
+}
+
+impl Saved {
+    fn is_empty(&self) -> bool {
+        self.topics.is_empty() && self.patterns.is_empty()
+    }
+}
+
+impl fmt::Display for Saved {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.topics.fmt(f)?;
+        for (pattern, progress) in &self.patterns {
+            writeln!(f, "pattern {pattern} {progress}")?;
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for Saved {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (mut topics, mut patterns) = (String::new(), BTreeMap::new());
+        for (number, line) in (1..).zip(text.lines()) {
+            match line.trim().split_once(char::is_whitespace) {
+                Some(("pattern", rest)) => {
+                    let invalid = || format!("line {number} is not `pattern PATTERN CURSOR`");
+                    let (pattern, progress) = read_pattern(rest).ok_or_else(invalid)?;
+                    patterns.insert(pattern, progress);
+                }
+                Some(_) | None => topics.push_str(line),
+            }
+            // A pattern leaves an empty line, so that errors have the line numbers of the file.
+            topics.push('\n');
+        }
+        let topics = topics.parse().map_err(|why: BadProgress| why.to_string())?;
+        Ok(Self { topics, patterns })
+    }
+}
+
+fn read_pattern(text: &str) -> Option<(TopicPattern, PatternProgress)> {
+    let (pattern, progress) = text.trim().split_once(char::is_whitespace)?;
+    Some((pattern.parse().ok()?, progress.parse().ok()?))
+}
 
 /// An optional cursor file. Without a path, nothing is saved.
 pub struct CursorFile {
@@ -41,22 +95,22 @@ impl CursorFile {
     }
 
     /// Locks and reads the file. Returns empty progress if it does not exist.
-    pub async fn load(&mut self) -> Result<Progress, Failure> {
+    pub async fn load(&mut self) -> Result<Saved, Failure> {
         let Some(path) = &self.path else {
-            return Ok(Progress::default());
+            return Ok(Saved::default());
         };
         let Some((file, bytes)) = read(path).await.map_err(|error| bad(path, &error))? else {
-            return Ok(Progress::default());
+            return Ok(Saved::default());
         };
         self.held = Some(file);
         let invalid = |why: &dyn std::fmt::Display| {
             bad(path, &format!("{why}\nDelete the file to start again"))
         };
         let text = text::read(&bytes).map_err(|e| invalid(&e))?;
-        let progress: Progress = text.parse().map_err(|e: BadProgress| invalid(&e))?;
+        let progress: Saved = text.parse().map_err(|e: String| invalid(&e))?;
         // The file is never saved empty, and starting from the latest message would silently skip
         // messages.
-        match progress == Progress::default() {
+        match progress.topics == Progress::default() && progress.patterns.is_empty() {
             true => Err(invalid(&"the file is empty")),
             false => Ok(progress),
         }
@@ -81,7 +135,7 @@ impl CursorFile {
 
     /// Returns true if a full batch is unsaved, so the file must be saved before continuing.
     pub fn save_is_due(&self) -> bool {
-        self.unsaved >= BATCH
+        self.path.is_some() && self.unsaved >= BATCH
     }
 
     /// Returns true if there is unsaved progress, which should be saved before waiting.
@@ -90,7 +144,7 @@ impl CursorFile {
     }
 
     /// Saves any unsaved progress. Until a topic is attached, there is no position to save.
-    pub async fn save(&mut self, progress: &Progress) -> Result<(), Failure> {
+    pub async fn save(&mut self, progress: &Saved) -> Result<(), Failure> {
         let behind = self.has_unsaved_progress();
         (self.unsaved, self.attached) = (0, false);
         let Some(path) = self
@@ -184,8 +238,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("orders.cursor");
         let mut file = CursorFile::at(Some(path.clone()));
-        assert_eq!(file.load().await.unwrap(), Progress::default());
-        let progress: Progress = "C42\n7-43 news\n".parse().unwrap();
+        assert!(file.load().await.unwrap().is_empty());
+        let text = "C42\n7-43 news\npattern orders.> AgCURSOR042 7-1 orders.9\n";
+        let progress: Saved = text.parse().unwrap();
         file.attached();
         assert!(file.has_unsaved_progress() && file.lacks_a_topic() && !file.save_is_due());
         file.save(&progress).await.unwrap();
@@ -194,14 +249,21 @@ mod tests {
         file.save(&progress).await.unwrap();
         drop(file);
         let mut file = CursorFile::at(Some(path.clone()));
-        assert_eq!(file.load().await.unwrap(), progress);
+        assert_eq!(file.load().await.unwrap().to_string(), text);
         drop(file);
         let mut left = tokio::fs::read_dir(&dir).await.unwrap();
         let only = left.next_entry().await.unwrap().unwrap();
         assert_eq!(only.path(), path);
         let more = left.next_entry().await.unwrap();
         assert!(more.is_none(), "no temporary file is left");
-        for corrupt in ["", "\n", "latest news\n", "C42\nnews\n"] {
+        for corrupt in [
+            "",
+            "\n",
+            "latest news\n",
+            "C42\nnews\n",
+            "pattern a.>\n",
+            "pattern a.> 7-1\n",
+        ] {
             tokio::fs::write(&path, corrupt).await.unwrap();
             let loaded = CursorFile::at(Some(path.clone())).load().await;
             assert!(matches!(loaded, Err(Failure::Usage(_))), "{corrupt:?}");
@@ -215,7 +277,7 @@ mod tests {
         let [mut first, mut second] = [(); 2].map(|()| CursorFile::at(Some(path.clone())));
         first.load().await.unwrap();
         second.load().await.unwrap();
-        let progress = Progress::after("C42");
+        let progress: Saved = "C42".parse().unwrap();
         first.attached();
         first.save(&progress).await.unwrap();
         second.attached();
@@ -226,7 +288,7 @@ mod tests {
         first.processed();
         first.save(&progress).await.unwrap();
         drop(first);
-        assert_eq!(third.load().await.unwrap(), progress);
+        assert_eq!(third.load().await.unwrap().topics, progress.topics);
     }
 
     #[test]

@@ -4,16 +4,18 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use fanfare_client::{Endpoints, Machine};
 use fanfare_server::config::{Edge, LogFormat, Logs};
 use fanfare_server::dev::{self, Addresses, Cluster, Plan, SHARDS};
 use fanfare_server::telemetry;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::args::Dev;
+use crate::args::{ApplyOptions, Dev};
 use crate::ask::count;
 use crate::failure::Failure;
-use crate::{configure, output, runtime};
+use crate::topic::apply::{self, Source};
+use crate::{configure, connection, output, runtime};
 
 /// The election timeout. Nodes on a busy development machine respond more slowly than on servers.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,6 +48,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         .collect();
     let nodes = nodes
         .ok_or_else(|| Failure::Usage("--port-offset: too large, ports end at 65535".to_owned()))?;
+    let rules = args.rules.as_deref().map(Source::read).transpose()?;
     runtime::raise_open_file_limit();
     dev::prepare(&args.dir, args.fresh).map_err(usage)?;
     let plan = Plan {
@@ -77,6 +80,10 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         args.dir.display()
     ));
     let cluster = Cluster::start(&plan).map_err(usage)?;
+    if let Some(Err(failure)) = rules.map(|rules| apply_rules(&plan, &rules)) {
+        cluster.stop();
+        return Err(failure);
+    }
     // The cluster keeps running even if stdout is closed.
     output::line(&welcome(&plan, in_container())).ok();
     if !args.listen.is_loopback() {
@@ -97,6 +104,22 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         Some(why) => Err(Failure::Unsuccessful(why)),
         None => Ok(()),
     }
+}
+
+fn apply_rules(plan: &Plan, rules: &Source) -> Result<(), Failure> {
+    let nodes = plan.nodes.iter().map(|node| node.reachable());
+    let url = |address| format!("http://{address}");
+    let (http, grpc): (Vec<_>, Vec<_>) = nodes.map(|node| (url(node.edge), url(node.grpc))).unzip();
+    let endpoints = Endpoints::read(&http, &grpc).map_err(|why| Failure::Usage(why.to_string()))?;
+    let options = ApplyOptions {
+        yes: true,
+        ..ApplyOptions::default()
+    };
+    let apply = async {
+        let admin = connection::admin_client(Machine::real(), &endpoints);
+        apply::run(&admin, rules, options, false).await
+    };
+    runtime::run(&mut Builder::new_current_thread(), Box::pin(apply))?
 }
 
 /// Waits for SIGTERM or SIGINT. If a node exits first, returns the reason.
@@ -179,11 +202,13 @@ Open http://{first}/ in a browser to see it at work. Or try this in another term
   curl 'http://{last}/v1/poll?topic=news'
   curl -X POST 'http://{first}/dev/nodes/{n}/kill'    # and …/start; also stop, pause, resume
 
+The console is at http://{ops}/console
 {access}
 To try out permissions, use tokens: fanfare token issue --help
 Press Ctrl-C to stop. The data is kept in {dir}.
 ",
         first = first.edge,
+        ops = first.ops,
         last = last.edge,
         n = nodes.len(),
         access = access(plan, in_container),

@@ -45,6 +45,7 @@ mod token;
 mod token_file;
 mod top;
 mod topic;
+mod trace;
 mod verify;
 
 use std::process::ExitCode;
@@ -87,6 +88,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Restore(args) => restore::run(&args),
         Command::Sessions(args) => sessions::list(&args),
         Command::Disconnect(args) => sessions::disconnect(&args),
+        Command::Trace(args) => trace::run(&args),
         Command::Clients(args) => clients::list(&args),
         Command::Top(args) => top::run(&args),
         Command::Bench(args) => benchmark::run(&args),

@@ -8,12 +8,13 @@ use std::time::Duration;
 use fanfare_client::{
     Admin, Everywhere, Overview, SESSIONS_PAGE, SessionInfo, SessionsAsked, Target, TopicName, Whom,
 };
+use fanfare_server::admin_json;
 use serde_json::{Value, json};
 
 use crate::args::{self, Disconnect, Sessions};
 use crate::failure::Failure;
 use crate::node::{name_of, nodes_with_clients};
-use crate::table::{age, bytes, millis, optional, or_dash, sanitize};
+use crate::table::{age, bytes, optional, or_dash, sanitize};
 use crate::{ask, connection, output};
 
 /// Refresh interval of `--watch`.
@@ -196,7 +197,8 @@ impl SessionList {
     }
 
     fn cells(&self, row: &SessionInfo) -> [String; 13] {
-        let topics = row.topics.iter().map(|topic| &topic.topic);
+        let topics = row.topics.iter().map(|topic| topic.topic.as_str());
+        let topics = row.patterns.iter().map(String::as_str).chain(topics);
         [
             sanitize(&row.session, 40),
             name_of(&self.overview, row.node),
@@ -208,47 +210,20 @@ impl SessionList {
             row.delivered.to_string(),
             or_dash(row.quiet.map(age)),
             age(row.age),
-            first_of(topics, row.topic_count as usize),
-            first_of(row.joins.iter(), row.joins.len()),
+            first_of(topics, row.patterns.len() + row.topic_count as usize),
+            first_of(row.joins.iter().map(TopicName::as_str), row.joins.len()),
             optional(row.name.as_deref(), 40),
         ]
     }
 
     fn as_json(&self, row: &SessionInfo) -> Value {
-        let topics = row.topics.iter().map(|topic| {
-            json!({
-                "topic": topic.topic.as_str(),
-                "position": topic.position.to_string(),
-                "lag": topic.lag,
-            })
-        });
-        json!({
-            "session": row.session,
-            "node": name_of(&self.overview, row.node),
-            "node_id": row.node.0,
-            "transport": row.transport,
-            "subject": row.subject,
-            "topics": topics.collect::<Vec<_>>(),
-            "topic_count": row.topic_count,
-            "lag": row.lag,
-            "waiting_bytes": row.waiting_bytes,
-            "delivered": row.delivered,
-            "age_ms": millis(row.age),
-            "address": row.address,
-            "agent": row.agent,
-            "name": row.name,
-            "joins": row.joins.iter().map(TopicName::as_str).collect::<Vec<_>>(),
-            "quiet_ms": row.quiet.map(millis),
-        })
+        admin_json::session(&name_of(&self.overview, row.node), row)
     }
 }
 
 /// Formats the first few of `count` topics, followed by the number of remaining ones.
-fn first_of<'a>(topics: impl Iterator<Item = &'a TopicName>, count: usize) -> String {
-    let mut shown: Vec<String> = topics
-        .take(3)
-        .map(|name| sanitize(name.as_str(), 40))
-        .collect();
+fn first_of<'a>(topics: impl Iterator<Item = &'a str>, count: usize) -> String {
+    let mut shown: Vec<String> = topics.take(3).map(|name| sanitize(name, 40)).collect();
     if count > shown.len() {
         shown.push(format!("+{}", count - shown.len()));
     }

@@ -2,14 +2,15 @@
 //! file is saved after items are printed.
 
 mod joins;
+mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::time::{Duration, UNIX_EPOCH};
 
 use fanfare_client::{
-    AnswerKind, Attached, Client, Code, Event, Item, Progress, Received, ReceivedMessage, Stopped,
-    SubscribeOptions, Subscriber, TopicEnd, Transport,
+    AnswerKind, Attached, Client, Code, Event, Item, PatternEvent, PatternItem, Progress, Received,
+    ReceivedMessage, Stopped, SubscribeOptions, TopicEnd, TopicPattern, Transport,
 };
 use fanfare_core::gap::Since;
 use fanfare_core::limit::MAX_TOPICS;
@@ -19,6 +20,7 @@ use fanfare_core::seek::StartAt;
 use fanfare_server::config::Edge;
 use futures_util::future::FutureExt as _;
 
+use self::sources::{SourceEvent, Sources, is_pattern};
 use crate::args::Subscribe;
 use crate::cursor_file::CursorFile;
 use crate::failure::{Failure, or_usage_error};
@@ -27,12 +29,14 @@ use crate::{connection, output, table};
 
 pub fn run(args: Subscribe) -> Result<(), Failure> {
     let endpoints = connection::endpoints(&args.connection)?;
+    let patterns = sources::patterns(&args)?;
     let (mut options, starts) = options(&args)?;
     let join_request = joins::JoinRequest::read(&args.joins)?;
     let token = args.connection.token.clone();
     connection::run_authenticated(&token, async move |machine| {
         let mut cursor_file = CursorFile::at(args.cursor_file.clone());
-        options.progress = cursor_file.load().await?;
+        let saved = cursor_file.load().await?;
+        options.progress = saved.topics;
         for (topic, since) in options.topics.iter().zip(starts) {
             set_start_if_unset(&mut options.progress, topic, since);
         }
@@ -44,7 +48,14 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
         let client = Client::with(machine.clone(), endpoints.clone())
             .transports(options.transports.clone())
             .timeout(connection::CONNECT_TIMEOUT);
-        let mut subscriber = Subscriber::new(machine.clone(), endpoints, options);
+        let mut subscriber = Sources::new(
+            &machine,
+            &endpoints,
+            options,
+            patterns,
+            saved.patterns,
+            args.until_head,
+        );
         let failed = |error| connection::failed(&args.connection, port, error);
         let printed = match join_request.join(&client).await {
             Ok(memberships) => tokio::select! { biased;
@@ -84,12 +95,18 @@ fn is_all_grpc(args: &Subscribe) -> bool {
 fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<StartAt>), Failure> {
     let wrong = |why: &str| Err(Failure::Usage(why.to_owned()));
     let mut topics: Vec<TopicName> = Vec::new();
-    for name in &args.topics {
+    for name in args.topics.iter().filter(|name| !is_pattern(name)) {
         if name.starts_with('.') {
             // The shell has probably expanded `$members` as a variable.
             return Err(Failure::Usage(format!(
                 "TOPIC `{name}`: a topic does not begin with `.`; if you meant '$members{name}', put it in single quotes"
             )));
+        }
+        if name.ends_with('.') {
+            // The shell has probably taken `>` as a redirection.
+            return wrong(&format!(
+                "TOPIC `{name}`: a topic does not end with `.`; if you meant '{name}>', put it in single quotes"
+            ));
         }
         let topic = name.parse::<TopicName>().map_err(|why| why.explain(name));
         let topic = or_usage_error(&format!("TOPIC `{name}`"), topic)?;
@@ -137,7 +154,7 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<StartAt>), Failure
 
 async fn print(
     args: &Subscribe,
-    subscriber: &mut Subscriber,
+    subscriber: &mut Sources,
     cursor_file: &mut CursorFile,
 ) -> Result<(), Failure> {
     let mut left = args.count;
@@ -146,7 +163,21 @@ async fn print(
     let terminal = std::io::stderr().is_terminal();
     while left != Some(0) && !heads.reached() {
         let event = next(subscriber, cursor_file).await?;
-        let item = match event.map_err(|why| stopped(args, why))? {
+        let event = match event.map_err(|why| stopped(args, why))? {
+            SourceEvent::Common(event) => event,
+            SourceEvent::Pattern(pattern, event) => {
+                print_pattern_event(&pattern, &event, args.json, terminal)?;
+                subscriber.processed();
+                cursor_file.processed();
+                if let PatternEvent::Attached { .. } = event {
+                    cursor_file.attached();
+                } else if let PatternEvent::Advanced { caught_up: true } = event {
+                    heads.patterns.remove(pattern.as_str());
+                }
+                continue;
+            }
+        };
+        let item = match event {
             Event::Message(message) => {
                 left = left.map(|n| n - 1);
                 Received::Message(message)
@@ -200,11 +231,46 @@ async fn print(
     Ok(())
 }
 
+/// Prints the start of a pattern, or a gap that names no topic.
+fn print_pattern_event(
+    pattern: &TopicPattern,
+    event: &PatternEvent,
+    json: bool,
+    terminal: bool,
+) -> Result<(), Failure> {
+    if let PatternEvent::Attached {
+        recovered,
+        leaves_out,
+    } = event
+    {
+        if terminal {
+            let start = if *recovered { "recovered" } else { "latest" };
+            output::note(&format!("{pattern}: {start}"));
+        }
+        for rule in leaves_out {
+            output::note(&format!(
+                "{pattern}: leaves out the ephemeral topics of `{rule}`"
+            ));
+        }
+    }
+    let PatternEvent::Item(item @ PatternItem::PatternGap(gap)) = event else {
+        return Ok(());
+    };
+    if !json {
+        return output::line(&item.to_string());
+    }
+    let mut out = Vec::new();
+    gap.put(&mut out, None);
+    output::line(&String::from_utf8_lossy(&out))
+}
+
 /// Tracks `--until-head`: the head that each topic had when it was first attached.
 struct Heads {
     wanted: bool,
     /// Topics that have not reached their head yet. `None` until the topic is attached.
     left: BTreeMap<TopicName, Option<Position>>,
+    /// Patterns that have not caught up yet.
+    patterns: BTreeSet<String>,
 }
 
 impl Heads {
@@ -213,11 +279,17 @@ impl Heads {
         Self {
             wanted: args.until_head,
             left: topics.map(|topic| (topic, None)).collect(),
+            patterns: args
+                .topics
+                .iter()
+                .filter(|name| is_pattern(name))
+                .cloned()
+                .collect(),
         }
     }
 
     fn reached(&self) -> bool {
-        self.wanted && self.left.is_empty()
+        self.wanted && self.left.is_empty() && self.patterns.is_empty()
     }
 
     fn attached(&mut self, attached: &Attached) {
@@ -256,9 +328,9 @@ impl Heads {
 
 /// Returns the next event. Saves the progress before waiting, and after each full batch.
 async fn next(
-    subscriber: &mut Subscriber,
+    subscriber: &mut Sources,
     cursor_file: &mut CursorFile,
-) -> Result<Result<Event, Stopped>, Failure> {
+) -> Result<Result<SourceEvent, Stopped>, Failure> {
     if cursor_file.save_is_due() {
         cursor_file.save(subscriber.progress()).await?;
     }

@@ -1,5 +1,6 @@
 //! `fanfare topic`: manages topics and their rules through the admin API.
 
+pub mod apply;
 mod change;
 pub mod default_layer;
 pub mod defaults;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use fanfare_client::{Admin, Code, PatternRules, Spelled as _, TopicInfo, TopicRow};
 use fanfare_core::name::{BadTopicName, TopicName, TopicPattern};
-use fanfare_core::rule::{Class, Html, RuleLayer, Slow};
+use fanfare_core::rule::{Class, CreatePolicy, Html, RuleLayer, Slow};
 use serde_json::{Value, json};
 
 use crate::args::{Rules, TopicCommand};
@@ -80,6 +81,29 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
             }
             connection::run_admin(&common.connection, async |_, admin| {
                 change::set(&admin, &pattern, &rules, yes, common.json).await
+            })
+        }
+        TopicCommand::Apply {
+            file,
+            options,
+            common,
+        } => {
+            let source = apply::Source::read(&file)?;
+            connection::run_admin(&common.connection, async |_, admin| {
+                apply::run(&admin, &source, options, common.json).await
+            })
+        }
+        TopicCommand::Policy { policy, common } => {
+            connection::run_admin(&common.connection, async |_, admin| {
+                let policy = match policy.as_deref().and_then(CreatePolicy::parse) {
+                    Some(new) => admin.set_create_policy(new).await.map(|()| new)?,
+                    None => admin.create_policy().await?,
+                };
+                output::result(
+                    common.json,
+                    json!({ "create": policy.as_str() }),
+                    policy.as_str(),
+                )
             })
         }
         TopicCommand::Defaults { rules, yes, common } => {
@@ -224,13 +248,6 @@ fn made(info: TopicInfo, new: bool, json: bool) -> String {
     )
 }
 
-/// Returns all effective rules of a topic.
-fn effective_rules(row: &TopicRow) -> PatternRules {
-    let mut rules = PatternRules::new(row.info.rules.to_layer(), row.forget_after);
-    (rules.retain_last, rules.max_payload) = (row.retain_last, row.max_payload);
-    rules
-}
-
 fn info_text(row: &TopicRow) -> String {
     let info = &row.info;
     let mut text = format!(
@@ -241,7 +258,7 @@ fn info_text(row: &TopicRow) -> String {
         info.start,
         info.head,
         info.bytes,
-        effective_rules(row)
+        row.effective_rules()
     );
     if row.own != RuleLayer::default() {
         let own = PatternRules::from(row.own.clone());
@@ -277,7 +294,7 @@ fn info_json(row: &TopicRow) -> Value {
         "start": info.start.to_string(),
         "head": info.head.to_string(),
         "bytes": info.bytes,
-        "rules": rules_json(&effective_rules(row)),
+        "rules": rules_json(&row.effective_rules()),
         "own": rules_json(&PatternRules::from(row.own.clone())),
         "forgotten_ms": row.forgotten.map(millis),
     })

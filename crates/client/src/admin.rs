@@ -8,7 +8,7 @@ use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::level::ON_DISK;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Position};
-use fanfare_core::rule::{PatternRules, RuleLayer, Rules};
+use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{RuleChange, Toll};
 use fanfare_protocol::json::Received;
 use fanfare_rpc::client::{Overviews, PublicClient};
@@ -19,6 +19,7 @@ use fanfare_rpc::public::{
 };
 use fanfare_rpc::received::{CallError, NodeOverview, Overview};
 use fanfare_rpc::topics::{TopicInfo, TopicRow};
+use fanfare_rpc::trace::{ClusterTrace, TraceQuery};
 use parking_lot::Mutex;
 
 use crate::endpoint::{Address, Endpoints, grpc};
@@ -277,6 +278,46 @@ impl Admin {
     /// Returns how [`set_defaults`](Self::set_defaults) would affect existing topics.
     pub async fn weigh_defaults(&self, rules: &RuleLayer) -> Result<Toll, AdminError> {
         self.call_with_retries(async |client| client.weigh_defaults(rules.clone()).await)
+            .await
+            .map_err(explain_older_node)
+    }
+
+    /// Waits up to 2 s until all shards use the current rules. Call it between a change and the
+    /// first message of a topic, which fixes the topic's class.
+    pub async fn await_rules(&self) -> Result<(), AdminError> {
+        self.call_with_retries(async |client| client.await_rules().await)
+            .await
+            .map_err(explain_older_node)
+    }
+
+    /// Fails if [`put_pattern`](Self::put_pattern) would refuse these rules as invalid.
+    pub async fn check_pattern(
+        &self,
+        of: &TopicPattern,
+        rules: &PatternRules,
+    ) -> Result<(), AdminError> {
+        self.call_with_retries(async |client| client.check_rule(of, rules).await)
+            .await
+            .map_err(explain_older_node)
+    }
+
+    /// Returns whether topics are created by their first message.
+    pub async fn create_policy(&self) -> Result<CreatePolicy, AdminError> {
+        self.call_with_retries(async |client| client.create_policy().await)
+            .await
+            .map_err(explain_older_node)
+    }
+
+    /// Sets whether topics are created by their first message.
+    pub async fn set_create_policy(&self, policy: CreatePolicy) -> Result<(), AdminError> {
+        self.call_with_retries(async |client| client.set_create_policy(policy).await)
+            .await
+            .map_err(explain_older_node)
+    }
+
+    /// Returns what recently happened to a subject on all nodes.
+    pub async fn trace(&self, query: &TraceQuery) -> Result<ClusterTrace, AdminError> {
+        self.call_with_retries(async |client| client.trace(query).await)
             .await
             .map_err(explain_older_node)
     }

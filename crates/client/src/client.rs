@@ -3,6 +3,7 @@
 
 mod delete;
 mod many;
+mod pattern;
 mod presence;
 mod publish;
 mod refresh;
@@ -14,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use fanfare_core::gap::Since;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_protocol::secret::Secret;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -26,18 +27,20 @@ use crate::endpoint::Endpoints;
 use crate::error::Error;
 use crate::history::ReadHistory;
 use crate::machine::{FixedToken, Machine};
+use crate::management::Management;
 use crate::operations::Operations;
 use crate::outbox::PublishTimeouts;
 use crate::page::ReadPage;
 use crate::publisher::Publisher;
 use crate::requester::Requester;
 use crate::subscriber::{SubscribeOptions, Subscriber};
-use crate::subscription::{Access, ClientSignals, Subscription};
+use crate::subscription::{Access, ClientSignals, Scope, Subscription};
 use crate::token_request::TokenRequest;
 use crate::tokens::{Source, Store};
 use crate::transport::Transport;
 
 pub use many::{IntoPublish, PublishManyError};
+pub use pattern::SubscribePattern;
 pub use publish::Publish;
 pub use writer::{Write, Writer};
 
@@ -211,9 +214,13 @@ impl Client {
     /// subscription, and every message published after that is delivered. Each subscription has its
     /// own connection.
     pub fn subscribe(&self, topic: impl fmt::Display) -> Subscribe {
+        let hint = |error| match topic.to_string().parse::<TopicPattern>() {
+            Ok(_) => Error::invalid("topic", "this is a pattern: use `subscribe_pattern`"),
+            Err(_) => error,
+        };
         Subscribe {
             client: self.clone(),
-            topic: parse_topic(topic),
+            topic: parse_topic(&topic).map_err(hint),
             since: Since::Latest,
             time: None,
         }
@@ -229,6 +236,11 @@ impl Client {
     /// time.
     pub fn history(&self, topic: impl fmt::Display) -> ReadHistory {
         ReadHistory::new(self.requester(), parse_topic(topic))
+    }
+
+    /// Returns the admin API, which needs an HTTP address and a credential with `admin`.
+    pub fn admin(&self) -> Management {
+        Management::new(self.requester())
     }
 
     /// Waits until every message submitted so far is acked or has failed. Returns the first failure
@@ -278,6 +290,28 @@ impl Client {
         };
         let (machine, endpoints) = (settings.machine.clone(), settings.endpoints.clone());
         Subscriber::with_tokens(machine, endpoints, options, tokens).with_fallback()
+    }
+
+    /// Registers and opens a subscription. Messages that are published meanwhile wait for it.
+    async fn open_subscription<F: Future>(
+        &self,
+        scope: Scope,
+        open: impl FnOnce(ClientSignals, Arc<Access>) -> F,
+    ) -> F::Output {
+        let (inner, settings) = (&self.0, &self.0.settings);
+        let pending_subscribes = inner.pending_subscribes.begin();
+        let access = Arc::new(Access {
+            scope,
+            login: inner.tokens.login(),
+            refused: Closing::default(),
+        });
+        inner.subscriptions.add(&access);
+        let mut opening = Box::pin(open(self.signals(), access));
+        tokio::select! { biased;
+            opened = &mut opening => return opened,
+            () = settings.machine.clock.sleep(SUBSCRIBE_WAIT) => drop(pending_subscribes),
+        }
+        opening.await
     }
 
     fn requester(&self) -> Requester {
@@ -330,27 +364,16 @@ impl Subscribe {
     async fn open(self) -> Result<Subscription, Error> {
         let topic = self.topic?;
         let inner = &self.client.0;
-        let settings = &inner.settings;
-        let pending_subscribes = inner.pending_subscribes.begin();
         let mut options = SubscribeOptions::new(vec![topic.clone()]);
         match self.time {
             Some(time) => options.progress.on_wanted_time(&topic, time),
             None => options.from = self.since,
         }
         let subscriber = self.client.subscriber(options, inner.tokens.clone());
-        let access = Arc::new(Access {
-            topic,
-            login: inner.tokens.login(),
-            refused: Closing::default(),
-        });
-        inner.subscriptions.add(&access);
-        let signals = self.client.signals();
-        let mut opening = Box::pin(Subscription::open(subscriber, signals, access));
-        tokio::select! { biased;
-            opened = &mut opening => return opened,
-            () = settings.machine.clock.sleep(SUBSCRIBE_WAIT) => drop(pending_subscribes),
-        }
-        opening.await
+        let open = |signals, access| Subscription::open(subscriber, signals, access);
+        self.client
+            .open_subscription(Scope::Topic(topic), open)
+            .await
     }
 }
 

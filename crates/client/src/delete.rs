@@ -1,7 +1,6 @@
 //! Deletes a message or a topic: over HTTP, or over gRPC if there is no HTTP address.
 
 use std::future::IntoFuture;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
@@ -14,7 +13,7 @@ use crate::endpoint::Address;
 use crate::error::Error;
 use crate::http::Http;
 use crate::requester::Requester;
-use crate::server_error::{Ending, ServerError};
+use crate::server_error::Ending;
 use crate::transport::malformed;
 
 /// A builder for a deletion, returned by [`Client::delete_message`](crate::Client::delete_message).
@@ -86,32 +85,9 @@ async fn delete(requester: &Requester, target: &Target) -> Result<(), Error> {
     let (Target::Message(DeleteMessageQuery { topic, .. })
     | Target::Topic(DeleteTopicQuery { topic, .. })) = target;
     let is_grpc = requester.endpoints.edges.is_empty();
-    let may_be_done = &AtomicBool::new(false);
-    let attempt = |address, token| async move {
-        // The flag is set in advance, because an attempt that times out is dropped.
-        let earlier = may_be_done.swap(true, Ordering::Relaxed);
-        let response = send(requester, is_grpc, address, token, target).await;
-        match &response {
-            Err(ending) if ending.is_unknown_request() => {
-                return Err(ServerError::too_old().into());
-            }
-            Err(Ending::NotConnected(_)) => may_be_done.store(earlier, Ordering::Relaxed),
-            Ok(()) | Err(Ending::Cut(_) | Ending::Told(_)) => {}
-        }
-        response
-    };
     let addresses = requester.endpoints.addresses(is_grpc);
-    let login = Some(requester.tokens.login());
-    let result = requester.request_as(login, topic, addresses, attempt);
-    match result.await {
-        // `Unreachable` promises that nothing was sent.
-        Err(Error::Unreachable(why)) if may_be_done.load(Ordering::Relaxed) => {
-            let why = format!("the deletion may have been carried out, so try again: {why}");
-            let error = ServerError::local(Code::OutcomeUnknown.as_str(), why);
-            Err(Error::Refused(error.into()))
-        }
-        result => result,
-    }
+    let attempt = |address, token| send(requester, is_grpc, address, token, target);
+    requester.change(Some(topic), addresses, attempt).await
 }
 
 /// Makes one attempt.

@@ -7,6 +7,7 @@ use fanfare_core::message::Content;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_protocol::json::{Reason, ReceivedGap, ReceivedMessage};
+use fanfare_protocol::pattern::PatternGap;
 use fanfare_protocol::spelling::Spelled as _;
 use serde::de::DeserializeOwned;
 
@@ -21,6 +22,32 @@ pub enum Item {
     /// Reload your data if you need them. If [`Reason::is_deleted`], the gap replaces one message
     /// that was deleted.
     Gap(ReceivedGap),
+}
+
+/// An item of a wildcard subscription. Like an [`Item`], it is displayed as one line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PatternItem {
+    /// A message of a matching topic. Its `backlog` is always false.
+    Message(Delivery),
+    /// A gap in one topic. Its `from` may be lower than the last position that you received.
+    Gap(ReceivedGap),
+    /// Messages are missing in topics that the node cannot name. Reload all your data.
+    PatternGap(PatternGap),
+}
+
+impl fmt::Display for PatternItem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Message(message) => message.fmt(f),
+            Self::Gap(gap) => show_gap(gap, f),
+            Self::PatternGap(gap) => write!(
+                f,
+                "-- gap {}: {}, an unknown number of messages left out",
+                gap.pattern, gap.reason
+            ),
+        }
+    }
 }
 
 /// A message that a subscription or a page delivered.

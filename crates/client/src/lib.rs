@@ -13,7 +13,9 @@
 //!
 //! A client authenticates with an API key ([`Client::token`]), or with tokens that it fetches as
 //! needed ([`Client::token_from`]), so that a service can run for weeks. [`Client::join`],
-//! [`Client::members`] and [`Client::who`] provide presence, and [`Admin`] manages a cluster.
+//! [`Client::members`] and [`Client::who`] provide presence, and [`Client::subscribe_pattern`]
+//! follows all topics that match a pattern. [`Client::admin`] manages rules and users, and
+//! [`Admin`] manages a cluster.
 //!
 //! `Client` is built on two lower-level types, which follow the rules for clients (protocol section
 //! 11). A [`Publisher`] keeps messages in order and never publishes one twice, and a [`Subscriber`]
@@ -77,11 +79,14 @@ mod http;
 mod item;
 mod line;
 mod machine;
+pub mod management;
 mod operations;
 mod ops;
 mod outbox;
 mod page;
 mod panics;
+mod pattern_progress;
+mod pattern_subscription;
 mod payload;
 mod pending;
 mod presence;
@@ -116,7 +121,9 @@ mod vectors_tests;
 struct Readme;
 
 pub use admin::Admin;
-pub use client::{Client, IntoPublish, Publish, PublishManyError, Subscribe, Write, Writer};
+pub use client::{
+    Client, IntoPublish, Publish, PublishManyError, Subscribe, SubscribePattern, Write, Writer,
+};
 pub use delete::DeleteMessage;
 #[expect(deprecated, reason = "the former names stay available")]
 pub use deprecated::{Course, OpsAnswer, Patience, Said, Told};
@@ -135,7 +142,7 @@ pub use fanfare_core::pace::Pace;
 pub use fanfare_core::position::{BadPosition, Epoch, Offset, Position};
 pub use fanfare_core::presence::MemberData;
 pub use fanfare_core::repair::{Copy, Verdict};
-pub use fanfare_core::rule::{Class, Html, PatternRules, RuleLayer, Rules, Slow};
+pub use fanfare_core::rule::{Class, CreatePolicy, Html, PatternRules, RuleLayer, Rules, Slow};
 pub use fanfare_core::shard::{RuleChange, Toll};
 pub use fanfare_core::view::{Addresses, NodeState, StoreState};
 pub use fanfare_host::{BadCertificate, Clock, Connector, Rng};
@@ -143,6 +150,7 @@ pub use fanfare_protocol::json::ack::Acked;
 pub use fanfare_protocol::json::is_json;
 pub use fanfare_protocol::json::problem::Problem;
 pub use fanfare_protocol::json::{Reason, Received, ReceivedGap, ReceivedMessage};
+pub use fanfare_protocol::pattern::PatternGap;
 pub use fanfare_protocol::secret::Secret;
 pub use fanfare_protocol::spelling::{AnswerKind, Named, Spelled};
 /// For `fanfare sub --from`. It is not covered by the compatibility promise.
@@ -162,13 +170,16 @@ pub use fanfare_rpc::roster::{
 };
 pub use fanfare_rpc::storage::{NodeStorage, ScrubStatus};
 pub use fanfare_rpc::topics::{TopicInfo, TopicRow};
+pub use fanfare_rpc::trace::{ClusterTrace, TraceCoverage, TraceCursor, TraceEntry, TraceQuery};
 pub use history::{History, ReadHistory};
-pub use item::{Delivery, Item, distance};
+pub use item::{Delivery, Item, PatternItem, distance};
 pub use line::Via;
 pub use machine::{FixedToken, Machine, Tokens};
 pub use ops::{Begun, Made, OpsResponse, ask_ops, begin_cluster, init_cluster};
 pub use outbox::{PublishError, PublishTimeouts};
 pub use page::{Page, ReadPage};
+pub use pattern_progress::{BadPatternProgress, PatternProgress};
+pub use pattern_subscription::PatternSubscription;
 pub use payload::Payload;
 pub use pending::Pending;
 pub use presence::{Change, Join, Member, MemberPage, Members, Visit, Who, member_data};
@@ -177,7 +188,9 @@ pub use publisher::{PublishOptions, Publisher};
 pub use reconnect::{Next, ReconnectPolicy, back_off};
 pub use segment::segment;
 pub use server_error::{AdminError, Ending, ServerError, Status};
-pub use subscriber::{Event, Stopped, SubscribeOptions, Subscriber};
+pub use subscriber::{
+    Event, PatternEvent, PatternSubscriber, Stopped, SubscribeOptions, Subscriber,
+};
 pub use subscription::Subscription;
 pub use token_request::{TokenReason, TokenRequest};
 pub use transport::{Attached, BadTransport, TopicEnd, Transport};

@@ -2,8 +2,10 @@
 //! timeout expires.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
 
 use crate::credential::{Cause, Credential};
@@ -34,15 +36,51 @@ impl Requester {
         addresses: &[Address],
         attempt: impl Fn(Address, Option<String>) -> F,
     ) -> Result<T, Error> {
-        self.request_as(None, topic, addresses, attempt).await
+        self.request_as(None, Some(topic), addresses, attempt).await
+    }
+
+    /// Retries a request that changes something, and reports if its outcome is unknown.
+    pub(crate) async fn change<T, F: Future<Output = Result<T, Ending>>>(
+        &self,
+        topic: Option<&TopicName>,
+        addresses: &[Address],
+        send: impl Fn(Address, Option<String>) -> F,
+    ) -> Result<T, Error> {
+        let send = &send;
+        let may_be_done = &AtomicBool::new(false);
+        let attempt = |address, token| async move {
+            // The flag is set in advance, because an attempt that times out is dropped.
+            let earlier = may_be_done.swap(true, Ordering::Relaxed);
+            let response = send(address, token).await;
+            match &response {
+                Err(ending) if ending.is_unknown_request() => {
+                    return Err(ServerError::too_old().into());
+                }
+                Err(Ending::NotConnected(_)) => may_be_done.store(earlier, Ordering::Relaxed),
+                Ok(_) | Err(Ending::Cut(_) | Ending::Told(_)) => {}
+            }
+            response
+        };
+        let login = Some(self.tokens.login());
+        let result = self.request_as(login, topic, addresses, attempt);
+        match result.await {
+            // `Unreachable` promises that nothing was sent.
+            Err(Error::Unreachable(why)) if may_be_done.load(Ordering::Relaxed) => {
+                let why = format!("the request may have been carried out, so try again: {why}");
+                let error = ServerError::local(Code::OutcomeUnknown.as_str(), why);
+                Err(Error::Refused(error.into()))
+            }
+            result => result,
+        }
     }
 
     /// Like [`request_with_retries`](Self::request_with_retries). With a `login`, the request is a
-    /// change that belongs to that user, so it is never sent after their logout (B23).
+    /// change that belongs to that user, so it is never sent after their logout (B23). A request
+    /// without a topic needs `admin`.
     pub(crate) async fn request_as<T, F: Future<Output = Result<T, Ending>>>(
         &self,
         login: Option<u64>,
-        topic: &TopicName,
+        topic: Option<&TopicName>,
         addresses: &[Address],
         attempt: impl Fn(Address, Option<String>) -> F,
     ) -> Result<T, Error> {
@@ -50,7 +88,10 @@ impl Requester {
         let limit = machine.clock.now().saturating_add(self.timeout);
         let mut reconnect = ReconnectPolicy::among(addresses.len());
         let mut credential = Credential::new(self.tokens.clone(), machine.clock.clone());
-        let interest = self.tokens.interest(topic, Need::Request);
+        let interest = match topic {
+            Some(topic) => self.tokens.interest(topic, Need::Request),
+            None => self.tokens.admin_interest(),
+        };
         // A refusal that a newer token may avoid, and the number of the token call that returned
         // the refused token.
         let mut denied: Option<(Ending, u64)> = None;

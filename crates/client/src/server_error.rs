@@ -111,6 +111,13 @@ impl ServerError {
         Self::local(UNSUPPORTED, detail)
     }
 
+    /// Like [`too_old`](Self::too_old), but temporary, because another node may be newer.
+    pub(crate) fn not_upgraded() -> Self {
+        let mut error = Self::too_old();
+        error.problem.advice = Some(Advice::Reroute.into());
+        error
+    }
+
     /// Returns a final refusal that the library makes itself.
     pub(crate) fn local(code: &str, detail: impl Into<String>) -> Self {
         let problem = Problem {

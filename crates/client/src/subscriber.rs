@@ -2,6 +2,7 @@
 
 mod event;
 mod opening;
+mod pattern;
 mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,6 +25,7 @@ use crate::tokens::{Interest, Need, Store};
 use crate::transport::{Attached, Session, SessionEvent, TopicEnd, Transport, URL_LIMIT};
 
 pub use event::{Event, Stopped, SubscribeOptions};
+pub use pattern::{PatternEvent, PatternSubscriber};
 
 enum Entry {
     Item(Received),
@@ -41,6 +43,8 @@ pub struct Subscriber {
     endpoints: Endpoints,
     options: SubscribeOptions,
     topics: Vec<TopicName>,
+    /// Replaces the topics in the subscriber that a [`PatternSubscriber`] wraps.
+    pattern: Option<Box<pattern::Target>>,
     fresh: BTreeSet<TopicName>,
     /// Keeps the topics in the calls of the token function.
     interests: BTreeMap<TopicName, Interest>,
@@ -128,6 +132,7 @@ impl Subscriber {
             machine,
             endpoints,
             topics,
+            pattern: None,
             fresh,
             progress,
             heartbeat: options.heartbeat,
@@ -254,22 +259,27 @@ impl Subscriber {
             if self.topics.is_empty() {
                 return Err(Stopped::NoTopics);
             }
-            if let Some(slept) = self.awake.advance(&*self.machine.clock) {
-                self.credential.store.retry();
-                self.retry_now_after(slept);
-            }
-            let received = match self.session {
-                Some(_) => self.receive().await,
-                None => self.connect().await?.map(|()| None),
-            };
-            let event = match received {
-                Ok(Some(event)) => self.on_event(event)?,
-                Ok(None) => None,
-                Err(ending) => self.on_end(ending)?,
-            };
-            if let Some(event) = event {
+            if let Some(event) = self.step().await? {
                 return Ok(event);
             }
+        }
+    }
+
+    /// Connects or receives once, and queues what has arrived. Cancel safe.
+    async fn step(&mut self) -> Result<Option<Event>, Stopped> {
+        if let Some(slept) = self.awake.advance(&*self.machine.clock) {
+            self.credential.store.retry();
+            self.retry_now_after(slept);
+        }
+        let received = match self.session {
+            Some(_) => self.receive().await,
+            None => self.connect().await?.map(|()| None),
+        };
+        match received {
+            Ok(Some(event)) => self.on_event(event),
+            Ok(None) => Ok(None),
+            Err(ending) if self.pattern.is_some() => self.on_pattern_end(ending),
+            Err(ending) => self.on_end(ending),
         }
     }
 
@@ -376,6 +386,7 @@ impl Subscriber {
                 self.queue.extend(items.into_iter().map(Entry::Item));
                 self.queue.extend(cursor.map(Entry::Cursor));
             }
+            SessionEvent::Pattern(update) => self.on_pattern_update(update),
             SessionEvent::Left(end) => self.on_left(end),
             SessionEvent::Refused(error) => return self.on_refused_in_session(error),
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use futures_util::{Stream, StreamExt as _};
 use tokio::sync::watch;
@@ -21,9 +21,27 @@ pub(crate) struct ClientSignals {
     pub(crate) retry_now: watch::Receiver<()>,
 }
 
+impl ClientSignals {
+    /// Waits until a subscription should reconnect, or returns why it must end. Cancel safe.
+    pub(crate) async fn next(&mut self, access: &Access) -> Result<(), Error> {
+        tokio::select! { biased;
+            why = self.closing.closed() => Err(why),
+            why = access.refused.closed() => Err(why),
+            // Subscriptions outlive a dropped client, so a closed channel is ignored.
+            Ok(()) = self.retry_now.changed() => Ok(()),
+        }
+    }
+}
+
+/// What a subscription reads.
+pub(crate) enum Scope {
+    Topic(TopicName),
+    Pattern(TopicPattern),
+}
+
 /// What a client needs to end a subscription at a logout, even while that is not being read.
 pub(crate) struct Access {
-    pub(crate) topic: TopicName,
+    pub(crate) scope: Scope,
     /// The login during which the subscription began.
     pub(crate) login: u64,
     /// Closed once a node has refused the topic to an anonymous client.
@@ -35,6 +53,7 @@ pub(crate) struct Access {
 /// It does not read ahead, apart from data that is already in transit. Until you call
 /// [`next`](Self::next), messages wait on the nodes, for as long as the topic retains them.
 pub struct Subscription {
+    topic: TopicName,
     subscriber: Subscriber,
     signals: ClientSignals,
     access: Arc<Access>,
@@ -55,8 +74,11 @@ impl Subscription {
     ) -> Result<Self, Error> {
         loop {
             match event(&mut subscriber, &mut signals, &access).await? {
-                Event::Attached(Attached { from, head, .. }) => {
+                Event::Attached(Attached {
+                    topic, from, head, ..
+                }) => {
                     return Ok(Self {
+                        topic,
                         subscriber,
                         signals,
                         access,
@@ -109,7 +131,7 @@ impl Subscription {
 
     /// Returns the topic.
     pub fn topic(&self) -> &TopicName {
-        &self.access.topic
+        &self.topic
     }
 
     /// Returns the latest known position of the topic's last message. With
@@ -143,10 +165,7 @@ async fn event(
 ) -> Result<Event, Error> {
     loop {
         tokio::select! { biased;
-            why = signals.closing.closed() => return Err(why),
-            why = access.refused.closed() => return Err(why),
-            // Subscriptions outlive a dropped client, so a closed channel is ignored.
-            Ok(()) = signals.retry_now.changed() => subscriber.retry_now(),
+            signal = signals.next(access) => signal.map(|()| subscriber.retry_now())?,
             event = subscriber.next() => return Ok(event?),
         }
     }

@@ -1,6 +1,6 @@
 //! The argument of a token function: the reason for the call, and the topics that are needed.
 
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 
 /// Why the client asks for a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,4 +33,7 @@ pub struct TokenRequest {
     /// The topics that the client subscribes to or has joined, and up to 100 for which a publish, a
     /// page or `who` is waiting or was refused. Grant only those that the user may access.
     pub topics: Vec<TopicName>,
+    /// The patterns that the client subscribes to. Grant one only if the user may read every topic
+    /// that it matches.
+    pub patterns: Vec<TopicPattern>,
 }

@@ -2,6 +2,7 @@
 //! The subscriber or the presence task decides when to open one.
 
 pub(crate) mod grpc;
+pub(crate) mod pattern;
 mod poll;
 mod split;
 mod stream;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::{Advice, Code};
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use fanfare_core::presence::Join;
 use fanfare_core::seek::StartAt;
@@ -88,6 +89,8 @@ pub struct BadTransport(String);
 pub(crate) struct SessionRequest {
     /// The topics in order, each with the start that applies if the cursor lacks it.
     pub(crate) topics: Vec<(TopicName, StartAt)>,
+    /// A session with a pattern has no topics and no join.
+    pub(crate) pattern: Option<TopicPattern>,
     pub(crate) cursor: Option<String>,
     pub(crate) heartbeat: Duration,
     /// Topics that are not in any cursor yet.
@@ -153,6 +156,7 @@ pub(crate) enum SessionEvent {
     Left(TopicEnd),
     /// The node has accepted the last join.
     Joined,
+    Pattern(pattern::PatternUpdate),
 }
 
 impl SessionEvent {
@@ -163,7 +167,11 @@ impl SessionEvent {
             Self::Alive | Self::Refused(_) => {}
             Self::Welcome { expires_in_ms, .. } => credential.on_welcome(*expires_in_ms),
             Self::Refreshed(response) => credential.on_refreshed(response.clone()),
-            Self::Attached(..) | Self::Items(..) | Self::Left(_) | Self::Joined => {
+            Self::Attached(..)
+            | Self::Items(..)
+            | Self::Left(_)
+            | Self::Joined
+            | Self::Pattern(_) => {
                 credential.on_accepted();
             }
         }

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use fanfare_core::position::Position;
 use fanfare_protocol::json::problem::Problem;
+use fanfare_protocol::pattern::PatternFrame;
 use serde_json::{Value, json};
 
-use crate::item::distance;
+use crate::item::{PatternItem, distance};
 use crate::outbox::{Outbox, PublishError, PublishTimeouts, Report};
+use crate::pattern_progress::PatternProgress;
 use crate::progress::{Mark, Progress};
 use crate::reconnect::{Next, ReconnectPolicy, back_off};
 use crate::server_error::{Ending, ServerError, Status};
@@ -188,6 +190,45 @@ fn outboxes() {
                     outbox.on_sent(number(step, "answer"), sent, now, number(step, "chance"));
                 assert_eq!(json!(outcome.map(report)), step["report"], "{step}");
             }
+        }
+    });
+}
+
+/// Reads an item of a pattern, with the members that the vectors leave out.
+fn pattern_item(item: &Value) -> Option<PatternItem> {
+    let mut item = item.clone();
+    item["time"] = json!("2026-03-01T10:15:30.123Z");
+    (item["content_type"], item["data"]) = (json!("text/plain"), json!("hi"));
+    let frame = json!({ "type": "items", "items": [item] }).to_string();
+    let Ok(PatternFrame::Items { mut items, .. }) = PatternFrame::read(frame.as_bytes()) else {
+        panic!("no items: {frame}")
+    };
+    crate::transport::pattern::item(items.pop()?)
+}
+
+#[test]
+fn patterns() {
+    each(vectors!("patterns.json"), |case| {
+        let parsed = text(case, "from").parse::<PatternProgress>();
+        assert_eq!(parsed.is_err(), case["invalid"] == true);
+        let Ok(mut progress) = parsed else { return };
+        for step in case["steps"].as_array().unwrap() {
+            let (stops, mut delivered) = (step["stop"] == true, Vec::new());
+            for (index, item) in step["items"].as_array().unwrap().iter().enumerate() {
+                if stops && json!(delivered) == step["deliver"] {
+                    break;
+                }
+                if let Some(item) = pattern_item(item) {
+                    delivered.extend(progress.is_new(&item).then_some(index));
+                    progress.on_item(&item);
+                }
+            }
+            match stops {
+                true => progress = progress.to_string().parse().unwrap(),
+                false => progress.on_cursor(text(step, "cursor").to_owned()),
+            }
+            assert_eq!(json!(delivered), step["deliver"]);
+            assert_eq!(progress.to_string(), text(step, "saved"));
         }
     });
 }

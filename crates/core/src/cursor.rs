@@ -2,6 +2,8 @@
 //!
 //! A cursor is opaque to clients and valid on every node and transport. It grants no rights.
 
+mod pattern;
+
 use std::fmt;
 use std::str::FromStr;
 
@@ -11,12 +13,17 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
 
-const VERSION: u8 = 1;
+pub use pattern::{ItemKey, Mark, PatternPlace};
 
-/// The last position that a client has processed in each topic, sorted by topic hash.
+const VERSION: u8 = 1;
+/// The version of a cursor that has patterns after its topics.
+const WITH_PATTERNS: u8 = 2;
+
+/// The last position that a client has processed in each topic and pattern, sorted by hash.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
     rows: Vec<(u64, Position)>,
+    patterns: Vec<(u64, PatternPlace)>,
 }
 
 impl Cursor {
@@ -28,7 +35,7 @@ impl Cursor {
 
     /// Encodes the cursor of a single topic, given the hash of its name.
     pub fn text_of_one(hash: u64, position: Position) -> String {
-        text(&[(hash, position)])
+        text(&[(hash, position)], &[])
     }
 
     /// Returns the position of `topic`, if the cursor has one.
@@ -53,9 +60,19 @@ impl Cursor {
         self.rows.retain(|row| row.0 != hash);
     }
 
-    /// Returns true if the cursor has no topics.
+    /// Takes all positions of `newer`, and keeps those of other topics and patterns.
+    pub fn merge(&mut self, newer: &Self) {
+        for (hash, position) in &newer.rows {
+            self.set(*hash, *position);
+        }
+        for (hash, place) in &newer.patterns {
+            self.set_pattern_by_hash(*hash, place.clone());
+        }
+    }
+
+    /// Returns true if the cursor has no topics and no patterns.
     pub fn is_empty(&self) -> bool {
-        self.rows.is_empty()
+        self.rows.is_empty() && self.patterns.is_empty()
     }
 
     /// Returns the rows, sorted by hash.
@@ -66,20 +83,25 @@ impl Cursor {
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&text(&self.rows))
+        f.write_str(&text(&self.rows, &self.patterns))
     }
 }
 
-fn text(rows: &[(u64, Position)]) -> String {
+fn text(rows: &[(u64, Position)], patterns: &[(u64, PatternPlace)]) -> String {
     // This capacity is enough for most cursors, and for every cursor of one topic.
     let mut bytes = Vec::with_capacity(16 + 32 * rows.len());
-    bytes.push(VERSION);
+    bytes.push(if patterns.is_empty() {
+        VERSION
+    } else {
+        WITH_PATTERNS
+    });
     put_leb128(&mut bytes, rows.len() as u64);
     for (hash, position) in rows {
         bytes.extend_from_slice(&hash.to_be_bytes());
         put_leb128(&mut bytes, position.epoch.0);
         put_leb128(&mut bytes, position.offset.0);
     }
+    pattern::put_all(&mut bytes, patterns);
     let sum = crc32c::crc32c(&bytes);
     bytes.extend_from_slice(&sum.to_be_bytes());
     URL_SAFE_NO_PAD.encode(bytes)
@@ -99,9 +121,9 @@ impl FromStr for Cursor {
         if crc32c::crc32c(body) != u32::from_be_bytes(*sum) {
             return Err(BadCursor::Checksum);
         }
-        if take::<1>(&mut body)? != [VERSION] {
+        let [version @ (VERSION | WITH_PATTERNS)] = take(&mut body)? else {
             return Err(BadCursor::Version);
-        }
+        };
         let count = take_leb128(&mut body)?;
         let mut rows: Vec<(u64, Position)> = Vec::new();
         for _ in 0..count {
@@ -113,10 +135,14 @@ impl FromStr for Cursor {
             }
             rows.push((hash, Position { epoch, offset }));
         }
+        let patterns = match version {
+            WITH_PATTERNS => pattern::take_all(&mut body)?,
+            _ => Vec::new(),
+        };
         if !body.is_empty() {
             return Err(BadCursor::Encoding);
         }
-        Ok(Self { rows })
+        Ok(Self { rows, patterns })
     }
 }
 
@@ -237,7 +263,8 @@ mod tests {
         assert_eq!(sealed(vec![1, 0x80, 0x00]), Err(BadCursor::Number));
         let twice = [[1, 2].as_slice(), &[0; 8], &[1, 1], &[0; 8], &[1, 2]].concat();
         assert_eq!(sealed(twice), Err(BadCursor::Order));
-        assert_eq!(sealed(vec![2, 0]), Err(BadCursor::Version));
+        assert_eq!(sealed(vec![2, 0]), Err(BadCursor::Encoding));
+        assert_eq!(sealed(vec![3, 0]), Err(BadCursor::Version));
         assert_eq!(sealed(vec![1, 0, 9]), Err(BadCursor::Encoding));
     }
 

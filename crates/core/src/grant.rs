@@ -122,6 +122,19 @@ impl Grants {
         }
     }
 
+    /// Returns true if one grant allows subscribing to, or reading, every topic of the pattern.
+    pub fn may_follow(&self, act: Act, pattern: &TopicPattern) -> bool {
+        let any = |grants: &[TopicPattern]| grants.iter().any(|one| one.covers(pattern));
+        let open = self.open.now && !pattern.as_str().starts_with('$');
+        open || any(&self.subscribe) || (act == Act::Read && any(&self.history))
+    }
+
+    /// Returns true if the pattern will be refused once authentication is enforced.
+    pub fn will_deny_pattern(&self, act: Act, pattern: &TopicPattern) -> bool {
+        let closed = self.open.closed.as_ref();
+        closed.is_some_and(|closed| !closed.may_follow(act, pattern))
+    }
+
     /// Returns true if publishing is allowed to at least one topic that matches the pattern.
     pub fn may_publish_within(&self, pattern: &TopicPattern) -> bool {
         self.open.now || self.publish.iter().any(|one| one.overlaps(pattern))
@@ -208,6 +221,15 @@ impl Rights {
             self.permission_error(act.description())
         };
         Err(refusal.topic(topic.clone()))
+    }
+
+    /// Refuses a pattern that no single grant covers.
+    pub fn check_pattern(&self, act: Act, pattern: &TopicPattern) -> Result<(), Refusal> {
+        if self.grants.may_follow(act, pattern) {
+            return Ok(());
+        }
+        let refusal = self.permission_error("read this pattern: one grant must cover all of it");
+        Err(refusal.field("pattern").topic_as_sent(pattern.as_str()))
     }
 
     /// Returns the identity and data with which the caller joins a topic. Only trusted callers may

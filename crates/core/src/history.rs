@@ -286,6 +286,19 @@ impl History {
         retained.flat_map(move |retained| retained.records.iter_from(skip))
     }
 
+    /// Iterates over the retained records of the log entries after `index`.
+    pub(crate) fn records_after(&self, index: u64) -> impl Iterator<Item = &Record> {
+        let (mut low, mut high) = (0, self.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.records(middle).next() {
+                Some(record) if record.index <= index => low = middle + 1,
+                Some(_) | None => high = middle,
+            }
+        }
+        self.records(low)
+    }
+
     /// Like [`append_by`](Self::append_by), for a stream that has no log.
     pub fn append(&mut self, content: &Content, wall_ms: u64, time_ms: u64) -> Arc<Message> {
         self.append_by(0, content, wall_ms, time_ms)

@@ -3,6 +3,7 @@
 //! This crate uses no runtime, clock, randomness or I/O, and takes time as an argument. It can be
 //! read on its own to learn how the system works.
 
+pub mod activity;
 pub mod attach;
 pub mod budget;
 pub mod checksums;
@@ -27,6 +28,7 @@ pub mod leader;
 pub mod level;
 pub mod limit;
 pub mod link;
+pub mod matching;
 pub mod membership;
 pub mod message;
 pub mod name;
@@ -54,6 +56,7 @@ pub mod testing;
 pub mod topic;
 pub mod trace;
 pub mod view;
+pub mod wildcard;
 
 /// Returns a duration in whole milliseconds, saturating at the largest value.
 pub(crate) fn millis(time: std::time::Duration) -> u64 {

@@ -1,4 +1,4 @@
-//! Topic names, and the patterns used in grants and rules (protocol section 1).
+//! Topic names, and the patterns used in grants, rules and subscriptions (protocol section 1).
 
 use std::borrow::Borrow;
 use std::str::FromStr;
@@ -208,6 +208,11 @@ impl TopicPattern {
             }
         }
         theirs.next().is_none()
+    }
+
+    /// Returns the text before the first wildcard, with which every matching name starts.
+    pub fn prefix(&self) -> &str {
+        self.0.split(['*', '>']).next().unwrap_or_default()
     }
 
     /// Returns the only topic that the pattern matches, if it has no wildcard.

@@ -11,7 +11,7 @@ use crate::name::{TopicName, TopicPattern};
 mod ranges;
 mod text;
 
-pub use text::size;
+pub use text::{age, parse_age, parse_duration, size};
 
 /// Where a topic's messages are stored, and what an ack guarantees (docs/contract.md).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,6 +45,22 @@ pub enum CreatePolicy {
     #[default]
     OnUse,
     Explicit,
+}
+
+impl CreatePolicy {
+    /// Returns the name in commands, rules files and JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::OnUse => "on_use",
+            Self::Explicit => "explicit",
+        }
+    }
+
+    /// Returns the policy with this name.
+    pub fn parse(name: &str) -> Option<Self> {
+        let mut all = [Self::OnUse, Self::Explicit].into_iter();
+        all.find(|policy| policy.as_str() == name)
+    }
 }
 
 /// The effective rules of one topic.

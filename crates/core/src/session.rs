@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use crate::code::Code;
 use crate::grant::{Act, Rights};
-use crate::name::TopicName;
+use crate::name::{TopicName, TopicPattern};
 use crate::receipt::Refusal;
+use crate::wildcard;
 
 /// The limits of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +70,8 @@ pub struct Session {
     /// The subscribed topics. The value is true once the topic is attached.
     topics: BTreeMap<TopicName, bool>,
     hashes: BTreeSet<u64>,
+    /// The subscribed patterns, each with the serial of the request that added it.
+    patterns: Vec<(TopicPattern, u64)>,
     pending: BTreeSet<u64>,
 }
 
@@ -92,6 +95,7 @@ impl Session {
             pending_ping: None,
             topics: BTreeMap::new(),
             hashes: BTreeSet::new(),
+            patterns: Vec::new(),
             pending: BTreeSet::new(),
         }
     }
@@ -183,6 +187,11 @@ impl Session {
                     .topic(topic.clone()),
             );
         }
+        if let Some((pattern, _)) = self.patterns.iter().find(|(one, _)| one.matches(topic)) {
+            return Err(wildcard::overlap(pattern.as_str())
+                .field("topic")
+                .topic(topic.clone()));
+        }
         if self.topics.len() >= self.limits.topics {
             let detail = format!(
                 "a session can have at most {} topics (`edge.max_topics`)",
@@ -222,6 +231,41 @@ impl Session {
                     .topic(topic.clone()),
             )
         }
+    }
+
+    /// Checks and records a request for a pattern. `serial` must be unique in the session.
+    pub fn on_subscribe_pattern(
+        &mut self,
+        pattern: &TopicPattern,
+        serial: u64,
+    ) -> Result<(), Refusal> {
+        self.rights.check_pattern(Act::Subscribe, pattern)?;
+        let patterns = self.patterns.iter().map(|(pattern, _)| pattern);
+        wildcard::check_addition(pattern, patterns, self.topics.keys())?;
+        self.patterns.push((pattern.clone(), serial));
+        Ok(())
+    }
+
+    /// Returns true if the pattern that was requested with `serial` has not been removed since.
+    pub fn wants_pattern(&self, serial: u64) -> bool {
+        self.patterns.iter().any(|(_, own)| *own == serial)
+    }
+
+    /// Removes a pattern. Returns false if it was not subscribed.
+    pub fn remove_pattern(&mut self, pattern: &TopicPattern) -> bool {
+        self.patterns
+            .extract_if(.., |(own, _)| own == pattern)
+            .count()
+            > 0
+    }
+
+    /// Removes and returns the patterns that the session's rights no longer allow.
+    pub fn take_forbidden_patterns(&mut self) -> Vec<TopicPattern> {
+        let grants = &self.rights.grants;
+        let forbidden = self.patterns.extract_if(.., |(pattern, _)| {
+            !grants.may_follow(Act::Subscribe, pattern)
+        });
+        forbidden.map(|(pattern, _)| pattern).collect()
     }
 
     /// Replaces the session's rights. The subject must stay the same, unless the session was

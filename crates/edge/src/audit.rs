@@ -42,10 +42,13 @@ impl Operator {
         }
     }
 
-    /// Identifies a gRPC caller.
+    /// Identifies the caller of an admin service. Its port is 0 if it came over HTTP.
     pub fn from_caller(caller: &Caller, rights: Rights) -> Self {
         Self {
-            address: caller.remote.map(|remote| remote.to_string()),
+            address: caller.remote.map(|remote| match remote.port() {
+                0 => remote.ip().to_string(),
+                _ => remote.to_string(),
+            }),
             agent: caller.agent.clone(),
             rights,
             request_id: caller.request_id.clone(),

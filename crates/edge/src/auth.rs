@@ -12,7 +12,7 @@ use fanfare_core::code::Code;
 use fanfare_core::credential::{Credentials, KeyDigest};
 use fanfare_core::grant::{Act, Grants, Rights};
 use fanfare_core::level::AUTHORS;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::View;
 use fanfare_host::{Clock, LogThrottle, escape_controls};
@@ -240,6 +240,34 @@ impl Access {
             self.count_as_open(client);
         }
         Ok(())
+    }
+
+    /// Checks that `rights` allow `act` on all topics of a pattern now.
+    pub(crate) fn check_pattern(
+        &self,
+        rights: &Rights,
+        client: &Client,
+        act: Act,
+        pattern: &TopicPattern,
+    ) -> Result<(), Refusal> {
+        self.check_still_valid(rights)?;
+        rights.check_pattern(act, pattern)?;
+        if rights.grants.will_deny_pattern(act, pattern) {
+            self.count_as_open(client);
+        }
+        Ok(())
+    }
+
+    /// Returns the subject of an API key or of a correctly signed token, even if that token is not
+    /// valid now. The result must never be used to grant access.
+    pub(crate) fn subject_of(&self, credential: &str) -> Option<Arc<str>> {
+        if let Some(digest) = token::key_digest(credential) {
+            // No key has expired at time 0.
+            return self.view.borrow().credentials.rights(digest, 0)?.subject;
+        }
+        let tokens = self.tokens.as_ref()?;
+        let keys = tokens.keys.borrow().clone();
+        token::signed_subject(credential, &keys, &tokens.rules)
     }
 
     /// Completes with the refusal once these rights have ended. It checks every second, because the

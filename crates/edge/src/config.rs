@@ -34,6 +34,7 @@ pub struct EdgeConfig {
     pub publish: PublishLimits,
     pub sessions: SessionLimits,
     pub presence: PresenceConfig,
+    pub trace: TraceConfig,
     /// The name of the node, if it is an edge node and therefore not in the view.
     pub node_name: Option<String>,
 }
@@ -47,6 +48,7 @@ impl Default for EdgeConfig {
             publish: PublishLimits::default(),
             sessions: SessionLimits::default(),
             presence: PresenceConfig::default(),
+            trace: TraceConfig::default(),
             node_name: None,
         }
     }
@@ -152,6 +154,8 @@ pub struct SessionLimits {
     pub per_subject: u32,
     /// The topics of one session or poll, at most [`MAX_TOPICS`](Self::MAX_TOPICS).
     pub topics: usize,
+    /// The different patterns that this node follows, beyond which new ones are `overloaded`.
+    pub patterns: usize,
     /// The maximum size of a message from a WebSocket, in bytes.
     pub ws_frame: usize,
     /// The requests in flight on one WebSocket, at which the node stops reading from it.
@@ -187,6 +191,7 @@ impl Default for SessionLimits {
             per_address: 10_000,
             per_subject: 0,
             topics: limit::TOPICS,
+            patterns: 256,
             ws_frame: limit::FRAME,
             ws_in_flight: limit::IN_FLIGHT,
             write_stall: Duration::from_secs(60),
@@ -211,6 +216,24 @@ impl Default for PresenceConfig {
         Self {
             bytes: fanfare_core::presence::DEFAULT_BYTES,
             restarted: false,
+        }
+    }
+}
+
+/// The settings for the trace of each subject.
+#[derive(Clone, Debug)]
+pub struct TraceConfig {
+    /// The size of the buffer for recent events. With 0, none can be queried.
+    pub bytes: u64,
+    /// If true, events are also logged, with the target `fanfare::trace`.
+    pub log: bool,
+}
+
+impl Default for TraceConfig {
+    fn default() -> Self {
+        Self {
+            bytes: 16 << 20,
+            log: false,
         }
     }
 }

@@ -18,7 +18,7 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::{Answer, GapReason, Item, Resumed, Since};
 use fanfare_core::grant::{Act, Rights};
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::presence::Join;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::Html;
@@ -26,6 +26,7 @@ use fanfare_host::Clock;
 use tokio::sync::Notify;
 
 use crate::auth::Principal;
+use crate::pattern::{AttachedPattern, PatternStart};
 use crate::presence::Memberships;
 use crate::relay::reading::READY_TIMEOUT;
 use crate::session::attach::{
@@ -35,6 +36,7 @@ use crate::session::delivery::{Delivery, SessionOutput as _, Taken};
 use crate::session::registry::Sessions;
 use crate::session::sink::Source;
 use crate::state::{EdgeState, OnDrain};
+use crate::trace::Tracer;
 pub(crate) use backward::fetch_backward;
 pub use backward::{BackwardRequest, BackwardResult};
 pub use snapshot::PollSnapshot;
@@ -48,6 +50,7 @@ const MIN_READ_TIME: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct FetchRequest<'a> {
     pub topics: Vec<TopicStart>,
+    pub patterns: &'a [TopicPattern],
     /// The positions that the client has already processed. They override each topic's `from`.
     pub cursor: Option<&'a Cursor>,
     /// The maximum number of items.
@@ -69,6 +72,12 @@ pub struct FetchRequest<'a> {
 }
 
 impl FetchRequest<'_> {
+    /// Returns the key under which a client's polls of the same topics are one event in the trace.
+    fn trace_key(&self, tracer: &Tracer) -> u64 {
+        let topics = self.topics.iter().map(|start| start.topic.hash64());
+        tracer.key((topics.fold(0, u64::wrapping_add), self.patterns))
+    }
+
     fn attach_requests(&self) -> impl ExactSizeIterator<Item = AttachRequest> {
         self.topics.iter().map(|start| AttachRequest {
             topic: start.topic.clone(),
@@ -87,6 +96,9 @@ pub type FetchedItem = (Item, Html);
 /// One page of messages and gaps.
 pub struct FetchResult {
     pub topics: Vec<FetchedTopic>,
+    pub patterns: Vec<PatternStart>,
+    /// The gaps of whole patterns, which precede `items`.
+    pub pattern_gaps: Vec<(TopicPattern, GapReason)>,
     pub items: Vec<FetchedItem>,
     /// True if a limit has cut the page short.
     pub more: bool,
@@ -101,15 +113,86 @@ pub struct FetchedTopic {
     pub resumed: Resumed,
 }
 
+/// Everything that a fetch reads from.
+struct Sources {
+    topics: Vec<Attached>,
+    patterns: Vec<AttachedPattern>,
+}
+
+impl Sources {
+    /// Attaches the request's patterns, and records the fetch in the trace.
+    async fn new(
+        sessions: &Sessions,
+        rights: &Rights,
+        request: &FetchRequest<'_>,
+        topics: Vec<Attached>,
+        tracer: Option<&Tracer>,
+    ) -> Result<Self, Refusal> {
+        let mut patterns = Vec::new();
+        if !request.patterns.is_empty() {
+            let is_short = request.wait.is_zero();
+            let on_drain = if is_short {
+                OnDrain::Continue
+            } else {
+                OnDrain::Refuse
+            };
+            let attaching =
+                sessions
+                    .common()
+                    .patterns
+                    .attach_all(request.patterns, request.cursor, is_short);
+            patterns = Box::pin(sessions.state.guarded(rights, on_drain, attaching)).await?;
+        }
+        if let Some(tracer) = tracer
+            && let key = request.trace_key(tracer)
+            && !tracer.repeat(key)
+        {
+            tracer.connected(Some(key));
+            for Attached { topic, resumed, .. } in &topics {
+                tracer.subscribed(topic, resumed);
+            }
+            for AttachedPattern { start, .. } in &patterns {
+                tracer.subscribed_pattern(&start.pattern, start.recovered);
+            }
+        }
+        Ok(Self { topics, patterns })
+    }
+}
+
+fn tracer(state: &EdgeState, principal: &Principal) -> Option<Tracer> {
+    let subject = principal.rights.subject.as_ref();
+    state.trace.tracer(subject, &principal.client, "poll", None)
+}
+
 pub(crate) async fn fetch(
     sessions: &Sessions,
     principal: &Principal,
     request: &FetchRequest<'_>,
 ) -> Result<Arc<FetchResult>, Refusal> {
+    let tracer = tracer(&sessions.state, principal);
+    let result = authorize_and_read(sessions, principal, request, tracer.as_ref()).await;
+    if let (Some(tracer), Err(why)) = (&tracer, &result) {
+        tracer.refused(why.topic.as_ref(), why);
+    }
+    result
+}
+
+async fn authorize_and_read(
+    sessions: &Sessions,
+    principal: &Principal,
+    request: &FetchRequest<'_>,
+    tracer: Option<&Tracer>,
+) -> Result<Arc<FetchResult>, Refusal> {
     let (state, rights) = (&sessions.state, &principal.rights);
     for start in &request.topics {
         state.access.authorize(principal, Act::Read, &start.topic)?;
     }
+    sessions.common().patterns.authorize(
+        principal,
+        Act::Read,
+        request.patterns,
+        &request.topics.iter().map(|start| &start.topic),
+    )?;
     let stay = Some(request.stay);
     Memberships::check(state, principal, request.joins, stay)?;
     let is_long = !request.wait.is_zero();
@@ -119,7 +202,7 @@ pub(crate) async fn fetch(
     let join = || Memberships::of_request(state, principal, request.joins, stay);
     let _memberships = (!request.dry_run).then(join).transpose()?;
     if is_long {
-        return fetch_long(sessions, rights, request).await;
+        return fetch_long(sessions, rights, request, tracer).await;
     }
     let requests = request.attach_requests();
     let resuming = in_batches(requests.map(|request| resume(sessions, request)));
@@ -128,7 +211,8 @@ pub(crate) async fn fetch(
         let refining = Box::pin(find_exact_starts(sessions, request, &mut attached));
         state.guarded(rights, OnDrain::Continue, refining).await?;
     }
-    let result = gather(sessions, rights, attached, request, None).await?;
+    let sources = Sources::new(sessions, rights, request, attached, tracer).await?;
+    let result = gather(sessions, rights, sources, request, None, tracer).await?;
     Ok(Arc::new(result))
 }
 
@@ -137,18 +221,21 @@ async fn fetch_long(
     sessions: &Sessions,
     rights: &Rights,
     request: &FetchRequest<'_>,
+    tracer: Option<&Tracer>,
 ) -> Result<Arc<FetchResult>, Refusal> {
     let state = &sessions.state;
     // The deadline is set first, so that the time spent attaching counts towards the wait.
     let until = state.deps.clock.now() + wait_time(state, request);
     let attaching = attach_all(sessions.common(), request.attach_requests().collect());
     let mut attached = state.guarded(rights, OnDrain::Refuse, attaching).await?;
-    let role = if request.exact {
+    if request.exact {
         let refining = Box::pin(find_exact_starts(sessions, request, &mut attached));
         state.guarded(rights, OnDrain::Refuse, refining).await?;
-        Role::Alone
-    } else {
-        sessions.waits().role(&attached, request.limit)
+    }
+    let mut sources = Sources::new(sessions, rights, request, attached, tracer).await?;
+    let role = match request.exact || !sources.patterns.is_empty() {
+        true => Role::Alone,
+        false => sessions.waits().role(&sources.topics, request.limit),
     };
     let mut first = None;
     match role {
@@ -158,11 +245,11 @@ async fn fetch_long(
             if let Some(found) = join(sessions, rights, &wait, until).await? {
                 return Ok(found);
             }
-            waits::part(&mut attached);
+            waits::part(&mut sources.topics);
         }
     }
     // Boxed, so that the futures of fetches that share another's wait stay small.
-    let gathered = gather(sessions, rights, attached, request, Some(until));
+    let gathered = gather(sessions, rights, sources, request, Some(until), tracer);
     let found = Arc::new(Box::pin(gathered).await?);
     if let Some(first) = first {
         first.share(&found);
@@ -250,9 +337,10 @@ async fn recheck_stalled(clock: &dyn Clock, delivery: &Delivery<PollWire>) -> In
 async fn gather(
     sessions: &Sessions,
     rights: &Rights,
-    attached: Vec<Attached>,
+    sources: Sources,
     request: &FetchRequest<'_>,
     until: Option<Duration>,
+    tracer: Option<&Tracer>,
 ) -> Result<FetchResult, Refusal> {
     let deps = &sessions.state.deps;
     let lost = Arc::new((OnceLock::new(), Notify::new()));
@@ -268,12 +356,21 @@ async fn gather(
         topic,
         source,
         resumed,
-    } in attached
+    } in sources.topics
     {
         delivery
             .clone()
             .begin(None, &topic, source, &resumed, false);
         topics.push(FetchedTopic { topic, resumed });
+    }
+    let mut patterns = Vec::new();
+    for attached in sources.patterns {
+        patterns.push(attached.start.clone());
+        delivery.begin_pattern(None, attached);
+    }
+    // The subscriptions have been recorded already, so this records only gaps.
+    if let Some(tracer) = tracer {
+        delivery.set_tracer(tracer.clone());
     }
     let mut pager = sessions.pager();
     let long = until.is_some();
@@ -308,11 +405,11 @@ async fn gather(
     // The messages may have arrived after the credentials ended.
     sessions.state.access.check_still_valid(rights)?;
     let Taken {
-        wire: (items, full),
+        wire: ((items, full), pattern_gaps),
         cursor,
         positions,
         at_head,
-    } = delivery.take_all(PollWire::take);
+    } = delivery.take_all(|wire| (wire.take(), wire.take_pattern_gaps()));
     for topic in &mut topics {
         let at = positions.iter().find(|(name, _)| *name == topic.topic);
         let at = at.map_or(topic.resumed.head, |(_, at)| *at);
@@ -321,17 +418,21 @@ async fn gather(
             topic.resumed.head = topic.resumed.head.max(at);
         }
     }
-    if let Some((topic, code)) = unreadable.filter(|_| items.is_empty()) {
+    let is_empty = items.is_empty() && pattern_gaps.is_empty();
+    if let Some((topic, code)) = unreadable.filter(|_| is_empty) {
         let detail = "no replica can read this part of the topic's history now: try again later, \
                       and run `fanfare cluster status` if the error persists";
         return Err(Refusal::new(code, detail).retry_after(1_000).topic(topic));
     }
-    if !in_time && items.is_empty() {
+    // A long search for matches moves the cursor without items, and the next poll continues it.
+    if !in_time && is_empty && patterns.is_empty() {
         let detail = "the topic's history could not be read in time: try another node";
         return Err(Refusal::new(Code::NotReady, detail).retry_after(500));
     }
     Ok(FetchResult {
         topics,
+        patterns,
+        pattern_gaps,
         items,
         more: full || !at_head,
         cursor,

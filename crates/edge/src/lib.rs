@@ -14,6 +14,7 @@ pub mod fetch;
 mod leader_call;
 pub mod limits;
 mod metrics;
+mod pattern;
 mod presence;
 pub mod publish;
 mod relay;
@@ -22,6 +23,7 @@ mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod topics;
+mod trace;
 
 #[cfg(test)]
 mod tests;
@@ -29,6 +31,7 @@ mod tests;
 pub use audit::{AdminGate, DeleteGate, Operator};
 pub use auth::token;
 pub use metrics::{Metrics, Refusals};
+pub use pattern::PatternStart;
 pub use relay::{EdgeRun, Encoder};
 pub use session::Roster;
 
@@ -91,6 +94,7 @@ impl Edge {
         );
         let limiter = Limiter::new(config.requests, config.trusted_proxies.clone());
         let state = Arc::new(EdgeState {
+            trace: trace::Trace::new(&config.trace, &deps),
             presence: Presence::start(&config.presence, &deps),
             config,
             deps,
@@ -117,6 +121,19 @@ impl Edge {
             fetched.await;
         }
         self.access().authenticate(credential, client)
+    }
+
+    /// Records in the trace that a subscriber was refused before [`Edge::subscribe`] or
+    /// [`Edge::fetch`]. The credential may have expired, but nothing is recorded for a forged one.
+    pub fn trace_refusal(
+        &self,
+        credential: &str,
+        client: &Client,
+        transport: &'static str,
+        why: &Refusal,
+    ) {
+        self.state()
+            .trace_refusal(credential, client, transport, why);
     }
 
     /// Opens a session that delivers the requested topics to `wire`.

@@ -64,6 +64,8 @@ pub struct Metrics {
     pub digest_mismatches: Counter,
     /// The pages of history read for sessions and polls.
     pub pages: Counter,
+    /// The different patterns that this node follows.
+    pub patterns: Gauge,
 }
 
 /// One counter for each error code.

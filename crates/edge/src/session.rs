@@ -17,6 +17,7 @@ mod mailbox;
 mod messages;
 mod opening;
 pub(crate) mod pager;
+mod patterns;
 pub(crate) mod registry;
 pub(crate) mod sink;
 mod stats;

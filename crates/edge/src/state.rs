@@ -8,12 +8,13 @@ use fanfare_core::grant::Rights;
 use fanfare_core::receipt::Refusal;
 use tokio::sync::watch;
 
-use crate::auth::Access;
+use crate::auth::{Access, Client, token};
 use crate::config::{EdgeConfig, EdgeDeps};
 use crate::directory::Directory;
 use crate::limits::Limiter;
 use crate::presence::Presence;
 use crate::publish::Publisher;
+use crate::trace::Trace;
 
 pub(crate) struct EdgeState {
     pub(crate) config: EdgeConfig,
@@ -23,6 +24,7 @@ pub(crate) struct EdgeState {
     pub(crate) presence: Arc<Presence>,
     pub(crate) access: Arc<Access>,
     pub(crate) limiter: Limiter,
+    pub(crate) trace: Arc<Trace>,
     /// Becomes `Some` when the node begins to drain. Sessions are disconnected within that time.
     pub(crate) draining: watch::Receiver<Option<Duration>>,
 }
@@ -40,6 +42,24 @@ impl EdgeState {
     /// Returns true once the node accepts no new sessions or publishes.
     pub(crate) fn is_draining(&self) -> bool {
         self.draining.borrow().is_some()
+    }
+
+    /// Records a refusal in the trace of the subject that `credential` verifiably belongs to.
+    pub(crate) fn trace_refusal(
+        &self,
+        credential: &str,
+        client: &Client,
+        transport: &'static str,
+        why: &Refusal,
+    ) {
+        // A flood of forged tokens must not cost a second verification each.
+        if !self.trace.is_enabled() || why.detail == token::UNSIGNED {
+            return;
+        }
+        let subject = self.access.subject_of(credential);
+        if let Some(tracer) = self.trace.tracer(subject.as_ref(), client, transport, None) {
+            tracer.refused(why.topic.as_ref(), why);
+        }
     }
 
     /// Returns this node's name, or its id while the view does not contain the node.

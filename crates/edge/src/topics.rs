@@ -15,7 +15,7 @@ use fanfare_core::level::OWN_RULES;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::{Class, PatternRules, RuleLayer, Rules};
+use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{RuleChange, Toll};
 use fanfare_host::within;
 use fanfare_rpc::peer::Peer;
@@ -44,6 +44,12 @@ pub trait RuleProposer: Send + Sync + 'static {
 
     /// Changes those defaults that are set in `rules`, and completes once the change is committed.
     fn set_defaults(&self, rules: RuleLayer) -> Reply<()>;
+
+    /// Waits briefly until all shards use the current rules.
+    fn await_rules(&self) -> Reply<()>;
+
+    /// Sets the create policy, and completes once the change is committed.
+    fn set_create_policy(&self, policy: CreatePolicy) -> Reply<()>;
 }
 
 /// The `TopicAdmin` service of this edge.
@@ -331,6 +337,33 @@ impl TopicAdmin for Topics {
             set?;
             // This node's view may not have the change yet.
             Ok(rules.over(&topics.current_defaults()?))
+        })
+    }
+
+    fn await_rules(&self, caller: Caller) -> Reply<()> {
+        self.run(caller, |topics, _| topics.rules.await_rules())
+    }
+
+    fn check_rule(&self, caller: Caller, rules: PatternRules) -> Reply<()> {
+        self.run(caller, move |topics, _| async move {
+            topics.check(None, rules.rules.class.unwrap_or_default(), &rules)
+        })
+    }
+
+    fn create_policy(&self, caller: Caller, new: Option<CreatePolicy>) -> Reply<CreatePolicy> {
+        self.run(caller, move |topics, operator| async move {
+            let view = Arc::clone(&topics.state.deps.view.borrow());
+            if !view.is_bootstrapped() {
+                return Err(no_shards());
+            }
+            let Some(policy) = new else {
+                return Ok(view.rules.create);
+            };
+            let set = topics.rules.set_create_policy(policy).await;
+            let touched = "topics that do not exist yet";
+            operator.log_action("create policy set", &policy.as_str(), &touched, &set);
+            set?;
+            topics.rules.await_rules().await.map(|()| policy)
         })
     }
 

@@ -13,6 +13,7 @@ use http::request::Parts;
 use http::{Extensions, HeaderMap, Method, Uri};
 
 use crate::Gateway;
+use crate::console::ConsoleRequest;
 use crate::middleware::context::RequestContext;
 
 /// A request that has passed the middleware, without its body.
@@ -54,11 +55,15 @@ impl Call {
         let credential = self.credential(token)?;
         let credential = credential.as_ref().map(Secret::expose);
         let client = self.client.clone();
-        self.edge().authenticate(credential, client).await
+        let principal = self.edge().authenticate(credential, client).await?;
+        match self.extensions.get::<ConsoleRequest>() {
+            Some(console) => console.authorize(self.edge(), principal),
+            None => Ok(principal),
+        }
     }
 
     /// Returns the request's only credential: the `Authorization` header, `token`, or the cookie.
-    fn credential(&self, token: Option<Secret>) -> Result<Option<Secret>, Refusal> {
+    pub(crate) fn credential(&self, token: Option<Secret>) -> Result<Option<Secret>, Refusal> {
         let twice = |field| {
             let why = "send one credential, in one place";
             Err(Refusal::new(Code::InvalidArgument, why).field(field))

@@ -72,6 +72,16 @@ impl GrpcApi {
         self.edge.authenticate(credential, client).await
     }
 
+    /// Authenticates a caller that wants to read messages, and records a refusal in the trace.
+    async fn authenticate_reader(&self, caller: &Caller) -> Result<Principal, Refusal> {
+        self.authenticate(caller).await.inspect_err(|why| {
+            if let Ok(Some(credential)) = credential(caller) {
+                self.edge
+                    .trace_refusal(credential.expose(), &client(caller), "grpc", why);
+            }
+        })
+    }
+
     /// Authenticates a caller without waiting for a missing signing key.
     fn authenticate_now(&self, caller: &Caller) -> Result<Principal, Refusal> {
         let (client, credential) = (self.admit(caller)?, credential(caller)?);

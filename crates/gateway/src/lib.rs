@@ -3,8 +3,10 @@
 //! [`Gateway`] serves HTTP: each protocol contributes its routes, and every route passes through
 //! the same middleware. [`GrpcApi`] implements the public gRPC services.
 
+pub mod admin_json;
 mod call;
 pub mod config;
+mod console;
 mod grpc;
 mod middleware;
 mod problem;
@@ -18,6 +20,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use console::ConsoleRequest;
 pub use grpc::GrpcApi;
 pub use router::HttpRouter;
 pub use v1::PollShortcut;
@@ -29,6 +32,8 @@ use fanfare_core::grant::Grants;
 use fanfare_edge::Edge;
 use fanfare_edge::config::EdgeConfig;
 use fanfare_protocol::limit::Limits;
+use fanfare_rpc::inspect::SessionAdmin;
+use fanfare_rpc::public::TopicAdmin;
 
 use config::{GatewayConfig, GatewayDeps};
 use middleware::origin::RejectedOriginLog;
@@ -48,6 +53,14 @@ struct HttpState {
     limits: Limits,
     rejected_origins: RejectedOriginLog,
     edge: OnceLock<Edge>,
+    admin: OnceLock<AdminServices>,
+}
+
+/// The services behind the admin routes. They serve gRPC too, and authorize each call themselves.
+#[derive(Clone)]
+pub struct AdminServices {
+    pub topics: Arc<dyn TopicAdmin>,
+    pub sessions: Arc<dyn SessionAdmin>,
 }
 
 impl Gateway {
@@ -70,12 +83,18 @@ impl Gateway {
             limits,
             rejected_origins: RejectedOriginLog::default(),
             edge: OnceLock::new(),
+            admin: OnceLock::new(),
         }))
     }
 
     /// Begins to serve requests from `edge`. Later calls have no effect.
     pub fn start(&self, edge: Edge) {
         self.0.edge.get_or_init(|| edge);
+    }
+
+    /// Provides the services of the admin routes. Later calls have no effect.
+    pub fn start_admin(&self, services: AdminServices) {
+        self.0.admin.get_or_init(|| services);
     }
 
     /// Returns the router for every path of the client listener.

@@ -34,6 +34,14 @@ type Handler = Box<dyn Fn(Call, Body, Reply) -> ResponseFuture + Send + Sync>;
 pub(crate) struct Routes(HashMap<String, (Route, Handler)>);
 
 impl Routes {
+    /// Returns each path with its methods, as listed in `Allow`.
+    #[cfg(test)]
+    pub(crate) fn list(&self) -> impl Iterator<Item = (&str, &'static str)> {
+        self.0
+            .iter()
+            .map(|(path, (route, _))| (path.as_str(), route.allow))
+    }
+
     /// Serves one path behind the middleware, which also decides about methods.
     pub(crate) fn add<F>(
         &mut self,

@@ -16,6 +16,7 @@ mod many;
 mod names;
 mod opening;
 mod outside;
+mod patterns;
 mod payloads;
 mod places;
 mod poll;

@@ -1,13 +1,16 @@
 //! Version 1 of fanfare's own protocol. To add a route, write its module and list it in
 //! [`add_routes`].
 
+mod admin;
 mod batch;
 mod delete;
 mod encode;
 mod history;
 mod htmx;
+mod json_body;
 mod members;
 mod ndjson;
+mod openapi;
 mod pages;
 mod poll;
 mod publish;
@@ -23,11 +26,13 @@ use crate::router::Routes;
 pub use poll::PollShortcut;
 
 pub(crate) fn add_routes(routes: &mut Routes) {
+    admin::add_routes(routes);
     batch::add_routes(routes);
     delete::add_routes(routes);
     history::add_routes(routes);
     members::add_routes(routes);
     ndjson::add_routes(routes);
+    openapi::add_routes(routes);
     pages::add_routes(routes);
     poll::add_routes(routes);
     publish::add_routes(routes);

@@ -29,6 +29,24 @@ pub(crate) fn reader_topic(text: &str) -> Result<TopicName, Refusal> {
     topic.map_err(|why| invalid(why).field("topic"))
 }
 
+/// Like [`reader_topic`], for a request that also accepts patterns.
+pub(crate) fn subscribed_topic(text: &str) -> Result<TopicName, Refusal> {
+    reader_topic(text).map_err(|mut refusal| {
+        if fanfare_core::wildcard::parse(text).is_ok() {
+            refusal.detail = "patterns are not supported in `topic`: use `pattern` instead".into();
+        }
+        refusal
+    })
+}
+
+/// Returns the refusal of a start that only a topic can have.
+pub(crate) fn no_pattern_start(field: &str) -> Refusal {
+    refused(
+        field,
+        "a pattern starts at `latest` or after a cursor: to read earlier messages, name each topic",
+    )
+}
+
 /// Reads the name of a topic to publish to, which must not be a system topic.
 pub(crate) fn publish_topic(text: &str) -> Result<TopicName, Refusal> {
     let topic = reader_topic(text)?;

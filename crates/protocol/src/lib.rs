@@ -12,6 +12,7 @@ pub mod html;
 pub mod json;
 pub mod limit;
 pub mod ndjson;
+pub mod pattern;
 pub mod poll;
 pub mod presence;
 pub mod query;

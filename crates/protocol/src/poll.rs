@@ -21,6 +21,13 @@ pub fn put_body(
     more: bool,
     cursor: &str,
 ) {
+    put_topics(out, topics);
+    put_list(out, "items", items, put_item);
+    put_end(out, more, cursor);
+}
+
+/// Appends the beginning of a body.
+pub(crate) fn put_topics(out: &mut Vec<u8>, topics: &[Subscribed]) {
     out.extend_from_slice(b"{\"topics\":{");
     for row in topics {
         if out.last() != Some(&b'{') {
@@ -32,7 +39,10 @@ pub fn put_body(
         out.push(b'}');
     }
     out.push(b'}');
-    put_list(out, "items", items, put_item);
+}
+
+/// Appends what follows the items of a body.
+pub(crate) fn put_end(out: &mut Vec<u8>, more: bool, cursor: &str) {
     put_number(out, "more", more);
     put_string_field(out, "cursor", cursor);
     out.push(b'}');
@@ -54,21 +64,26 @@ impl PollBody {
     /// Reads the body of a response with status 200.
     pub fn read(json: &[u8]) -> Result<Self, Malformed> {
         let mut members = Members::read(json).ok_or(Malformed::NotAnObject)?;
-        let mut topics = Vec::new();
-        if let Some(raw) = members.raw("topics") {
-            let rows = Members::read_up_to(raw.as_bytes(), MAX_TOPICS);
-            let rows = rows.ok_or_else(|| InvalidMember::new("topics", "must be an object"))?;
-            for (name, raw) in rows.into_rows() {
-                topics.push(read_topic(&name, raw)?);
-            }
-        }
         Ok(Self {
-            topics,
+            topics: read_topics(&mut members)?,
             items: read_items(&mut members)?,
             more: members.flag("more")?,
             cursor: members.need_text("cursor")?.into(),
         })
     }
+}
+
+/// Takes the member `topics`.
+pub(crate) fn read_topics(members: &mut Members<'_>) -> Result<Vec<Subscribed>, Malformed> {
+    let mut topics = Vec::new();
+    if let Some(raw) = members.raw("topics") {
+        let rows = Members::read_up_to(raw.as_bytes(), MAX_TOPICS);
+        let rows = rows.ok_or_else(|| InvalidMember::new("topics", "must be an object"))?;
+        for (name, raw) in rows.into_rows() {
+            topics.push(read_topic(&name, raw)?);
+        }
+    }
+    Ok(topics)
 }
 
 fn read_topic(name: &str, raw: &str) -> Result<Subscribed, Malformed> {
@@ -128,6 +143,9 @@ pub fn next_url(base: &str, query: &ReadQuery, cursor: Option<&str>) -> String {
     };
     for (topic, _) in &starts {
         put("topic", topic.as_str());
+    }
+    for pattern in &query.patterns {
+        put("pattern", pattern.as_str());
     }
     query.joins.put(&mut put);
     if query.format == BodyFormat::Html {

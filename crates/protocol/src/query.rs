@@ -9,33 +9,43 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::Since;
 use fanfare_core::message::{Ack, EventName, Tags};
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::seek::StartAt;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::field::{
-    clip, publish_topic, read_ack, read_cursor, read_expectation, reader_topic, refused,
+    clip, publish_topic, read_ack, read_cursor, read_expectation, refused, subscribed_topic,
 };
 use crate::header::prefers_html;
 use crate::limit::Limits;
 use crate::secret::Secret;
 
+mod admin;
 mod delete;
 mod extra;
 mod history;
 mod joins;
 mod members;
+mod patterns;
 mod start;
 
+pub use admin::AdminQuery;
 pub use delete::{DeleteMessageQuery, DeleteTopicQuery};
 pub use history::HistoryQuery;
 pub use joins::UrlJoins;
 pub use members::MembersQuery;
 
 /// The parameters of every route that reads topics.
-const READ: &[&str] = &["topic", "cursor", "from", "min_position"];
+const READ: &[&str] = &[
+    "topic",
+    "cursor",
+    "from",
+    "min_position",
+    "pattern",
+    "pattern_cursor",
+];
 /// The parameters for presence, which a WebSocket has frames for.
 const JOIN: &[&str] = &["join", "member", "guest", "data", "data_age_ms"];
 const PUBLISH: &[&str] = &["topic", "ack", "event", "tag", "expect", "timeout"];
@@ -80,8 +90,9 @@ pub enum BodyFormat {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadQuery {
     /// The topics in the order given, with distinct hashes. This is empty only on a WebSocket or
-    /// with joins.
+    /// with joins or patterns.
     pub topics: Vec<TopicName>,
+    pub patterns: Vec<TopicPattern>,
     pub cursor: Option<Cursor>,
     /// The start of topics that are not in the cursor: one for all of them, one for each, or none
     /// for the default.
@@ -137,10 +148,13 @@ impl ReadQuery {
         let (mut from, mut joins) = (Vec::new(), Vec::new());
         let mut given = SingleParameters::default();
         let mut last_event_id = None;
+        let mut patterns = patterns::UrlPatterns::default();
         for pair in pairs(query) {
             let (name, value) = pair?;
             if name == "topic" {
                 add_topic(&mut topics, &value, limits).map_err(|why| why.topic_as_sent(&value))?;
+            } else if name == "pattern" || name == "pattern_cursor" {
+                patterns.add(&name, &value)?;
             } else if name == "from" {
                 from.push(read_start(&value)?);
             } else if name == "join" && route != ReadRoute::Ws {
@@ -155,11 +169,15 @@ impl ReadQuery {
                 return Err(unknown(&name, route.parameters()));
             }
         }
-        if topics.is_empty() && joins.is_empty() && route != ReadRoute::Ws {
+        if topics.is_empty() && patterns.is_empty() && joins.is_empty() && route != ReadRoute::Ws {
             return Err(refused("topic", "this parameter is required"));
         }
-        start::check(&topics, &from)?;
+        match topics.is_empty() && !patterns.is_empty() {
+            true => patterns::check_start(&from)?,
+            false => start::check(&topics, &from)?,
+        }
         let mut read = Self::of(route, topics, from, &given, accept)?;
+        patterns.apply(&mut read)?;
         read.joins = UrlJoins::read(&joins, &given, query)?;
         if route != ReadRoute::Poll {
             read.client = extra::optional(query, "_client");
@@ -172,10 +190,12 @@ impl ReadQuery {
 
     /// Updates the cursor with the positions in `newer`, and keeps those of other topics.
     pub fn merge_cursor(&mut self, newer: &Cursor) {
-        let cursor = self.cursor.get_or_insert_default();
-        for (hash, position) in newer.rows() {
-            cursor.set(*hash, *position);
-        }
+        self.cursor.get_or_insert_default().merge(newer);
+    }
+
+    /// Returns the token of a query, even if the query is invalid.
+    pub fn token_of(query: &str) -> Option<Secret> {
+        extra::optional(query, "token").map(Secret::new)
     }
 
     fn of(
@@ -207,6 +227,7 @@ impl ReadQuery {
         let heartbeat = given.seconds("heartbeat", 5, 55)?;
         Ok(Self {
             topics,
+            patterns: Vec::new(),
             cursor,
             from,
             min_position,
@@ -376,7 +397,7 @@ fn whole_number(text: &str) -> Option<u64> {
 }
 
 fn add_topic(topics: &mut Vec<TopicName>, text: &str, limits: &Limits) -> Result<(), Refusal> {
-    let topic = reader_topic(text)?;
+    let topic = subscribed_topic(text)?;
     if topics.len() == limits.topics {
         let why = format!(
             "there can be at most {} topics (`edge.max_topics`)",

@@ -15,6 +15,8 @@ pub const SUBSCRIBED: &str = "$subscribed";
 pub const GAP: &str = "$gap";
 /// The event for a heartbeat, if the client has requested it instead of a comment.
 pub const HEARTBEAT: &str = "$heartbeat";
+/// The event whose id is a cursor that has moved without any item.
+pub const CURSOR: &str = "$cursor";
 /// The event that ends a session.
 pub const DISCONNECT: &str = "$disconnect";
 
@@ -110,7 +112,7 @@ impl Event {
     }
 }
 
-fn is_ours(name: &str) -> bool {
+pub(crate) fn is_ours(name: &str) -> bool {
     matches!(name, SUBSCRIBED | GAP | HEARTBEAT | DISCONNECT)
         || matches!(name, EventName::MEMBERS | EventName::CHANGE)
 }

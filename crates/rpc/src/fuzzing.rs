@@ -1,6 +1,7 @@
 //! Decodes arbitrary bytes as messages between nodes, for `cargo fuzz`.
 
 use fanfare_core::link::{EdgeMessage, LeaderMessage, PublishReply};
+use fanfare_core::matching::{Followed, MatchRequest};
 use prost::Message as _;
 
 use crate::convert::content::MetaCache;
@@ -22,6 +23,8 @@ pub fn read(bytes: &[u8]) {
     }
     same::<pb::EdgeWord, EdgeMessage>(bytes);
     same::<pb::LeaderWord, LeaderMessage>(bytes);
+    same::<pb::PatternEvent, Followed>(bytes);
+    same::<pb::MatchRequest, MatchRequest>(bytes);
     same::<pb::Verdict, PublishReply>(bytes);
     same::<pb::Beat, Heartbeat>(bytes);
     same::<pb::Card, NodeInfo>(bytes);

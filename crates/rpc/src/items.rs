@@ -2,10 +2,12 @@
 //! boundaries. The framing and the cursor are added per session when they are sent.
 
 use bytes::{Bytes, BytesMut};
-use fanfare_core::gap::Gap;
+use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::link::Run;
 use fanfare_core::message::Message;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::position::Position;
+use fanfare_core::wildcard;
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
@@ -75,8 +77,26 @@ pub fn encode_messages<'a>(
 
 /// Encodes a gap of `topic` as one item.
 pub fn encode_gap(topic: &TopicName, gap: &Gap) -> Bytes {
+    gap_item(gap_to_pb(topic, gap))
+}
+
+/// Encodes a gap of a whole pattern as one item.
+pub fn encode_pattern_gap(pattern: &TopicPattern, reason: GapReason) -> Bytes {
+    let gap = Gap::new(reason, Position::NONE, Position::NONE);
+    let pb::Gap {
+        topic, reason, by, ..
+    } = gap_to_pb(&wildcard::label(pattern), &gap);
+    gap_item(pb::Gap {
+        pattern: topic,
+        reason,
+        by,
+        ..pb::Gap::default()
+    })
+}
+
+fn gap_item(gap: pb::Gap) -> Bytes {
     let mut out = BytesMut::new();
-    let item = pb::item::Item::Gap(gap_to_pb(topic, gap));
+    let item = pb::item::Item::Gap(gap);
     put(&mut out, &pb::Item { item: Some(item) });
     out.freeze()
 }

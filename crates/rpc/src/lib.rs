@@ -9,6 +9,7 @@ pub mod edges;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 pub mod identity;
+pub mod inspect;
 pub mod items;
 pub mod keys;
 pub mod members;
@@ -24,3 +25,4 @@ pub mod storage;
 #[cfg(test)]
 mod testing;
 pub mod topics;
+pub mod trace;

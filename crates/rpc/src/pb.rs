@@ -19,7 +19,7 @@ pub(crate) mod subscriber {
 
 /// The protocol between nodes, package `fanfare.peer.v1`.
 pub(crate) mod peer {
-    tonic::include_proto!("fanfare.peer.v1");
+    include!(concat!(env!("OUT_DIR"), "/peer/fanfare.peer.v1.rs"));
 }
 
 /// The stored formats, package `fanfare.stored.v1`.

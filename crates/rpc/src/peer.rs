@@ -9,7 +9,9 @@ use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
+use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::message::Draft;
+use fanfare_core::name::TopicPattern;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
@@ -78,6 +80,32 @@ pub trait Peer: Send + Sync + 'static {
 
     /// Returns a page of history, either from the leader or from what any replica has applied.
     fn page(&self, request: PageRequest) -> Read<Page>;
+
+    /// Opens a pattern link, on which an edge follows one pattern in shards that this node leads.
+    /// When it closes, all of them end.
+    fn follow(
+        &self,
+        _pattern: TopicPattern,
+        _shards: mpsc::Receiver<Follow>,
+    ) -> mpsc::Receiver<Followed> {
+        mpsc::channel(1).1
+    }
+
+    /// Returns the next items that match a pattern, from any replica that is not behind the request.
+    fn matching(&self, _request: MatchRequest) -> Read<Matches> {
+        Box::pin(std::future::ready(Err(ReadError::Reroute(
+            Redirect::default(),
+        ))))
+    }
+
+    /// Returns the head of each shard, in order, after a majority has confirmed that this node leads it.
+    fn heads(
+        &self,
+        shards: Vec<ShardId>,
+    ) -> BoxFuture<'static, Vec<Result<ShardPlace, ReadError>>> {
+        let reroute = Err(ReadError::Reroute(Redirect::default()));
+        Box::pin(std::future::ready(vec![reroute; shards.len()]))
+    }
 
     /// Returns the shard's leader, according to this node's replica.
     fn leader(&self, shard: ShardId) -> BoxFuture<'static, Redirect>;

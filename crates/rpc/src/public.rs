@@ -18,7 +18,7 @@ use fanfare_core::presence::{Join, MemberList, MemberQuery};
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::Findings;
-use fanfare_core::rule::{Class, PatternRules, RuleLayer, Rules};
+use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, Rules};
 use fanfare_core::seek::{Before, StartAt};
 use fanfare_core::shard::Toll;
 use fanfare_core::view::View;
@@ -31,6 +31,7 @@ use crate::roster::{
 };
 use crate::storage::{HistoryAdmin, NodeStorage};
 use crate::topics::{Preview, TopicRow};
+use crate::trace::TraceAdmin;
 
 /// `fanfare.v1.Publisher`.
 pub trait Publisher: Send + Sync + 'static {
@@ -97,8 +98,9 @@ pub trait Subscriber: Send + Sync + 'static {
 /// A request to open a session. Its topics are distinct and have distinct hashes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscribeRequest {
-    /// At least one topic, unless there are joins. The edge enforces the upper limit.
+    /// At least one topic, unless there are joins or patterns. The edge enforces the upper limit.
     pub topics: Vec<Start>,
+    pub patterns: Vec<TopicPattern>,
     /// The positions of the topics whose `since` is `None`.
     pub cursor: Option<Cursor>,
     /// The idle time after which to send a heartbeat, 5–55 s, or `None` for the edge's default.
@@ -129,6 +131,15 @@ pub enum Event {
     /// 1–256 items. They total at most 256 KiB, unless there is only one.
     Items(Items),
     Heartbeat,
+    /// The result of subscribing to a pattern.
+    PatternSubscribed {
+        pattern: TopicPattern,
+        recovered: bool,
+        leaves_out: Vec<TopicPattern>,
+        cursor: String,
+    },
+    /// A heartbeat with a cursor that has moved without any item.
+    Cursor(String),
     /// The last event of a session. The call's status carries the same error.
     Disconnect(Disconnect),
 }
@@ -261,6 +272,15 @@ pub trait TopicAdmin: Send + Sync + 'static {
 
     /// Changes those defaults that are set in `rules`, and returns all of them.
     fn set_defaults(&self, caller: Caller, rules: RuleLayer) -> Reply<Rules>;
+
+    /// Waits briefly until all shards use the current rules.
+    fn await_rules(&self, caller: Caller) -> Reply<()>;
+
+    /// Fails if `put_rule` would refuse these rules as invalid.
+    fn check_rule(&self, caller: Caller, rules: PatternRules) -> Reply<()>;
+
+    /// Returns whether topics are created by their first message, after setting that to `new`.
+    fn create_policy(&self, caller: Caller, new: Option<CreatePolicy>) -> Reply<CreatePolicy>;
 }
 
 /// A request to list topics.
@@ -278,7 +298,7 @@ pub struct ListTopics {
 pub type Statuses = mpsc::Receiver<Result<ClusterStatus, Refusal>>;
 
 /// `fanfare.v1.ClusterAdmin`. The implementation must check that the caller has the `admin` grant.
-pub trait ClusterAdmin: KeyAdmin + HistoryAdmin {
+pub trait ClusterAdmin: KeyAdmin + HistoryAdmin + TraceAdmin {
     /// Returns the cluster as this node sees it.
     fn view(&self, caller: Caller) -> Reply<ClusterStatus>;
 

@@ -7,7 +7,7 @@ use fanfare_core::code::{Advice, Code, Outcome};
 use fanfare_core::gap::GapReason;
 use fanfare_core::id::{Generation, NodeId, ReplicaId, Term};
 use fanfare_core::message::Message;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::Class;
@@ -60,6 +60,31 @@ pub enum GrpcEvent {
     Disconnect(GrpcDisconnect),
     /// An event from a newer server, which should be ignored.
     Other,
+}
+
+/// One event of a session that subscribes to a pattern.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GrpcPatternEvent {
+    Subscribed {
+        recovered: bool,
+        leaves_out: Vec<TopicPattern>,
+        cursor: Option<String>,
+    },
+    /// Items, and the cursor after them. A heartbeat with a cursor has no items.
+    Items {
+        items: Vec<GrpcPatternItem>,
+        cursor: Option<String>,
+    },
+    /// An event that is the same in every session.
+    Session(GrpcEvent),
+}
+
+/// An item of a pattern's stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GrpcPatternItem {
+    Topic(GrpcItem),
+    /// A gap in topics that the node cannot name.
+    Gap(TopicPattern, GrpcReason),
 }
 
 /// The result of subscribing to a topic.

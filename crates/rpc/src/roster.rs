@@ -138,6 +138,8 @@ pub struct SessionInfo {
     pub name: Option<String>,
     /// The topics that it has joined.
     pub joins: Vec<TopicName>,
+    /// The patterns that it is subscribed to.
+    pub patterns: Vec<String>,
     /// The time since anything arrived from the client, including heartbeats. `None` if the
     /// transport is one-way.
     pub quiet: Option<Duration>,
@@ -159,6 +161,7 @@ impl From<SessionRow> for SessionInfo {
             agent: None,
             name: None,
             joins: Vec::new(),
+            patterns: Vec::new(),
             quiet: None,
         }
     }
@@ -182,6 +185,21 @@ pub struct SessionRow {
     /// Messages handed to its transport.
     pub delivered: u64,
     pub age: Duration,
+}
+
+/// Splits a session ID into its node and its number on that node.
+pub fn parse_session_id(id: &str) -> Option<(NodeId, u64)> {
+    let (node, number) = id.strip_prefix("s-")?.split_once('-')?;
+    let number = u64::from_str_radix(number, 16).ok()?;
+    Some((NodeId(node.parse().ok()?), number))
+}
+
+/// A node whose part of a result is missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unresponsive {
+    /// The node's name.
+    pub node: String,
+    pub reason: String,
 }
 
 /// A topic of a session.

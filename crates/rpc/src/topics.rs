@@ -7,7 +7,7 @@ use fanfare_core::code::Code;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::{Class, RuleLayer, Rules};
+use fanfare_core::rule::{Class, PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::RuleChange;
 
 /// A change whose impact on existing topics is to be estimated.
@@ -117,6 +117,13 @@ pub struct TopicRow {
 }
 
 impl TopicRow {
+    /// Returns all rules that apply to the topic.
+    pub fn effective_rules(&self) -> PatternRules {
+        let mut rules = PatternRules::new(self.info.rules.to_layer(), self.forget_after);
+        (rules.retain_last, rules.max_payload) = (self.retain_last, self.max_payload);
+        rules
+    }
+
     /// Returns the number of retained messages.
     pub fn retained(&self) -> u64 {
         let next = self.info.head.offset.next().0;

@@ -9,7 +9,9 @@ use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
+use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::message::Draft;
+use fanfare_core::name::TopicPattern;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
@@ -97,6 +99,28 @@ impl Peer for DeferredPeer {
 
     fn page(&self, request: PageRequest) -> Read<Page> {
         self.read(|peer| peer.page(request))
+    }
+
+    fn follow(
+        &self,
+        pattern: TopicPattern,
+        shards: mpsc::Receiver<Follow>,
+    ) -> mpsc::Receiver<Followed> {
+        self.link(|peer| peer.follow(pattern, shards))
+    }
+
+    fn matching(&self, request: MatchRequest) -> Read<Matches> {
+        self.read(|peer| peer.matching(request))
+    }
+
+    fn heads(
+        &self,
+        shards: Vec<ShardId>,
+    ) -> BoxFuture<'static, Vec<Result<ShardPlace, ReadError>>> {
+        match self.0.get() {
+            Some(peer) => peer.heads(shards),
+            None => ready(vec![Err(redirect()); shards.len()]).boxed(),
+        }
     }
 
     fn leader(&self, shard: ShardId) -> BoxFuture<'static, Redirect> {

@@ -3,6 +3,7 @@
 
 mod admin;
 pub mod config;
+mod console;
 mod deferred_peer;
 mod deps;
 mod descriptors;
@@ -16,6 +17,7 @@ pub mod node;
 mod ops;
 mod raft_transport;
 mod remarks;
+pub mod rules_file;
 pub mod telemetry;
 #[cfg(test)]
 mod testing;
@@ -31,6 +33,9 @@ pub const VERSION: &str = match option_env!("FANFARE_BUILD") {
 
 /// Points at which tests can pause a node during a membership change.
 pub use fanfare_consensus::barrier;
+
+/// The JSON of the admin routes, which commands print too.
+pub use fanfare_gateway::admin_json;
 
 /// Signing and verification of tokens.
 pub mod token {

@@ -1,6 +1,7 @@
 //! The ops port: `/healthz`, `/readyz`, `/metrics` and `/cluster/init`. Web pages can reach
-//! loopback too, so requests from browsers are refused.
+//! loopback too, so requests from browsers are refused, except those of the console.
 
+mod console_gate;
 mod gate;
 
 use std::sync::Arc;
@@ -38,7 +39,7 @@ pub(crate) struct Ops {
     pub(crate) close: CancellationToken,
 }
 
-/// Returns the routes of the ops port, together with the `extra` routes of `fanfare dev`.
+/// Returns the routes of the ops port, with the `extra` routes of the console and `fanfare dev`.
 pub(crate) fn router(ops: Arc<Ops>, extra: Router, gate: Gate) -> Router {
     let health = ops.health.clone();
     Router::new()

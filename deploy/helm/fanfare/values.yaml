@@ -50,6 +50,13 @@ settings: {}
   # auth.user.subscribe: "user.{sub}.>"
   # history.disk: 16GiB
 
+# The text of a rules file (docs/rules-file.md), usually from `--set-file rules=rules.toml`. The init job applies it
+# after each change, and no node restarts. If the file has a mistake, that job fails and its log names the line.
+# Lower limits drop messages without confirmation: check with `fanfare topic apply --dry-run` first.
+rules: ""
+# Also deletes the rules of patterns that are not in the file.
+pruneRules: false
+
 # Listen on `[::]` instead of `0.0.0.0`, for pods with IPv6 addresses.
 ipv6: false
 

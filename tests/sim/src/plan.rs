@@ -115,6 +115,8 @@ pub struct Plan {
     pub ephemeral: usize,
     pub publishers: usize,
     pub subscribers: usize,
+    /// The number of subscribers that follow all durable topics with a pattern.
+    pub pattern_readers: usize,
     /// The interval between a publisher's drafts.
     pub pace: Duration,
     pub payload: usize,
@@ -152,6 +154,7 @@ impl Plan {
             ephemeral: 0,
             publishers: 2,
             subscribers: 6,
+            pattern_readers: 0,
             pace: Duration::from_millis(50),
             payload: 64,
             users: 40,
@@ -190,6 +193,7 @@ impl Plan {
             ephemeral: rng.random_range(0..=topics / 2),
             publishers: rng.random_range(1..=4),
             subscribers: rng.random_range(4..=12),
+            pattern_readers: 1,
             pace: ms([10, 30, 100][rng.random_range(0..3)]),
             payload: [64, 64, 1_000][rng.random_range(0..3)],
             ..Self::healthy(seed, nodes)

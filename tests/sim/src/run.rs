@@ -11,10 +11,10 @@ use fanfare_client::Transport;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_workload::{
-    Balancer, Environment, Publisher, PublisherOptions, Replicas, Start, Subscriber,
+    Balancer, Environment, PatternReader, Publisher, PublisherOptions, Replicas, Start, Subscriber,
     SubscriberOptions, verify,
 };
-use futures_util::future::try_join_all;
+use futures_util::future::{try_join, try_join_all};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{connector, machine, node};
@@ -292,7 +292,23 @@ fn readers(
         stop: stop.clone(),
     };
     let readers = read.chain(followed).enumerate().map(reader);
-    let all = try_join_all(readers.map(Subscriber::run));
+    let pattern_reader = |n: usize| PatternReader {
+        name: format!("w{n}"),
+        pattern: ["kept.*", "kept.>"][n % 2].parse().expect("a pattern"),
+        home: n,
+        options: SubscriberOptions {
+            session_time: |rng| Some(Duration::from_millis(500 + rng.below(10_000))),
+            // The longer absences outlast the write buffers and the retention of a trimmed topic.
+            reconnect_delay: |rng| Duration::from_secs([0, 0, 2, 10][rng.below(4) as usize]),
+            ..options.rotated(n + (plan.seed % 6) as usize)
+        },
+        env: environment(world, 41, n),
+        stop: stop.clone(),
+    };
+    let all = try_join(
+        try_join_all(readers.map(Subscriber::run)),
+        try_join_all((0..plan.pattern_readers).map(|n| pattern_reader(n).run())),
+    );
     // The users stay for as long as any reader runs.
     let both = async {
         tokio::select! { biased;

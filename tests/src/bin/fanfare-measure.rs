@@ -5,8 +5,8 @@ use std::io::Write as _;
 use clap::Parser;
 use fanfare_tests::measure::{
     self, AbusePlan, AckPlan, CapacityPlan, CatchUpPlan, EdgesPlan, FailoverPlan, HeadersPlan,
-    IdleClusterPlan, IdlePlan, InboxesPlan, MembersPlan, MovePlan, PositionsPlan, ReturnsPlan,
-    StalledPlan, TopicsPlan,
+    IdleClusterPlan, IdlePlan, InboxesPlan, MembersPlan, MovePlan, PatternsPlan, PositionsPlan,
+    ReturnsPlan, StalledPlan, TopicsPlan,
 };
 
 /// Measure performance on this machine. Only a --release build gives meaningful figures.
@@ -26,6 +26,7 @@ enum Command {
     Abuse(AbusePlan),
     Returns(ReturnsPlan),
     Acks(AckPlan),
+    Patterns(PatternsPlan),
     IdleCluster(IdleClusterPlan),
     Topics(TopicsPlan),
     Failover(FailoverPlan),
@@ -50,6 +51,7 @@ fn main() -> anyhow::Result<()> {
         Command::Abuse(plan) => runtime.block_on(measure::abuse(&plan))?,
         Command::Returns(plan) => runtime.block_on(measure::returns(&plan))?,
         Command::Acks(plan) => runtime.block_on(measure::acks(&plan))?,
+        Command::Patterns(plan) => runtime.block_on(measure::patterns(&plan))?,
         Command::IdleCluster(plan) => runtime.block_on(measure::idle_cluster(&plan))?,
         Command::Topics(plan) => runtime.block_on(measure::topics(&plan))?,
         Command::Failover(plan) => runtime.block_on(measure::failover(&plan))?,

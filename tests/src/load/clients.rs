@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use fanfare_client::Machine;
 use fanfare_workload::{
-    Balancer, Environment, EventLog, Node, Publisher, PublisherOptions, Replicas, Subscriber,
-    SubscriberOptions,
+    Balancer, Environment, EventLog, Node, PatternReader, Publisher, PublisherOptions, Replicas,
+    Subscriber, SubscriberOptions,
 };
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -93,6 +93,25 @@ impl Clients {
             stop: self.stop_reading.clone(),
         };
         self.subscribers.spawn(subscriber.run());
+        Ok(())
+    }
+
+    /// Starts another subscriber of a pattern, which has short sessions and is absent between them.
+    pub(crate) fn follow(&mut self, pattern: &str, options: &SubscriberOptions) -> Result<()> {
+        let n = self.subscribers.len();
+        let reader = PatternReader {
+            name: format!("w{n}"),
+            pattern: pattern.parse()?,
+            home: n,
+            options: SubscriberOptions {
+                session_time: |rng| Some(Duration::from_millis(1_000 + rng.below(8_000))),
+                reconnect_delay: |rng| Duration::from_millis(rng.below(3_000)),
+                ..options.rotated(n)
+            },
+            env: self.env.clone(),
+            stop: self.stop_reading.clone(),
+        };
+        self.subscribers.spawn(reader.run());
         Ok(())
     }
 

@@ -19,6 +19,8 @@ const EXAMPLES: &str = "Examples:
     fanfare-load --seconds 90 --rate 200 --subscribers 20 --people 300 --kill-at 20 --start-at 40
   Serve the clients through 30 edge nodes, and kill a third of them every 10 s:
     fanfare-load --edges 30 --kill-edges-every 10 --seconds 90 --rate 200 --subscribers 120 --people 100
+  Follow 10,000 topics with a pattern, while they are created and the nodes restart:
+    fanfare-load --operations restart --topics 10000 --rate 500 --subscribers 0 --pattern-readers 3
   Run every planned operation in turn, under load:
     fanfare-load --operations all --rate 1000 --subscribers 200
   Measure the write pauses of a rolling restart with TLS and 3,000 subscribers:
@@ -55,6 +57,9 @@ pub struct Plan {
     /// Subscribers, spread over topics, transports and nodes.
     #[arg(long, default_value_t = 500)]
     pub subscribers: usize,
+    /// Subscribers of a pattern over all topics, in addition. They often leave for a few seconds.
+    #[arg(long, default_value_t = 0)]
+    pub pattern_readers: usize,
     /// Comma-separated transports of the subscribers. Default: all.
     #[arg(long, value_name = "TRANSPORTS", value_delimiter = ',')]
     pub transport: Vec<Transport>,

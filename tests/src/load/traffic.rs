@@ -47,6 +47,9 @@ impl Traffic {
         for n in 0..plan.subscribers {
             clients.subscribe(&Plan::topic(n % plan.topics), &options)?;
         }
+        for _ in 0..plan.pattern_readers {
+            clients.follow("load.*", &options)?;
+        }
         clients.users.start(plan.people, &clients.env);
         let plan = plan.clone();
         Ok(Self { plan, clients })

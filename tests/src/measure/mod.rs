@@ -8,6 +8,7 @@ mod headers;
 mod idle;
 mod inboxes;
 mod members;
+mod patterns;
 mod positions;
 mod returns;
 mod scale;
@@ -23,6 +24,7 @@ pub use inboxes::{
     CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, capacity, catch_up, inboxes, move_shard,
 };
 pub use members::{MembersPlan, members};
+pub use patterns::{PatternsPlan, patterns};
 pub use positions::{PositionsPlan, positions};
 pub use returns::{ReturnsPlan, returns};
 pub use scale::{FailoverPlan, IdleClusterPlan, TopicsPlan, failover, idle_cluster, topics};

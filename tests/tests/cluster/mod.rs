@@ -24,3 +24,4 @@ mod snapshots;
 mod stage;
 mod stored;
 mod unread;
+mod wildcards;

@@ -15,6 +15,7 @@ fn a_process_killed_and_started_again_loses_nothing() -> Result<()> {
             kill_at: Some(4),
             start_at: Some(9),
             dir: Some(dir.to_owned()),
+            pattern_readers: 2,
             ..load_plan(150, 12, 12, 3)
         };
         let outcome = run(&plan).await?;

@@ -35,16 +35,20 @@ async fn dev_serves_clients_beyond_loopback_and_warns_only_of_that() -> Result<(
     let args = ["dev", "--nodes=1", "--listen=0.0.0.0", "--allow-host=Push"];
     let mut command = fanfare(&node, &args)?;
     command.arg(format!("--port-offset={offset}"));
+    let rules = tempfile::NamedTempFile::new()?;
+    std::fs::write(&rules, "[[rule]]\npattern = 'news'\nclass = 'ephemeral'")?;
+    command.arg("--rules").arg(rules.path());
     let mut dev = Running::start(command.arg("--dir").arg(dir.path()))?;
     let mut printed = String::new();
-    for _ in 0..4 {
+    for _ in 0..6 {
         printed += &dev.line().await?;
     }
     let usable = format!("http://127.0.0.1:{}", 8080 + offset);
     ensure!(printed.contains(&usable), "{printed}");
 
     http::publish(&node.edge, "news", "hello").await?;
-    succeeds(&node, &["topic", "list"]).await?;
+    let topics = succeeds(&node, &["topic", "list"]).await?;
+    ensure!(topics.contains("ephemeral"), "--rules: {topics}");
     for private in [7070, 9100] {
         ensure!(std::net::TcpStream::connect(other(private)).is_err());
     }

@@ -208,3 +208,33 @@ fn a_subscriber_killed_after_its_first_line_does_not_restart_at_the_latest() -> 
         Ok(())
     })
 }
+
+#[test]
+fn patterns_and_a_topic_resume_from_one_cursor_file_on_every_transport() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let (node, dir) = (cluster.node(0), tempfile::tempdir()?);
+        let file = format!("--cursor-file={}", dir.path().join("seen").display());
+        let sub = async |flags: &[&str]| {
+            let args = [&["sub", "orders.>", "users.*", "news", &file], flags].concat();
+            anyhow::Ok(piped(node, &args).await?.done()?.stdout)
+        };
+        let (mut printed, mut sent) = (sub(&["--until-head"]).await?, Vec::new());
+        for topic in ["news", "orders.1", "orders.2.paid", "users.7"] {
+            for n in 0..6 {
+                http::publish(&node.edge, topic, &n.to_string()).await?;
+                sent.push(format!("{topic} {n}"));
+            }
+        }
+        for transport in TRANSPORTS {
+            printed += &sub(&["--count=3", &format!("--transport={transport}")]).await?;
+        }
+        printed += &sub(&["--until-head"]).await?;
+        let mut lines: Vec<_> = printed
+            .lines()
+            .filter_map(|line| Some(line.split_once(' ')?.1))
+            .collect();
+        lines.sort_by_key(|line| line.split(' ').next());
+        assert_eq!(lines, sent);
+        Ok(())
+    })
+}

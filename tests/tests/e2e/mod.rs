@@ -18,4 +18,6 @@ mod refusals;
 mod resume;
 mod slow;
 mod sse;
+mod trace;
 mod websocket;
+mod wildcards;

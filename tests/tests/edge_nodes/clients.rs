@@ -171,6 +171,7 @@ fn clients_of_edge_nodes_have_no_gap_while_the_storage_nodes_restart_in_turn() -
         let endpoints: Vec<_> = edges.iter().map(|edge| edge.node.clone()).collect();
         let plan = Plan {
             edges: 2,
+            pattern_readers: 2,
             ..load_plan(60, 6, 12, 2)
         };
         let traffic = Traffic::start(&plan, &endpoints).await?;

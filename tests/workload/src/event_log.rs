@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use fanfare_checker::{ContractChecker, Event, Line, Recorder, Report, Run, Trouble};
-use fanfare_client::{Clock, Position};
+use fanfare_checker::{ContractChecker, Event, Line, Reached, Recorder, Report, Run, Trouble};
+use fanfare_client::{Clock, Position, TopicName};
 use parking_lot::Mutex;
 
 use crate::balancer::Node;
@@ -138,6 +138,36 @@ impl EventLog {
     /// Returns the highest acked position of a topic.
     pub fn acked(&self, topic: &str) -> Option<Position> {
         self.state.lock().acked.get(topic).copied()
+    }
+
+    /// Returns each topic's highest durable ack among the drafts that were first sent after `since`.
+    pub(crate) fn durable_since(&self, since: Duration) -> Vec<(TopicName, Position)> {
+        let state = self.state.lock();
+        let (mut drafts, mut attempts, mut acked) =
+            (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        for Line { t, event, .. } in &state.lines {
+            match event {
+                Event::Publish { op, draft, .. } => {
+                    attempts.insert(op, *drafts.entry(draft).or_insert(*t));
+                }
+                Event::Acked {
+                    op,
+                    topic,
+                    epoch,
+                    offset,
+                    reached: Reached::Durable,
+                    ..
+                } if attempts.get(op) > Some(&nanos(since)) => {
+                    let highest = acked.entry(topic).or_insert(Position::NONE);
+                    *highest = Position::new(*epoch, *offset).max(*highest);
+                }
+                _ => {}
+            }
+        }
+        let acked = acked.into_iter();
+        acked
+            .filter_map(|(topic, at)| Some((topic.parse().ok()?, at)))
+            .collect()
     }
 
     /// Returns the draft with this payload hash, or an empty string if none was published.

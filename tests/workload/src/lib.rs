@@ -9,6 +9,7 @@ mod balancer;
 mod event_log;
 pub mod grpc;
 pub mod members;
+mod pattern_reader;
 mod publisher;
 mod replicas;
 mod subscriber;
@@ -22,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use balancer::{Balancer, Lease, Node};
 pub use event_log::{EventLog, checker_position, nanos, save, verify};
+pub use pattern_reader::PatternReader;
 pub use publisher::{Publisher, PublisherOptions};
 pub use replicas::{Replicas, shard_of};
 pub use subscriber::{Start, Subscriber, SubscriberOptions, exponential};

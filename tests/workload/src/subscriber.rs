@@ -19,7 +19,7 @@ use crate::publisher::sleep_until_some;
 use crate::wire::session::TRANSPORTS;
 use crate::{Environment, members};
 
-const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Where a subscriber starts to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -243,15 +243,12 @@ impl Subscriber {
                         return Ok(event);
                     }
                 }
-                let text = String::from_utf8_lossy(&message.content.payload);
-                Ok(checker::Event::Message {
+                Ok(message_event(
                     session,
-                    topic: topic.to_string(),
-                    epoch: message.position.epoch.0,
-                    offset: message.position.offset.0,
-                    draft: text.split(' ').next().unwrap_or_default().to_owned(),
-                    hash: hash(&message.content.payload),
-                })
+                    &topic,
+                    message.position,
+                    &message.content.payload,
+                ))
             }
             Event::Gap(gap) => {
                 state.processed = Some(gap.to);
@@ -263,7 +260,24 @@ impl Subscriber {
     }
 }
 
-fn gap_event(session: String, gap: &ReceivedGap) -> checker::Event {
+pub(crate) fn message_event(
+    session: String,
+    topic: &TopicName,
+    at: Position,
+    payload: &[u8],
+) -> checker::Event {
+    let text = String::from_utf8_lossy(payload);
+    checker::Event::Message {
+        session,
+        topic: topic.to_string(),
+        epoch: at.epoch.0,
+        offset: at.offset.0,
+        draft: text.split(' ').next().unwrap_or_default().to_owned(),
+        hash: hash(payload),
+    }
+}
+
+pub(crate) fn gap_event(session: String, gap: &ReceivedGap) -> checker::Event {
     let trimmed_by = match &gap.reason {
         Reason::Trimmed(Some(by)) => Some(by.spelling().to_owned()),
         _ => None,

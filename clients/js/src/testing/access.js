@@ -15,11 +15,11 @@ function claimsOf(token) {
   }
 }
 
-/** @param {string} pattern @param {string} topic */
-function matches(pattern, topic) {
+/** Returns whether a pattern matches a topic, or covers another pattern. @param {string} pattern @param {string} topic */
+export function matches(pattern, topic) {
   const [wanted, segments] = [pattern.split("."), topic.split(".")];
   const fits = wanted.at(-1) === ">" ? segments.length >= wanted.length : segments.length === wanted.length;
-  return fits && wanted.every((part, index) => part === "*" || part === ">" || part === segments[index]);
+  return fits && wanted.every((part, index) => (part === "*" && segments[index] !== ">") || part === ">" || part === segments[index]);
 }
 
 export class Access {

@@ -44,7 +44,7 @@ function naming(topic, check) {
 /** Returns the read request for each topic in the URL. @param {URL} url @param {string} otherwise */
 function wanted({ searchParams }, otherwise) {
   const [topics, froms] = [searchParams.getAll("topic"), searchParams.getAll("from")];
-  if (!topics.length && !searchParams.has("join")) throw invalid("topic", "this parameter is required");
+  if (!topics.length && !searchParams.has("join") && !searchParams.has("pattern")) throw invalid("topic", "this parameter is required");
   if (topics.length > MAX_TOPICS) throw tooManyTopics(topics[MAX_TOPICS]);
   if (froms.length > 1 && froms.length !== topics.length) throw invalid("from", "once, or once for each topic");
   const [cursor, min_position] = [searchParams.get("cursor"), searchParams.get("min_position") ?? undefined];
@@ -99,6 +99,7 @@ function next(node, asked, ms, signal) {
     const abort = () => finish(fail, signal?.reason);
     signal?.addEventListener("abort", abort);
     for (const { topic } of asked) session.topics.add(topic);
+    session.pattern = asked[0]?.pattern;
   });
 }
 
@@ -108,10 +109,20 @@ async function poll(node, asked) {
   if (!(stay >= 0 && stay <= 300)) throw invalid("stay", "0 to 300 seconds");
   const memberships = joinAll(node, asked, true);
   try {
-    return await page(node, asked);
+    return await (asked.url.searchParams.has("pattern") ? patternPage : page)(node, asked);
   } finally {
     memberships.lose(stay * 1000);
   }
+}
+
+/** @param {Node} node @param {RequestContext} asked */
+async function patternPage(node, { url, access, signal }) {
+  const { pattern, cursor, wait = 0, limit = 100 } = Object.fromEntries(url.searchParams);
+  const { subscribed, rows: backlog } = node.attachPattern({ pattern, cursor }, access, "history");
+  if (!backlog.length && Number(wait)) await next(node, [{ pattern }], Number(wait) * 1000, signal);
+  const { rows } = node.journal.read(pattern, subscribed.cursor), sent = rows.slice(0, Number(limit));
+  const patterns = { [pattern]: { answer: subscribed.answer } };
+  return json({ topics: {}, patterns, items: sent.map(({ item }) => item), more: rows.length > sent.length, cursor: (sent.at(-1) ?? subscribed).cursor });
 }
 
 /** @param {Node} node @param {RequestContext} asked */
@@ -141,6 +152,8 @@ function stream(node, request) {
   const asked = wanted(url, "latest");
   // A refusal needs its HTTP status, so each topic is checked before the stream starts.
   for (const one of asked) naming(one.topic, () => node.attach(one, access, "subscribe"));
+  const { pattern, cursor } = Object.fromEntries(url.searchParams);
+  if (pattern) node.attachPattern({ pattern, cursor }, access, "subscribe");
   const memberships = joinAll(node, request, false);
   const utf8 = new TextEncoder();
   /** @type {Session} */
@@ -154,13 +167,18 @@ function stream(node, request) {
       };
       session = new Session(
         node,
-        (frame) => (frame.type === "heartbeat" ? write(": hb\n\n") : (frame.type === "items" ? frame.items : [frame]).forEach(event)),
+        (frame) => {
+          if (pattern && frame.cursor) write(`id: ${frame.cursor}\n`);
+          if (frame.type === "heartbeat") write(": hb\n\n");
+          else (frame.type === "items" ? frame.items : [frame]).forEach(event);
+        },
         (code) => (code === 1006 ? out.error(new TypeError("the connection was cut")) : out.close()),
       );
       session.memberships = memberships;
       session.lane.access = access;
       write("retry: 1000\n\n");
       for (const one of asked) session.subscribe(one);
+      if (pattern) session.subscribePattern({ pattern, cursor });
       session.beat(Number(url.searchParams.get("heartbeat") ?? 15) * 1000);
       signal?.addEventListener("abort", () => {
         session.end = () => out.error(signal.reason);

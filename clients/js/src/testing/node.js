@@ -1,6 +1,7 @@
 // A fake node: its topics, its connections, and the faults that a test injects.
 
-import { Access } from "./access.js";
+import { Access, matches } from "./access.js";
+import { Journal } from "./journal.js";
 import { Log, checkTopic, parsed } from "./log.js";
 import { CODES, Refusal } from "./refusal.js";
 import { PREFIX, Room } from "./room.js";
@@ -19,6 +20,7 @@ export class Node {
     this.keep = keep;
     this.maxPayload = maxPayload;
     this.auth = auth;
+    this.journal = new Journal();
     this.up = true;
     /** Counts the frames and requests sent and received. */
     this.activity = 0;
@@ -69,6 +71,20 @@ export class Node {
   /** @param {Json} message */
   broadcast(message) {
     for (const session of this.sessions) if (session.topics.has(message.topic)) session.sendItems([message]);
+    const log = this.logs.get(message.topic);
+    if (!log) return;
+    this.journal.add(log, message);
+    for (const session of this.sessions) {
+      const { pattern } = session;
+      if (pattern && matches(pattern, message.topic)) session.send({ type: "items", items: [message], cursor: this.journal.cursor(pattern) });
+    }
+  }
+
+  /** @param {Json} asked @param {Access} access @param {"subscribe" | "history"} right */
+  attachPattern({ pattern, cursor }, access, right) {
+    access.require(right, pattern);
+    this.check("subscribe", pattern);
+    return this.journal.read(pattern, cursor);
   }
 
   /** @param {{ code: string, of: string, topic?: string, times: number }} one */

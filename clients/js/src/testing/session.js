@@ -16,8 +16,8 @@ export const tooManyTopics = (topic) => new Refusal("limit_exceeded", `a connect
 /** The fields that each client frame may have. */
 const FRAMES = /** @type {Record<string, string[]>} */ ({
   hello: ["token", "cursor", "heartbeat_ms", "cursors", "client"],
-  subscribe: ["topic", "cursor", "from", "min_position"],
-  unsubscribe: ["topic"],
+  subscribe: ["topic", "pattern", "cursor", "from", "min_position"],
+  unsubscribe: ["topic", "pattern"],
   publish: ["topic", "data", "data_base64", "content_type", "event", "tags", "key", "key_age_ms", "ack", "expect", "in_order"],
   join: ["topic", "member", "guest", "data", "data_age_ms"],
   leave: ["topic"],
@@ -80,6 +80,8 @@ export class Session {
     this.timer = undefined;
     /** @type {Set<string>} */
     this.topics = new Set();
+    /** The client has at most one pattern on a connection. @type {string | undefined} */
+    this.pattern = undefined;
     this.lane = new Lane(node, node.access(undefined));
     this.memberships = new Memberships(node);
     node.sessions.add(this);
@@ -96,6 +98,14 @@ export class Session {
   /** @param {Json[]} items */
   sendItems(items) {
     this.send({ type: "items", items, ...(this.topics.size === 1 && { cursor: cursorAfter(items) }) });
+  }
+
+  /** @param {Json} asked */
+  subscribePattern({ id, ...asked }) {
+    const { subscribed, rows } = this.node.attachPattern(asked, this.lane.access, "subscribe");
+    this.pattern = subscribed.pattern;
+    this.send({ type: "subscribed", ...(id && { id }), ...subscribed });
+    for (const { item, cursor } of rows) this.send({ type: "items", items: [item], cursor });
   }
 
   /** @param {Json} asked */
@@ -137,6 +147,7 @@ export class Session {
     if (type === "hello") return this.handleHello(id, members);
     if (type === "ping") return this.send({ type: "pong", ...(id && { id }) });
     if (!id) throw invalid("id", "this member is required");
+    if (type === "subscribe" && members.pattern) return this.subscribePattern({ id, ...members });
     if (type === "subscribe") return this.subscribe({ id, ...members });
     if (type === "publish") return this.send({ type: "ack", id, ...this.lane.publish(members) });
     if (type === "refresh") return this.refresh(id, members.token);
@@ -146,7 +157,8 @@ export class Session {
       return this.send({ type: "left", id, topic: members.topic });
     }
     this.topics.delete(members.topic);
-    this.send({ type: "unsubscribed", id, topic: members.topic });
+    if (members.pattern) this.pattern = undefined;
+    this.send({ type: "unsubscribed", id, ...members });
   }
 
   /** Ends the subscriptions and joins that a new token does not allow. @param {number} id @param {string} token */
@@ -155,6 +167,10 @@ export class Session {
     if (this.node.auth && access.user !== this.lane.access.user) return this.disconnect(new Refusal("unauthenticated", "the token has another `sub`"));
     this.lane.access = access;
     const forbidden = { code: "forbidden", advice: "give_up", detail: "the new token does not allow this topic" };
+    if (this.pattern && !access.allows("subscribe", this.pattern)) {
+      this.send({ type: "unsubscribed", pattern: this.pattern, ...forbidden });
+      this.pattern = undefined;
+    }
     for (const topic of this.topics) {
       if (access.allows("subscribe", topic)) continue;
       this.topics.delete(topic);
@@ -175,7 +191,7 @@ export class Session {
     this.greeted = true;
     this.lane.access = this.node.access(token);
     const limits = { max_topics: MAX_TOPICS, max_frame: 262_144, max_payload: MAX_PAYLOAD, in_flight: 64 };
-    this.send({ type: "welcome", ...(id && { id }), session: "s-1", node: "fake", heartbeat_ms, limits, features: ["in_order", "presence", "data_age"] });
+    this.send({ type: "welcome", ...(id && { id }), session: "s-1", node: "fake", heartbeat_ms, limits, features: ["in_order", "presence", "data_age", "patterns"] });
     this.beat(heartbeat_ms);
   }
 

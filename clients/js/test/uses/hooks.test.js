@@ -129,3 +129,17 @@ test("the error of a fold ends with its topic", async () => {
   await page.locator("b", { hasText: /^1$/ }).waitFor();
   await context.close();
 });
+
+test("a list and a fold follow a pattern over one subscription, across a reconnect", async () => {
+  const { page, said, context } = await open(browser, `${site.url}/hooks.jsx`);
+  await page.waitForFunction(() => client.status.state === "live");
+  await page.evaluate(() => server.settled().then(() => (frames.splice(0), total("orders.>"), go("orders.>"))));
+  await page.waitForFunction(() => frames.includes("subscribe"));
+  await page.evaluate(() => server.settled());
+  assert.equal(await page.evaluate(() => frames.filter((type) => type === "subscribe").length), 1);
+  await page.evaluate(() => (server.publish("orders.1", "a"), server.cut(), server.publish("orders.2", "b")));
+  await page.locator("b", { hasText: /^2$/ }).waitFor();
+  await page.locator("li").nth(1).waitFor();
+  assert.deepEqual([await page.locator("li").allTextContents(), said], [["a", "b"], []]);
+  await context.close();
+});

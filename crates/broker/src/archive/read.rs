@@ -42,8 +42,7 @@ impl Reader<'_> {
         limit: usize,
     ) -> Result<Rows, Fault> {
         let Self(tables, access) = *self;
-        let prefix = pattern.and_then(|pattern| pattern.as_str().split(['*', '>']).next());
-        let prefix = prefix.unwrap_or_default().as_bytes();
+        let prefix = pattern.map_or("", TopicPattern::prefix).as_bytes();
         let next = after.map(|name| [name.as_str().as_bytes(), &[0]].concat());
         let from = next.as_deref().unwrap_or_default().max(prefix);
         let mut rows = Vec::new();

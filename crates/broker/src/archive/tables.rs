@@ -48,6 +48,17 @@ impl Tables {
         bytes_of(&self.rows)
     }
 
+    /// Returns only the tables that have the rows which were changed after an entry.
+    pub(crate) fn rows_after(&self, entry: u64) -> Self {
+        let older = (self.rows).partition_point(|table| *table.listing().entries.end() <= entry);
+        Self {
+            rows: self.rows[older..].to_vec(),
+            messages: Vec::new(),
+            header: Arc::clone(&self.header),
+            ..*self
+        }
+    }
+
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.rows.iter().chain(&self.messages)
     }

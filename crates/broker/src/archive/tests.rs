@@ -5,6 +5,7 @@
 
 mod logs;
 mod node;
+mod patterns;
 mod reads;
 mod stories;
 

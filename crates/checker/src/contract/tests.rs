@@ -7,6 +7,7 @@ use crate::run::Rule;
 
 mod files;
 pub(crate) mod history;
+mod patterns;
 
 use history::{
     History, acked, at, attached, chat, closed, delivered, gap, message, publish, subscribe,

@@ -1,4 +1,4 @@
-//! Arguments of `fanfare sessions`, `disconnect`, `clients` and `top`.
+//! Arguments of `fanfare sessions`, `disconnect`, `trace`, `clients` and `top`.
 
 use std::time::Duration;
 
@@ -41,6 +41,33 @@ pub struct Sessions {
     #[arg(long)]
     pub watch: bool,
     /// Print JSON, one line per session.
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+/// Show what recently happened to a user, on all nodes.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  fanfare trace anna
+  fanfare trace anna --follow
+  fanfare trace anna --json | jq 'select(.kind == \"refused\")'
+
+The events are connected, subscribed, refused, gap and disconnected. Times are in UTC. Nodes keep \
+events in memory (`trace.buffer`), and the command says how far back they reach.
+
+If a node does not respond, it is reported and the exit code is 1. With --follow, the command \
+continues.")]
+pub struct Trace {
+    /// The user: the `sub` claim of their tokens.
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub subject: String,
+    /// Keep printing new events until interrupted.
+    #[arg(long, short)]
+    pub follow: bool,
+    /// Print JSON, one line per event.
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]

@@ -1,5 +1,7 @@
 //! Checks that every command has examples, `--json`, an entry in the docs and help that wraps well.
 
+use std::time::Duration;
+
 use clap::CommandFactory as _;
 
 use super::*;

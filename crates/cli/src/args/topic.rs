@@ -1,5 +1,6 @@
 //! Arguments of `fanfare topic`, `fanfare backup` and `fanfare restore`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args as Group, Subcommand};
@@ -49,7 +50,8 @@ pub enum TopicCommand {
 Example:
   fanfare topic create live.score --class ephemeral --retain-count 100
 
-Publishing creates a topic automatically, so you need this only for topic-specific rules.")]
+Publishing creates a topic automatically, so you need this only for topic-specific rules, or \
+after `fanfare topic policy explicit`.")]
     Create {
         /// Name of the topic.
         topic: String,
@@ -90,6 +92,45 @@ applied to its topics before.")]
         /// Do not ask for confirmation before messages are dropped.
         #[arg(long)]
         yes: bool,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
+    /// Set the rules of patterns from a TOML file.
+    #[command(after_help = "\
+Examples:
+  fanfare topic apply rules.toml --dry-run    # only show the difference
+  fanfare topic apply rules.toml
+
+The file has a table for each pattern, with the rules of `fanfare topic set`:
+  [[rule]]
+  pattern = \"chat.>\"
+  retain_age = \"30d\"
+  retain_count = 5000
+
+Each pattern gets exactly the rules in the file. If the file has a mistake, nothing is changed. If \
+the change would drop messages, the command prints how many and, in a terminal, asks for \
+confirmation.")]
+    Apply {
+        /// The rules file, or `-` for standard input.
+        file: PathBuf,
+        #[command(flatten)]
+        options: ApplyOptions,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
+    /// Show or change whether a topic is created by its first message.
+    #[command(after_help = "\
+Examples:
+  fanfare topic policy
+  fanfare topic policy explicit
+
+With `explicit`, publishing or subscribing to a topic that does not exist fails with \
+`topic_not_found`, so a misspelled name is noticed. Create topics with `fanfare topic create` or \
+PUT /v1/topics. The default is `on_use`.")]
+    Policy {
+        /// The new create policy, for all topics.
+        #[arg(value_parser = ["on_use", "explicit"])]
+        policy: Option<String>,
         #[command(flatten)]
         common: CommonArgs,
     },
@@ -144,6 +185,20 @@ With a pattern, a script must pass --yes. If the command is interrupted, run it 
         #[command(flatten)]
         common: CommonArgs,
     },
+}
+
+/// Flags of `fanfare topic apply`.
+#[derive(Clone, Copy, Debug, Default, Group)]
+pub struct ApplyOptions {
+    /// Show the difference, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Also delete the rules of patterns that are not in the file.
+    #[arg(long)]
+    pub prune: bool,
+    /// Do not ask for confirmation before messages are dropped.
+    #[arg(long)]
+    pub yes: bool,
 }
 
 /// Parses a size in the syntax of a node's configuration file.

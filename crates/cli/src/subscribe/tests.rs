@@ -131,3 +131,20 @@ fn each_topic_can_have_its_own_start_position() {
     set_start_if_unset(&mut progress, log, Since::After(Position::new(1, 1)).into());
     assert_eq!(progress.highest(log), Some(Position::new(9, 5)));
 }
+
+#[test]
+fn a_pattern_is_refused_with_flags_and_topics_that_do_not_suit_it() {
+    for (line, start) in [
+        (&["orders*"][..], "TOPIC `orders*`: in a pattern"),
+        (&["a.1", "a.>"], "TOPIC: `a.>` and `a.1` overlap"),
+        (&["a.*", "*.b"], "TOPIC: `a.*` and `*.b` overlap"),
+        (&["a.>", "--from", "earliest"], "--from"),
+        (&["a.>", "--until-head"], "--until-head"),
+    ] {
+        let text = usage_error(sources::patterns(&args(line)));
+        assert!(text.starts_with(start), "{text}");
+    }
+    let mixed = args(&["a.>", "news", "--from", "7-42"]);
+    assert_eq!(sources::patterns(&mixed).unwrap(), ["a.>".parse().unwrap()]);
+    assert_eq!(options(&mixed).unwrap().0.topics, ["news".parse().unwrap()]);
+}

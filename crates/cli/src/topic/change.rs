@@ -162,7 +162,10 @@ pub fn optional(result: Result<TopicRow, AdminError>) -> Result<Option<TopicRow>
 
 /// Estimates the impact of a change. Returns `None` if it is unknown, because a node runs an older
 /// release or a shard has no leader.
-async fn estimate_impact(admin: &Admin, change: &RuleChange) -> Result<Option<Toll>, AdminError> {
+pub(super) async fn estimate_impact(
+    admin: &Admin,
+    change: &RuleChange,
+) -> Result<Option<Toll>, AdminError> {
     match admin.weigh_rules(change).await {
         Ok(impact) => Ok(Some(impact)),
         Err(error @ AdminError::Unreachable(_)) => Err(error),

@@ -31,6 +31,22 @@ pub fn warn_about_pattern(typed: &PatternRules, pattern: &PatternRules, rules: &
     }
 }
 
+/// Returns all warnings for a pattern of a rules file, with its keys in place of flags.
+pub fn file_warnings(
+    pattern: &PatternRules,
+    rules: &Rules,
+) -> impl Iterator<Item = String> + use<> {
+    let warnings = [
+        warning(&pattern.rules, rules),
+        payload_warning(pattern, pattern, rules),
+        retain_last_warning(pattern, pattern, rules),
+    ];
+    warnings
+        .into_iter()
+        .flatten()
+        .map(|text| text.replace("--retain-", "retain_"))
+}
+
 fn payload_warning(typed: &PatternRules, pattern: &PatternRules, rules: &Rules) -> Option<String> {
     typed.max_payload.or(typed.rules.retain_bytes)?;
     let largest = pattern.max_payload?;

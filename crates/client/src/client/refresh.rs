@@ -1,9 +1,9 @@
 //! Fetches a new token on request. After a logout, this also ends the private subscriptions.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use fanfare_core::code::{Advice, Code};
-use fanfare_core::name::TopicName;
 use fanfare_host::within;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
@@ -11,9 +11,12 @@ use parking_lot::Mutex;
 use super::Client;
 use crate::error::Error;
 use crate::machine::FixedToken;
+use crate::pattern_progress::PatternProgress;
 use crate::server_error::{Ending, ServerError};
-use crate::subscriber::{Event, Stopped, SubscribeOptions};
-use crate::subscription::Access;
+use crate::subscriber::{
+    Event, PatternEvent, PatternSubscriber, Stopped, SubscribeOptions, Subscriber,
+};
+use crate::subscription::{Access, Scope};
 use crate::tokens::{Source, Store};
 
 /// How many subscriptions are checked at once after a logout. Each check needs a connection.
@@ -39,6 +42,31 @@ impl Subscriptions {
 
 /// No node is available to check a subscription.
 struct Offline;
+
+/// The anonymous subscriber that checks a subscription.
+enum Check {
+    Topic(Box<Subscriber>),
+    Pattern(Box<PatternSubscriber>),
+}
+
+impl Check {
+    /// Returns the error and the delay if the attempt has to be repeated.
+    async fn attempt(&mut self) -> Result<Option<(Ending, Duration)>, Stopped> {
+        match self {
+            Self::Topic(subscriber) => {
+                if let Event::Resuming { why, after } = subscriber.next().await? {
+                    return Ok(Some((why, after)));
+                }
+            }
+            Self::Pattern(subscriber) => {
+                if let PatternEvent::Resuming { why, after } = subscriber.next().await? {
+                    return Ok(Some((why, after)));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
 
 impl Client {
     /// Calls the token function now, for example after a login, a logout or a change of
@@ -89,7 +117,7 @@ impl Client {
     /// Ends the subscriptions of earlier users that an anonymous client may not read.
     async fn end_private(&self, login: u64) -> Result<(), Offline> {
         let check = |access: Arc<Access>| async move {
-            if let Some(refusal) = self.anonymous_refusal(&access.topic).await? {
+            if let Some(refusal) = self.anonymous_refusal(&access.scope).await? {
                 access.refused.close(refusal);
             }
             Ok(())
@@ -102,29 +130,35 @@ impl Client {
 
     /// Subscribes without a token, and returns the error if that is not allowed. This needs a
     /// connection of its own, because that of a subscription runs only while it is being read.
-    async fn anonymous_refusal(&self, topic: &TopicName) -> Result<Option<Error>, Offline> {
+    async fn anonymous_refusal(&self, scope: &Scope) -> Result<Option<Error>, Offline> {
         let settings = &self.0.settings;
         let anonymous = Source::Tokens(Arc::new(FixedToken::default()));
         let tokens = Store::new(&settings.machine, anonymous, None);
-        let options = SubscribeOptions::new(vec![topic.clone()]);
-        let mut subscriber = self.subscriber(options, tokens);
+        let connect = |topics| self.subscriber(SubscribeOptions::new(topics), tokens);
+        let mut check = match scope {
+            Scope::Topic(topic) => Check::Topic(Box::new(connect(vec![topic.clone()]))),
+            Scope::Pattern(pattern) => Check::Pattern(Box::new(PatternSubscriber::wrap(
+                connect(Vec::new()),
+                pattern.clone(),
+                PatternProgress::default(),
+            ))),
+        };
         // A cut may mean that only this transport is blocked, and each is tried at two addresses.
         let mut cuts_left = 2 * settings.transports.len();
         loop {
-            match subscriber.next().await {
-                Ok(Event::Resuming {
-                    why: Ending::Cut(_),
-                    ..
-                }) => cuts_left = cuts_left.checked_sub(1).ok_or(Offline)?,
+            match check.attempt().await {
+                Ok(Some((Ending::Cut(_), _))) => {
+                    cuts_left = cuts_left.checked_sub(1).ok_or(Offline)?
+                }
                 // Another address is tried at once.
-                Ok(Event::Resuming { after, .. }) if after.is_zero() => {}
-                Ok(Event::Resuming { .. }) => return Err(Offline),
+                Ok(Some((_, after))) if after.is_zero() => {}
+                Ok(Some(_)) => return Err(Offline),
                 Err(Stopped::Told(error))
                     if error.is(Code::Forbidden) || error.advice() == Advice::Reauthenticate =>
                 {
                     return Ok(Some(Error::Refused(error)));
                 }
-                Ok(_) | Err(_) => return Ok(None),
+                Ok(None) | Err(_) => return Ok(None),
             }
         }
     }

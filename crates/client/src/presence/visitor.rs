@@ -311,6 +311,7 @@ impl PresenceTask {
         let is_repeated = self.last_seen_at.is_some() || self.polls();
         let wanted = SessionRequest {
             topics: Vec::new(),
+            pattern: None,
             cursor: None,
             heartbeat: HEARTBEAT,
             fresh: std::collections::BTreeSet::new(),
@@ -382,6 +383,7 @@ impl PresenceTask {
             | SessionEvent::Welcome { .. }
             | SessionEvent::Refreshed(_)
             | SessionEvent::Refused(_)
+            | SessionEvent::Pattern(_)
             | SessionEvent::Attached(..)
             | SessionEvent::Items(..) => {}
         }

@@ -65,6 +65,7 @@ impl Subscriber {
         {
             return Err(stopped(error.clone()));
         }
+        // A pattern has no topics, so it waits as well once it has been parked.
         let all_parked = self.requested().next().is_none();
         let deadline = self.first_contact_deadline().filter(|_| !self.was_attached);
         tokio::select! { biased;
@@ -112,7 +113,11 @@ impl Subscriber {
         let since = self.options.from;
         let wanted = SessionRequest {
             topics: self.progress.starts(&topics, &self.fresh, since, froms),
-            cursor: self.progress.cursor().map(str::to_owned),
+            pattern: self.pattern.as_ref().map(|target| target.pattern.clone()),
+            cursor: match &self.pattern {
+                Some(target) => target.cursor.clone(),
+                None => self.progress.cursor().map(str::to_owned),
+            },
             heartbeat: self.options.heartbeat,
             fresh: self.fresh.clone(),
             authorization: token.header(),

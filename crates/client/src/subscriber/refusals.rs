@@ -38,6 +38,9 @@ impl Subscriber {
         if !is_denied && error.advice() != Advice::GiveUp {
             return Ok(false);
         }
+        if is_denied && self.park_pattern(ending) {
+            return Ok(true);
+        }
         let Some(topic) = self.refused_topic(error) else {
             if !is_denied {
                 return Ok(false);

@@ -189,6 +189,7 @@ impl State {
         TokenRequest {
             reason: reason.unwrap_or(TokenReason::First),
             topics: self.named.iter().cloned().collect(),
+            patterns: self.topics.patterns(),
         }
     }
 
@@ -419,12 +420,20 @@ impl State {
     }
 
     /// Records that a node refused a topic to this token, for an operation that began when `calls`
-    /// was `since`. Returns whether a newer token may help, and if so requests one.
-    pub(super) fn on_denied(&mut self, token: &Token, topic: &TopicName, since: u64) -> bool {
-        if token.call > since && token.topics.contains(topic) {
+    /// was `since`. Returns whether a newer token may help, and if so requests one. Without a
+    /// topic, any later call could have granted the operation.
+    pub(super) fn on_denied(
+        &mut self,
+        token: &Token,
+        topic: Option<&TopicName>,
+        since: u64,
+    ) -> bool {
+        if token.call > since && topic.is_none_or(|topic| token.topics.contains(topic)) {
             return false;
         }
-        if self.calls > since.max(token.call) && self.named.contains(topic) {
+        if self.calls > since.max(token.call)
+            && topic.is_none_or(|topic| self.named.contains(topic))
+        {
             self.wanted = self.wanted.max(self.calls);
             self.reason.get_or_insert(TokenReason::Refused);
         } else {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use futures_util::future::{BoxFuture, FutureExt as _, select_all};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -67,11 +67,17 @@ pub(crate) fn register<T>(list: &mut Vec<Weak<T>>, entry: &Arc<T>) {
     list.push(Arc::downgrade(entry));
 }
 
-/// Keeps a topic in the calls of the token function until it is dropped.
+/// What an operation needs a token to grant.
+enum Wanted {
+    Topic(TopicName, Need),
+    Pattern(TopicPattern),
+    Admin,
+}
+
+/// Keeps a topic or pattern in the calls of the token function until it is dropped.
 pub(crate) struct Interest {
     store: Arc<Store>,
-    topic: TopicName,
-    need: Need,
+    wanted: Wanted,
     /// How many calls had begun before.
     since: u64,
 }
@@ -81,10 +87,13 @@ impl Interest {
     /// and if so requests one.
     pub(crate) fn on_denied(&self, token: &Token) -> bool {
         let denied = |state: &mut State| {
-            if let Need::Request = self.need {
-                state.topics.on_refused(&self.topic);
+            let Wanted::Topic(topic, need) = &self.wanted else {
+                return state.on_denied(token, None, self.since);
+            };
+            if let Need::Request = need {
+                state.topics.on_refused(topic);
             }
-            state.on_denied(token, &self.topic, self.since)
+            state.on_denied(token, Some(topic), self.since)
         };
         !self.store.is_fixed && self.store.update(denied)
     }
@@ -94,7 +103,11 @@ impl Drop for Interest {
     fn drop(&mut self) {
         if !self.store.is_fixed {
             let mut state = self.store.state.lock();
-            state.topics.remove(&self.topic, self.need);
+            match &self.wanted {
+                Wanted::Topic(topic, need) => state.topics.remove(topic, *need),
+                Wanted::Pattern(pattern) => state.topics.remove_pattern(pattern),
+                Wanted::Admin => {}
+            }
         }
     }
 }
@@ -196,14 +209,29 @@ impl Store {
     /// grant.
     pub(crate) fn interest(self: &Arc<Self>, topic: &TopicName, need: Need) -> Interest {
         let topic = topic.joined().unwrap_or_else(|| topic.clone());
+        self.want(Wanted::Topic(topic, need))
+    }
+
+    pub(crate) fn pattern_interest(self: &Arc<Self>, pattern: &TopicPattern) -> Interest {
+        self.want(Wanted::Pattern(pattern.clone()))
+    }
+
+    pub(crate) fn admin_interest(self: &Arc<Self>) -> Interest {
+        self.want(Wanted::Admin)
+    }
+
+    fn want(self: &Arc<Self>, wanted: Wanted) -> Interest {
         let mut state = self.state.lock();
         if !self.is_fixed {
-            state.topics.add(&topic, need);
+            match &wanted {
+                Wanted::Topic(topic, need) => state.topics.add(topic, *need),
+                Wanted::Pattern(pattern) => state.topics.add_pattern(pattern),
+                Wanted::Admin => {}
+            }
         }
         Interest {
             store: self.clone(),
-            topic,
-            need,
+            wanted,
             since: state.calls,
         }
     }

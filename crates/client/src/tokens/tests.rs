@@ -217,11 +217,11 @@ fn a_refused_topic_is_final_only_for_a_token_that_was_fetched_for_it() {
     for topic in [&first, &second] {
         story.state.topics.add(topic, Need::Lasting);
     }
-    assert!(story.state.on_denied(&old, &first, 1));
+    assert!(story.state.on_denied(&old, Some(&first), 1));
     story.fetch(&jwt(&json!({"iat": 1_000, "exp": 1_100})));
-    assert!(story.state.on_denied(&old, &second, 1));
+    assert!(story.state.on_denied(&old, Some(&second), 1));
     assert_eq!(story.state.call_at(), None, "one call named both");
-    assert!(!story.state.on_denied(&story.token(), &second, 1));
+    assert!(!story.state.on_denied(&story.token(), Some(&second), 1));
     story.pass(80 * S);
     assert!(story.state.needs_call(), "the renewal is not forgotten");
 }

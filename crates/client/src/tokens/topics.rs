@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 
 /// A call names at most this many topics of single requests, since a token has room for few more.
 const MAX_REQUESTED: usize = 100;
@@ -23,6 +23,8 @@ pub(super) struct Topics {
     requested: BTreeMap<TopicName, usize>,
     /// The topics of refused requests, newest first. Later tokens should still grant them.
     refused: VecDeque<TopicName>,
+    /// The pattern of each wildcard subscription.
+    patterns: Vec<TopicPattern>,
 }
 
 impl Topics {
@@ -43,6 +45,22 @@ impl Topics {
             Some(count) if *count > 1 => *count -= 1,
             Some(_) | None => drop(counts.remove(topic)),
         }
+    }
+
+    pub(super) fn add_pattern(&mut self, pattern: &TopicPattern) {
+        self.patterns.push(pattern.clone());
+    }
+
+    pub(super) fn remove_pattern(&mut self, pattern: &TopicPattern) {
+        if let Some(at) = self.patterns.iter().position(|other| other == pattern) {
+            self.patterns.swap_remove(at);
+        }
+    }
+
+    /// Returns the patterns for the next call.
+    pub(super) fn patterns(&self) -> Vec<TopicPattern> {
+        let distinct: BTreeSet<_> = self.patterns.iter().collect();
+        distinct.into_iter().cloned().collect()
     }
 
     pub(super) fn on_refused(&mut self, topic: &TopicName) {

@@ -3,17 +3,21 @@
 use fanfare_core::gap::GapReason;
 use fanfare_core::presence::Join;
 use fanfare_protocol::json::{Reason, Received, ReceivedGap, ReceivedMessage};
+use fanfare_protocol::pattern::{PatternGap, PatternItem};
 use fanfare_protocol::spelling::{AnswerKind, Named};
 use fanfare_rpc::client::{Events, PublicClient};
 use fanfare_rpc::public::{Start, SubscribeRequest};
-use fanfare_rpc::received::{GrpcAnswer, GrpcEvent, GrpcItem, GrpcReason};
+use fanfare_rpc::received::{
+    GrpcAnswer, GrpcEvent, GrpcItem, GrpcPatternEvent, GrpcPatternItem, GrpcReason,
+};
 
-use super::{Attached, SessionEvent, SessionRequest};
+use super::{Attached, SessionEvent, SessionRequest, pattern};
 use crate::machine::authorize;
 use crate::server_error::Ending;
 
 pub(crate) struct Grpc {
     events: Events,
+    has_pattern: bool,
     /// The node accepted a join with the call, and that has not been reported yet.
     joined: bool,
 }
@@ -37,6 +41,7 @@ pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result
     });
     let request = SubscribeRequest {
         topics: wanted.topics.into_iter().map(start).collect(),
+        patterns: wanted.pattern.iter().cloned().collect(),
         cursor: None,
         heartbeat: Some(wanted.heartbeat),
         cursors: true,
@@ -44,7 +49,11 @@ pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result
         client: None,
     };
     let events = client.subscribe(request, wanted.cursor).await?;
-    Ok(Grpc { events, joined })
+    Ok(Grpc {
+        events,
+        has_pattern: wanted.pattern.is_some(),
+        joined,
+    })
 }
 
 impl Grpc {
@@ -52,8 +61,27 @@ impl Grpc {
         if std::mem::take(&mut self.joined) {
             return Ok(SessionEvent::Joined);
         }
-        let Some(event) = self.events.next().await? else {
-            return Err(Ending::Cut("the stream ended".to_owned()));
+        let event = match self.has_pattern {
+            true => self.events.next_of_pattern().await?,
+            false => self.events.next().await?.map(GrpcPatternEvent::Session),
+        };
+        let event = match event {
+            Some(GrpcPatternEvent::Session(event)) => event,
+            Some(GrpcPatternEvent::Subscribed {
+                recovered,
+                leaves_out,
+                cursor,
+            }) => {
+                return pattern::attached(recovered, leaves_out, cursor);
+            }
+            Some(GrpcPatternEvent::Items { items, cursor }) => {
+                return Ok(pattern::batch(
+                    items.into_iter().map(pattern_item),
+                    cursor,
+                    false,
+                ));
+            }
+            None => return Err(Ending::Cut("the stream ended".to_owned())),
         };
         Ok(match event {
             GrpcEvent::Subscribed(subscribed) => {
@@ -84,16 +112,30 @@ pub(crate) fn received(item: GrpcItem) -> Received {
         GrpcItem::Message(topic, message) => Received::Message(ReceivedMessage { topic, message }),
         GrpcItem::Gap(gap) => Received::Gap(ReceivedGap {
             topic: gap.topic,
-            reason: match gap.reason {
-                GrpcReason::Known(GapReason::Trimmed(by)) => Reason::Trimmed(Some(by)),
-                GrpcReason::Known(known) => known.into(),
-                GrpcReason::TrimmedByOther => Reason::Trimmed(None),
-                GrpcReason::Other(number) => Reason::Other(format!("reason_{number}")),
-            },
+            reason: reason(gap.reason),
             from: gap.from,
             to: gap.to,
             missed: gap.missed,
         }),
         GrpcItem::Other => Received::Other("other".to_owned()),
+    }
+}
+
+fn pattern_item(item: GrpcPatternItem) -> PatternItem {
+    match item {
+        GrpcPatternItem::Topic(item) => PatternItem::Topic(received(item)),
+        GrpcPatternItem::Gap(pattern, why) => PatternItem::Gap(PatternGap {
+            pattern,
+            reason: reason(why),
+        }),
+    }
+}
+
+fn reason(reason: GrpcReason) -> Reason {
+    match reason {
+        GrpcReason::Known(GapReason::Trimmed(by)) => Reason::Trimmed(Some(by)),
+        GrpcReason::Known(known) => known.into(),
+        GrpcReason::TrimmedByOther => Reason::Trimmed(None),
+        GrpcReason::Other(number) => Reason::Other(format!("reason_{number}")),
     }
 }

@@ -4,13 +4,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use bytes::Bytes;
+use fanfare_protocol::pattern::PatternPollBody;
 use fanfare_protocol::poll::PollBody;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::url::{self, Route};
-use super::{Attached, SessionEvent, SessionRequest, malformed};
+use super::{Attached, SessionEvent, SessionRequest, malformed, pattern};
 use crate::endpoint::Address;
 use crate::http::Http;
 use crate::machine::{Machine, StoredFuture};
@@ -22,7 +24,7 @@ const LONG_POLL_WAIT: Duration = Duration::from_secs(25);
 const GRACE: Duration = Duration::from_secs(10);
 
 /// The connection to reuse, and the result of its request.
-type PollResult = (Http, Result<PollBody, Ending>);
+type PollResult = (Http, Result<Bytes, Ending>);
 
 pub(crate) struct Poll {
     machine: Machine,
@@ -77,6 +79,14 @@ impl Poll {
         }
         self.machine.clock.sleep_until(self.due).await;
         let body = self.next_response().await?;
+        match self.wanted.pattern {
+            Some(_) => self.on_pattern(PatternPollBody::read(&body).map_err(malformed)?)?,
+            None => self.on_topics(PollBody::read(&body).map_err(malformed)?),
+        }
+        Ok(self.events.pop_front().unwrap_or(SessionEvent::Alive))
+    }
+
+    fn on_topics(&mut self, body: PollBody) {
         if !std::mem::replace(&mut self.begun, true) {
             let joined = self.wanted.join.as_ref().map(|_| SessionEvent::Joined);
             self.events.extend(joined);
@@ -91,17 +101,36 @@ impl Poll {
                     .push_back(SessionEvent::Attached(attached, None));
             }
         }
-        if !body.more {
-            self.due = self.machine.clock.now().saturating_add(self.every);
-        }
-        self.wanted.cursor = Some(body.cursor.clone());
+        self.advance(&body.cursor, body.more);
         self.events
             .push_back(SessionEvent::Items(body.items, Some(body.cursor)));
-        Ok(self.events.pop_front().unwrap_or(SessionEvent::Alive))
+    }
+
+    fn on_pattern(&mut self, mut body: PatternPollBody) -> Result<(), Ending> {
+        if !std::mem::replace(&mut self.begun, true) {
+            let mut row = body
+                .patterns
+                .pop()
+                .ok_or_else(|| malformed("the poll lacks the pattern"))?;
+            row.cursor = Some(body.cursor.clone());
+            self.events.push_back(pattern::subscribed(row)?);
+        }
+        self.advance(&body.cursor, body.more);
+        self.events
+            .push_back(pattern::batch(body.items, Some(body.cursor), !body.more));
+        Ok(())
+    }
+
+    /// Prepares the next poll.
+    fn advance(&mut self, cursor: &str, more: bool) {
+        if !more {
+            self.due = self.machine.clock.now().saturating_add(self.every);
+        }
+        self.wanted.cursor = Some(cursor.to_owned());
     }
 
     /// Returns the response to the next request. Cancel safe.
-    async fn next_response(&mut self) -> Result<PollBody, Ending> {
+    async fn next_response(&mut self) -> Result<Bytes, Ending> {
         if let Some(http) = self.http.take() {
             self.in_flight = Some(Mutex::new(self.request(http)));
         }
@@ -126,7 +155,7 @@ impl Poll {
         async move {
             let response = async {
                 let request = url::get(Route::Poll { wait }, &wanted)?;
-                PollBody::read(&http.fetch(request).await?).map_err(malformed)
+                http.fetch(request).await
             };
             let response = response.await;
             (http, response)

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::ndjson::Lines;
+use fanfare_protocol::pattern::PatternFrame;
 use fanfare_protocol::sse::{Parser, SseItem};
 use hyper::body::Incoming;
 
 use super::url::{self, Route};
-use super::{SessionEvent, SessionRequest, malformed, session_event};
+use super::{SessionEvent, SessionRequest, malformed, pattern, session_event};
 use crate::endpoint::Address;
 use crate::http::{Http, next_chunk};
 use crate::machine::Machine;
@@ -26,6 +27,7 @@ enum Framer {
 pub(crate) struct Body {
     body: Incoming,
     framer: Framer,
+    has_pattern: bool,
     events: VecDeque<Result<SessionEvent, Ending>>,
     /// Set for an event stream that joins a topic, until its first event is complete.
     first: Option<FirstEvent>,
@@ -66,6 +68,7 @@ pub(super) async fn open(
     Ok(Body {
         body,
         framer,
+        has_pattern: session.pattern.is_some(),
         events: joined.into_iter().collect(),
         first: (joins && !tail).then(FirstEvent::default),
     })
@@ -78,16 +81,15 @@ impl Body {
                 return events;
             }
             let chunk = next_chunk(&mut self.body).await?;
-            let events = &mut self.events;
+            let (events, has_pattern) = (&mut self.events, self.has_pattern);
             let parse_result = match &mut self.framer {
                 Framer::Lines(lines) => lines.push(&chunk, |line| {
-                    let frame = ServerFrame::read(line).map_err(malformed);
-                    events.push_back(frame.and_then(session_event));
+                    events.push_back(line_event(line, has_pattern));
                 }),
                 Framer::Events(parser) => {
                     let mut items = Vec::new();
                     let parse_result = parser.push(&chunk, &mut items);
-                    events.extend(items.into_iter().map(sse_event));
+                    events.extend(items.into_iter().map(|item| sse_event(item, has_pattern)));
                     parse_result
                 }
             };
@@ -100,8 +102,18 @@ impl Body {
     }
 }
 
-fn sse_event(item: SseItem) -> Result<SessionEvent, Ending> {
+fn line_event(line: &[u8], has_pattern: bool) -> Result<SessionEvent, Ending> {
+    match has_pattern {
+        true => pattern::event(PatternFrame::read(line).map_err(malformed)?),
+        false => session_event(ServerFrame::read(line).map_err(malformed)?),
+    }
+}
+
+fn sse_event(item: SseItem, has_pattern: bool) -> Result<SessionEvent, Ending> {
     match item {
+        SseItem::Event(event) if has_pattern => {
+            pattern::event(PatternFrame::from_event(event).map_err(malformed)?)
+        }
         SseItem::Event(event) => session_event(event.into_frame().map_err(malformed)?),
         // The node's advice determines when to reconnect, so `retry` is ignored.
         SseItem::Comment | SseItem::Retry(_) => Ok(SessionEvent::Alive),

@@ -16,6 +16,9 @@ use crate::server_error::Ending;
 /// fail, and for trying other nodes.
 const STAY_SECS: &str = "20";
 
+/// The number of items in a poll of a pattern, which also limits the size of a saved progress.
+const PATTERN_LIMIT: &str = "250";
+
 /// A route, with its own parameters.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Route {
@@ -41,6 +44,12 @@ fn path(route: Route, wanted: &SessionRequest) -> String {
     };
     for (topic, _) in &wanted.topics {
         put("topic", topic.as_str());
+    }
+    if let Some(pattern) = &wanted.pattern {
+        put("pattern", pattern.as_str());
+        if let Route::Poll { .. } = route {
+            put("limit", PATTERN_LIMIT);
+        }
     }
     if let Some(join) = &wanted.join {
         put("join", join.topic.as_str());
@@ -105,6 +114,7 @@ mod tests {
                 ("a+b".parse().unwrap(), first.into()),
                 ("c".parse().unwrap(), second.into()),
             ],
+            pattern: None,
             cursor: None,
             heartbeat: Duration::from_secs(15),
             fresh: std::collections::BTreeSet::new(),

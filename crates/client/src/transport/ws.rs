@@ -11,6 +11,7 @@ use fanfare_host::{Stream, within};
 use fanfare_protocol::header::SUBPROTOCOL;
 use fanfare_protocol::json::client_frame::{ClientFrame, Hello, Subscribe};
 use fanfare_protocol::json::server_frame::{IN_ORDER, PRESENCE, ServerFrame, Welcome};
+use fanfare_protocol::pattern::PatternFrame;
 use futures_util::{SinkExt as _, StreamExt as _};
 use http::{Request, StatusCode, header};
 use http_body_util::Full;
@@ -19,9 +20,9 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::client::generate_key;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
-use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 
-use super::{SessionEvent, SessionRequest, malformed, session_event};
+use super::{SessionEvent, SessionRequest, malformed, pattern, session_event};
 use crate::credential::refreshed;
 use crate::endpoint::Address;
 use crate::http::{AGENT, CONNECT_TIMEOUT, Http, authorized};
@@ -41,6 +42,7 @@ pub(crate) struct Ws {
     socket: WebSocketStream<Stream>,
     /// The topics, in the order of their `subscribe` frames.
     topics: Vec<TopicName>,
+    has_pattern: bool,
     /// Frames that are sent when the socket is next read, and whether the socket has to be flushed.
     unsent: VecDeque<Message>,
     unflushed: bool,
@@ -56,7 +58,8 @@ pub(super) async fn open(
     wanted: SessionRequest,
 ) -> Result<Ws, Ending> {
     let mut socket = handshake(machine, address, wanted.authorization.as_deref()).await?;
-    let needs_presence = wanted.topics.iter().all(|(topic, _)| topic.is_members());
+    let has_pattern = wanted.pattern.is_some();
+    let needs_presence = !has_pattern && wanted.topics.iter().all(|(topic, _)| topic.is_members());
     let topics = wanted
         .topics
         .iter()
@@ -70,6 +73,7 @@ pub(super) async fn open(
     Ok(Ws {
         socket,
         topics,
+        has_pattern,
         unsent: VecDeque::new(),
         unflushed: false,
         needs_presence,
@@ -168,7 +172,13 @@ fn hello(cursor: Option<String>, heartbeat: Duration) -> ClientFrame<String> {
     })
 }
 
-fn first_frames(wanted: SessionRequest) -> impl Iterator<Item = ClientFrame<String>> {
+fn first_frames(mut wanted: SessionRequest) -> impl Iterator<Item = ClientFrame<String>> {
+    // A pattern's cursor is not in `hello`, where an older node would refuse it as `bad_cursor`.
+    let pattern = wanted.pattern.map(|pattern| ClientFrame::SubscribePattern {
+        id: FIRST_SUBSCRIBE,
+        pattern,
+        cursor: wanted.cursor.take(),
+    });
     let hello = hello(wanted.cursor, wanted.heartbeat);
     let subscribes = (FIRST_SUBSCRIBE..)
         .zip(wanted.topics)
@@ -184,7 +194,10 @@ fn first_frames(wanted: SessionRequest) -> impl Iterator<Item = ClientFrame<Stri
     let join = wanted
         .join
         .map(|join| ClientFrame::Join { id: JOIN_ID, join });
-    std::iter::once(hello).chain(join).chain(subscribes)
+    std::iter::once(hello)
+        .chain(join)
+        .chain(subscribes)
+        .chain(pattern)
 }
 
 impl Ws {
@@ -240,8 +253,16 @@ impl Ws {
 
     async fn receive(&mut self) -> Result<SessionEvent, Ending> {
         self.flush_unsent().await.map_err(broken)?;
-        let Some(mut frame) = read_frame(&mut self.socket).await? else {
+        let Some(text) = read_text(&mut self.socket).await? else {
             return Ok(SessionEvent::Alive);
+        };
+        let frame = match self.has_pattern {
+            true => PatternFrame::read(text.as_bytes()),
+            false => ServerFrame::read(text.as_bytes()).map(PatternFrame::Other),
+        };
+        let frame = frame.map_err(malformed)?;
+        let PatternFrame::Other(mut frame) = frame else {
+            return pattern::event(frame);
         };
         if let Some(response) = refreshed(&frame) {
             return Ok(SessionEvent::Refreshed(response));
@@ -269,13 +290,20 @@ impl Ws {
 pub(crate) async fn read_frame(
     socket: &mut (impl futures_util::Stream<Item = Result<Message, Error>> + Unpin),
 ) -> Result<Option<ServerFrame>, Ending> {
+    let read = |text: Utf8Bytes| ServerFrame::read(text.as_bytes()).map_err(malformed);
+    read_text(socket).await?.map(read).transpose()
+}
+
+async fn read_text(
+    socket: &mut (impl futures_util::Stream<Item = Result<Message, Error>> + Unpin),
+) -> Result<Option<Utf8Bytes>, Ending> {
     let message = match socket.next().await {
         Some(Ok(message)) => message,
         Some(Err(error)) => return Err(broken(error)),
         None => return Err(Ending::Cut("the connection was cut".to_owned())),
     };
     match message {
-        Message::Text(text) => Ok(Some(ServerFrame::read(text.as_bytes()).map_err(malformed)?)),
+        Message::Text(text) => Ok(Some(text)),
         Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => Ok(None),
         Message::Binary(_) => Err(malformed("a binary frame")),
         Message::Close(Some(frame)) => {

@@ -1,4 +1,4 @@
-//! Formats rules and rule errors for users and logs, with the names and units of the CLI flags.
+//! Rules, their durations and their errors as text, with the names and units of the CLI flags.
 
 use std::fmt;
 use std::time::Duration;
@@ -88,7 +88,7 @@ pub fn size(bytes: u64) -> String {
 }
 
 /// Formats a duration in the largest unit that divides it evenly, as the CLI flags accept it.
-fn age(time: Duration) -> String {
+pub fn age(time: Duration) -> String {
     let ms = time.as_millis();
     let units = [
         ("d", 86_400_000),
@@ -103,6 +103,45 @@ fn age(time: Duration) -> String {
         Some((name, unit)) => format!("{}{name}", ms / unit),
         None => format!("{ms}ms"),
     }
+}
+
+/// Parses a retention period. This is stricter than [`parse_duration`], because a mistake drops messages.
+pub fn parse_age(raw: &str) -> Result<Duration, String> {
+    // In a node's configuration file, `M` means months.
+    if raw.trim_end().ends_with('M') {
+        let why = "is it minutes or months? Write `m` for minutes, and days for months, as in 30d";
+        return Err(format!("`{raw}`: {why}"));
+    }
+    parse_duration(raw)
+}
+
+/// Parses a number with a unit, such as `500ms`, `90s`, `15m`, `24h`, `7d` or `1 day`.
+pub fn parse_duration(raw: &str) -> Result<Duration, String> {
+    let text = raw.trim();
+    let split = text
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(text.len());
+    let (number, unit) = text.split_at(split);
+    let number: u64 = number
+        .parse()
+        .map_err(|_| format!("`{raw}` is not a time, such as 90s, 24h or 30d"))?;
+    let unit_ms = match &*unit.trim().to_lowercase() {
+        "ms" => 1,
+        "s" | "sec" | "second" | "seconds" => 1_000,
+        "m" | "min" | "minute" | "minutes" => 60_000,
+        "h" | "hour" | "hours" => 3_600_000,
+        "d" | "day" | "days" => 86_400_000,
+        "w" | "week" | "weeks" => 604_800_000,
+        _ => {
+            return Err(format!(
+                "`{raw}` needs a unit: ms, s, m, h, d or w, as in 30d"
+            ));
+        }
+    };
+    let ms = number
+        .checked_mul(unit_ms)
+        .ok_or(format!("`{raw}` is too long"))?;
+    Ok(Duration::from_millis(ms))
 }
 
 #[cfg(test)]

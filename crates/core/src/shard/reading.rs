@@ -15,7 +15,7 @@ use crate::id::Term;
 use crate::message::Message;
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
-use crate::topic::{Body, Filed, Topic};
+use crate::topic::{Filed, Topic};
 
 /// A paged topic with its current cuts.
 #[derive(Clone, Debug)]
@@ -47,17 +47,15 @@ impl Shard {
         let extent = self.row.current_extent(name, topic)?;
         let mut info = self.info(name, topic);
         let mut topic = topic.clone();
-        topic.paged.as_mut()?.extent.cuts = extent.cuts;
-        topic.drop_trimmed();
+        let filed = topic.apply_cuts(extent.cuts)?;
         let head = info.head.offset;
         info.bytes = extent.max_bytes(head);
         info.start.offset = match extent.retains(head, &extent.newest) {
             true => extent.cuts.offset.next(),
             false => head.next(),
         };
-        let before_buffer = topic.paged.as_ref()?.before_buffer;
         Some(Reading {
-            filed: (topic.history.start().offset.before(), before_buffer),
+            filed,
             retention: self.row.retention(name, Limits::from(&info.rules)),
             repaired: self.row.repaired,
             waiting_from: self.row.forgotten.max(self.ended(name)),
@@ -223,15 +221,7 @@ impl Reading {
     }
 
     fn message(&self, record: Filed) -> Result<Arc<Message>, GapReason> {
-        match record.body {
-            Body::Content(content) => Ok(Arc::new(Message {
-                position: self.at(record.offset),
-                wall_ms: record.stamp.wall_ms,
-                content,
-            })),
-            Body::Deleted => Err(GapReason::Deleted),
-            Body::Lost => Err(GapReason::DataLoss),
-        }
+        record.into_message(self.info.head.epoch)
     }
 
     /// Describes the topic, with its exact start and size. Deleted messages count until they are
@@ -277,13 +267,8 @@ impl Reading {
         if stricter.extent.cuts == self.extent.cuts {
             return Ok(0);
         }
-        if let Some(paged) = &mut stricter.topic.paged {
-            paged.extent.cuts = stricter.extent.cuts;
-        }
-        stricter.topic.drop_trimmed();
-        if let Some(paged) = &stricter.topic.paged {
-            let before = stricter.topic.history.start().offset.before();
-            stricter.filed = (before, paged.before_buffer);
+        if let Some(filed) = stricter.topic.apply_cuts(stricter.extent.cuts) {
+            stricter.filed = filed;
         }
         let (new, _) = stricter.begin(files, Offset(1))?;
         Ok(new.0.saturating_sub(self.begin(files, Offset(1))?.0.0))

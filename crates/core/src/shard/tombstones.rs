@@ -14,6 +14,8 @@ use crate::ring::Ring;
 pub(super) struct Tombstones {
     order: Ring<Tombstone, 256>,
     latest: BTreeMap<TopicName, Epoch>,
+    /// No tombstone has a higher `newest_index`.
+    newest_index: u64,
 }
 
 impl Tombstones {
@@ -24,6 +26,7 @@ impl Tombstones {
 
     pub(super) fn push(&mut self, stone: Tombstone) {
         self.latest.insert(stone.topic.clone(), stone.counter);
+        self.newest_index = self.newest_index.max(stone.newest_index);
         self.order.push(stone);
     }
 
@@ -53,6 +56,13 @@ impl Tombstones {
     pub(super) fn next_expiry(&self) -> Option<u64> {
         let oldest = self.order.first()?;
         Some(oldest.time_ms.saturating_add(Self::KEPT_MS))
+    }
+
+    /// Iterates over the topics that had messages after a log entry. Recent entries need no scan.
+    pub(super) fn after(&self, index: u64) -> impl Iterator<Item = &Tombstone> {
+        let all = (self.newest_index > index).then(|| self.order.iter());
+        let all = all.into_iter().flatten();
+        all.filter(move |stone| stone.newest_index > index)
     }
 
     pub(super) fn freeze(&self) -> Ring<Tombstone, 256> {

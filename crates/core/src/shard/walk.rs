@@ -63,6 +63,8 @@ pub(super) struct Walk<'a, F> {
     files: &'a F,
     name: &'a TopicName,
     extent: &'a Extent,
+    /// Messages of earlier entries are not wanted.
+    min_entry: u64,
     /// The runs in files, newest first.
     runs: Vec<Run>,
     /// The message before the first retained one that is wanted.
@@ -75,14 +77,34 @@ impl<'a, F: Files> Walk<'a, F> {
     /// Walks from the newest message that is not in memory down to `wanted`, or to the start.
     pub(super) fn new(
         files: &'a F,
-        (name, extent): (&'a TopicName, &'a Extent),
+        topic: (&'a TopicName, &'a Extent),
         newest: (Offset, Stamp),
         wanted: Offset,
+    ) -> Result<Self, F::Error> {
+        Self::down_to(files, topic, newest, (wanted, 0))
+    }
+
+    /// Like [`Self::new`], for the messages of the entries after `entry`.
+    pub(super) fn after_entry(
+        files: &'a F,
+        topic: (&'a TopicName, &'a Extent),
+        newest: (Offset, Stamp),
+        entry: u64,
+    ) -> Result<Self, F::Error> {
+        Self::down_to(files, topic, newest, (Offset(1), entry + 1))
+    }
+
+    fn down_to(
+        files: &'a F,
+        (name, extent): (&'a TopicName, &'a Extent),
+        newest: (Offset, Stamp),
+        (wanted, min_entry): (Offset, u64),
     ) -> Result<Self, F::Error> {
         let mut walk = Self {
             files,
             name,
             extent,
+            min_entry,
             runs: Vec::new(),
             before: newest,
             first: None,
@@ -90,7 +112,7 @@ impl<'a, F: Files> Walk<'a, F> {
         let lowest = wanted.max(extent.cuts.offset.next());
         while let (last, stamp) = walk.before
             && last >= lowest
-            && extent.retains(last, &stamp)
+            && walk.includes(last, &stamp)
         {
             let first = match walk.first_retained(stamp.entry, lowest, last)? {
                 Some(first) => first,
@@ -109,6 +131,10 @@ impl<'a, F: Files> Walk<'a, F> {
         Ok(walk)
     }
 
+    fn includes(&self, offset: Offset, stamp: &Stamp) -> bool {
+        stamp.entry >= self.min_entry && self.extent.retains(offset, stamp)
+    }
+
     /// Returns a file's first retained record in `lowest..=last`. The one at `last` is retained.
     fn first_retained(
         &self,
@@ -121,7 +147,7 @@ impl<'a, F: Files> Walk<'a, F> {
             let found = self.files.records(stream, entry, from).next().transpose()?;
             Ok(found.filter(|record| record.offset <= last))
         };
-        let retains = |record: &Filed| self.extent.retains(record.offset, &record.stamp);
+        let retains = |record: &Filed| self.includes(record.offset, &record.stamp);
         let mut trimmed = match at_least(lowest)? {
             Some(first) if !retains(&first) => first.offset,
             first => return Ok(first),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::Topic;
 use crate::dedup::Window;
-use crate::extent::{Extent, Retention, Stamp};
-use crate::gap::TrimmedBy;
+use crate::extent::{Cuts, Extent, Retention, Stamp};
+use crate::gap::{GapReason, TrimmedBy};
 use crate::history::{History, Record, chain_step};
 use crate::message::{Content, Message};
 use crate::position::{Epoch, Offset, Position};
@@ -58,6 +58,22 @@ pub enum Body {
     Deleted,
     /// No replica could read it, and an operator has accepted that.
     Lost,
+}
+
+impl Filed {
+    /// Returns the message of a topic that now has this epoch, or why it cannot be delivered.
+    pub(crate) fn into_message(self, epoch: Epoch) -> Result<Arc<Message>, GapReason> {
+        let offset = self.offset;
+        match self.body {
+            Body::Content(content) => Ok(Arc::new(Message {
+                position: Position { epoch, offset },
+                wall_ms: self.stamp.wall_ms,
+                content,
+            })),
+            Body::Deleted => Err(GapReason::Deleted),
+            Body::Lost => Err(GapReason::DataLoss),
+        }
+    }
 }
 
 impl Row {
@@ -182,6 +198,14 @@ impl Topic {
             extent.raise(head.next(), retention);
         }
         message
+    }
+
+    /// Trims a reader's copy of a paged topic, and returns the newest message that is not in memory.
+    pub(crate) fn apply_cuts(&mut self, cuts: Cuts) -> Option<(Offset, Stamp)> {
+        self.paged.as_mut()?.extent.cuts = cuts;
+        self.drop_trimmed();
+        let stamp = self.paged.as_ref()?.before_buffer;
+        Some((self.history.start().offset.before(), stamp))
     }
 
     /// Drops the trimmed messages from memory, so that they are never written.

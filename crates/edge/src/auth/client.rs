@@ -10,10 +10,10 @@ const MAX_AGENT_BYTES: usize = 128;
 /// The sender of a request or the owner of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Client {
-    pub(crate) address: Option<IpAddr>,
+    pub address: Option<IpAddr>,
     /// True if many clients may share the address, so that limits per address do not apply.
     shared: bool,
-    pub(crate) agent: Option<Arc<str>>,
+    pub agent: Option<Arc<str>>,
     /// The name that the application gave its session.
     pub(crate) name: Option<Arc<str>>,
 }

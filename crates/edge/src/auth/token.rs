@@ -8,6 +8,7 @@ mod keys;
 mod tests;
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
@@ -24,6 +25,9 @@ pub use keys::{BadKey, Keys};
 const MAX_TOKEN_BYTES: usize = 16 << 10;
 /// The retry delay while the keys of a token's issuer have not been fetched.
 const RETRY_MS: u64 = 2_000;
+/// The error text for a token whose signature is not valid.
+pub(crate) const UNSIGNED: &str =
+    "this cluster does not accept the credential: `fanfare token inspect` says why";
 
 /// Fetches the current keys of a token issuer.
 pub trait Issuer: fmt::Debug + Send + Sync + 'static {
@@ -70,10 +74,9 @@ impl BadToken {
 impl From<BadToken> for Refusal {
     fn from(bad: BadToken) -> Self {
         match bad {
-            BadToken::Unsigned(_) | BadToken::UnknownKey { .. } => Self::new(
-                Code::Unauthenticated,
-                "this cluster does not accept the credential: `fanfare token inspect` says why",
-            ),
+            BadToken::Unsigned(_) | BadToken::UnknownKey { .. } => {
+                Self::new(Code::Unauthenticated, UNSIGNED)
+            }
             BadToken::Claims(_) | BadToken::TooLarge(_) => Self::new(
                 Code::Unauthenticated,
                 format!("the token is not valid: {bad}"),
@@ -110,6 +113,18 @@ pub fn read(
     rules: &TokenRules,
     wall_ms: u64,
 ) -> Result<Rights, BadToken> {
+    let (claims, by) = verify_signature(token, keys)?;
+    claims::read(claims, by, rules, wall_ms)
+}
+
+/// Returns the subject of a token that a trusted issuer has signed, whatever its other claims are.
+pub(super) fn signed_subject(token: &str, keys: &Keys, rules: &TokenRules) -> Option<Arc<str>> {
+    let (claims, by) = verify_signature(token, keys).ok()?;
+    claims::read_subject(claims, by, rules)
+}
+
+/// Returns the encoded claims of a token, and the key that has signed them.
+fn verify_signature<'a>(token: &'a str, keys: &Keys) -> Result<(&'a str, keys::Signer), BadToken> {
     check_size(token)?;
     let parts = token.rsplit_once('.');
     let parts = parts.and_then(|(text, mark)| Some((text, text.split_once('.')?, mark)));
@@ -117,6 +132,5 @@ pub fn read(
         let why = "it is not a JSON Web Token: those have three parts with dots between them";
         return Err(BadToken::unsigned(why));
     };
-    let by = keys.signer(head, text, signature)?;
-    claims::read(claims, by, rules, wall_ms)
+    Ok((claims, keys.signer(head, text, signature)?))
 }

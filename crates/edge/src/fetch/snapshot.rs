@@ -13,6 +13,7 @@ use super::{FetchRequest, FetchResult};
 use crate::auth::Principal;
 use crate::metrics::Metrics;
 use crate::state::EdgeState;
+use crate::trace::Tracer;
 
 /// The state of a fetch's topics. While it is current, the same request has the same result.
 pub struct PollSnapshot {
@@ -20,6 +21,8 @@ pub struct PollSnapshot {
     broker: Arc<dyn Peer>,
     metrics: Arc<Metrics>,
     topics: Vec<(ShardId, ResumeRequest, Resumed)>,
+    /// The client's tracer, and the key of the event that counts its polls.
+    trace: Option<(u64, Tracer)>,
 }
 
 impl PollSnapshot {
@@ -31,6 +34,9 @@ impl PollSnapshot {
     ) -> Option<Self> {
         // Joins must be renewed by each poll.
         if !result.items.is_empty() || result.more || !request.joins.is_empty() {
+            return None;
+        }
+        if !request.patterns.is_empty() {
             return None;
         }
         let broker = state.directory.peer(state.deps.node)?;
@@ -58,14 +64,20 @@ impl PollSnapshot {
             broker,
             metrics: state.deps.metrics.clone(),
             topics,
+            trace: super::tracer(state, principal)
+                .map(|tracer| (request.trace_key(&tracer), tracer)),
         })
     }
 
-    /// Returns true if no topic has changed. This does not check the client's credentials.
+    /// Returns true if no topic has changed, and the trace has counted the poll as a repeat. This
+    /// does not check the client's credentials.
     pub fn is_current(&self) -> bool {
         self.topics.iter().all(|(shard, request, resumed)| {
             self.broker.try_resume(*shard, request).as_ref() == Some(resumed)
-        })
+        }) && self
+            .trace
+            .as_ref()
+            .is_none_or(|(key, tracer)| tracer.repeat(*key))
     }
 
     /// Updates the metrics as if the fetch had run again.

@@ -3,7 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use fanfare_core::gap::{Gap, Item};
+use fanfare_core::gap::{Gap, GapReason, Item};
+use fanfare_core::name::TopicPattern;
 
 use super::FetchedItem;
 use crate::relay::EdgeRun;
@@ -15,6 +16,7 @@ const MAX_PAGE_BYTES: usize = 1 << 20;
 
 pub(super) struct PollWire {
     items: Vec<FetchedItem>,
+    pattern_gaps: Vec<(TopicPattern, GapReason)>,
     limit: usize,
     bytes: usize,
     full: bool,
@@ -26,6 +28,7 @@ impl PollWire {
     pub(super) fn new(limit: usize, ends_at_gap: bool) -> Self {
         Self {
             items: Vec::new(),
+            pattern_gaps: Vec::new(),
             limit,
             bytes: 0,
             full: false,
@@ -35,7 +38,7 @@ impl PollWire {
 
     /// Returns true if there is at least one item.
     pub(super) fn any(&self) -> bool {
-        !self.items.is_empty()
+        !self.items.is_empty() || !self.pattern_gaps.is_empty()
     }
 
     /// Returns true if an item did not fit.
@@ -48,8 +51,12 @@ impl PollWire {
         (std::mem::take(&mut self.items), self.full)
     }
 
+    pub(super) fn take_pattern_gaps(&mut self) -> Vec<(TopicPattern, GapReason)> {
+        std::mem::take(&mut self.pattern_gaps)
+    }
+
     fn takes(&mut self, bytes: usize) -> bool {
-        let fits = self.items.len() < self.limit
+        let fits = self.items.len() + self.pattern_gaps.len() < self.limit
             && (self.items.is_empty() || self.bytes.saturating_add(bytes) <= MAX_PAGE_BYTES);
         self.full |= !fits;
         fits && !self.full
@@ -90,6 +97,16 @@ impl Wire for PollWire {
         if takes {
             self.items
                 .push((Item::Gap(target.topic.clone(), *gap), target.html));
+        }
+        takes
+    }
+
+    fn queue_pattern_gap(&mut self, pattern: &TopicPattern, reason: GapReason, _: &str) -> bool {
+        // These gaps come first in a page, so one that follows an item must wait for the next page.
+        self.full |= !self.items.is_empty();
+        let takes = self.takes(0);
+        if takes {
+            self.pattern_gaps.push((pattern.clone(), reason));
         }
         takes
     }
@@ -147,6 +164,7 @@ mod tests {
             topic: &topic,
             hash: topic.hash64(),
             html: Html::default(),
+            is_match: false,
             single_topic: true,
             wants_cursor: true,
             cursor: &mut Cursor::default(),

@@ -26,7 +26,7 @@ pub(crate) use pages::{PageRead, is_unreadable};
 /// How long a read waits while no leader is known (protocol section 2).
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for one node, after which another attempt is made.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The initial and maximum backoff between attempts. When a node fails, all its subscribers retry
 /// at once, and must not overload the new leaders.
 const MIN_BACKOFF: Duration = Duration::from_millis(25);

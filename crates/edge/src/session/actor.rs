@@ -2,6 +2,7 @@
 //! through it.
 
 mod credentials;
+mod patterns;
 mod presence;
 mod publish;
 mod subscribe;
@@ -10,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use fanfare_core::activity::session_id;
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::message::Draft;
@@ -36,8 +38,8 @@ pub(crate) struct Args {
     pub(crate) common: Arc<Common>,
     pub(crate) output: Arc<dyn SessionOutput>,
     pub(crate) stats: Arc<SessionStats>,
-    /// The session's id, as operators see it.
-    pub(crate) name: String,
+    /// The session's number on this node.
+    pub(crate) number: u64,
     pub(crate) opening: Opening,
     pub(crate) lost: Lost,
 }
@@ -48,7 +50,7 @@ pub(crate) struct State {
     output: Arc<dyn SessionOutput>,
     stats: Arc<SessionStats>,
     control: Session,
-    name: Box<str>,
+    number: u64,
     /// The cursor from `hello` or the URL, for topics that are subscribed without their own. A
     /// position is removed once it has been used, or a later subscribe would repeat messages.
     cursor: Option<Box<Cursor>>,
@@ -106,6 +108,12 @@ impl Handler for State {
                 topic,
                 result,
             } => self.attached(serial, id, &topic, result),
+            Msg::PatternAttached {
+                serial,
+                id,
+                pattern,
+                result,
+            } => self.pattern_attached(serial, id, &pattern, result),
             Msg::Reserved(room) => self.on_reserved(myself, room),
             Msg::Published { id, result } => self.published(id, result),
             Msg::Closing(done) => self.closing = Some(done).filter(|_| !self.drafts.is_empty()),
@@ -128,7 +136,7 @@ impl State {
             common,
             output,
             stats,
-            name,
+            number,
             opening,
             lost,
         } = args;
@@ -152,7 +160,7 @@ impl State {
             output,
             stats,
             control,
-            name: name.into(),
+            number,
             cursor: opening.cursor.map(Box::new),
             cursors: false,
             permits: BTreeMap::new(),
@@ -168,6 +176,7 @@ impl State {
         if opening.cursors {
             state.enable_cursors();
         }
+        state.update_tracer();
         state.on_joins_changed();
         let count = opening.attached.len();
         for (number, one) in (1..).zip(opening.attached) {
@@ -175,10 +184,13 @@ impl State {
             state.count_if_open(&one.topic);
             state.deliver(None, one, number == count);
         }
-        if opening.requests.is_empty() {
+        for attached in opening.attached_patterns {
+            state.deliver_pattern(None, attached);
+        }
+        if opening.requests.is_empty() && opening.patterns.is_empty() {
             return state;
         }
-        if let Err(refusal) = state.open_topics(myself, opening.requests) {
+        if let Err(refusal) = state.open_topics(myself, opening.requests, opening.patterns) {
             state.end(refusal);
         }
         state
@@ -189,6 +201,8 @@ impl State {
             Command::Hello(hello) => return self.hello(hello),
             Command::Subscribe { id, .. }
             | Command::Unsubscribe { id, .. }
+            | Command::SubscribePattern { id, .. }
+            | Command::UnsubscribePattern { id, .. }
             | Command::Publish { id, .. }
             | Command::Join { id, .. }
             | Command::Leave { id, .. }
@@ -237,13 +251,32 @@ impl State {
                     self.reserve_next(myself);
                 }
             }
+            Command::SubscribePattern {
+                id,
+                pattern,
+                cursor,
+            } => match self.authorize_pattern(&pattern) {
+                Ok(serial) => {
+                    self.attach_pattern(myself, serial, Some(id), pattern, cursor.as_ref())
+                }
+                Err(refusal) => self.refuse(Some(id), refusal),
+            },
+            Command::UnsubscribePattern { id, pattern } => {
+                self.unsubscribe_pattern(Some(id), pattern)
+            }
             Command::Join { id, join } => self.join(id, join),
             Command::Leave { id, topic } => self.leave_topic(id, topic),
             Command::Refresh { id, token } => {
                 match self.common.state.access.rights_of_token(&token) {
                     Ok(rights) => self.refresh(id, rights),
                     // The old token remains valid.
-                    Err(refusal) => self.refuse(Some(id), refusal.field("token")),
+                    Err(refusal) => {
+                        // A session with a subject records its errors itself.
+                        if self.control.rights().subject.is_none() {
+                            self.trace_refusal(Some(&token), &refusal);
+                        }
+                        self.refuse(Some(id), refusal.field("token"));
+                    }
                 }
             }
             Command::Ping { id } => self.respond(id, Event::Pong { id }),
@@ -274,7 +307,7 @@ impl State {
         let sizes = state.publisher.size_limits(grants, frame);
         self.output.send(Event::Welcome(Welcome {
             id,
-            session: self.name.to_string(),
+            session: session_id(state.deps.node, self.number),
             node: state.node_name(),
             heartbeat: self.control.heartbeat(),
             expires_in_ms: self.expires_in_ms(),
@@ -298,7 +331,7 @@ impl State {
                 }
                 return;
             }
-            Due::Heartbeat => self.output.send(Event::Heartbeat),
+            Due::Heartbeat => self.output.heartbeat(),
             Due::Nothing => {}
         }
         let access = &self.common.state.access;
@@ -351,8 +384,7 @@ impl State {
         self.over = true;
         self.memberships = None;
         self.closing = None;
-        let cursor = self.output.cursor();
-        self.output.send(Event::Disconnect { why, cursor });
+        self.output.send(Event::Disconnect { why, cursor: None });
         self.stats.ended.notify_one();
     }
 }

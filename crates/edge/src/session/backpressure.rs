@@ -14,7 +14,7 @@ use crate::relay::EdgeRun;
 
 /// The bytes that a session may queue without being counted, and that it gets at a time over the
 /// limit. Fast sessions stay below this, and so never touch the shared counter.
-const UNCOUNTED_BYTES: usize = 4 << 10;
+pub(super) const UNCOUNTED_BYTES: usize = 4 << 10;
 
 /// One session's contribution to the total.
 pub(super) struct QueuedBytes {

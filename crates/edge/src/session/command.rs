@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fanfare_core::cursor::Cursor;
 use fanfare_core::message::Draft;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::presence::Join;
 use fanfare_core::receipt::Refusal;
 
@@ -25,6 +25,16 @@ pub enum Command {
     Unsubscribe {
         id: u64,
         topic: TopicName,
+    },
+    /// The pattern resumes from `cursor`, or else from the session's initial cursor.
+    SubscribePattern {
+        id: u64,
+        pattern: TopicPattern,
+        cursor: Option<Cursor>,
+    },
+    UnsubscribePattern {
+        id: u64,
+        pattern: TopicPattern,
     },
     /// With `in_order`, the message is refused if the previous one of its topic failed temporarily.
     Publish {

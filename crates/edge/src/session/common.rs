@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::limits::admission::SessionCounts;
+use crate::pattern::PatternRelays;
 use crate::relay::Relays;
 use crate::relay::reading::Reading;
 use crate::state::EdgeState;
@@ -10,6 +11,7 @@ use crate::state::EdgeState;
 pub(crate) struct Common {
     pub(crate) state: Arc<EdgeState>,
     pub(crate) relays: Arc<Relays>,
+    pub(crate) patterns: PatternRelays,
     pub(crate) reading: Arc<Reading>,
     /// The number of sessions of each address and subject.
     pub(crate) counts: Arc<SessionCounts>,

@@ -3,79 +3,37 @@
 //! A relay writes directly to a subscription that is up to date. The pump, which runs in the
 //! transport's task, does everything else.
 
-use std::sync::{Arc, Weak};
+mod output;
+
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::{Answer, Page, Policy, Resumed};
+use fanfare_core::gap::{Page, Policy};
 use fanfare_core::link::Run;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::Span;
-use fanfare_core::session::IoTimes;
-use fanfare_core::subscription::{PageOutcome, Subscription};
+use fanfare_core::subscription::PageOutcome;
 use fanfare_host::{Clock, Counter};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::backpressure::QueuedBytes;
 use super::event::Event;
 pub(crate) use super::locked::SessionStatus;
-use super::locked::{AHEAD_TIMEOUT, DrainResult, SPARE_CURSOR_TOPICS, State, Sub};
+use super::locked::{DrainResult, SPARE_CURSOR_TOPICS, State};
 use super::pager::{PageWanted, Pager};
-use super::sink::{Counts, Source};
+use super::sink::Counts;
 use super::wire::{Flush, Wire};
 use crate::relay::reading::is_unreadable;
 use crate::relay::{Block, EdgeRun, LiveReader};
 use crate::state::EdgeState;
+pub(crate) use output::SessionOutput;
 
 /// The iterations after which the pump yields to other tasks.
 const MAX_ITERATIONS: usize = 16;
-
-/// A session's delivery with the type of its wire erased, for the actor and the registry.
-pub(crate) trait SessionOutput: LiveReader {
-    /// Sends an event. Nothing is sent after [`Event::Disconnect`].
-    fn send(&self, event: Event);
-    /// Sends [`Event::Subscribed`], with the session's cursor if `with_cursor`, and starts
-    /// delivery.
-    fn begin(
-        self: Arc<Self>,
-        id: Option<u64>,
-        topic: &TopicName,
-        source: Source,
-        resumed: &Resumed,
-        with_cursor: bool,
-    );
-    /// Puts a client's position into the cursor while its topic is still being attached.
-    fn present(&self, topic: &TopicName, at: Position);
-    /// Stops delivering a topic and removes it from the cursor.
-    fn end(&self, topic: &TopicName);
-    /// Stops delivering a topic but keeps it in the cursor, because the client will subscribe
-    /// again.
-    fn leave(&self, topic: &TopicName);
-    /// Returns the topic of a subscription.
-    fn topic_of(&self, id: u64) -> Option<TopicName>;
-    /// Returns the session's cursor.
-    fn cursor(&self) -> Option<String>;
-    /// Returns when the session last wrote. Also wakes the pump if a subscription has stalled.
-    fn pulse(&self) -> IoTimes;
-    /// Returns the number of messages that the session has not received yet.
-    fn lag(&self) -> u64;
-    /// Drops all subscriptions and stops sending.
-    fn close(&self);
-    /// Closes the session and aborts the wire of a client that has stopped reading.
-    fn abort(&self);
-    /// Sends a cursor with every delivery from now on.
-    fn enable_cursors(&self);
-    /// Returns the number of delivered messages.
-    fn delivered(&self) -> u64;
-    /// Returns the session's status with at most `named` topics, or `None` if it does not follow
-    /// `wanted`.
-    fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus>;
-    /// Returns the code of the session's [`Event::Disconnect`], if it has sent one.
-    fn ended_by(&self) -> Option<Code>;
-}
 
 /// Called with a subscription's id and the reason when its topic is no longer available.
 type OnLost = Box<dyn Fn(u64, &Refusal) + Send + Sync>;
@@ -124,6 +82,7 @@ impl<W: Wire> Delivery<W> {
         let sent = clock.now();
         let state = State {
             subs: Vec::new(),
+            patterns: None,
             wire,
             cursor,
             places: config.sessions.topics + SPARE_CURSOR_TOPICS,
@@ -144,6 +103,7 @@ impl<W: Wire> Delivery<W> {
                 delivered: Counter::default(),
                 metrics,
                 waiting: config.sessions.waiting_bytes,
+                tracer: Mutex::default(),
             },
             ended_by: Mutex::default(),
         })
@@ -172,7 +132,7 @@ impl<W: Wire> Delivery<W> {
                 Flush::Pending if state.over || !state.wire.has_room() => return Pumped::Blocked,
                 Flush::Clear | Flush::Pending => {}
             }
-            let DrainResult { wanted, blocked } = state.drain(now, &self.counts);
+            let DrainResult { wanted, blocked } = state.drain(now, &self.counts, cx.waker());
             if let Some(want) = wanted {
                 let sub = want.sub;
                 if pager.start(want) {
@@ -290,6 +250,7 @@ impl<W: Wire> Delivery<W> {
             state.over = true;
             self.ended_by.lock().get_or_insert(why.code);
         }
+        self.counts.trace(|tracer| event.trace(tracer));
         state.wire.send(event);
     }
 }
@@ -328,168 +289,5 @@ impl<W: Wire> LiveReader for Delivery<W> {
 
     fn lost(&self, id: u64, why: &Refusal) {
         (self.on_lost)(id, why);
-    }
-}
-
-impl<W: Wire> SessionOutput for Delivery<W> {
-    fn send(&self, event: Event) {
-        if let Some(code) = event.code() {
-            self.counts.metrics.refusals.note(code);
-        }
-        let mut state = self.state.lock();
-        self.put(&mut state, event);
-        self.settle(state, true);
-    }
-
-    fn begin(
-        self: Arc<Self>,
-        id: Option<u64>,
-        topic: &TopicName,
-        source: Source,
-        resumed: &Resumed,
-        with_cursor: bool,
-    ) {
-        let mut core = Subscription::default();
-        let at = core.begin(resumed);
-        if resumed.answer != Answer::Latest {
-            self.counts.metrics.resumes.inc();
-        }
-        let mut state = self.state.lock();
-        if state.over {
-            return;
-        }
-        let sub = state.next_sub;
-        state.next_sub += 1;
-        let hash = topic.hash64();
-        state.cursor.set(hash, at);
-        let subscribed = Event::Subscribed {
-            id,
-            topic: topic.clone(),
-            resumed: resumed.clone(),
-            cursor: with_cursor.then(|| state.cursor.to_string()),
-        };
-        self.put(&mut state, subscribed);
-        // New runs are offered from here on. Earlier ones are in the tail, where the pump finds
-        // them.
-        let reader: Weak<dyn LiveReader> = Arc::downgrade(&(self.clone() as Arc<dyn LiveReader>));
-        let (place, refused) = match &source {
-            Source::Relay(relay) => (Some(relay.join(sub, reader)), relay.is_refused()),
-            Source::UpTo(_) => (None, false),
-        };
-        // The rules are read after joining, so that no change can fall in between.
-        if let Source::Relay(relay) = &source
-            && let Some(policy) = relay.policy()
-        {
-            core.set_policy(policy);
-        }
-        let row = Sub {
-            id: sub,
-            place,
-            topic: topic.clone(),
-            hash,
-            source,
-            core,
-            ahead_since: None,
-            ask_leader: false,
-            fruitless: false,
-            unreadable: None,
-            deletion: resumed.into(),
-        };
-        // Most sessions have one topic, but a `Vec` would allocate room for four.
-        if state.subs.is_empty() {
-            state.subs.reserve_exact(1);
-        }
-        state.subs.push(row);
-        self.settle(state, true);
-        if refused {
-            (self.on_lost)(sub, &crate::relay::not_found());
-        }
-    }
-
-    fn present(&self, topic: &TopicName, at: Position) {
-        let mut state = self.state.lock();
-        if state.subs.iter().all(|sub| sub.topic != *topic) {
-            state.cursor.set(topic.hash64(), at);
-        }
-    }
-
-    fn end(&self, topic: &TopicName) {
-        let mut state = self.state.lock();
-        state.cursor.remove(topic.hash64());
-        state.subs.retain(|sub| sub.topic != *topic);
-    }
-
-    fn leave(&self, topic: &TopicName) {
-        self.state.lock().leave(topic);
-    }
-
-    fn topic_of(&self, id: u64) -> Option<TopicName> {
-        let state = self.state.lock();
-        state
-            .subs
-            .iter()
-            .find(|sub| sub.id == id)
-            .map(|sub| sub.topic.clone())
-    }
-
-    fn cursor(&self) -> Option<String> {
-        self.state.lock().cursor()
-    }
-
-    fn pulse(&self) -> IoTimes {
-        let now = self.clock.now();
-        let mut state = self.state.lock();
-        let late = |sub: &Sub| {
-            sub.ahead_since
-                .is_some_and(|then| now.saturating_sub(then) >= AHEAD_TIMEOUT)
-        };
-        let waker = if state.subs.iter().any(late) {
-            state.wake()
-        } else {
-            None
-        };
-        let pulse = IoTimes {
-            last_received: None,
-            sent: state.sent,
-            stuck: state.stuck,
-        };
-        drop(state);
-        waker.into_iter().for_each(Waker::wake);
-        pulse
-    }
-
-    fn lag(&self) -> u64 {
-        self.state.lock().lag()
-    }
-
-    fn close(&self) {
-        let mut state = self.state.lock();
-        state.over = true;
-        let subs = std::mem::take(&mut state.subs);
-        let waker = state.wake();
-        drop(state);
-        drop(subs);
-        waker.into_iter().for_each(Waker::wake);
-    }
-
-    fn abort(&self) {
-        self.close();
-        self.with_wire(W::abort);
-    }
-
-    fn enable_cursors(&self) {
-        self.state.lock().cursors = true;
-    }
-
-    fn delivered(&self) -> u64 {
-        self.counts.delivered.get()
-    }
-
-    fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus> {
-        self.state.lock().status(wanted, named)
-    }
-
-    fn ended_by(&self) -> Option<Code> {
-        *self.ended_by.lock()
     }
 }

@@ -2,15 +2,20 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::Code;
+use fanfare_core::code::{Code, Outcome};
 use fanfare_core::gap::Resumed;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::presence::MemberId;
 use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_core::wildcard;
+
+use crate::pattern::PatternStart;
+use crate::trace::Tracer;
 
 /// A response to the command with the same `id`, or a notification.
 ///
-/// A session that is not interactive sends only `Subscribed`, `Heartbeat` and `Disconnect`.
+/// A session that is not interactive sends only `Subscribed`, `PatternSubscribed`, `Heartbeat`,
+/// `Cursor` and `Disconnect`.
 #[derive(Clone, Debug)]
 pub enum Event {
     Welcome(Welcome),
@@ -25,6 +30,18 @@ pub enum Event {
     Unsubscribed {
         id: Option<u64>,
         topic: TopicName,
+        why: Option<Refusal>,
+    },
+    /// Like `Subscribed`, for a pattern.
+    PatternSubscribed {
+        id: Option<u64>,
+        start: PatternStart,
+        cursor: String,
+    },
+    /// Like `Unsubscribed`, for a pattern.
+    PatternUnsubscribed {
+        id: Option<u64>,
+        pattern: TopicPattern,
         why: Option<Refusal>,
     },
     /// The session is a member of a topic. `member` is `None` for a guest.
@@ -56,6 +73,8 @@ pub enum Event {
         refusal: Refusal,
     },
     Heartbeat,
+    /// Replaces `Heartbeat` if the session has a pattern, and its cursor has moved.
+    Cursor(String),
     /// The last event of a session. The wire appends whatever ends its stream.
     Disconnect {
         why: Refusal,
@@ -82,17 +101,60 @@ pub struct Welcome {
 }
 
 impl Event {
+    /// Records the event if it can explain which messages the client receives.
+    pub(super) fn trace(&self, tracer: &Tracer) {
+        match self {
+            Self::Subscribed { topic, resumed, .. } => tracer.subscribed(topic, resumed),
+            Self::PatternSubscribed { start, .. } => {
+                tracer.subscribed_pattern(&start.pattern, start.recovered)
+            }
+            Self::Unsubscribed {
+                topic,
+                why: Some(why),
+                ..
+            } => tracer.refused(Some(topic), why),
+            Self::PatternUnsubscribed {
+                pattern,
+                why: Some(why),
+                ..
+            } => tracer.refused(Some(&wildcard::label(pattern)), why),
+            // Only the refusal of a publish has an outcome.
+            Self::Error { refusal, .. } if refusal.outcome == Outcome::None => {
+                tracer.refused(refusal.topic.as_ref(), refusal)
+            }
+            Self::Disconnect { why, .. } if why.topic.is_some() => {
+                tracer.refused(why.topic.as_ref(), why)
+            }
+            Self::Welcome(_)
+            | Self::Unsubscribed { .. }
+            | Self::PatternUnsubscribed { .. }
+            | Self::Joined { .. }
+            | Self::Left { .. }
+            | Self::Published { .. }
+            | Self::Refreshed { .. }
+            | Self::Pong { .. }
+            | Self::Error { .. }
+            | Self::Heartbeat
+            | Self::Cursor(_)
+            | Self::Disconnect { .. } => {}
+        }
+    }
+
     /// Returns the error code, if the event reports a refusal.
     pub(super) fn code(&self) -> Option<Code> {
         match self {
             Self::Disconnect { why, .. } | Self::Error { refusal: why, .. } => Some(why.code),
-            Self::Unsubscribed { why, .. } | Self::Left { why, .. } => Some(why.as_ref()?.code),
+            Self::Unsubscribed { why, .. }
+            | Self::PatternUnsubscribed { why, .. }
+            | Self::Left { why, .. } => Some(why.as_ref()?.code),
             Self::Welcome(_)
             | Self::Subscribed { .. }
             | Self::Joined { .. }
             | Self::Published { .. }
             | Self::Refreshed { .. }
             | Self::Pong { .. }
+            | Self::PatternSubscribed { .. }
+            | Self::Cursor(_)
             | Self::Heartbeat => None,
         }
     }

@@ -1,5 +1,6 @@
 //! The state behind a session's lock: its subscriptions, its wire, and the pump's waker.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
@@ -7,13 +8,16 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::LastDeletion;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::position::Position;
 use fanfare_core::rule::Class;
 use fanfare_core::subscription::{Drained, Phase, Subscription};
+use fanfare_core::wildcard;
 use fanfare_rpc::roster::SessionTopic;
 
 use super::backpressure::QueuedBytes;
 use super::pager::PageWanted;
+use super::patterns::Patterns;
 use super::sink::{Counts, CurrentSource, Source, WireSink};
 use super::wire::{Flush, Target, Wire};
 use crate::relay::reading::PageRead;
@@ -66,8 +70,9 @@ impl Sub {
         let target = Target {
             topic: &self.topic,
             hash: self.hash,
+            is_match: false,
             html: self.core.policy().html,
-            single_topic: cursor.rows().len() == 1,
+            single_topic: cursor.rows().len() == 1 && cursor.pattern_count() == 0,
             wants_cursor,
             cursor,
         };
@@ -94,6 +99,7 @@ impl Drop for Sub {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SessionStatus {
     pub(crate) topics: Vec<SessionTopic>,
+    pub(crate) patterns: Vec<TopicPattern>,
     /// The total number of its topics.
     pub(crate) count: usize,
     /// The messages that it has not received yet, over all topics whose head is known.
@@ -107,6 +113,7 @@ pub(super) const SPARE_CURSOR_TOPICS: usize = 50;
 
 pub(super) struct State<W> {
     pub(super) subs: Vec<Sub>,
+    pub(super) patterns: Option<Box<Patterns>>,
     pub(super) wire: W,
     pub(super) cursor: Cursor,
     /// The maximum number of topics in the cursor.
@@ -147,7 +154,7 @@ impl<W: Wire> State<W> {
 
     /// Returns true if every delivery must carry a cursor.
     pub(super) fn wants_cursor(&self) -> bool {
-        self.cursors || self.subs.len() == 1
+        self.cursors || self.subs.len() == 1 || self.patterns.is_some()
     }
 
     /// Returns the pump's waker, unless the pump has already been woken.
@@ -162,6 +169,10 @@ impl<W: Wire> State<W> {
     /// Returns true if every subscription is up to date.
     pub(super) fn is_at_head(&self) -> bool {
         self.subs.iter().all(|sub| sub.core.phase() == Phase::Live)
+            && self
+                .patterns
+                .as_ref()
+                .is_none_or(|all| all.have_caught_up(&self.cursor))
     }
 
     /// Returns a topic whose history is unreadable, and the error, if all other subscriptions are
@@ -173,6 +184,16 @@ impl<W: Wire> State<W> {
                 found = Some((&sub.topic, sub.unreadable?));
             }
         }
+        if let Some(patterns) = self
+            .patterns
+            .as_ref()
+            .filter(|all| !all.have_caught_up(&self.cursor))
+        {
+            return Some((
+                wildcard::label(patterns.stalled(&self.cursor)?),
+                Code::NotReady,
+            ));
+        }
         found.map(|(topic, code)| (topic.clone(), code))
     }
 
@@ -183,7 +204,24 @@ impl<W: Wire> State<W> {
             .subs
             .iter()
             .filter(|sub| sub.core.phase() != Phase::Live);
-        behind.filter_map(Sub::lag).sum()
+        behind.filter_map(Sub::lag).sum::<u64>() + self.pattern_lag()
+    }
+
+    fn pattern_lag(&self) -> u64 {
+        self.patterns
+            .as_ref()
+            .map_or(0, |all| all.lag(&self.cursor))
+    }
+
+    /// Returns the last position queued in each topic, and in the latest topics of patterns.
+    pub(super) fn last_positions(&self) -> Box<[(TopicName, Position)]> {
+        let recent = self.patterns.iter().flat_map(|all| &all.recent);
+        let recent: BTreeMap<_, _> = recent.cloned().collect();
+        let named = self
+            .subs
+            .iter()
+            .map(|sub| (sub.topic.clone(), sub.core.at()));
+        named.chain(recent).collect()
     }
 
     /// Returns the session's cursor, or `None` if it has no topic.
@@ -200,7 +238,12 @@ impl<W: Wire> State<W> {
     }
 
     pub(super) fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus> {
-        if wanted.is_some_and(|wanted| self.subs.iter().all(|sub| sub.topic != *wanted)) {
+        let patterns = || self.patterns.iter().flat_map(|all| all.iter());
+        let follows = |topic: &TopicName| {
+            self.subs.iter().any(|sub| sub.topic == *topic)
+                || patterns().any(|one| one.matches(topic))
+        };
+        if !wanted.is_none_or(follows) {
             return None;
         }
         let topic = |sub: &Sub| SessionTopic {
@@ -210,12 +253,13 @@ impl<W: Wire> State<W> {
         };
         let mut topics: Vec<SessionTopic> = self.subs.iter().map(topic).collect();
         let count = topics.len();
-        let lag = topics.iter().filter_map(|topic| topic.lag).sum();
+        let lag = topics.iter().filter_map(|topic| topic.lag).sum::<u64>() + self.pattern_lag();
         // The requested topic comes first, followed by those with the largest lag.
         topics.sort_by_key(|row| (Some(&row.topic) != wanted, std::cmp::Reverse(row.lag)));
         topics.truncate(named);
         Some(SessionStatus {
             topics,
+            patterns: patterns().cloned().collect(),
             count,
             lag,
             waiting: self.wire.queued_bytes(),
@@ -223,7 +267,19 @@ impl<W: Wire> State<W> {
     }
 
     /// Drains every subscription that is behind, as far as the wire has room.
-    pub(super) fn drain(&mut self, now: Duration, counts: &Counts) -> DrainResult {
+    pub(super) fn drain(&mut self, now: Duration, counts: &Counts, waker: &Waker) -> DrainResult {
+        let topics_first = self.patterns.as_ref().is_none_or(|all| !all.goes_first);
+        let early = topics_first.then(|| self.drain_topics(now, counts));
+        let blocked = self.patterns.as_mut().is_some_and(|patterns| {
+            patterns.goes_first = topics_first;
+            patterns.drain(&mut self.wire, &mut self.cursor, counts, waker)
+        });
+        let mut result = early.unwrap_or_else(|| self.drain_topics(now, counts));
+        result.blocked |= blocked;
+        result
+    }
+
+    fn drain_topics(&mut self, now: Duration, counts: &Counts) -> DrainResult {
         let wants_cursor = self.wants_cursor();
         let mut wanted: Option<PageWanted> = None;
         let mut blocked = None;

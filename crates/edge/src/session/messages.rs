@@ -2,12 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::{Receipt, Refusal};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::attach::Attached;
 use super::command::{BadCommand, Command};
+use crate::pattern::AttachedPattern;
 use crate::publish::BytePermit;
 
 /// Held from a command's arrival until its response. The transport reads nothing without one.
@@ -22,6 +23,12 @@ pub(crate) enum Msg {
         id: Option<u64>,
         topic: TopicName,
         result: Result<Box<Attached>, Refusal>,
+    },
+    PatternAttached {
+        serial: u64,
+        id: Option<u64>,
+        pattern: TopicPattern,
+        result: Result<Box<AttachedPattern>, Refusal>,
     },
     /// The result of reserving memory for the first waiting message.
     Reserved(Result<BytePermit, Refusal>),

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use fanfare_core::cursor::Cursor;
+use fanfare_core::name::TopicPattern;
 
 use crate::auth::Principal;
+use crate::pattern::AttachedPattern;
 use crate::presence::Memberships;
 use crate::session::attach::{AttachRequest, Attached};
 
@@ -26,6 +28,9 @@ pub(crate) struct Opening {
     pub(crate) attached: Vec<Attached>,
     /// The topics that the actor must attach. The session ends if one of them is refused.
     pub(crate) requests: Vec<AttachRequest>,
+    /// Like `attached` and `requests`, for patterns.
+    pub(crate) attached_patterns: Vec<AttachedPattern>,
+    pub(crate) patterns: Vec<TopicPattern>,
     /// The topics that are already joined.
     pub(crate) memberships: Option<Box<Memberships>>,
 }

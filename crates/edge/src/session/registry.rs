@@ -28,6 +28,7 @@ use crate::fetch::waits::Waits;
 use crate::limits::admission::{Admission, SessionCounts};
 use crate::limits::no_memory;
 use crate::metrics::Metrics;
+use crate::pattern::PatternRelays;
 use crate::relay::reading::Reading;
 use crate::relay::{Relays, supervise};
 use crate::state::{EdgeState, leaving};
@@ -83,6 +84,7 @@ impl Sessions {
         let common = Common {
             state: Arc::clone(&state),
             relays,
+            patterns: PatternRelays::new(Arc::clone(&state)),
             reading,
             counts: Arc::new(SessionCounts::new(limits.per_address, limits.per_subject)),
         };
@@ -174,7 +176,7 @@ impl Sessions {
             common: self.shared.common.clone(),
             output: output.clone(),
             stats: stats.clone(),
-            name: self.name(id),
+            number: id,
             opening,
             lost,
         };
@@ -227,6 +229,7 @@ impl Sessions {
             if at == 0 {
                 std::mem::take(&mut behind).note(&deps.metrics);
                 self.shared.common.relays.sweep(now);
+                self.shared.common.patterns.sweep(now);
                 self.shared.common.relays.retry_unrouted();
             }
         }

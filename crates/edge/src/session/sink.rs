@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use fanfare_core::gap::{Gap, LastDeletion};
+use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::relay::{Follow, Next, Span};
 use fanfare_core::subscription::Sink;
 use fanfare_host::Counter;
+use parking_lot::Mutex;
 
 use super::backpressure::throttled_range;
 use super::wire::{Target, Wire};
 use crate::metrics::Metrics;
 use crate::relay::{EdgeRun, Lease};
+use crate::trace::Tracer;
 
 pub(crate) enum Source {
     /// The topic's relay, without an end.
@@ -54,12 +57,25 @@ pub(crate) struct Counts {
     pub(crate) metrics: Arc<Metrics>,
     /// The limit on the total bytes queued for slow sessions.
     pub(crate) waiting: u64,
+    pub(super) tracer: Mutex<Option<Tracer>>,
 }
 
 impl Counts {
     /// Returns true if that limit has been reached.
-    fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.metrics.waiting.get() >= self.waiting
+    }
+
+    /// Calls `record` if the session is traced.
+    pub(super) fn trace(&self, record: impl FnOnce(&Tracer)) {
+        if let Some(tracer) = &*self.tracer.lock() {
+            record(tracer);
+        }
+    }
+
+    pub(super) fn note_gap(&self, topic: &TopicName, gap: &Gap) {
+        self.metrics.gaps.inc();
+        self.trace(|tracer| tracer.gap(topic, gap));
     }
 }
 
@@ -97,7 +113,7 @@ impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
         let taken = self.wire.has_room() && self.wire.queue_gap(&self.target, gap);
         if taken {
             self.target.cursor.set(self.target.hash, gap.to);
-            self.counts.metrics.gaps.inc();
+            self.counts.note_gap(self.target.topic, gap);
         }
         taken
     }

@@ -6,6 +6,7 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::grant::Act;
 use fanfare_core::injected::bug;
+use fanfare_core::name::TopicPattern;
 use fanfare_core::presence::Join;
 use fanfare_core::receipt::Refusal;
 
@@ -25,6 +26,7 @@ pub struct SubscribeRequest {
     pub transport: &'static str,
     pub mode: Mode,
     pub topics: Vec<TopicStart>,
+    pub patterns: Vec<TopicPattern>,
     /// The positions that the client has already processed.
     pub cursor: Option<Cursor>,
     pub precedence: Precedence,
@@ -78,40 +80,84 @@ pub(crate) async fn subscribe<W: Wire>(
         cursor: None,
         attached: Vec::new(),
         requests: Vec::new(),
+        attached_patterns: Vec::new(),
+        patterns: request.patterns,
         memberships: None,
     };
     let admission = match request.mode {
         Mode::Interactive(admission) => {
-            opening.open = !requests.is_empty();
+            opening.open = !requests.is_empty() || !opening.patterns.is_empty();
             opening.cursor = request.cursor;
             opening.requests = requests;
             admission
         }
         Mode::Stream { joins } => {
-            let principal = &opening.principal;
-            let admission = sessions.admit(&principal.client, principal.rights.subject.as_ref())?;
-            check_topic_count(state, &requests)?;
-            for AttachRequest { topic, .. } in &requests {
-                // Injected: a resumed HTTP stream skips authorization.
-                let is_http = request.precedence == Precedence::Cursor;
-                if !(bug("B17") && is_http && positions.get(topic).is_some()) {
-                    state.access.authorize(principal, Act::Subscribe, topic)?;
-                }
-            }
-            let joins = joins?;
-            Memberships::check(state, principal, &joins, None)?;
-            // Attaching may wait for a leader, but a reconnecting member must rejoin within its
-            // grace period. So the joins come first.
-            opening.memberships = Memberships::of_request(state, principal, &joins, None)?;
-            let attaching = attach_all(sessions.common(), requests);
-            let rights = &principal.rights;
             // Boxed, so that an interactive session need not move this large future around.
-            opening.attached = Box::pin(state.guarded(rights, OnDrain::Refuse, attaching)).await?;
-            admission
+            let opened = Box::pin(open_stream(
+                sessions,
+                &mut opening,
+                requests,
+                joins,
+                &positions,
+                request.precedence,
+            ))
+            .await;
+            opened.inspect_err(|why| {
+                let Principal { rights, client, .. } = &opening.principal;
+                if let Some(tracer) =
+                    state
+                        .trace
+                        .tracer(rights.subject.as_ref(), client, opening.transport, None)
+                {
+                    tracer.refused(why.topic.as_ref(), why);
+                }
+            })?
         }
     };
     let (delivery, registration) = sessions.open(admission, opening, positions, wire);
     Ok(Session::new(sessions, delivery, registration))
+}
+
+/// Admits a session that takes no commands, and adds its joins, topics and patterns to `opening`.
+async fn open_stream(
+    sessions: &Sessions,
+    opening: &mut Opening,
+    requests: Vec<AttachRequest>,
+    joins: Result<Vec<Join>, Refusal>,
+    positions: &Cursor,
+    precedence: Precedence,
+) -> Result<Admission, Refusal> {
+    let (state, relays) = (&sessions.state, &sessions.common().patterns);
+    let principal = &opening.principal;
+    let admission = sessions.admit(&principal.client, principal.rights.subject.as_ref())?;
+    check_topic_count(state, &requests)?;
+    for AttachRequest { topic, .. } in &requests {
+        // Injected: a resumed HTTP stream skips authorization.
+        let is_http = precedence == Precedence::Cursor;
+        if !(bug("B17") && is_http && positions.get(topic).is_some()) {
+            state.access.authorize(principal, Act::Subscribe, topic)?;
+        }
+    }
+    let patterns = std::mem::take(&mut opening.patterns);
+    relays.authorize(
+        principal,
+        Act::Subscribe,
+        &patterns,
+        &requests.iter().map(|one| &one.topic),
+    )?;
+    let joins = joins?;
+    Memberships::check(state, principal, &joins, None)?;
+    // Attaching may wait for a leader, but a reconnecting member must rejoin within its
+    // grace period. So the joins come first.
+    opening.memberships = Memberships::of_request(state, principal, &joins, None)?;
+    let attaching = attach_all(sessions.common(), requests);
+    let rights = &principal.rights;
+    opening.attached = state.guarded(rights, OnDrain::Refuse, attaching).await?;
+    if !patterns.is_empty() {
+        let attaching = relays.attach_all(&patterns, Some(positions), false);
+        opening.attached_patterns = state.guarded(rights, OnDrain::Refuse, attaching).await?;
+    }
+    Ok(admission)
 }
 
 /// Returns the part of the cursor that concerns the requested topics, and where each topic starts.
@@ -127,6 +173,11 @@ fn resolve_starts(request: &SubscribeRequest) -> (Cursor, Vec<AttachRequest>) {
         AttachRequest::stream(start, since)
     };
     let requests = request.topics.iter().map(resolve).collect();
+    if let Some(cursor) = cursor {
+        for pattern in &request.patterns {
+            positions.adopt_pattern(pattern, cursor);
+        }
+    }
     (positions, requests)
 }
 

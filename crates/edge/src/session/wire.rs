@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::Gap;
-use fanfare_core::name::TopicName;
+use fanfare_core::gap::{Gap, GapReason};
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use fanfare_core::rule::Html;
 
@@ -16,6 +16,8 @@ use crate::relay::EdgeRun;
 pub struct Target<'a> {
     pub topic: &'a TopicName,
     pub(crate) hash: u64,
+    /// True for an item of a pattern, which `cursor` already includes.
+    pub(crate) is_match: bool,
     /// The topic's rule for HTML, which may change while a run is cached.
     pub html: Html,
     /// True if the session's cursor contains only this topic. The cursor is then the same for all
@@ -31,6 +33,9 @@ pub struct Target<'a> {
 impl Target<'_> {
     /// Returns what the session's cursor will be once the topic has reached `position`.
     pub fn cursor_at(&self, position: Position) -> String {
+        if self.is_match {
+            return self.cursor.to_string();
+        }
         let mut cursor = self.cursor.clone();
         cursor.set(self.hash, position);
         cursor.to_string()
@@ -58,6 +63,14 @@ pub trait Wire: Send + 'static {
 
     /// Queues a gap, or returns false if it does not fit.
     fn queue_gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool;
+
+    /// Like [`queue_gap`](Self::queue_gap), for a gap in any topics of a pattern.
+    fn queue_pattern_gap(
+        &mut self,
+        pattern: &TopicPattern,
+        reason: GapReason,
+        cursor: &str,
+    ) -> bool;
 
     /// Queues an event even if there is no room. Requests and timers bound the number of events.
     fn send(&mut self, event: Event);

@@ -6,6 +6,7 @@
 mod admin;
 mod delivery;
 mod node;
+mod patterns;
 mod replicas;
 
 use std::collections::BTreeMap;
@@ -93,6 +94,8 @@ struct Inner {
     replicas: replicas::Replicas,
     /// The topics whose attachments get no response.
     ignored: Vec<TopicName>,
+    /// Notified after each entry.
+    applied: tokio::sync::watch::Sender<()>,
     tracker: Tasks,
 }
 
@@ -302,6 +305,7 @@ impl Inner {
             },
         );
         self.pass_on(effects);
+        self.applied.send_replace(());
         outcome
     }
 

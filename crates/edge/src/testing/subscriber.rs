@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use fanfare_core::gap::Gap;
+use fanfare_core::gap::{Gap, GapReason};
+use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 
 use crate::auth::Principal;
@@ -20,19 +21,26 @@ use crate::{Edge, EdgeRun};
 pub struct Subscriber(Session<Recorder>);
 
 impl Subscriber {
-    /// Subscribes to the new messages of a topic.
+    /// Subscribes to the new messages of a topic or pattern.
     pub async fn open(edge: &Edge, principal: Principal, topic: &str) -> Result<Self, Refusal> {
-        let start = TopicStart {
-            topic: topic.parse().unwrap(),
-            from: None,
-            min_position: None,
+        let (topics, patterns) = match topic.parse() {
+            Ok(topic) => (
+                vec![TopicStart {
+                    topic,
+                    from: None,
+                    min_position: None,
+                }],
+                Vec::new(),
+            ),
+            Err(_) => (Vec::new(), vec![topic.parse().unwrap()]),
         };
         let request = SubscribeRequest {
             transport: "test",
             mode: Mode::Stream {
                 joins: Ok(Vec::new()),
             },
-            topics: vec![start],
+            topics,
+            patterns,
             cursor: None,
             precedence: Precedence::Cursor,
             cursors: false,
@@ -70,6 +78,11 @@ impl Wire for Recorder {
 
     fn queue_gap(&mut self, _: &Target<'_>, _: &Gap) -> bool {
         self.0.push_back("gap".to_owned());
+        true
+    }
+
+    fn queue_pattern_gap(&mut self, pattern: &TopicPattern, _: GapReason, _: &str) -> bool {
+        self.0.push_back(format!("gap {pattern}"));
         true
     }
 

@@ -22,6 +22,14 @@ impl RuleProposer for Keeper {
         std::future::ready(Ok(())).boxed()
     }
 
+    fn set_create_policy(&self, _: CreatePolicy) -> Reply<()> {
+        std::future::ready(Ok(())).boxed()
+    }
+
+    fn await_rules(&self) -> Reply<()> {
+        std::future::ready(Ok(())).boxed()
+    }
+
     fn set_defaults(&self, _: RuleLayer) -> Reply<()> {
         std::future::ready(Ok(())).boxed()
     }

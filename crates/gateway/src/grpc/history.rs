@@ -14,7 +14,7 @@ use super::GrpcApi;
 impl History for GrpcApi {
     fn page(&self, caller: Caller, request: HistoryRequest) -> Reply<HistoryPage> {
         self.reply(|api| async move {
-            let principal = api.authenticate(&caller).await?;
+            let principal = api.authenticate_reader(&caller).await?;
             let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
             let from = match request.range {
                 HistoryRange::Earliest => Since::Earliest.into(),

@@ -8,10 +8,10 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::gap::Gap;
+use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::limit::DEFAULT_HEARTBEAT;
 use fanfare_core::link::Run;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use fanfare_core::presence::Join;
 use fanfare_core::receipt::Refusal;
@@ -40,7 +40,7 @@ impl Subscriber for GrpcApi {
         request: public::SubscribeRequest,
     ) -> Reply<mpsc::Receiver<public::Event>> {
         self.reply(|api| async move {
-            let principal = api.authenticate(&caller).await?;
+            let principal = api.authenticate_reader(&caller).await?;
             let (request, wire) = (translate(request), GrpcWire::default());
             let session = api.edge.subscribe(principal, request, wire).await?;
             let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
@@ -62,6 +62,7 @@ fn translate(request: public::SubscribeRequest) -> SubscribeRequest {
         transport: "grpc",
         mode: Mode::Stream { joins },
         topics: request.topics.into_iter().map(start).collect(),
+        patterns: request.patterns,
         cursor: request.cursor,
         precedence: Precedence::From,
         cursors: request.cursors,
@@ -154,10 +155,10 @@ impl Wire for GrpcWire {
     }
 
     fn queued_bytes(&self) -> usize {
-        use public::Event::{Disconnect, Heartbeat, Items, Subscribed};
+        use public::Event::{Cursor, Disconnect, Heartbeat, Items, PatternSubscribed, Subscribed};
         let sizes = self.events.iter().map(|event| match event {
             Items(items) => items.encoded.len(),
-            Subscribed(_) | Heartbeat | Disconnect(_) => 0,
+            Subscribed(_) | PatternSubscribed { .. } | Cursor(_) | Heartbeat | Disconnect(_) => 0,
         });
         sizes.sum()
     }
@@ -176,6 +177,19 @@ impl Wire for GrpcWire {
         true
     }
 
+    fn queue_pattern_gap(
+        &mut self,
+        pattern: &TopicPattern,
+        reason: GapReason,
+        cursor: &str,
+    ) -> bool {
+        self.events.push_back(public::Event::Items(Items {
+            encoded: items::encode_pattern_gap(pattern, reason),
+            cursor: Some(cursor.into()),
+        }));
+        true
+    }
+
     fn send(&mut self, event: Event) {
         self.events.push_back(match event {
             Event::Subscribed {
@@ -190,6 +204,13 @@ impl Wire for GrpcWire {
                 head: resumed.head,
                 cursor: cursor.unwrap_or_default(),
             }),
+            Event::PatternSubscribed { start, cursor, .. } => public::Event::PatternSubscribed {
+                pattern: start.pattern,
+                recovered: start.recovered,
+                leaves_out: start.leaves_out,
+                cursor,
+            },
+            Event::Cursor(cursor) => public::Event::Cursor(cursor),
             Event::Heartbeat => public::Event::Heartbeat,
             Event::Disconnect { why, cursor } => public::Event::Disconnect(Disconnect {
                 code: why.code,
@@ -201,6 +222,7 @@ impl Wire for GrpcWire {
             // Only interactive sessions send these.
             Event::Welcome(_)
             | Event::Unsubscribed { .. }
+            | Event::PatternUnsubscribed { .. }
             | Event::Joined { .. }
             | Event::Left { .. }
             | Event::Published { .. }

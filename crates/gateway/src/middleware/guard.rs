@@ -137,9 +137,9 @@ fn check_use(context: &RequestContext, route: &Route, request: &Request) -> Opti
         return Some(response);
     }
     // Browsers send these without a preflight. CORS would hide the response from the page, but a
-    // POST would still take effect, and a stream would still hold a session. A DELETE has a
-    // preflight, but a proxy in front may approve that for any origin.
-    let has_effect = matches!(*request.method(), Method::POST | Method::DELETE) || route.streaming;
+    // POST would still take effect, and a stream would still hold a session. A PUT or DELETE has
+    // a preflight, but a proxy in front may approve that for any origin.
+    let has_effect = !request.method().is_safe() || route.streaming;
     (context.origin == Origin::Refused && has_effect).then(|| {
         let why = "the page's Origin is not in `edge.allowed_origins`";
         refuse(context, request, Refusal::new(Code::OriginNotAllowed, why))

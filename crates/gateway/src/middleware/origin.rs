@@ -109,6 +109,7 @@ impl Origin {
         headers.insert(header::ALLOW, HeaderValue::from_static(allow));
         if matches!(self, Self::Allowed(_)) {
             let methods = match allow.contains("DELETE") {
+                true if allow.contains("PUT") => "PUT, DELETE",
                 true => "DELETE",
                 false => METHODS,
             };

@@ -103,7 +103,10 @@ async fn an_unread_call_loses_nothing_and_a_dropped_one_is_cleaned_up() {
                 at = cursor.get(&topic("news")).unwrap();
                 cursors.push(at);
             }
-            Event::Subscribed(_) | Event::Heartbeat => {}
+            Event::Subscribed(_)
+            | Event::Heartbeat
+            | Event::PatternSubscribed { .. }
+            | Event::Cursor(_) => {}
             Event::Disconnect(end) => panic!("{end:?}"),
         }
     }

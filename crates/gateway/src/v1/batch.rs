@@ -35,10 +35,12 @@ use lines::Lines;
 
 const NDJSON: &str = "application/x-ndjson";
 /// The other accepted names for that media type.
-const NDJSON_ALIASES: [&str; 3] = [
+const NDJSON_ALIASES: [&str; 4] = [
     "application/jsonl",
     "application/ndjson",
     "application/x-jsonlines",
+    // Clients that are generated from the OpenAPI document often support none of the others.
+    "application/octet-stream",
 ];
 /// The size at which available results are written without adding more.
 const WRITE_BYTES: usize = 16 << 10;

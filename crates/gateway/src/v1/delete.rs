@@ -12,7 +12,6 @@ use crate::router::Routes;
 
 pub(super) fn add_routes(routes: &mut Routes) {
     routes.add("/v1/messages", Route::delete(), |call, _| message(call));
-    routes.add("/v1/topics", Route::delete(), |call, _| topic(call));
 }
 
 async fn message(call: Call) -> Result<Response, Rejection> {
@@ -31,7 +30,7 @@ async fn message(call: Call) -> Result<Response, Rejection> {
     )))
 }
 
-async fn topic(call: Call) -> Result<Response, Rejection> {
+pub(super) async fn topic(call: Call) -> Result<Response, Rejection> {
     let DeleteTopicQuery { topic, epoch } = DeleteTopicQuery::read(call.query())?;
     let name = Value::from(topic.as_str());
     let principal = call.authenticate(None).await?;

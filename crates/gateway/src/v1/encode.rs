@@ -3,23 +3,28 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use fanfare_core::gap::GapReason;
 use fanfare_core::level;
 use fanfare_core::link::Run;
-use fanfare_core::name::TopicName;
+use fanfare_core::matching;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::rule::Html;
 use fanfare_edge::session::{Event, Target};
-use fanfare_edge::{EdgeRun, Encoder};
+use fanfare_edge::{EdgeRun, Encoder, PatternStart};
 use fanfare_protocol::json::server_frame::{
-    DATA_AGE, Disconnect, IN_ORDER, PRESENCE, Refreshed, ServerFrame, Subscribed, Unsubscribed,
-    Welcome, WelcomeLimits,
+    DATA_AGE, Disconnect, IN_ORDER, PATTERNS, PRESENCE, Refreshed, ServerFrame, Subscribed,
+    Unsubscribed, Welcome, WelcomeLimits,
 };
+use fanfare_protocol::pattern::{self, PatternGap, PatternSubscribed, PatternUnsubscribed};
 use fanfare_protocol::run::{Carrier, EncodedRun, Format};
+use fanfare_protocol::spelling::AnswerKind;
 
 /// The optional features of the protocol, and the feature level from which all nodes have them.
-const FEATURES: [(&str, u32); 3] = [
+const FEATURES: [(&str, u32); 4] = [
     (IN_ORDER, level::KEEPS_ORDER),
     (PRESENCE, level::PRESENCE),
     (DATA_AGE, level::PRESENCE),
+    (PATTERNS, matching::LEVEL),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,13 +71,39 @@ pub(super) fn shared<'a>(
 /// Encodes an event for a carrier.
 pub(super) fn event(event: Event, carrier: Carrier) -> Bytes {
     let mut out = Vec::with_capacity(256);
-    carrier.put(&mut out, &frame(event));
+    put_event(&mut out, event, carrier);
     // A socket's queue counts the length of a frame, and not the memory behind it.
     Bytes::copy_from_slice(&out)
 }
 
-pub(super) fn frame(event: Event) -> ServerFrame {
-    match event {
+pub(super) fn pattern_gap(pattern: &TopicPattern, reason: GapReason) -> PatternGap {
+    PatternGap {
+        pattern: pattern.clone(),
+        reason: reason.into(),
+    }
+}
+
+pub(super) fn pattern_subscribed(
+    id: Option<u64>,
+    start: PatternStart,
+    cursor: Option<String>,
+) -> PatternSubscribed {
+    let answer = match start.recovered {
+        true => AnswerKind::Recovered,
+        false => AnswerKind::Latest,
+    };
+    PatternSubscribed {
+        id,
+        pattern: start.pattern,
+        answer: answer.into(),
+        leaves_out: start.leaves_out,
+        cursor,
+    }
+}
+
+/// Appends an event for a carrier.
+pub(super) fn put_event(out: &mut Vec<u8>, event: Event, carrier: Carrier) {
+    let frame = match event {
         Event::Welcome(welcome) => {
             let features = FEATURES.iter().filter(|(_, from)| welcome.level >= *from);
             ServerFrame::Welcome(Welcome {
@@ -115,5 +146,14 @@ pub(super) fn frame(event: Event) -> ServerFrame {
         }
         Event::Heartbeat => ServerFrame::Heartbeat,
         Event::Disconnect { why, cursor } => ServerFrame::Disconnect(Disconnect::new(&why, cursor)),
-    }
+        Event::PatternSubscribed { id, start, cursor } => {
+            return carrier
+                .put_pattern_subscribed(out, &pattern_subscribed(id, start, Some(cursor)));
+        }
+        Event::PatternUnsubscribed { id, pattern, why } => {
+            return pattern::put_unsubscribed(out, &PatternUnsubscribed::new(id, pattern, why));
+        }
+        Event::Cursor(cursor) => return carrier.put_cursor(out, &cursor),
+    };
+    carrier.put(out, &frame);
 }

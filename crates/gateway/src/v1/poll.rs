@@ -60,7 +60,7 @@ async fn poll(call: Call, cache: Arc<ResponseCache>) -> Result<Response, Rejecti
         &result,
         call.header(&IF_NONE_MATCH),
     );
-    let shortcut = if head.is_some() {
+    let shortcut = if head.is_some() || !query.patterns.is_empty() {
         None
     } else if query.wait.is_zero() {
         let snapshot = edge.snapshot(&principal, &request, &result);
@@ -77,6 +77,7 @@ async fn poll(call: Call, cache: Arc<ResponseCache>) -> Result<Response, Rejecti
 fn fetch_request(query: &ReadQuery) -> FetchRequest<'_> {
     FetchRequest {
         topics: read::topics(query, query.polled_since()),
+        patterns: &query.patterns,
         cursor: query.cursor.as_ref(),
         limit: query.limit,
         wait: query.wait,

@@ -17,6 +17,13 @@ pub(super) async fn parse(
     call: &Call,
     route: ReadRoute,
 ) -> Result<(ReadQuery, Principal), Refusal> {
+    let trace = |why: &Refusal| trace_refusal(call, route, why);
+    let mut query = parse_query(call, route).inspect_err(trace)?;
+    let principal = call.authenticate(query.token.take()).await;
+    Ok((query, principal.inspect_err(trace)?))
+}
+
+fn parse_query(call: &Call, route: ReadRoute) -> Result<ReadQuery, Refusal> {
     let limits = call.gateway().limits();
     let mut query = ReadQuery::read(route, call.query(), call.header(&ACCEPT), &limits)?;
     // `Last-Event-ID` overrides `cursor=`, because a browser reconnects with its original URL.
@@ -26,8 +33,21 @@ pub(super) async fn parse(
     {
         query.merge_cursor(&newer);
     }
-    let principal = call.authenticate(query.token.take()).await?;
-    Ok((query, principal))
+    Ok(query)
+}
+
+/// Records a refusal in the trace, if the request has a credential.
+pub(super) fn trace_refusal(call: &Call, route: ReadRoute, why: &Refusal) {
+    let transport = match route {
+        ReadRoute::Ws => "ws",
+        ReadRoute::Sse => "sse",
+        ReadRoute::Tail => "tail",
+        ReadRoute::Poll => "poll",
+    };
+    if let Ok(Some(credential)) = call.credential(ReadQuery::token_of(call.query())) {
+        call.edge()
+            .trace_refusal(credential.expose(), &call.client, transport, why);
+    }
 }
 
 /// Returns the query's topics. Those without a `from` start at `default`.
@@ -49,6 +69,7 @@ pub(super) fn subscribe_request(
         transport,
         mode,
         topics: topics(&query, Since::Latest),
+        patterns: query.patterns,
         cursor: query.cursor,
         precedence: Precedence::Cursor,
         cursors: query.cursors,

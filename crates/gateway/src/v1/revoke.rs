@@ -1,23 +1,20 @@
 //! `POST /v1/revoke`: an administrator invalidates all tokens that a subject has now.
 
+use std::ops::ControlFlow;
+
 use axum::body::Body;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use fanfare_core::code::Code;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::{Operator, token};
-use http::{StatusCode, header};
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::publish::reject_encoding;
+use super::json_body::{self, invalid};
 use crate::call::Call;
 use crate::route::{Rejection, Route};
 use crate::router::Routes;
-
-/// The largest body, in bytes. A subject and a full list of the longest patterns fit into it.
-const MAX_BODY: usize = 64 << 10;
 
 pub(super) fn add_routes(routes: &mut Routes) {
     routes.add("/v1/revoke", Route::post(), revoke);
@@ -34,25 +31,9 @@ async fn revoke(call: Call, body: Body) -> Result<Response, Rejection> {
         let why = "this route has no query parameters: send `subject` and `topics` in a JSON body";
         return Err(Refusal::new(Code::InvalidArgument, why).into());
     }
-    if let Some(response) = reject_encoding(&call) {
-        return Ok(response);
-    }
-    let body = tokio::select! {
-        biased;
-        body = Limited::new(body, MAX_BODY).collect() => body,
-        () = edge.deps().clock.sleep(edge.config().publish.body_timeout) => {
-            return Ok(StatusCode::REQUEST_TIMEOUT.into_response());
-        }
-    };
-    let body = match body {
-        Ok(body) => body.to_bytes(),
-        Err(why) if why.is::<LengthLimitError>() => {
-            let why = format!("the body can have at most {MAX_BODY} bytes");
-            return Err(Refusal::new(Code::PayloadTooLarge, why)
-                .field("body")
-                .into());
-        }
-        Err(_) => return Ok(StatusCode::BAD_REQUEST.into_response()),
+    let body = match json_body::read(&call, body).await {
+        ControlFlow::Continue(body) => body,
+        ControlFlow::Break(response) => return Ok(response),
     };
     let (subject, topics) = parse(&body)?;
     // The credential may have expired or been revoked while the body was arriving.
@@ -60,12 +41,9 @@ async fn revoke(call: Call, body: Body) -> Result<Response, Rejection> {
     let request_id = call.context.id.text.clone();
     let operator = Operator::from_client(&principal.client, principal.rights, request_id);
     let revoked_ms = revoker.revoke(operator, subject.clone(), topics).await?;
-    let headers = [
-        (header::CONTENT_TYPE, "application/json"),
-        (header::CACHE_CONTROL, "no-store"),
-    ];
-    let body = json!({ "subject": subject, "revoked_ms": revoked_ms });
-    Ok((headers, format!("{body}\n")).into_response())
+    Ok(json_body::respond(
+        &json!({ "subject": subject, "revoked_ms": revoked_ms }),
+    ))
 }
 
 /// The members stay untyped, so that an error can name the one that is wrong.
@@ -79,18 +57,7 @@ struct Members {
 }
 
 fn parse(body: &[u8]) -> Result<(String, Vec<TopicPattern>), Refusal> {
-    let invalid = |field, why: &str| Refusal::new(Code::InvalidArgument, why).field(field);
-    let text = str::from_utf8(body)
-        .ok()
-        .filter(|text| !text.contains('\0'));
-    let text = text.ok_or_else(|| invalid("body", "the body must be encoded as UTF-8"))?;
-    let text = text.trim_start_matches('\u{feff}');
-    if !text.trim_start().starts_with('{') {
-        let why = r#"the body must be a JSON object, such as {"subject":"anna"}"#;
-        return Err(invalid("body", why));
-    }
-    let Members { subject, topics } = serde_json::from_str(text)
-        .map_err(|why| invalid("body", &format!("the body is not valid: {why}")))?;
+    let Members { subject, topics } = json_body::parse(body, r#"{"subject":"anna"}"#)?;
     let Value::String(subject) = subject else {
         let why = r#"`subject` is required and must be a string, even for a number: "17""#;
         return Err(invalid("subject", why));
@@ -99,7 +66,7 @@ fn parse(body: &[u8]) -> Result<(String, Vec<TopicPattern>), Refusal> {
         true => Ok(Vec::new()),
         false => token::patterns(&topics),
     };
-    let topics = topics.map_err(|why| invalid("topics", &format!("`topics` {why}")))?;
+    let topics = topics.map_err(|why| invalid("topics", format!("`topics` {why}")))?;
     Ok((subject, topics))
 }
 

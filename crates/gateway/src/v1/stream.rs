@@ -14,7 +14,8 @@ use std::task::{Context, Poll, ready};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use fanfare_core::gap::Gap;
+use fanfare_core::gap::{Gap, GapReason};
+use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::EdgeRun;
 use fanfare_edge::auth::Principal;
@@ -175,13 +176,29 @@ impl Wire for StreamWire {
         true
     }
 
+    fn queue_pattern_gap(
+        &mut self,
+        pattern: &TopicPattern,
+        reason: GapReason,
+        cursor: &str,
+    ) -> bool {
+        let (carrier, gap) = (self.carrier, encode::pattern_gap(pattern, reason));
+        self.put(|out| carrier.put_pattern_gap(out, &gap, cursor));
+        true
+    }
+
     fn send(&mut self, event: Event) {
         if self.heartbeat_events && matches!(event, Event::Heartbeat) {
             return self.put(sse::put_heartbeat_event);
         }
         let is_last = matches!(event, Event::Disconnect { .. });
         let carrier = self.carrier;
-        self.put(|out| carrier.put(out, &encode::frame(event)));
+        // A page that watches for `$heartbeat` must not have to know about `$cursor`.
+        let needs_heartbeat = matches!(event, Event::Cursor(_)) && carrier != Carrier::Tail;
+        self.put(|out| encode::put_event(out, event, carrier));
+        if needs_heartbeat {
+            self.send(Event::Heartbeat);
+        }
         if is_last && self.is_chunked() {
             self.push(Bytes::from_static(chunk::LAST));
         }

@@ -53,7 +53,10 @@ async fn upgrade(mut call: Call) -> Result<Response, Rejection> {
     let subject = principal.and_then(|principal| principal.rights.subject.as_ref());
     let accepted = Box::new(Accepted {
         gateway: call.gateway().clone(),
-        admission: call.edge().admit(&call.client, subject)?,
+        admission: call
+            .edge()
+            .admit(&call.client, subject)
+            .inspect_err(|why| read::trace_refusal(&call, ReadRoute::Ws, why))?,
         request,
     });
     let (accept, confirmed) = handshake(&call.headers)?;

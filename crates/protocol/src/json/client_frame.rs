@@ -6,11 +6,12 @@ use std::fmt::Display;
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::message::Draft;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use fanfare_core::presence::{Join, MemberId};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::seek::StartAt;
+use fanfare_core::wildcard;
 
 use super::draft;
 use super::fault::explain_bad_object;
@@ -18,7 +19,7 @@ use super::members::{InvalidMember, Members};
 use super::write::{
     put_begin, put_number_if, put_string_field, put_string_field_if, put_unescaped_field_if,
 };
-use crate::field::{read_cursor, reader_topic, refused};
+use crate::field::{no_pattern_start, read_cursor, reader_topic, refused, subscribed_topic};
 use crate::limit::{Limits, MAX_ID};
 use crate::presence::member_data;
 use crate::query::{read_position, read_start};
@@ -32,6 +33,15 @@ pub enum ClientFrame<C = Cursor> {
     Unsubscribe {
         id: u64,
         topic: TopicName,
+    },
+    SubscribePattern {
+        id: u64,
+        pattern: TopicPattern,
+        cursor: Option<C>,
+    },
+    UnsubscribePattern {
+        id: u64,
+        pattern: TopicPattern,
     },
     /// With `in_order`, the message is refused if the previous one of its topic failed temporarily.
     Publish {
@@ -137,6 +147,8 @@ impl<C> ClientFrame<C> {
             Self::Hello(hello) => hello.id,
             Self::Subscribe(subscribe) => Some(subscribe.id),
             Self::Unsubscribe { id, .. }
+            | Self::SubscribePattern { id, .. }
+            | Self::UnsubscribePattern { id, .. }
             | Self::Join { id, .. }
             | Self::Leave { id, .. }
             | Self::Publish { id, .. }
@@ -193,6 +205,13 @@ impl ClientFrame {
         let need_id = || id.ok_or_else(|| InvalidMember::missing("id"));
         let frame = match &*kind {
             "hello" => Self::Hello(read_hello(members, *id)?),
+            "subscribe" if members.peek("pattern").is_some() => {
+                read_subscribe_pattern(members, need_id()?)?
+            }
+            "unsubscribe" if members.peek("pattern").is_some() => Self::UnsubscribePattern {
+                id: need_id()?,
+                pattern: read_pattern(members)?,
+            },
             "subscribe" => Self::Subscribe(read_subscribe(members, need_id()?)?),
             "unsubscribe" => Self::Unsubscribe {
                 id: need_id()?,
@@ -247,6 +266,19 @@ impl<C: Display> ClientFrame<C> {
                 put_cursor_if(out, subscribe.cursor.as_ref());
                 put_unescaped_field_if(out, "from", subscribe.from.map(crate::start::format));
                 put_unescaped_field_if(out, "min_position", subscribe.min_position);
+            }
+            Self::SubscribePattern {
+                id,
+                pattern,
+                cursor,
+            } => {
+                put_begin(out, "subscribe", Some(*id));
+                put_string_field(out, "pattern", pattern.as_str());
+                put_cursor_if(out, cursor.as_ref());
+            }
+            Self::UnsubscribePattern { id, pattern } => {
+                put_begin(out, "unsubscribe", Some(*id));
+                put_string_field(out, "pattern", pattern.as_str());
             }
             Self::Unsubscribe { id, topic } => {
                 put_begin(out, "unsubscribe", Some(*id));
@@ -309,7 +341,7 @@ fn read_hello(members: &mut Members<'_>, id: Option<u64>) -> Result<Hello, Refus
 }
 
 fn read_subscribe(members: &mut Members<'_>, id: u64) -> Result<Subscribe, Refusal> {
-    let topic = read_topic(members)?;
+    let topic = subscribed_topic(&members.need_text("topic")?)?;
     let cursor = own_cursor(members)?;
     let from = members.text("from")?;
     let min_position = members.text("min_position")?;
@@ -322,6 +354,32 @@ fn read_subscribe(members: &mut Members<'_>, id: u64) -> Result<Subscribe, Refus
             .map(|text| read_position(&text, "min_position"))
             .transpose()?,
     })
+}
+
+fn read_subscribe_pattern(members: &mut Members<'_>, id: u64) -> Result<ClientFrame, Refusal> {
+    let pattern = read_pattern(members)?;
+    if members.text("from")?.is_some_and(|from| from != "latest") {
+        return Err(no_pattern_start("from"));
+    }
+    if members.peek("min_position").is_some() {
+        return Err(no_pattern_start("min_position"));
+    }
+    let cursor = own_cursor(members)?;
+    Ok(ClientFrame::SubscribePattern {
+        id,
+        pattern,
+        cursor,
+    })
+}
+
+fn read_pattern(members: &mut Members<'_>) -> Result<TopicPattern, Refusal> {
+    if members.peek("topic").is_some() {
+        return Err(refused(
+            "pattern",
+            "give either `topic` or `pattern`, not both",
+        ));
+    }
+    wildcard::parse(&members.need_text("pattern")?)
 }
 
 fn own_cursor(members: &mut Members<'_>) -> Result<Option<Cursor>, Refusal> {

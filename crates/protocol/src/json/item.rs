@@ -116,7 +116,7 @@ impl Received {
     }
 
     /// Reads an item of `kind` from the remaining members.
-    pub(super) fn of_members(kind: &str, members: &mut Members<'_>) -> Result<Self, InvalidMember> {
+    pub(crate) fn of_members(kind: &str, members: &mut Members<'_>) -> Result<Self, InvalidMember> {
         Ok(match kind {
             "message" => Self::Message(read_message(members)?),
             "gap" => Self::Gap(read_gap(members)?),
@@ -175,10 +175,7 @@ impl ReceivedGap {
     pub(crate) fn put(&self, out: &mut Vec<u8>, cursor: Option<&str>) {
         put_begin(out, "gap", None);
         put_string_field(out, "topic", self.topic.as_str());
-        put_string_field(out, "reason", &self.reason.to_string());
-        if let Reason::Trimmed(Some(by)) = self.reason {
-            put_unescaped_field(out, "by", by.spelling());
-        }
+        self.reason.put(out);
         put_unescaped_field(out, "from", self.from);
         put_unescaped_field(out, "to", self.to);
         match self.missed {
@@ -226,7 +223,15 @@ impl Reason {
         matches!(self, Self::Other(text) if text == Self::DELETED)
     }
 
-    fn read(text: &str, by: Option<&str>) -> Self {
+    /// Appends the members `reason` and `by`.
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+        put_string_field(out, "reason", &self.to_string());
+        if let Self::Trimmed(Some(by)) = *self {
+            put_unescaped_field(out, "by", by.spelling());
+        }
+    }
+
+    pub(crate) fn read(text: &str, by: Option<&str>) -> Self {
         match text {
             "data_loss" => Self::DataLoss,
             "epoch_changed" => Self::EpochChanged,

@@ -62,6 +62,8 @@ pub const IN_ORDER: &str = "in_order";
 pub const PRESENCE: &str = "presence";
 /// The feature that lets a join have `data_age_ms`.
 pub const DATA_AGE: &str = "data_age";
+/// The feature for wildcard subscriptions.
+pub const PATTERNS: &str = "patterns";
 
 /// The response to `hello`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -301,7 +303,7 @@ impl ServerFrame {
         Ok(Self::of_members(&kind, &mut members)?)
     }
 
-    fn of_members(kind: &str, members: &mut Members<'_>) -> Result<Self, InvalidMember> {
+    pub(crate) fn of_members(kind: &str, members: &mut Members<'_>) -> Result<Self, InvalidMember> {
         // An invalid id is an error only in known frames, since a newer frame may use another type.
         let id = members.number("id");
         let need_id = |id: Result<Option<u64>, InvalidMember>| {

@@ -105,7 +105,7 @@ pub(crate) fn put_unescaped_field_if(out: &mut Vec<u8>, name: &str, value: Optio
 }
 
 /// Appends a member with an enumerated value, if there is one.
-pub(super) fn put_enum_field_if<T: Spelled>(
+pub(crate) fn put_enum_field_if<T: Spelled>(
     out: &mut Vec<u8>,
     name: &str,
     word: Option<&Named<T>>,
@@ -154,7 +154,7 @@ pub(crate) fn put_number_if(out: &mut Vec<u8>, name: &str, value: Option<impl Di
 }
 
 /// Begins the object of a frame. The caller must close it.
-pub(super) fn put_begin(out: &mut Vec<u8>, kind: &str, id: Option<u64>) {
+pub(crate) fn put_begin(out: &mut Vec<u8>, kind: &str, id: Option<u64>) {
     out.push(b'{');
     put_string_field(out, "type", kind);
     put_number_if(out, "id", id);

@@ -69,7 +69,10 @@ impl DeleteTopicQuery {
     }
 }
 
-fn parameters<'a>(query: &'a str, known: &[&str]) -> Result<SingleParameters<'a>, Refusal> {
+pub(super) fn parameters<'a>(
+    query: &'a str,
+    known: &[&str],
+) -> Result<SingleParameters<'a>, Refusal> {
     let mut given = SingleParameters::default();
     for pair in pairs(query) {
         match pair? {
@@ -80,7 +83,10 @@ fn parameters<'a>(query: &'a str, known: &[&str]) -> Result<SingleParameters<'a>
     Ok(given)
 }
 
-fn required<'a>(given: &'a SingleParameters<'_>, name: &str) -> Result<&'a str, Refusal> {
+pub(super) fn required<'a>(
+    given: &'a SingleParameters<'_>,
+    name: &str,
+) -> Result<&'a str, Refusal> {
     let value = given.get(name);
     value.ok_or_else(|| refused(name, "this parameter is required"))
 }

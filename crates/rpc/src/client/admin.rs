@@ -5,7 +5,7 @@ use std::time::Duration;
 use fanfare_core::id::ShardId;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Position};
-use fanfare_core::rule::{PatternRules, RuleLayer, Rules};
+use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{RuleChange, Toll};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -26,6 +26,7 @@ use crate::roster::{
 };
 use crate::storage::ScrubStatus;
 use crate::topics::TopicRow;
+use crate::trace::{ClusterTrace, TraceQuery};
 
 /// The timeout for a repair. The server reads a whole copy before it responds.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
@@ -205,6 +206,40 @@ impl PublicClient {
         let rules = Some(rules.into());
         let call = self.admin_request(pb::SetDefaultsRequest { rules });
         self.decoded(self.topics().set_defaults(call)).await
+    }
+
+    /// Waits briefly until all shards use the current rules.
+    pub async fn await_rules(&self) -> Result<(), CallError> {
+        let call = self.admin_request(pb::AwaitRulesRequest {});
+        self.response(self.topics().await_rules(call))
+            .await
+            .map(drop)
+    }
+
+    /// Fails if [`put_rule`](Self::put_rule) would refuse these rules as invalid.
+    pub async fn check_rule(
+        &self,
+        pattern: &TopicPattern,
+        rules: &PatternRules,
+    ) -> Result<(), CallError> {
+        let call = self.admin_request(put_to_pb(pattern, rules));
+        self.response(self.topics().check_rule(call))
+            .await
+            .map(drop)
+    }
+
+    /// Returns whether topics are created by their first message.
+    pub async fn create_policy(&self) -> Result<CreatePolicy, CallError> {
+        let call = self.admin_request(pb::GetCreatePolicyRequest {});
+        self.decoded(self.topics().get_create_policy(call)).await
+    }
+
+    /// Sets whether topics are created by their first message.
+    pub async fn set_create_policy(&self, policy: CreatePolicy) -> Result<(), CallError> {
+        let call = self.admin_request(policy.into());
+        self.response(self.topics().set_create_policy(call))
+            .await
+            .map(drop)
     }
 
     /// Returns the impact of [`set_defaults`](Self::set_defaults) without applying it.
@@ -391,6 +426,12 @@ impl PublicClient {
     pub async fn disconnect(&self, target: Target) -> Result<u64, CallError> {
         let call = self.admin_request(target.into());
         self.decoded(self.cluster().disconnect(call)).await
+    }
+
+    /// Returns what recently happened to a subject on all nodes.
+    pub async fn trace(&self, query: &TraceQuery) -> Result<ClusterTrace, CallError> {
+        let call = self.admin_request(query.into());
+        self.decoded(self.cluster().get_trace(call)).await
     }
 
     /// Returns the node's top `limit` clients in the given order.

@@ -73,6 +73,17 @@ pub(crate) async fn await_response<T>(
     }
 }
 
+/// Replaces the error of a node whose release does not have the call by a response.
+pub(super) fn or_if_unknown<T>(
+    result: Result<tonic::Response<T>, tonic::Status>,
+    response: impl FnOnce() -> T,
+) -> Result<tonic::Response<T>, tonic::Status> {
+    match result {
+        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(response().into()),
+        other => other,
+    }
+}
+
 /// A failure to connect, which means that the request was not sent. tonic keeps only the text of an
 /// error, so this one is recognized by its prefix.
 #[derive(Debug, thiserror::Error)]

@@ -1,11 +1,13 @@
-//! The edge's end of publish, delivery and presence links. Queued values are sent in batches, and
-//! drafts that were never sent are distinguished from those that the leader may have received.
+//! The edge's end of publish, delivery, pattern and presence links. Queued values are sent in batches,
+//! and drafts that were never sent are distinguished from those that the leader may have received.
 
 use std::collections::VecDeque;
 
 use fanfare_core::link::{
-    EdgeMessage, LeaderMessage, PublishReply, PublishRequest, Redirect, Verdict,
+    EdgeMessage, LeaderMessage, PublishReply, PublishRequest, ReadError, Redirect, Verdict,
 };
+use fanfare_core::matching::{Follow, Followed, needs_upgrade};
+use fanfare_core::name::TopicPattern;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;
@@ -16,7 +18,7 @@ use crate::convert::Malformed;
 use crate::convert::link::request_to_pb;
 use crate::pb::peer as pb;
 
-use super::failure::Failure;
+use super::failure::{Failure, or_if_unknown};
 use super::remote::Remote;
 
 /// The queue capacity on each side of a link, in addition to the connection's buffers.
@@ -141,6 +143,52 @@ pub(super) async fn deliver(
     match opened {
         Ok(incoming) => forward("delivery", incoming, |batch| batch.words, &to_edge).await,
         Err(failure) => tracing::debug!(node = %remote.node, %failure, "delivery link refused"),
+    }
+}
+
+/// Runs a pattern link until either side closes it.
+pub(super) async fn follow(
+    remote: Remote,
+    pattern: TopicPattern,
+    mut shards: mpsc::Receiver<Follow>,
+    to_edge: mpsc::Sender<Followed>,
+) {
+    let (uplink, body) = mpsc::channel(1);
+    let opening = pb::FollowRequests {
+        pattern: pattern.to_string(),
+        shards: Vec::new(),
+    };
+    let opened = async {
+        let call = remote.request(stream::iter([opening]).chain(ReceiverStream::new(body)))?;
+        let response = async {
+            let response = remote.links().follow(call).await;
+            or_if_unknown(response.map(|events| events.map(Some)), || None)
+        };
+        remote.open(response).await
+    };
+    match opened.await {
+        Err(failure) => tracing::debug!(node = %remote.node, %failure, "pattern link refused"),
+        Ok(None) => {
+            while let Some(Follow { shard, .. }) = shards.recv().await {
+                let why = ReadError::Refused(needs_upgrade());
+                to_edge.send(Followed::Ended { shard, why }).await.ok();
+            }
+        }
+        Ok(Some(events)) => {
+            let sending = async move {
+                let mut batch = Vec::new();
+                while shards.recv_many(&mut batch, LINK_QUEUE).await > 0
+                    && let Ok(room) = uplink.reserve().await
+                {
+                    room.send(pb::FollowRequests {
+                        pattern: String::new(),
+                        shards: batch.drain(..).map(Into::into).collect(),
+                    });
+                }
+            };
+            let receiving = forward("pattern", events, |batch| batch.events, &to_edge);
+            exchange(sending, receiving).await;
+        }
     }
 }
 

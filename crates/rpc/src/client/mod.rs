@@ -8,6 +8,7 @@ mod channel;
 mod edges;
 mod failure;
 mod generations;
+mod inspect;
 mod lane;
 mod link;
 mod members;

@@ -9,6 +9,8 @@ use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
+use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace, needs_upgrade};
+use fanfare_core::name::TopicPattern;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
@@ -19,11 +21,12 @@ use tonic::{Request, Response, Status};
 
 use crate::convert::Malformed;
 use crate::convert::shard_topics::weigh_to_pb;
+use crate::convert::wire::Wire as _;
 use crate::pb::peer as pb;
 use crate::peer::{Peer, Read};
 use crate::topics::{Deletion, Preview, TopicCommand, TopicRow};
 
-use super::failure::Failure;
+use super::failure::{Failure, or_if_unknown};
 use super::link::{self, LINK_QUEUE};
 use super::remote::Remote;
 
@@ -150,6 +153,49 @@ impl Peer for Remote {
     fn page(&self, request: PageRequest) -> Read<Page> {
         let send = async |to: Self, call| to.bulk().page(call).await;
         self.read("page", pb::PageRequest::from(request), send)
+    }
+
+    fn follow(
+        &self,
+        pattern: TopicPattern,
+        shards: mpsc::Receiver<Follow>,
+    ) -> mpsc::Receiver<Followed> {
+        // A run can have a whole log entry, so the queue is short.
+        let (to_edge, rx) = mpsc::channel(16);
+        let tasks = self.dialer.tasks.without_panic_handler();
+        tasks.spawn(link::follow(self.clone(), pattern, shards, to_edge));
+        rx
+    }
+
+    fn matching(&self, request: MatchRequest) -> Read<Matches> {
+        let send = async |to: Self, call| {
+            let refused = Err::<Matches, _>(ReadError::Refused(needs_upgrade()));
+            or_if_unknown(to.bulk().matching(call).await, || refused.into())
+        };
+        self.read("matching", pb::MatchRequest::from(request), send)
+    }
+
+    fn heads(
+        &self,
+        shards: Vec<ShardId>,
+    ) -> BoxFuture<'static, Vec<Result<ShardPlace, ReadError>>> {
+        let (remote, within) = (self.clone(), self.dialer.settings.short_timeout);
+        let (count, shards) = (shards.len(), shards.to_wire());
+        let send = async move |to: Self, call| {
+            let refused = Err::<ShardPlace, _>(ReadError::Refused(needs_upgrade()));
+            or_if_unknown(to.links().heads(call).await, || pb::HeadsResponse {
+                results: vec![refused.into(); count],
+            })
+        };
+        Box::pin(async move {
+            let raw = remote.call(pb::HeadsRequest { shards }, within, send).await;
+            let heads = raw.and_then(|raw| Ok(Vec::from_wire(raw.results)?));
+            let mut heads = heads
+                .inspect_err(|failure| remote.log("heads", failure))
+                .unwrap_or_default();
+            heads.resize(count, Err(no_known_leader()));
+            heads
+        })
     }
 
     fn leader(&self, ShardId(shard): ShardId) -> BoxFuture<'static, Redirect> {

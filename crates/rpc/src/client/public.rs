@@ -22,7 +22,7 @@ use crate::pb::v1::presence_client::PresenceClient;
 use crate::pb::v1::publisher_client::PublisherClient;
 use crate::pb::v1::subscriber_client::SubscriberClient;
 use crate::public::{HistoryRequest, StreamDraft, SubscribeRequest};
-use crate::received::{CallError, GrpcEvent, GrpcPage};
+use crate::received::{CallError, GrpcEvent, GrpcPage, GrpcPatternEvent};
 
 use super::channel::{ClientSettings, Dialer, MAX_MESSAGE};
 
@@ -210,6 +210,12 @@ pub struct Events {
 }
 
 impl Events {
+    /// Like [`next`](Self::next), for a session that subscribes to a pattern.
+    pub async fn next_of_pattern(&mut self) -> Result<Option<GrpcPatternEvent>, CallError> {
+        let raw = self.incoming.message().await?;
+        Ok(raw.map(TryInto::try_into).transpose()?)
+    }
+
     /// Returns the next event, or `None` if the stream ended normally. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<GrpcEvent>, CallError> {
         match self.incoming.message().await? {

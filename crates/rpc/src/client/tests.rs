@@ -12,7 +12,9 @@ use fanfare_core::link::{
     Attach, AttachId, EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest,
     ReadError, Redirect, ResumeRequest, Run, Verdict,
 };
+use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches};
 use fanfare_core::message::{Draft, Message};
+use fanfare_core::name::TopicPattern;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copies, Copy};
@@ -44,6 +46,7 @@ mod heartbeats;
 mod links;
 mod members;
 mod moved;
+mod patterns;
 mod raft;
 
 /// A scripted broker that acknowledges each draft with its position in the link. Shard 99 never
@@ -156,6 +159,26 @@ impl Peer for Script {
             trimmed_wall_ms: None,
         };
         std::future::ready(Ok(page)).boxed()
+    }
+
+    fn follow(
+        &self,
+        pattern: TopicPattern,
+        mut shards: mpsc::Receiver<Follow>,
+    ) -> mpsc::Receiver<Followed> {
+        let (events, rx) = mpsc::channel(4);
+        self.tasks.spawn(async move {
+            while let Some(follow) = shards.recv().await {
+                for event in patterns::events(&pattern, &follow) {
+                    events.send(event).await.unwrap();
+                }
+            }
+        });
+        rx
+    }
+
+    fn matching(&self, request: MatchRequest) -> Read<Matches> {
+        std::future::ready(Ok(patterns::matches(&request))).boxed()
     }
 
     fn leader(&self, shard: ShardId) -> BoxFuture<'static, Redirect> {

@@ -296,6 +296,7 @@ pub(crate) fn gap_to_pb(topic: &TopicName, gap: &Gap) -> pb::Gap {
         from: Some(from.into()),
         to: Some(to.into()),
         missed,
+        pattern: String::new(),
     }
 }
 

@@ -10,8 +10,10 @@ pub(crate) mod edges;
 mod golden_tests;
 mod heartbeat;
 pub(crate) mod history;
+mod inspect;
 mod keys;
 pub(crate) mod link;
+mod matching;
 pub(crate) mod membership;
 pub(crate) mod message;
 pub(crate) mod presence;
@@ -29,6 +31,7 @@ pub mod stored;
 mod testing;
 mod time;
 pub(crate) mod topics;
+mod trace;
 mod view_refusal;
 pub(crate) mod wire;
 

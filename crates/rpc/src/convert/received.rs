@@ -16,8 +16,9 @@ use crate::client::not_connected;
 use crate::pb::v1 as pb;
 use crate::public::Metadata;
 use crate::received::{
-    CallError, GrpcAnswer, GrpcEvent, GrpcGap, GrpcItem, GrpcPage, GrpcReason, GrpcSubscribed,
-    NodeOverview, OtherRefusal, Overview, ReplicaOverview, ShardOverview, Survey,
+    CallError, GrpcAnswer, GrpcEvent, GrpcGap, GrpcItem, GrpcPage, GrpcPatternEvent,
+    GrpcPatternItem, GrpcReason, GrpcSubscribed, NodeOverview, OtherRefusal, Overview,
+    ReplicaOverview, ShardOverview, Survey,
 };
 
 impl From<tonic::Status> for CallError {
@@ -97,7 +98,7 @@ impl TryFrom<pb::SubscribeResponse> for GrpcEvent {
                 items: received_items(items)?,
                 cursor: Wire::from_wire(cursor)?,
             },
-            Some(Event::Heartbeat(pb::Heartbeat {})) => Self::Heartbeat,
+            Some(Event::Heartbeat(_)) => Self::Heartbeat,
             Some(Event::Disconnect(end)) => Self::Disconnect(end.try_into()?),
             None => Self::Other,
         })
@@ -115,6 +116,8 @@ impl TryFrom<pb::Subscribed> for GrpcSubscribed {
             from,
             head,
             cursor,
+            pattern: _,
+            leaves_out: _,
         } = subscribed;
         let answer = match pb::Answer::try_from(answer) {
             Ok(pb::Answer::Recovered) => Some(GrpcAnswer::Recovered),
@@ -133,15 +136,76 @@ impl TryFrom<pb::Subscribed> for GrpcSubscribed {
     }
 }
 
-fn received_items(items: Vec<pb::Item>) -> Result<Vec<GrpcItem>, Malformed> {
-    let read = |pb::Item { item }| match item {
+impl TryFrom<pb::SubscribeResponse> for GrpcPatternEvent {
+    type Error = Malformed;
+
+    fn try_from(response: pb::SubscribeResponse) -> Result<Self, Malformed> {
+        use pb::subscribe_response::Event;
+        Ok(match response.event {
+            Some(Event::Subscribed(subscribed)) => {
+                let leaves_out = subscribed.leaves_out.iter();
+                Self::Subscribed {
+                    recovered: subscribed.answer() != pb::Answer::Latest,
+                    leaves_out: leaves_out.filter_map(|text| text.parse().ok()).collect(),
+                    cursor: Wire::from_wire(subscribed.cursor)?,
+                }
+            }
+            Some(Event::Items(pb::Items { items, cursor })) => Self::Items {
+                items: items
+                    .into_iter()
+                    .map(pattern_item)
+                    .collect::<Result<_, _>>()?,
+                cursor: Wire::from_wire(cursor)?,
+            },
+            Some(Event::Heartbeat(pb::Heartbeat { cursor })) if !cursor.is_empty() => Self::Items {
+                items: Vec::new(),
+                cursor: Some(cursor),
+            },
+            event => Self::Session(pb::SubscribeResponse { event }.try_into()?),
+        })
+    }
+}
+
+fn pattern_item(item: pb::Item) -> Result<GrpcPatternItem, Malformed> {
+    if let Some(pb::item::Item::Gap(gap)) = &item.item
+        && gap.topic.is_empty()
+        && let Ok(pattern) = gap.pattern.parse()
+    {
+        return Ok(GrpcPatternItem::Gap(
+            pattern,
+            gap_reason(gap.reason, gap.by),
+        ));
+    }
+    received_item(item).map(GrpcPatternItem::Topic)
+}
+
+fn received_item(pb::Item { item }: pb::Item) -> Result<GrpcItem, Malformed> {
+    match item {
         Some(pb::item::Item::Message(raw)) => {
             message_from_pb(raw).map(|(topic, message)| GrpcItem::Message(topic, message))
         }
         Some(pb::item::Item::Gap(raw)) => GrpcGap::try_from(raw).map(GrpcItem::Gap),
         None => Ok(GrpcItem::Other),
-    };
-    items.into_iter().map(read).collect()
+    }
+}
+
+fn received_items(items: Vec<pb::Item>) -> Result<Vec<GrpcItem>, Malformed> {
+    items.into_iter().map(received_item).collect()
+}
+
+fn gap_reason(reason: i32, by: i32) -> GrpcReason {
+    match pb::GapReason::try_from(reason) {
+        Ok(pb::GapReason::Trimmed) => match Option::<TrimmedBy>::from_wire(by) {
+            Ok(Some(by)) => GrpcReason::Known(GapReason::Trimmed(by)),
+            Ok(None) | Err(_) => GrpcReason::TrimmedByOther,
+        },
+        Ok(pb::GapReason::EpochChanged) => GrpcReason::Known(GapReason::EpochChanged),
+        Ok(pb::GapReason::Conflated) => GrpcReason::Known(GapReason::Conflated),
+        Ok(pb::GapReason::PositionAhead) => GrpcReason::Known(GapReason::PositionAhead),
+        Ok(pb::GapReason::DataLoss) => GrpcReason::Known(GapReason::DataLoss),
+        Ok(pb::GapReason::Deleted) => GrpcReason::Known(GapReason::Deleted),
+        Ok(pb::GapReason::Unspecified) | Err(_) => GrpcReason::Other(reason),
+    }
 }
 
 /// A gap with an unknown reason is still a gap.
@@ -156,19 +220,9 @@ impl TryFrom<pb::Gap> for GrpcGap {
             from,
             to,
             missed,
+            pattern: _,
         } = gap;
-        let reason = match pb::GapReason::try_from(reason) {
-            Ok(pb::GapReason::Trimmed) => match Option::<TrimmedBy>::from_wire(by) {
-                Ok(Some(by)) => GrpcReason::Known(GapReason::Trimmed(by)),
-                Ok(None) | Err(_) => GrpcReason::TrimmedByOther,
-            },
-            Ok(pb::GapReason::EpochChanged) => GrpcReason::Known(GapReason::EpochChanged),
-            Ok(pb::GapReason::Conflated) => GrpcReason::Known(GapReason::Conflated),
-            Ok(pb::GapReason::PositionAhead) => GrpcReason::Known(GapReason::PositionAhead),
-            Ok(pb::GapReason::DataLoss) => GrpcReason::Known(GapReason::DataLoss),
-            Ok(pb::GapReason::Deleted) => GrpcReason::Known(GapReason::Deleted),
-            Ok(pb::GapReason::Unspecified) | Err(_) => GrpcReason::Other(reason),
-        };
+        let reason = gap_reason(reason, by);
         Ok(Self {
             topic: topic(&name, "topic")?,
             reason,

@@ -19,10 +19,10 @@ wire! {
         row: SessionRow {
             session, node, transport, subject, topics, topic_count, lag, waiting_bytes, delivered, age: age_ms
         },
-        address, agent, quiet: quiet_ms, name, joins
+        address, agent, quiet: quiet_ms, name, joins, patterns
     } = pb::Session {
         session, node, transport, subject, topics in Unindexed, topic_count, lag, waiting_bytes, delivered, age_ms in Millis,
-        address, agent, quiet_ms in Millis, name, joins
+        address, agent, quiet_ms in Millis, name, joins, patterns
     }
     SessionsPage<SessionInfo> as { sessions, next: next_page_token } = pb::ListSessionsResponse { sessions, next_page_token }
     // The number of sessions that were told to disconnect.

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::{Answer, Since};
+use fanfare_core::name::TopicPattern;
 use fanfare_core::position::Position;
 use fanfare_core::seek::StartAt;
+use fanfare_core::wildcard;
 
 use super::message::stream_position;
 use super::time::{requested_time, time_to_pb};
@@ -35,8 +38,10 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
             cursors,
             joins,
             client,
+            patterns,
+            pattern_cursors,
         } = request;
-        if topics.is_empty() && joins.is_empty() {
+        if topics.is_empty() && patterns.is_empty() && joins.is_empty() {
             return Err(Malformed::missing("topics"));
         }
         let mut hashes = BTreeSet::new();
@@ -57,9 +62,11 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
             let bad = Malformed::new("min_position", "can only be used with one topic");
             return Err(bad.at("topics", at));
         }
+        let mut cursor = Wire::from_field(cursor, "cursor")?;
         Ok(Self {
             topics: starts,
-            cursor: Wire::from_field(cursor, "cursor")?,
+            patterns: read_patterns(&patterns, pattern_cursors, &mut cursor)?,
+            cursor,
             heartbeat: match heartbeat_ms {
                 0 => None,
                 ms @ 5_000..=55_000 => Some(Duration::from_millis(ms.into())),
@@ -75,6 +82,38 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
             client: Wire::from_field(client, "client")?,
         })
     }
+}
+
+/// Parses the patterns, and adds the places in their own cursors to `cursor`.
+fn read_patterns(
+    texts: &[String],
+    own_cursors: Vec<String>,
+    cursor: &mut Option<Cursor>,
+) -> Result<Vec<TopicPattern>, Malformed> {
+    if !own_cursors.is_empty() && own_cursors.len() != texts.len() {
+        return Err(Malformed::new(
+            "pattern_cursors",
+            "give one for each pattern, or none",
+        ));
+    }
+    let mut patterns = Vec::new();
+    for (at, text) in texts.iter().enumerate() {
+        let pattern = wildcard::parse(text)
+            .map_err(|why| Malformed::new(format!("patterns[{at}]"), why.detail).code(why.code))?;
+        patterns.push(pattern);
+    }
+    // The edge refuses further patterns, so their cursors need no memory.
+    for (pattern, own) in patterns
+        .iter()
+        .zip(own_cursors)
+        .take(wildcard::MAX_PATTERNS)
+    {
+        let own: Option<Cursor> = Wire::from_field(own, "pattern_cursors")?;
+        if let Some(own) = own {
+            cursor.get_or_insert_default().adopt_pattern(pattern, &own);
+        }
+    }
+    Ok(patterns)
 }
 
 impl TryFrom<pb::Start> for Start {
@@ -175,6 +214,7 @@ impl From<SubscribeRequest> for pb::SubscribeRequest {
     fn from(request: SubscribeRequest) -> Self {
         let SubscribeRequest {
             topics,
+            patterns,
             cursor,
             heartbeat,
             cursors,
@@ -189,6 +229,8 @@ impl From<SubscribeRequest> for pb::SubscribeRequest {
             cursors,
             joins: joins.to_wire(),
             client: client.to_wire(),
+            patterns: patterns.iter().map(ToString::to_string).collect(),
+            pattern_cursors: Vec::new(),
         }
     }
 }
@@ -200,7 +242,29 @@ impl From<Event> for EncodedResponse {
             Event::Subscribed(subscribed) => {
                 pb::subscribe_response::Event::Subscribed(subscribed.into())
             }
-            Event::Heartbeat => pb::subscribe_response::Event::Heartbeat(pb::Heartbeat {}),
+            Event::Heartbeat => pb::subscribe_response::Event::Heartbeat(pb::Heartbeat::default()),
+            Event::Cursor(cursor) => {
+                pb::subscribe_response::Event::Heartbeat(pb::Heartbeat { cursor })
+            }
+            Event::PatternSubscribed {
+                pattern,
+                recovered,
+                leaves_out,
+                cursor,
+            } => {
+                let answer = match recovered {
+                    true => pb::Answer::Recovered,
+                    false => pb::Answer::Latest,
+                };
+                pb::subscribe_response::Event::Subscribed(pb::Subscribed {
+                    pattern: pattern.to_string(),
+                    class: pb::Class::Durable.into(),
+                    answer: answer.into(),
+                    leaves_out: leaves_out.iter().map(ToString::to_string).collect(),
+                    cursor,
+                    ..pb::Subscribed::default()
+                })
+            }
             Event::Disconnect(end) => pb::subscribe_response::Event::Disconnect(end.into()),
         };
         Self::Plain(pb::SubscribeResponse { event: Some(event) })
@@ -229,6 +293,7 @@ impl From<Subscribed> for pb::Subscribed {
             from: from.map(Into::into),
             head: Some(head.into()),
             cursor,
+            ..Self::default()
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::topics::{TopicInfo, TopicRow};
 type PatternFields = (RuleLayer, Option<Duration>, Option<u64>, Option<u64>);
 
 wire! {
+    fanfare_core::rule::CreatePolicy as explicit = pb::CreatePolicy { explicit }
     PatternFields as (
         RuleLayer { class, retain_count, retain_bytes, retain_age, slow, slow_lag, dedup_age, html },
         forget_after, retain_last, max_payload

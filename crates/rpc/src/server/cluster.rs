@@ -16,6 +16,7 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::cluster_admin_server::ClusterAdmin as Service;
 use crate::public::{Caller, ClusterAdmin, ClusterChange, RepairRequest};
 use crate::roster::{SessionsAsked, Target};
+use crate::trace::TraceQuery;
 
 use super::call::{Handler, Rpc, refused};
 
@@ -55,6 +56,15 @@ fn removed(request: pb::RemoveNodeRequest) -> ClusterChange {
         (true, false) => ClusterChange::RemoveNow { node },
         (false, false) => ClusterChange::Remove { node },
     }
+}
+
+fn trace_query(mut raw: pb::GetTraceRequest) -> Result<TraceQuery, Malformed> {
+    raw.limit = match raw.limit {
+        0 => TraceQuery::MAX_EVENTS,
+        1..=TraceQuery::MAX_EVENTS => raw.limit,
+        _ => return Err(Malformed::new("limit", "must be at most 1000")),
+    };
+    raw.try_into()
 }
 
 fn sampled(pb::SampleRequest { topics }: pb::SampleRequest) -> Result<Vec<TopicName>, Malformed> {
@@ -202,6 +212,11 @@ impl Service for Handler<dyn ClusterAdmin> {
         self.calls
             .respond(request, Target::try_from, disconnect)
             .await
+    }
+
+    async fn get_trace(&self, request: Request<pb::GetTraceRequest>) -> Rpc<pb::Trace> {
+        let trace = |caller, query| self.service.trace(caller, query);
+        self.calls.respond(request, trace_query, trace).await
     }
 
     async fn list_clients(

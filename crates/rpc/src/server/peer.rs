@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{EdgeMessage, LeaderMessage, PageRequest, PublishRequest, ResumeRequest};
+use fanfare_core::matching::{Follow, Followed, Matched};
 use fanfare_core::presence::link::Report;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
@@ -17,6 +18,8 @@ use crate::batch::batches;
 use crate::convert::content::MetaCache;
 use crate::convert::link::request;
 use crate::convert::shard_topics::weigh;
+use crate::convert::wire::Wire as _;
+use crate::convert::{pattern, required};
 use crate::identity::{Check, Local};
 use crate::pb::peer as pb;
 use crate::pb::peer::bulk_server::Bulk;
@@ -117,6 +120,29 @@ impl Links for PeerService {
         Ok(self.link(incoming, messages, out))
     }
 
+    type FollowStream = BoxStream<'static, Result<pb::PatternEvents, Status>>;
+
+    async fn follow(
+        &self,
+        call: Request<Streaming<pb::FollowRequests>>,
+    ) -> Rpc<Self::FollowStream> {
+        let (_, mut call) = self.verify_call(call)?;
+        let opening = required(call.message().await?, "pattern")?;
+        let incoming = call.map(|batch| Ok(Vec::<Follow>::from_wire(batch?.shards)?));
+        let (shards, rx) = mpsc::channel(LINK_QUEUE);
+        let events = self.peer.follow(pattern(&opening.pattern, "pattern")?, rx);
+        let out = batches(events, event_cost).map(|batch| pb::PatternEvents {
+            events: batch.to_wire(),
+        });
+        Ok(self.link(incoming, shards, out))
+    }
+
+    async fn heads(&self, call: Request<pb::HeadsRequest>) -> Rpc<pb::HeadsResponse> {
+        let (_, pb::HeadsRequest { shards }) = self.verify_call(call)?;
+        let results = self.peer.heads(Vec::from_wire(shards)?).await.to_wire();
+        Ok(Response::new(pb::HeadsResponse { results }))
+    }
+
     type PresenceStream = BoxStream<'static, Result<pb::PresenceQuestion, Status>>;
 
     async fn presence(
@@ -191,8 +217,22 @@ fn cost(word: &LeaderMessage) -> u64 {
     }
 }
 
+fn event_cost(event: &Followed) -> u64 {
+    let Followed::Run { items, .. } = event else {
+        return MESSAGE_OVERHEAD;
+    };
+    items.iter().map(Matched::cost).sum()
+}
+
 #[tonic::async_trait]
 impl Bulk for PeerService {
+    async fn matching(&self, call: Request<pb::MatchRequest>) -> Rpc<pb::MatchResponse> {
+        let (_, call) = self.verify_call(call)?;
+        Ok(Response::new(
+            self.peer.matching(call.try_into()?).await.into(),
+        ))
+    }
+
     async fn page(&self, call: Request<pb::PageRequest>) -> Rpc<pb::PageAnswer> {
         let (_, call) = self.verify_call(call)?;
         let request = PageRequest::try_from(call)?;

@@ -57,9 +57,11 @@ fn session(
                     };
                     let next = match &event {
                         Event::Disconnect(end) => State::Ended(Box::new(end_status(end, &id))),
-                        Event::Subscribed(_) | Event::Items(_) | Event::Heartbeat => {
-                            State::Events(events)
-                        }
+                        Event::Subscribed(_)
+                        | Event::Items(_)
+                        | Event::Heartbeat
+                        | Event::PatternSubscribed { .. }
+                        | Event::Cursor(_) => State::Events(events),
                     };
                     Some((Ok(event.into()), next))
                 }

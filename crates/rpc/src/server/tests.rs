@@ -15,7 +15,7 @@ use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copy, Findings, Verdict};
-use fanfare_core::rule::{Class, PatternRules, RuleLayer, Rules};
+use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{At, RuleChange, Toll};
 use fanfare_core::testing::{self, shard_row, topic, trimmed};
 use fanfare_host::TcpConnector;
@@ -336,6 +336,18 @@ impl TopicAdmin for Arc<Script> {
 
     fn set_defaults(&self, _caller: Caller, rules: RuleLayer) -> Reply<Rules> {
         std::future::ready(Ok(rules.over(&Rules::default()))).boxed()
+    }
+
+    fn await_rules(&self, _caller: Caller) -> Reply<()> {
+        std::future::ready(Ok(())).boxed()
+    }
+
+    fn check_rule(&self, _caller: Caller, _rules: PatternRules) -> Reply<()> {
+        std::future::ready(Ok(())).boxed()
+    }
+
+    fn create_policy(&self, _caller: Caller, new: Option<CreatePolicy>) -> Reply<CreatePolicy> {
+        std::future::ready(Ok(new.unwrap_or_default())).boxed()
     }
 
     fn list_rules(&self, _caller: Caller) -> Reply<Vec<(TopicPattern, PatternRules)>> {

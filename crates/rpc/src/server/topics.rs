@@ -2,7 +2,7 @@
 
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Epoch;
-use fanfare_core::rule::{PatternRules, RuleLayer};
+use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer};
 use fanfare_core::shard::RuleChange;
 use tonic::{Request, Response};
 
@@ -163,6 +163,40 @@ impl Service for Handler<dyn TopicAdmin> {
         let read = |pb::SetDefaultsRequest { rules }| layer(rules);
         let set = |caller, rules| self.service.set_defaults(caller, rules);
         self.calls.respond(request, read, set).await
+    }
+
+    async fn await_rules(
+        &self,
+        request: Request<pb::AwaitRulesRequest>,
+    ) -> Rpc<pb::AwaitRulesResponse> {
+        let wait = |caller, pb::AwaitRulesRequest {}| self.service.await_rules(caller);
+        self.calls.decode_and_handle(request, Ok, wait).await?;
+        Ok(Response::new(pb::AwaitRulesResponse {}))
+    }
+
+    async fn check_rule(&self, request: Request<pb::PutRuleRequest>) -> Rpc<pb::PutRuleResponse> {
+        let read = |raw: pb::PutRuleRequest| {
+            pattern(&raw.pattern, "pattern")?;
+            pattern_rules(raw.rules)
+        };
+        let check = |caller, rules| self.service.check_rule(caller, rules);
+        self.calls.decode_and_handle(request, read, check).await?;
+        Ok(Response::new(pb::PutRuleResponse {}))
+    }
+
+    async fn get_create_policy(
+        &self,
+        request: Request<pb::GetCreatePolicyRequest>,
+    ) -> Rpc<pb::CreatePolicy> {
+        let get = |caller, pb::GetCreatePolicyRequest {}| self.service.create_policy(caller, None);
+        self.calls.respond(request, Ok, get).await
+    }
+
+    async fn set_create_policy(&self, request: Request<pb::CreatePolicy>) -> Rpc<pb::CreatePolicy> {
+        let set = |caller, policy| self.service.create_policy(caller, Some(policy));
+        self.calls
+            .respond(request, CreatePolicy::try_from, set)
+            .await
     }
 
     async fn list_rules(

@@ -1,6 +1,7 @@
 //! Describes cluster changes for the audit log: the action, its target and its impact.
 
 use fanfare_core::view::View;
+use fanfare_edge::Operator;
 use fanfare_rpc::public::{ClusterChange, Repair, RepairRequest};
 use fanfare_rpc::roster::Target;
 
@@ -53,8 +54,22 @@ pub(super) fn describe_repair(
     repair.done.then_some((what, lost))
 }
 
-/// Describes the sessions that a disconnect applies to.
-pub(super) fn describe_target(target: &Target) -> String {
+/// Logs a disconnect, unless it definitely closed no session.
+pub(super) fn log_disconnect(
+    operator: &Operator,
+    target: &Target,
+    closed: u64,
+    unresponsive: usize,
+) {
+    let touched = match (closed, unresponsive) {
+        (0, 0) => return,
+        (_, 0) => format!("{closed} sessions"),
+        _ => format!("{closed} sessions; {unresponsive} nodes did not respond"),
+    };
+    operator.log_action("disconnected", &describe_target(target), &touched, &Ok(()));
+}
+
+fn describe_target(target: &Target) -> String {
     match target {
         Target::Session(session) => format!("session {session}"),
         Target::All(whom) => whom.to_string(),

@@ -1,15 +1,17 @@
-//! The `ClusterAdmin` gRPC service, and the recording of topic rules.
+//! The cluster administration behind gRPC and HTTP, and the recording of topic rules.
 
 mod audit;
 mod changes;
 mod damage;
 mod history;
+mod inspector;
 mod keys;
 mod metadata;
 mod repair;
 mod revoke;
 mod scrub;
 mod scrub_state;
+mod sessions;
 mod storage;
 mod upgrade;
 
@@ -21,11 +23,12 @@ use fanfare_core::code::Code;
 use fanfare_core::id::ShardId;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::{PatternRules, RuleLayer};
+use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer};
 use fanfare_core::view::{Command, View};
 use fanfare_edge::topics::RuleProposer;
 use fanfare_edge::{AdminGate, Operator, Roster};
 use fanfare_host::{Clock, Rng, Tasks};
+use fanfare_rpc::inspect::NodeRequest;
 use fanfare_rpc::public::{
     Caller, Changed, ClusterAdmin, ClusterChange, ClusterStatus, Repair, RepairRequest, Reply,
     Sample, Statuses, TopicAdmin, TopicDump, Upgraded,
@@ -39,16 +42,19 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use changes::leaderless_after_stop;
 pub(crate) use damage::report_damage;
+pub(crate) use inspector::Inspector;
 pub(crate) use metadata::MetadataAccess;
 pub(crate) use revoke::SubjectRevoker;
 pub(crate) use scrub_state::Scrubs;
 pub(crate) use storage::{StorageAdmin, alive, leaders};
 
 use crate::health::Health;
-use crate::metrics::Metrics;
 
 /// Proposes rules to the metadata group.
-pub(crate) struct Rules(pub(crate) Arc<dyn MetadataAccess>);
+pub(crate) struct Rules {
+    pub(crate) handle: Arc<dyn MetadataAccess>,
+    pub(crate) inspector: Arc<Inspector>,
+}
 
 impl RuleProposer for Rules {
     fn put(&self, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
@@ -70,11 +76,29 @@ impl RuleProposer for Rules {
     fn set_defaults(&self, rules: RuleLayer) -> Reply<()> {
         self.record(Command::SetDefaults { rules })
     }
+
+    fn await_rules(&self) -> Reply<()> {
+        let version = self.handle.view().borrow().rules.version;
+        let inspector = Arc::clone(&self.inspector);
+        async move {
+            // The rules are recorded, so a node that is late or down does not make this an error.
+            inspector
+                .ask_all(VIEW_TIMEOUT, |_| NodeRequest::AwaitRules(version))
+                .await;
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn set_create_policy(&self, create: CreatePolicy) -> Reply<()> {
+        let max_topics = self.handle.view().borrow().rules.max_topics;
+        self.record(Command::SetCreatePolicy { create, max_topics })
+    }
 }
 
 impl Rules {
     fn record(&self, command: Command) -> Reply<()> {
-        let handle = self.0.clone();
+        let handle = self.handle.clone();
         async move { changes::record(&*handle, command).await.map(drop) }.boxed()
     }
 }
@@ -164,7 +188,7 @@ pub(crate) struct Admin {
     pub(crate) tracker: Tasks,
     pub(crate) stop: CancellationToken,
     pub(crate) roster: Roster,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) inspector: Arc<Inspector>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) health: Health,
     /// Generates API keys.
@@ -212,7 +236,7 @@ impl Admin {
     }
 
     /// Returns the cluster's status. An edge node gets it from a storage node.
-    async fn status(&self) -> ClusterStatus {
+    pub(crate) async fn status(&self) -> ClusterStatus {
         match &self.role {
             RoleAdmin::Storage(storage) => storage.status(),
             RoleAdmin::Edge(member) => self.with_health(member.cluster_status().await),
@@ -348,15 +372,7 @@ impl ClusterAdmin for Admin {
     fn disconnect(&self, caller: Caller, target: Target) -> Reply<u64> {
         let reported = (self.gate)(&caller).map(|operator| {
             let reported = self.roster.disconnect(&target);
-            if reported > 0 {
-                let touched = format!("{reported} sessions");
-                operator.log_action(
-                    "disconnected",
-                    &audit::describe_target(&target),
-                    &touched,
-                    &Ok(()),
-                );
-            }
+            audit::log_disconnect(&operator, &target, reported, 0);
             reported
         });
         async move { reported }.boxed()
@@ -372,13 +388,7 @@ impl ClusterAdmin for Admin {
     }
 
     fn counts(&self, caller: Caller) -> Reply<NodeCounts> {
-        // These are the numbers that `/metrics` shows. For cluster totals, the caller asks every
-        // node.
-        let counts = (self.gate)(&caller).map(|_| NodeCounts {
-            node: self.handle.node(),
-            at: self.clock.now(),
-            values: self.metrics.numbers().into_iter().collect(),
-        });
+        let counts = (self.gate)(&caller).map(|_| self.inspector.counts());
         async move { counts }.boxed()
     }
 

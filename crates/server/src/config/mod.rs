@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use fanfare_broker::BrokerOptions;
-use fanfare_edge::config::{EdgeConfig, PresenceConfig, PublishLimits, SessionLimits};
+use fanfare_edge::config::{EdgeConfig, PresenceConfig, PublishLimits, SessionLimits, TraceConfig};
 use serde::{Deserialize, Serialize};
 
 pub use auth::{Allowed, Auth, Hidden, OneOrMany};
@@ -76,6 +76,8 @@ pub struct Config {
     pub history: History,
     /// Topic membership.
     pub presence: Presence,
+    /// The record of what happened to each subject.
+    pub trace: Trace,
     /// Graceful shutdown.
     pub shutdown: Shutdown,
     /// Logging to stderr.
@@ -180,6 +182,8 @@ pub struct Edge {
     /// Maximum number of topics in a session or poll, from 1 to 1000. It should be the same on all
     /// nodes.
     pub max_topics: usize,
+    /// Maximum number of different patterns that the subscribers of this node follow.
+    pub max_patterns: usize,
     /// Maximum bytes of drafts in flight. Further publishes get `overloaded`. The default is capped
     /// at 1/32 of the memory limit.
     #[serde(with = "size")]
@@ -286,6 +290,24 @@ pub struct Presence {
     pub bytes: u64,
 }
 
+/// The record of what happened to each subject.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Trace {
+    /// Bytes of memory for recent events. Zero keeps none.
+    #[serde(with = "size")]
+    pub buffer: u64,
+    /// Also writes the events to the log.
+    pub log: bool,
+}
+
+impl Default for Trace {
+    fn default() -> Self {
+        let TraceConfig { bytes, log } = TraceConfig::default();
+        Self { buffer: bytes, log }
+    }
+}
+
 /// Graceful shutdown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -369,6 +391,7 @@ impl Default for Edge {
             allowed_origins: Vec::new(),
             allowed_hosts: Vec::new(),
             max_sessions: sessions.sessions,
+            max_patterns: SessionLimits::default().patterns,
             max_topics: sessions.topics,
             publish_bytes: bytes(publish.bytes.into()),
             tail_bytes: bytes(sessions.tail_bytes),

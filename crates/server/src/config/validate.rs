@@ -228,6 +228,12 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
             problems.require(false, "edge.allowed_origins", &what);
         }
     }
+    // Each pattern takes one of the 4,096 streams of a connection between nodes.
+    problems.require(
+        config.edge.max_patterns <= 2_048,
+        "edge.max_patterns",
+        "must be at most 2048",
+    );
     problems.require(
         (1..=SessionLimits::MAX_TOPICS).contains(&config.edge.max_topics),
         "edge.max_topics",

@@ -87,6 +87,7 @@ fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
         leader_searches: Counter "leader_searches", "Times that this node asked a shard's replicas which one \
                                                      leads";
         sessions: Gauge "sessions", "Open sessions of this node, waiting polls included";
+        patterns: Gauge "patterns", "Different patterns that the subscribers of this node follow";
         ended: Counter "sessions_ended", "Sessions that ended";
         delivered: Counter "delivered", "Messages handed to the transports of sessions";
         writes: Counter "delivery_writes", "Writes to connections that contained them";

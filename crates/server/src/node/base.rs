@@ -14,6 +14,7 @@ use super::{Fatal, Mode};
 use crate::health::Health;
 use crate::metrics::Metrics;
 use fanfare_http::ListenerContext;
+use fanfare_rpc::server::Inspection;
 
 /// Clock, health, metrics, task trackers and shutdown signals of a node.
 #[derive(Clone)]
@@ -35,6 +36,8 @@ pub(crate) struct NodeContext {
     pub(crate) leave: CancellationToken,
     /// Estimates how long requests have waited unread.
     pub(crate) backlog: Arc<Backlog>,
+    /// Routes the requests that operators send to all nodes.
+    pub(crate) inspection: Inspection,
     /// Whether the node is short of memory.
     pub(crate) pressure: Arc<Pressure>,
     /// The average delay that process pauses cause, or `None` if the process has never paused.
@@ -64,6 +67,7 @@ impl NodeContext {
             stop: CancellationToken::new(),
             leave: CancellationToken::new(),
             backlog: Arc::default(),
+            inspection: Inspection::default(),
             pressure: Arc::default(),
             pause_delay: watch::Sender::new(None),
         }

@@ -6,14 +6,15 @@ use anyhow::{Context as _, Result};
 use axum::Router;
 use fanfare_edge::Edge;
 use fanfare_edge::config::{EdgeDeps, Tokens};
-use fanfare_gateway::GrpcApi;
+use fanfare_gateway::{AdminServices, GrpcApi};
 use fanfare_rpc::client::PeerClients;
+use fanfare_rpc::inspect::Inspected;
 use fanfare_rpc::server::{self, PublicServices, public_routes};
 
 use super::base::NodeContext;
 use super::early::Public;
 use super::{Mode, listeners, settings};
-use crate::admin::{Admin, RoleAdmin, Rules, SubjectRevoker};
+use crate::admin::{Admin, Inspector, RoleAdmin, Rules, SubjectRevoker};
 use crate::config::Config;
 
 /// Maximum size of a gRPC message: the largest payload plus its envelope.
@@ -22,6 +23,7 @@ const MAX_MESSAGE: usize = fanfare_core::limit::MAX_PAYLOAD + (64 << 10);
 /// The services behind the public ports.
 pub(crate) struct ClientServices {
     pub(crate) edge: Arc<Edge>,
+    pub(crate) admin: Arc<Admin>,
     pub(crate) grpc: Router,
     pub(crate) grpc_health: server::Health,
 }
@@ -60,8 +62,10 @@ impl ClientServices {
         };
         let edge = Edge::build(settings, deps).await;
         let edge = Arc::new(edge.context("the edge failed to start")?);
-        let (routes, grpc_health) = grpc_routes(node, &edge, role, revoker)?;
+        let admin = Arc::new(admin(node, &edge, peers, role, revoker));
+        let (routes, grpc_health) = grpc_routes(node, &edge, Arc::clone(&admin))?;
         Ok(Self {
+            admin,
             edge,
             grpc: listeners::router(routes),
             grpc_health,
@@ -76,42 +80,70 @@ impl ClientServices {
             let pages = gateway.pages(pages);
             public.edge.serve(pages.fallback_service(gateway.router()));
         }
+        gateway.start_admin(AdminServices {
+            topics: Arc::clone(&self.admin.topics),
+            sessions: self.admin.clone(),
+        });
+        public.console.start(Arc::clone(&self.admin));
         gateway.start(Edge::clone(&self.edge));
         public.grpc.serve(self.grpc.clone());
+    }
+}
+
+fn admin(
+    node: &NodeContext,
+    edge: &Edge,
+    peers: &PeerClients,
+    role: RoleAdmin,
+    revoker: SubjectRevoker,
+) -> Admin {
+    let (handle, api) = (role.metadata(), GrpcApi::new(edge.clone()));
+    let inspector = Arc::new(Inspector {
+        id: handle.node(),
+        role: role.clone(),
+        peers: peers.clone(),
+        inspection: node.inspection.clone(),
+        roster: edge.roster(),
+        metrics: Arc::clone(&node.metrics),
+        health: node.health.clone(),
+        clock: Arc::clone(&node.clock),
+    });
+    let inspected: Arc<dyn Inspected> = inspector.clone();
+    node.inspection.start(&inspected);
+    let rules = Arc::new(Rules {
+        handle: Arc::clone(&handle),
+        inspector: Arc::clone(&inspector),
+    });
+    Admin {
+        handle,
+        role,
+        topics: edge.topic_admin(api.admin_gate(), api.delete_gate(), rules),
+        gate: api.admin_gate(),
+        tracker: node.tracker.without_panic_handler(),
+        stop: node.stop.clone(),
+        roster: edge.roster(),
+        inspector,
+        clock: Arc::clone(&node.clock),
+        health: node.health.clone(),
+        rng: Arc::clone(&node.rng),
+        revoker,
     }
 }
 
 fn grpc_routes(
     node: &NodeContext,
     edge: &Edge,
-    role: RoleAdmin,
-    revoker: SubjectRevoker,
+    admin: Arc<Admin>,
 ) -> Result<(server::Routes, server::Health)> {
-    let rules = Arc::new(Rules(role.metadata()));
     let api = Arc::new(GrpcApi::new(edge.clone()));
-    let topics = edge.topic_admin(api.admin_gate(), api.delete_gate(), rules);
     let rng = Arc::clone(&node.rng);
-    let admin = Admin {
-        handle: role.metadata(),
-        role,
-        topics: Arc::clone(&topics),
-        gate: api.admin_gate(),
-        tracker: node.tracker.without_panic_handler(),
-        stop: node.stop.clone(),
-        roster: edge.roster(),
-        metrics: Arc::clone(&node.metrics),
-        clock: Arc::clone(&node.clock),
-        health: node.health.clone(),
-        rng: Arc::clone(&node.rng),
-        revoker,
-    };
     let services = PublicServices {
         publisher: api.clone(),
         subscriber: api.clone(),
         history: api.clone(),
         presence: api.clone(),
-        topics,
-        cluster: Arc::new(admin),
+        topics: Arc::clone(&admin.topics),
+        cluster: admin,
         gate: api.gate(),
         request_ids: Arc::new(move || format!("r-{:016x}", rng.next_u64())),
         tasks: node.tracker.unwatched(),

@@ -20,6 +20,7 @@ use super::deferred_router::DeferredRouter;
 use super::grpc_guard::guarded;
 use super::{Mode, listeners, settings};
 use crate::config::Config;
+use crate::console::Console;
 use crate::descriptors::DescriptorBudget;
 use crate::health::Health;
 use crate::ops;
@@ -34,6 +35,7 @@ pub(crate) struct Public {
     pub(crate) edge: DeferredRouter,
     pub(crate) grpc: DeferredRouter,
     pub(crate) gateway: Gateway,
+    pub(crate) console: Console,
 }
 
 impl Public {
@@ -73,6 +75,14 @@ impl Public {
                     }),
                 )
             }),
+            console: Console::new(
+                gateway.router(),
+                config,
+                base.health.clone(),
+                Arc::clone(&base.metrics),
+                Arc::clone(&base.clock),
+                base.close.clone(),
+            ),
             gateway,
         };
         let sessions = config.edge.max_sessions;

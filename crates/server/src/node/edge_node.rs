@@ -1,5 +1,6 @@
 //! The startup and shutdown of an edge node, which has no store, no broker and no peer listener.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,9 @@ use fanfare_edge::config::Tokens;
 use fanfare_host::Connector;
 use fanfare_rpc::client::{ClientSettings, PeerClients};
 use fanfare_rpc::identity::Local;
+use fanfare_rpc::inspect::Inspected;
 use futures_util::future::FutureExt as _;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::SetOnce;
 
 use super::base::NodeContext;
@@ -26,6 +29,9 @@ use crate::admin::RoleAdmin;
 use crate::config::Config;
 use crate::deferred_peer::DeferredPeer;
 use crate::health::Condition;
+
+/// The delay before the stream for operators' requests is reopened on a link that is still open.
+const INSPECTION_RETRY: Duration = Duration::from_millis(500);
 
 /// The state that the tasks of an edge node share.
 pub(crate) struct EdgeNode {
@@ -128,6 +134,7 @@ impl EdgeNode {
         }
         services.serve(public, mode);
         let (edge, grpc) = (Arc::clone(&services.edge), services.grpc_health.clone());
+        let inspector = Arc::clone(&services.admin.inspector);
         base.health.complete(Condition::Accepting);
         base.health.complete(Condition::Member);
         tracing::info!(node = %member.id(), "this edge node has joined the cluster");
@@ -147,8 +154,37 @@ impl EdgeNode {
             self.drain(self.config.shutdown.grace).await;
         };
         let check = readiness::check(base, self.config.raft.election, &grpc, facts, |_| {});
-        tokio::join!(self.follow_leaders(&edge), check, drain);
+        let inspections = self.serve_inspections(&*inspector);
+        tokio::join!(self.follow_leaders(&edge), inspections, check, drain);
         Ok(())
+    }
+
+    /// Listens for operators' requests at each storage node that this node has a link to.
+    async fn serve_inspections(&self, inspected: &dyn Inspected) {
+        let listen = |node: NodeId| async move {
+            let mut links = self.member.links();
+            let closed = async { drop(links.wait_for(|links| !links.is_open(node)).await) };
+            let stream = async {
+                let ended = self.clients.listen_for_inspections(node, inspected).await;
+                tracing::debug!(%node, ?ended, "the stream for operators' requests has ended");
+                self.base.clock.sleep(INSPECTION_RETRY).await;
+            };
+            tokio::select! { biased; () = closed => {}, () = stream => {} }
+            node
+        };
+        let mut links = self.member.links();
+        let (mut listening, mut streams) = (BTreeSet::new(), FuturesUnordered::new());
+        loop {
+            for (node, _) in links.borrow_and_update().open() {
+                if listening.insert(node) {
+                    streams.push(listen(node));
+                }
+            }
+            tokio::select! { biased;
+                Some(node) = streams.next() => drop(listening.remove(&node)),
+                changed = links.changed() => if changed.is_err() { return },
+            }
+        }
     }
 
     /// Tells the edge which nodes lead, because it has no replica that would know.

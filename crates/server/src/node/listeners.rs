@@ -56,6 +56,8 @@ pub(crate) fn serve_internal(
         close: shared.close.clone(),
     };
     let peers = edges.add_to(peers);
+    let (local, close) = (shared.local.clone(), shared.close.clone());
+    let peers = shared.inspection.add_to(peers, local, close);
     let check = PeerIdentityCheck {
         cluster: shared.config.cluster.clone(),
         local: shared.local.clone(),

@@ -130,6 +130,7 @@ impl Node {
         let session_limit = u64::try_from(config.edge.max_sessions).unwrap_or(u64::MAX);
         base.metrics.gauges.sessions_limit.set(session_limit);
         let extra = mode.routes.clone().unwrap_or_default();
+        let extra = extra.merge(public.console.routes());
         let (context, settings, own) = (base.clone(), config.clone(), addresses.clone());
         let (parts, cluster) = match config.role {
             Role::Edge => {

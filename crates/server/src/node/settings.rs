@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use fanfare_core::grant::Grants;
 use fanfare_edge::config::{
-    AuthConfig, EdgeConfig, PresenceConfig, PublishLimits, SessionLimits, Tokens,
+    AuthConfig, EdgeConfig, PresenceConfig, PublishLimits, SessionLimits, Tokens, TraceConfig,
 };
 use fanfare_edge::limits::{Connections, Network, Rate};
 use fanfare_edge::token::Keys;
@@ -51,11 +51,16 @@ pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
         bytes: config.presence.bytes,
         ..PresenceConfig::default()
     };
+    let trace = TraceConfig {
+        bytes: config.trace.buffer,
+        log: config.trace.log,
+    };
     let node_name = (config.role == Role::Edge).then(|| config.name.clone());
     let config = &config.edge;
     Ok(EdgeConfig {
         auth,
         presence,
+        trace,
         node_name,
         trusted_proxies: networks(&config.trusted_proxies)?,
         requests: Rate::of(config.per_ip.requests),
@@ -69,6 +74,7 @@ pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
         sessions: SessionLimits {
             sessions: config.max_sessions,
             topics: config.max_topics,
+            patterns: config.max_patterns,
             per_address: config.per_ip.sessions,
             per_subject: config.per_subject.sessions,
             hello_timeout: config.hello_timeout,

@@ -1,5 +1,5 @@
-//! Access control for the ops port. Web pages are refused, and a token is required if one is
-//! configured, as it must be off loopback.
+//! Access control for the ops port. Web pages other than the console are refused, and a token is
+//! required if one is configured, as it must be off loopback.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use http::{HeaderMap, StatusCode, header};
 
+use super::console_gate::ConsolePart;
 use crate::config::Ops;
 
 /// The access rules of the ops port. It is cheap to clone.
@@ -64,23 +65,33 @@ impl Gate {
     }
 }
 
-/// Middleware that rejects requests from web pages or without the token.
+/// Middleware that rejects requests from foreign pages or without the token.
 pub(crate) async fn guard(State(gate): State<Gate>, request: Request, next: Next) -> Response {
     let headers = request.headers();
     let path = request.uri().path();
-    let page = headers.contains_key(header::ORIGIN) || !gate.is_known(headers);
-    if page && !path.starts_with("/dev/") {
-        let why = "origin_not_allowed: the admin address does not serve web pages, and only accepts requests \
-                   for an IP address, localhost or the name in `ops.advertise`\n";
+    let console = ConsolePart::from_path(path);
+    let foreign = match console {
+        Some(part) => !part.allows(&request),
+        None => headers.contains_key(header::ORIGIN),
+    };
+    if (foreign || !gate.is_known(headers)) && !path.starts_with("/dev/") {
+        let why = "origin_not_allowed: the admin address does not serve web pages other than its console, \
+                   and only accepts requests for an IP address, localhost or the name in `ops.advertise`\n";
         return (StatusCode::FORBIDDEN, why).into_response();
     }
-    // Supervisors and load balancers should not need a secret.
-    let open = matches!(path, "/healthz" | "/readyz");
+    // Supervisors and load balancers should not need a secret, and browsers cannot send one when
+    // they load a script.
+    let open = matches!(path, "/healthz" | "/readyz") || console == Some(ConsolePart::Asset);
     if !open && !gate.has_token(headers) {
         let why = "unauthenticated: send `ops.token` of this node as `Authorization: Bearer`; fanfare \
                    commands read it from FANFARE_OPS_TOKEN\n";
         let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
-        return (StatusCode::UNAUTHORIZED, challenge, why).into_response();
+        let body = match console {
+            // The page contains no data, and asks for the token.
+            Some(ConsolePart::Page) => next.run(request).await,
+            Some(ConsolePart::Asset | ConsolePart::Api) | None => why.into_response(),
+        };
+        return (StatusCode::UNAUTHORIZED, challenge, body).into_response();
     }
     next.run(request).await
 }

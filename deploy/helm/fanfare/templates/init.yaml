@@ -7,7 +7,7 @@ securityContext: {{- include "fanfare.user" . | nindent 2 }}
 imagePullSecrets: {{ range . }}
   - name: {{ . }}{{ end }}
 {{- end }}
-containers:
+{{ if .Values.rules }}initContainers{{ else }}containers{{ end }}:
   - name: init
     image: {{ include "fanfare.image" . | quote }}
     imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -20,11 +20,17 @@ containers:
       requests: {cpu: 10m, memory: 32Mi}
       limits: {memory: 128Mi}
     securityContext: {{- include "fanfare.confined" . | nindent 6 }}
+{{- if .Values.rules }}
+{{ include "fanfare.applyRules" . }}
+{{- end }}
 {{- end }}
 {{- define "fanfare.init" -}}
 metadata:
   labels: {{- include "fanfare.select" . | nindent 4 }}
     app.kubernetes.io/component: init
+  {{- with .Values.rules }}
+  annotations: {checksum/rules: {{ sha256sum . | quote }}}
+  {{- end }}
 {{- /* A sidecar would keep the job from ending. */}}
 {{- $pod := omit (.Values.pod | default dict) "containers" }}
 spec: {{- include "fanfare.merge" (dict "spec" (include "fanfare.initSpec" . | fromYaml) "pod" $pod) | nindent 2 }}

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use fanfare_checker::Event;
 use fanfare_sim::disk::{Fullness, MESSAGES, ROWS};
 use fanfare_sim::plan::{MIN_HISTORY_BUDGET, Plan};
-use fanfare_sim::story::story;
+use fanfare_sim::story::{story, story_that};
 use fanfare_sim::world::World;
 
 use crate::{leader, replicas, secs};
@@ -172,6 +173,35 @@ fn a_node_that_is_behind_the_log_fetches_only_what_it_lacks() {
             replicas(&world.view(stays)?) == before,
             "a replica was given up"
         );
+        Ok(())
+    });
+}
+
+/// Publishers use their topics in turn, so new ones appear for the first 20 s.
+#[test]
+fn patterns_follow_topics_that_are_created_while_nodes_die() {
+    let plan = Plan {
+        topics: 400,
+        payload: 200,
+        subscribers: 0,
+        pattern_readers: 4,
+        ..in_files(38)
+    };
+    let script = |world: &mut World| {
+        for victim in 0..3 {
+            world.kill(victim);
+            world.pass(secs(3))?;
+            world.revive(victim);
+            world.pass(secs(4))?;
+        }
+        // Member lists have a gap with each new leader.
+        let is_gap =
+            |event: &Event| matches!(event, Event::Gap { topic, .. } if !topic.starts_with('$'));
+        ensure!(world.events.count(is_gap) == 0, "a pattern had a gap");
+        Ok(())
+    };
+    story_that(plan, script, |report| {
+        ensure!(report.messages > 3 * report.acked_durable, "{report}");
         Ok(())
     });
 }

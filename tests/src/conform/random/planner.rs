@@ -120,7 +120,7 @@ impl Planner<'_> {
             10 => self.names.chat(FORBIDDEN),
             _ => self
                 .names
-                .invalid(self.pick(&["Jürgen", "a..b", "*", "a b"])),
+                .invalid(self.pick(&["Jürgen", "a..b", "a*", "a b"])),
         }
     }
 

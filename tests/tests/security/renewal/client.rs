@@ -1,5 +1,7 @@
 //! The Rust client while permissions and users change, on every transport.
 
+mod patterns;
+
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -41,7 +43,13 @@ fn client_of(cluster: &Cluster, transport: Transport) -> Result<(Client, watch::
     let (account, known) = watch::channel(Account::default());
     let issue = move |request: TokenRequest| {
         let Account { user, mut rooms } = known.borrow().clone();
-        rooms.retain(|room| request.topics.iter().any(|topic| topic.as_str() == room));
+        rooms.retain(|room| {
+            request.topics.iter().any(|topic| topic.as_str() == room)
+                || request
+                    .patterns
+                    .iter()
+                    .any(|pattern| pattern.as_str() == room)
+        });
         let grants = json!({"subscribe": rooms, "publish": rooms, "presence": rooms});
         let token = user.map(|user| issued_at(&user, now(), grants));
         std::future::ready(Ok::<_, String>(token.unwrap_or_default()))

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use fanfare_consensus::OtherReplica;
 use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::level::ON_DISK;
+use fanfare_core::matching::MatchedItem;
 use fanfare_core::position::Epoch;
 use fanfare_core::rule::PatternRules;
 use fanfare_core::shard::{At, Command};
@@ -15,6 +16,7 @@ use fanfare_host::{Faults, FaultyDisk, Open, Space};
 
 use super::logs::Log;
 use super::node::{Node, new_disk};
+use super::patterns::Reader;
 use crate::archive::Fault;
 
 fn padded(number: u64) -> String {
@@ -160,6 +162,8 @@ async fn accepted_damage_becomes_a_gap_and_the_other_messages_stay() {
     let (mut node, _) = three_tables().await;
     corrupt(&node, &node.files("msgs")[1], 50);
     assert!(matches!(node.read_all().await, Err(Fault::Damaged(_))));
+    let by_pattern = Reader::new("*", 1).finish(&node).await;
+    assert!(matches!(by_pattern, Err(Fault::Damaged(_))));
 
     let salvaged = node.archive().salvage_messages(&[], |_| async { Ok(()) });
     assert_eq!(salvaged.await.unwrap(), 1);
@@ -176,6 +180,13 @@ async fn accepted_damage_becomes_a_gap_and_the_other_messages_stay() {
         (GapReason::DataLoss, Some(30 - read as u64))
     );
     assert!(read >= 27);
+    let items = Reader::new("*", 1).finish(&node).await.unwrap().items;
+    assert_eq!(items.len(), read + 1);
+    assert!(
+        items
+            .iter()
+            .any(|one| one.item == MatchedItem::Gap(gaps[0]))
+    );
 }
 
 /// Accepts the damage of a replica, and returns the number of messages that it can read then.

@@ -150,6 +150,15 @@ pub(super) fn read(
     })
 }
 
+/// Reads only the subject. The issuer is checked, because tenants may share their signing keys.
+pub(super) fn read_subject(raw: &str, by: Signer, rules: &TokenRules) -> Option<Arc<str>> {
+    let claims: Map<String, Value> = part(raw)?;
+    check_issuer(&claims, &rules.issuers, by).ok()?;
+    subject(&claims, &rules.subject_claim, by)
+        .ok()
+        .map(Arc::from)
+}
+
 fn subject<'a>(
     claims: &'a Map<String, Value>,
     name: &str,

@@ -21,6 +21,8 @@ impl State {
             Command::Refresh { token, .. } => Some(token.as_str()),
             Command::Subscribe { .. }
             | Command::Unsubscribe { .. }
+            | Command::SubscribePattern { .. }
+            | Command::UnsubscribePattern { .. }
             | Command::Publish { .. }
             | Command::Join { .. }
             | Command::Leave { .. }
@@ -34,7 +36,10 @@ impl State {
         let token = hello.token.as_deref();
         let rights = match token.map(|token| access.rights_of_token(token)).transpose() {
             Ok(rights) => rights,
-            Err(refusal) => return self.end(refusal.field("token")),
+            Err(refusal) => {
+                self.trace_refusal(token, &refusal);
+                return self.end(refusal.field("token"));
+            }
         };
         let place = match rights
             .as_ref()
@@ -42,7 +47,10 @@ impl State {
             .transpose()
         {
             Ok(place) => place.flatten(),
-            Err(refusal) => return self.end(refusal),
+            Err(refusal) => {
+                self.trace_refusal(token, &refusal);
+                return self.end(refusal);
+            }
         };
         if let Err(refusal) = self.control.on_hello(hello.heartbeat, rights) {
             return self.send_error(hello.id, refusal);
@@ -55,6 +63,7 @@ impl State {
         self.stats.set_rights(rights);
         self.stats.set_name(hello.name.as_deref());
         self.logged_in(place);
+        self.update_tracer();
         if hello.cursor.is_some() {
             self.cursor = hello.cursor.map(Box::new);
         }
@@ -63,6 +72,39 @@ impl State {
             self.enable_cursors();
         }
         self.welcome(hello.id);
+    }
+
+    /// Traces the session under its current subject and name.
+    pub(super) fn update_tracer(&self) {
+        let Some(subject) = &self.control.rights().subject else {
+            return;
+        };
+        let (trace, client) = (&self.common.state.trace, self.stats.who().client);
+        let Some(tracer) = trace.tracer(
+            Some(subject),
+            &client,
+            self.stats.transport,
+            Some(self.number),
+        ) else {
+            return;
+        };
+        match self.output.set_tracer(tracer.clone()) {
+            Some(previous) if previous.subject() == tracer.subject() => return,
+            // The token in `hello` has replaced that of the handshake.
+            Some(previous) => previous.disconnected(None, Box::default(), 0),
+            None => {}
+        }
+        tracer.connected(None);
+    }
+
+    /// Records a refused token under its own subject. Without the session's id, the retries of a
+    /// client count as one event.
+    pub(super) fn trace_refusal(&self, token: Option<&str>, why: &Refusal) {
+        if let Some(token) = token {
+            self.common
+                .state
+                .trace_refusal(token, self.stats.client(), self.stats.transport, why);
+        }
     }
 
     /// Counts the session if only `insecure_open` allows this topic.
@@ -107,12 +149,14 @@ impl State {
         };
         self.stats.set_rights(self.control.rights());
         self.logged_in(place);
+        self.update_tracer();
         for topic in lost {
             self.disallowed.extend(self.attaching.remove(&topic));
             self.output.end(&topic);
             let (id, why) = (None, Some(no_longer_allowed()));
             self.output.send(Event::Unsubscribed { id, topic, why });
         }
+        self.check_patterns();
         self.check_memberships();
         let expires_in_ms = self.expires_in_ms();
         self.respond(Some(id), Event::Refreshed { id, expires_in_ms });

@@ -6,7 +6,7 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::grant::Act;
 use fanfare_core::limit;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 
 use super::{Event, Msg, SessionRef, State};
@@ -49,11 +49,17 @@ impl State {
         &mut self,
         myself: &SessionRef,
         requests: Vec<AttachRequest>,
+        patterns: Vec<TopicPattern>,
     ) -> Result<(), Refusal> {
         let serials = requests
             .iter()
             .map(|request| self.authorize(&request.topic));
         let serials = serials.collect::<Result<Vec<u64>, Refusal>>()?;
+        for pattern in patterns {
+            // The result is handled after this call, and is ignored if the session has ended by then.
+            let serial = self.authorize_pattern(&pattern)?;
+            self.attach_pattern(myself, serial, None, pattern, None);
+        }
         self.welcome(None);
         for (serial, request) in serials.into_iter().zip(requests) {
             // Attaching here saves two tasks, and lets the transport finish opening in one poll.

@@ -1,10 +1,13 @@
 //! Lists and disconnects sessions for operators. Everything is computed on request, so that idle
 //! sessions cost nothing.
 
+mod search;
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use fanfare_core::activity::{TracePage, session_id};
 use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
@@ -65,6 +68,7 @@ impl Roster {
         let Client { address, agent, .. } = &row.stats.client;
         let SessionStatus {
             topics,
+            patterns,
             count,
             lag,
             waiting,
@@ -88,6 +92,7 @@ impl Roster {
         info.address = *address;
         info.agent = agent.as_deref().map(ToOwned::to_owned);
         info.name = row.stats.name().as_deref().map(ToOwned::to_owned);
+        info.patterns = patterns.iter().map(ToString::to_string).collect();
         info.joins = row.stats.joins();
         info.quiet = row.stats.quiet(now);
         Some(info)
@@ -122,6 +127,11 @@ impl Roster {
             row
         };
         ClientsPage::first(all.into_iter().map(named).collect(), order, limit)
+    }
+
+    /// Returns a subject's recent events on this node whose `seq` is above `after`.
+    pub fn trace(&self, subject: &str, after: u64) -> TracePage {
+        self.0.state.trace.page(subject, after)
     }
 
     /// Ends the matching sessions with `disconnected`, and returns their number.
@@ -167,7 +177,7 @@ fn end(row: &Row) -> bool {
 impl Sessions {
     /// Formats a session's id, as it appears in `welcome`.
     pub(super) fn name(&self, number: u64) -> String {
-        format!("s-{}-{number:x}", self.state.deps.node)
+        session_id(self.state.deps.node, number)
     }
 
     /// Parses the id of a session of this node.

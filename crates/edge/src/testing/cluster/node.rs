@@ -1,5 +1,8 @@
 //! One node of the fake cluster, as an edge calls it.
 
+use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace};
+use fanfare_core::name::TopicPattern;
+
 use super::*;
 
 pub(super) struct FakeNode {
@@ -51,6 +54,25 @@ fn respond_unless<T: Send + 'static>(is_silent: bool, response: T) -> BoxFuture<
 }
 
 impl Peer for FakeNode {
+    fn follow(
+        &self,
+        pattern: TopicPattern,
+        shards: mpsc::Receiver<Follow>,
+    ) -> mpsc::Receiver<Followed> {
+        self.cluster.follow(self.node, pattern, shards)
+    }
+
+    fn matching(&self, request: MatchRequest) -> BoxFuture<'static, Result<Matches, ReadError>> {
+        self.cluster.matching(request)
+    }
+
+    fn heads(
+        &self,
+        shards: Vec<ShardId>,
+    ) -> BoxFuture<'static, Vec<Result<ShardPlace, ReadError>>> {
+        self.cluster.heads(self.node, shards)
+    }
+
     /// Offers the local fast path for the topics `live.*`.
     fn place(&self, _shard: ShardId, draft: &Draft) -> Option<Receipt> {
         let is_live = draft.topic.as_str().starts_with("live.");

@@ -54,6 +54,10 @@ impl ResponseCache {
         found: &FetchResult,
         encode: impl FnOnce() -> Encoded,
     ) -> Arc<Encoded> {
+        // The cursors of patterns differ between clients.
+        if !query.patterns.is_empty() {
+            return Arc::new(encode());
+        }
         let hash = query.topics.first().map_or(0, |topic| topic.hash64());
         let slot = &self.0[usize::try_from(hash % SLOTS as u64).unwrap_or(0)];
         if let Some(kept) = &*slot.lock()
@@ -117,6 +121,8 @@ mod tests {
         let position = Position::new(7, offset);
         let item = Item::Message(topic("news"), message(position, "hello"));
         FetchResult {
+            patterns: Vec::new(),
+            pattern_gaps: Vec::new(),
             topics: vec![FetchedTopic {
                 topic: topic("news"),
                 resumed: resumed(Answer::Latest, position),

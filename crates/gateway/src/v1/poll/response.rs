@@ -8,6 +8,7 @@ use fanfare_core::gap::Item;
 use fanfare_edge::fetch::FetchResult;
 use fanfare_protocol::html;
 use fanfare_protocol::json::server_frame::Subscribed;
+use fanfare_protocol::pattern::{PatternGap, put_poll_body};
 use fanfare_protocol::poll::{etag, etag_matches, link, next_url, put_body};
 use fanfare_protocol::query::{BodyFormat, ReadQuery};
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, LINK, VARY};
@@ -16,6 +17,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use super::cache::{Encoded, ResponseCache};
 use crate::Gateway;
 use crate::middleware::origin::Shared;
+use crate::v1::encode::{pattern_gap, pattern_subscribed};
 
 /// An upper bound on the number of headers in a response.
 const HEADERS: usize = 16;
@@ -34,8 +36,12 @@ pub(super) fn respond(
     // The cursor of a topic that does not exist yet advances without items. A page must get a new
     // poller then, or its old cursor would expire.
     let moved = query.follow.is_some() && presented.as_ref() != Some(&found.cursor);
-    let unchanged =
-        html && presented.is_some() && !moved && query.wait.is_zero() && found.items.is_empty();
+    let unchanged = html
+        && presented.is_some()
+        && !moved
+        && query.wait.is_zero()
+        && found.items.is_empty()
+        && found.pattern_gaps.is_empty();
     let has_it = |if_none_match| etag_matches(if_none_match, &entity_tag(query, found));
     let status = if unchanged {
         // htmx swaps nothing and keeps polling.
@@ -84,7 +90,16 @@ pub(super) fn respond(
 /// (C36).
 pub(super) fn entity_tag(query: &ReadQuery, found: &FetchResult) -> String {
     let deletions = found.topics.iter().map(|row| row.resumed.last_deletion);
-    match deletions.fold(0, u64::wrapping_add) {
+    // A pattern has no last deletion, but each deleted message leaves a gap in the page.
+    let matches = found
+        .items
+        .iter()
+        .take_while(|_| !found.patterns.is_empty());
+    let gaps = matches
+        .filter(|(item, _)| matches!(item, Item::Gap(..)))
+        .count()
+        + found.pattern_gaps.len();
+    match deletions.fold(gaps as u64, u64::wrapping_add) {
         0 => etag(query.format, &found.cursor),
         deletions => etag(query.format, &format!("{} {deletions}", found.cursor)),
     }
@@ -122,13 +137,36 @@ fn json(found: &FetchResult) -> (&'static str, Vec<u8>) {
         .collect();
     let items: Vec<Item> = found.items.iter().map(|(item, _)| item.clone()).collect();
     let mut out = Vec::new();
-    put_body(&mut out, &topics, &items, found.more, &found.cursor);
+    if found.patterns.is_empty() {
+        put_body(&mut out, &topics, &items, found.more, &found.cursor);
+    } else {
+        let starts = found.patterns.iter().cloned();
+        let patterns: Vec<_> = starts
+            .map(|start| pattern_subscribed(None, start, None))
+            .collect();
+        let gaps: Vec<_> = pattern_gaps(found).collect();
+        put_poll_body(
+            &mut out,
+            &topics,
+            &patterns,
+            &gaps,
+            &items,
+            found.more,
+            &found.cursor,
+        );
+    }
     out.push(b'\n');
     ("application/json", out)
 }
 
+fn pattern_gaps(found: &FetchResult) -> impl Iterator<Item = PatternGap> {
+    let gaps = found.pattern_gaps.iter();
+    gaps.map(|(pattern, reason)| pattern_gap(pattern, *reason))
+}
+
 fn page(query: &ReadQuery, found: &FetchResult, next: &str) -> Vec<u8> {
     let mut out = Vec::new();
+    pattern_gaps(found).for_each(|gap| gap.put_html(&mut out));
     for (item, rule) in &found.items {
         html::put_item(&mut out, item, *rule);
     }
@@ -155,7 +193,7 @@ fn caching(
     let access = gateway.edge().access();
     let is_public = || query.topics.iter().all(|topic| access.is_public(topic));
     match gateway.config().public_polls {
-        Some(seconds) if !query.by_accept && is_public() => {
+        Some(seconds) if !query.by_accept && query.patterns.is_empty() && is_public() => {
             if found.items.is_empty() && !query.wait.is_zero() {
                 // A cached empty response would make long polls return at once, in a tight loop.
                 return ("no-store".to_owned(), Some("Accept, Origin"));

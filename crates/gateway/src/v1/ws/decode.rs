@@ -25,6 +25,18 @@ pub(super) fn command(frame: ClientFrame) -> Command {
             cursor: subscribe.cursor,
         },
         ClientFrame::Unsubscribe { id, topic } => Command::Unsubscribe { id, topic },
+        ClientFrame::SubscribePattern {
+            id,
+            pattern,
+            cursor,
+        } => Command::SubscribePattern {
+            id,
+            pattern,
+            cursor,
+        },
+        ClientFrame::UnsubscribePattern { id, pattern } => {
+            Command::UnsubscribePattern { id, pattern }
+        }
         ClientFrame::Publish {
             id,
             draft,

@@ -44,7 +44,7 @@ pub(super) async fn open_session(
         }
     };
     let mut wire = WsWire::new(stream.socket().clone(), head);
-    if query.topics.is_empty() {
+    if query.topics.is_empty() && query.patterns.is_empty() {
         // The client sends `hello` only after the handshake.
         wire.release();
     }
@@ -71,7 +71,7 @@ pub(super) async fn open_session(
 /// Sends `head` and the reason why no session was opened, and closes the connection.
 async fn refuse(clock: &dyn Clock, mut stream: Stream, mut head: Vec<u8>, why: Refusal) {
     let disconnect = Event::Disconnect { why, cursor: None };
-    Carrier::Ws.put(&mut head, &encode::frame(disconnect));
+    encode::put_event(&mut head, disconnect, Carrier::Ws);
     let event = async {
         stream.write_all(&head).await?;
         shut_down(&mut stream).await

@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_core::gap::Gap;
+use fanfare_core::gap::{Gap, GapReason};
+use fanfare_core::name::TopicPattern;
 use fanfare_edge::EdgeRun;
 use fanfare_edge::session::{Event, Flush, Target, Wire};
 use fanfare_host::Socket;
@@ -86,12 +87,24 @@ impl Wire for WsWire {
         true
     }
 
+    fn queue_pattern_gap(
+        &mut self,
+        pattern: &TopicPattern,
+        reason: GapReason,
+        cursor: &str,
+    ) -> bool {
+        let mut out = Vec::new();
+        Carrier::Ws.put_pattern_gap(&mut out, &encode::pattern_gap(pattern, reason), cursor);
+        self.push(out.into());
+        true
+    }
+
     fn send(&mut self, event: Event) {
         let Some(held) = &mut self.held else {
             return self.push(encode::event(event, Carrier::Ws));
         };
         let is_welcome = matches!(event, Event::Welcome(_));
-        Carrier::Ws.put(held, &encode::frame(event));
+        encode::put_event(held, event, Carrier::Ws);
         if !is_welcome {
             self.release();
         }

@@ -9,6 +9,13 @@ use crate::roster::{
     SessionsAsked, SessionsPage, SessionsWish, Target,
 };
 use crate::testing::session_row;
+use crate::trace::{ClusterTrace, TraceAdmin, TraceQuery};
+
+impl TraceAdmin for Arc<Script> {
+    fn trace(&self, _caller: Caller, _query: TraceQuery) -> Reply<ClusterTrace> {
+        std::future::ready(Ok(ClusterTrace::default())).boxed()
+    }
+}
 
 impl ClusterAdmin for Arc<Script> {
     fn view(&self, _caller: Caller) -> Reply<ClusterStatus> {

@@ -87,7 +87,7 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
 
     assert_eq!(
         next().await.unwrap(),
-        Some(Event::Heartbeat(pb::Heartbeat {}))
+        Some(Event::Heartbeat(pb::Heartbeat::default()))
     );
     let Some(Event::Disconnect(end)) = next().await.unwrap() else {
         panic!("the stream ended without a disconnect event");

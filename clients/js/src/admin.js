@@ -1,0 +1,35 @@
+// The admin API (docs/admin-api.md). Requests use the client's addresses, token, timeout and retries.
+
+import { failure } from "./failure.js";
+
+/**
+ * Returns an id as text. A missing one is an error, because it would address the user "undefined", or widen a request to everyone.
+ * @param {unknown} value @param {string} field
+ */
+function required(value, field) {
+  if (/^(string|number|bigint)$/.test(typeof value) && value !== "") return String(value);
+  throw failure({ code: "invalid_argument", field, detail: `\`${field}\` must be a string that is not empty` });
+}
+
+/** @type {typeof import("../types/admin.js").admin} */
+export function admin(client) {
+  /** @param {string} route @param {string} field @param {object} [query] */
+  const get = (route, field, query = {}) => client._call(route, undefined, Object.entries(query).filter(([, value]) => value !== undefined && value !== null), field);
+
+  return {
+    topics: (query) => get("topics", "topics", query),
+    createTopic: async (topic, rules = {}) => client._call("topics", undefined, { topic: required(topic, "topic") }, "topic", "PUT", rules),
+    rules: () => get("rules", "rules"),
+    setRule: async (pattern, rules) => client._call("rules", undefined, { pattern: required(pattern, "pattern") }, "pattern", "PUT", rules),
+    deleteRule: async (pattern) => void (await client._call("rules", undefined, { pattern: required(pattern, "pattern") }, "deleted", "DELETE")),
+    sessions: async (query = {}) => get("sessions", "sessions", "subject" in query ? { ...query, subject: required(query.subject, "subject") } : query),
+    async disconnect(target) {
+      const ids = Object.entries(typeof target === "object" ? target : { subject: target }).map(([field, value]) => [field, required(value, field)]);
+      return client._call("disconnect", undefined, {}, "closed", "POST", Object.fromEntries(ids));
+    },
+    trace: async (subject, query) => get("trace", "events", { ...query, subject: required(subject, "subject") }),
+    revoke: async (subject) => client._call("revoke", undefined, {}, "revoked_ms", "POST", { subject: required(subject, "subject") }),
+    deleteMessage: client.deleteMessage,
+    deleteTopic: client.deleteTopic,
+  };
+}

@@ -1,0 +1,65 @@
+// The progress of a wildcard subscription, whose size does not depend on the number of matching topics.
+//
+// Nodes send a cursor after each batch of items. The cursor of an item within a batch is the previous one, followed by
+// ` POSITION TOPIC` for each item up to it. A node may order topics differently when it sends those items again, so a position is
+// kept until a node's cursor has passed it.
+
+import { above, positionAfter, valid } from "./position.js";
+
+/** How many positions are read from a cursor. They accumulate if their messages expire before they are sent again. */
+const MAX_AHEAD = 4000;
+
+/** Returns whether a name is a valid pattern with a wildcard. Nodes refuse other names with `*` or `>` as topics. @param {unknown} name */
+export const isPattern = (name) =>
+  typeof name === "string" && /^(?=.*[*>])[!-~]{1,255}$/.test(name) && /^(([^.*>]+|\*)\.)*([^.*>]+|[*>])$/.test(name);
+
+/** @param {unknown} text */
+const wordsOf = (text) => String(text).trim().split(/\s+/);
+
+/** Returns whether a value has the form of a pattern's cursor. The length rules out words such as `earliest`. @param {unknown} text */
+export function isCursor(text) {
+  const [cursor, ...rest] = wordsOf(text);
+  return /^[\w-]{10,}$/.test(cursor) && !valid(cursor) && !(rest.length % 2) && rest.every((word, index) => index % 2 || valid(word));
+}
+
+/** @param {string} [saved] The cursor to continue after. */
+export function newProgress(saved = "") {
+  const words = wordsOf(saved);
+  let cursor = words[0];
+  /** The delivered positions that `cursor` does not cover. @type {Map<string, string>} */
+  const ahead = new Map();
+  for (let at = Math.max(1, words.length - 2 * MAX_AHEAD); at < words.length; at += 2) ahead.set(words[at + 1], words[at]);
+
+  const text = () => [...ahead].reduce((line, [topic, position]) => `${line} ${position} ${topic}`, cursor);
+
+  return {
+    text,
+    /** Returns the cursor to send to a node. */
+    cursor: () => cursor || undefined,
+
+    /** Returns the items of a batch that are not duplicates, each with its cursor. @param {any[]} items @param {string} [next] */
+    receive(items, next) {
+      const fresh = [], passed = [];
+      let line = text();
+      for (const item of items) {
+        const { type, topic, reason } = item, position = positionAfter(item), known = ahead.get(topic);
+        if (type === "gap" && !topic) {
+          // New messages may reuse the positions of lost ones.
+          if (/data_loss|position_ahead/.test(reason)) ahead.clear();
+          fresh.push({ ...item, topic: item.pattern, from: "0-0", to: "0-0", missed: null, cursor: (line = text()) });
+        } else if (type === "message" || type === "gap") {
+          if (!known || above(position, known) || reason === "position_ahead") {
+            ahead.set(topic, position);
+            fresh.push({ ...item, cursor: (line += ` ${position} ${topic}`) });
+          }
+          if (ahead.get(topic) === position) passed.push(topic);
+        }
+      }
+      if (!next) return fresh;
+      cursor = next;
+      for (const topic of passed) ahead.delete(topic);
+      if (fresh.length) fresh[fresh.length - 1].cursor = text();
+      return fresh;
+    },
+  };
+}

@@ -1,0 +1,37 @@
+// The order in which a fake node has stored the items of all topics. A pattern's cursor is an index into it.
+
+import { matches } from "./access.js";
+import { Refusal } from "./refusal.js";
+
+/** @typedef {Record<string, any>} Json @typedef {import("./log.js").Log} Log */
+
+/** @param {string} pattern */
+const prefixOf = (pattern) => `fake_cursor_${btoa(pattern).replace(/\W/g, "")}_`;
+
+export class Journal {
+  /** Each message, and the gap of each deleted topic. @type {{ log: Log, epoch: number, offset: number, gap?: Json }[]} */
+  entries = [];
+
+  /** Records the item that a topic has just appended. @param {Log} log @param {Json} item */
+  add(log, item) {
+    this.entries.push({ log, epoch: log.epoch, offset: log.head, gap: item.type === "gap" ? item : undefined });
+  }
+
+  /** @param {string} pattern */
+  cursor(pattern, index = this.entries.length) {
+    return prefixOf(pattern) + index;
+  }
+
+  /** Returns the response to a subscription, and each item after the cursor with its own. @param {string} pattern @param {string | null} [cursor] */
+  read(pattern, cursor) {
+    const start = cursor ? Number(cursor.replace(prefixOf(pattern), "")) : this.entries.length;
+    if (!(start <= this.entries.length)) throw new Refusal("bad_cursor", "this is not a cursor of this node and pattern", { field: "cursor" });
+    const rows = this.entries.slice(start).flatMap(({ log, epoch, offset, gap }, index) => {
+      // One gap stands for all trimmed messages of a topic.
+      if (!matches(pattern, log.topic) || epoch !== log.epoch || (!gap && offset < log.trimmed)) return [];
+      const trimmed = { type: "gap", topic: log.topic, reason: "trimmed", by: "count", from: log.at(0), to: log.at(offset), missed: null };
+      return [{ item: gap ?? log.kept[offset - log.trimmed - 1] ?? trimmed, cursor: this.cursor(pattern, start + index + 1) }];
+    });
+    return { subscribed: { pattern, answer: cursor ? "recovered" : "latest", cursor: this.cursor(pattern, start) }, rows };
+  }
+}

@@ -1,0 +1,74 @@
+// The admin API on a real node, and the page of docs/private-chat.md, whose backend uses it.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { after, before, test } from "node:test";
+import { admin } from "../../src/admin.js";
+import { connect } from "../../src/index.js";
+import { grant } from "../../src/token.js";
+import { eventually } from "../users.js";
+import { SECRET, startClosed } from "./closed.js";
+import { launch, open, serve } from "./site.js";
+
+let cluster, backend, api;
+before(async () => {
+  cluster = await startClosed(1);
+  backend = connect(cluster.edges, { token: await grant(SECRET, "backend", { admin: true, publish: [">"] }) });
+  api = admin(backend);
+});
+after(() => Promise.all([backend?.close(), cluster?.stop()]));
+
+test("rules and topics are set, listed and deleted", async () => {
+  const rule = { pattern: "a+b.>", retain_age: "30d", retain_bytes: 4 << 20 };
+  assert.deepEqual(await api.setRule("a+b.>", { retain_age: "30d", retain_bytes: "4MiB" }), rule);
+  assert.deepEqual((await api.rules()).rules, [rule]);
+  await assert.rejects(api.setRule("a+b.>", { retain_ag: "1d" }), { code: "invalid_argument" });
+  for (const topic of ["a+b.1", "a+b.2"]) await api.createTopic(topic);
+  const page = async (after) => api.topics({ prefix: "a+b.", limit: 1, after }).then(({ topics, more }) => [topics[0].topic, more]);
+  assert.deepEqual([await page(), await page("a+b.1")], [["a+b.1", true], ["a+b.2", false]]);
+  await api.deleteTopic("a+b.1");
+  await api.deleteRule("a+b.>");
+  assert.deepEqual([await page(), (await api.rules()).rules], [["a+b.2", false], []]);
+});
+
+test("a user is listed, disconnected and traced, and may not do that to others", async (t) => {
+  const user = connect(cluster.edges, { token: () => grant(SECRET, 17, { subscribe: ["news.>"] }) }), news = user.subscribe("news.>", () => {});
+  t.after(() => user.close());
+  await news.ready;
+  await assert.rejects(admin(user).sessions(), { code: "forbidden" });
+  await assert.rejects(api.revoke(undefined), { code: "invalid_argument", field: "subject" });
+  await assert.rejects(api.sessions({ subject: undefined }), { code: "invalid_argument", field: "subject" });
+  const { sessions: [{ session, patterns }] } = await api.sessions({ subject: 17 });
+  assert.deepEqual([patterns, (await api.disconnect("nobody")).closed, (await api.disconnect({ session })).closed], [["news.>"], 0, 1]);
+  await assert.rejects(news.done, { code: "disconnected" });
+  const kinds = async () => (await api.trace(17)).events.filter((event) => event.session === session).map(({ kind }) => kind);
+  await eventually(kinds, ["connected", "subscribed", "disconnected"]);
+});
+
+test("the page of the private chat gains and loses its room without a reload", async (t) => {
+  const [, html] = /```html room.html\n([^]+?)```/.exec(readFileSync(new URL("../../../../docs/private-chat.md", import.meta.url), "utf8"));
+  const rooms = new Set(), browser = await launch();
+  const site = await serve(cluster.edges, {
+    room: () => html.replaceAll("http://127.0.0.1:8080", site.url),
+    inbox: () => '"user.ben.rooms"',
+    async "push-token"(query) {
+      const granted = query.getAll("topic").filter((topic) => rooms.has(topic));
+      return JSON.stringify(await grant(SECRET, "ben", { subscribe: ["user.ben.rooms", ...granted], publish: granted }));
+    },
+  });
+  t.after(() => browser.close().then(site.close));
+  await backend.publish("chat.7", { text: "<b>hi</b>" });
+  const { page } = await open(browser, `${site.url}/room#chat.7`), lines = () => page.locator("li").allTextContents();
+  await page.locator("#outside").waitFor();
+
+  rooms.add("chat.7");
+  await backend.publish("user.ben.rooms", { added: "chat.7" });
+  await page.locator("input").fill("hello");
+  await page.locator("button").click();
+  await eventually(lines, ["backend: <b>hi</b>", "ben: hello"]);
+
+  rooms.clear();
+  await api.revoke("ben");
+  await page.locator("#outside").waitFor();
+  assert.deepEqual(await lines(), []);
+});

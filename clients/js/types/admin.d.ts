@@ -1,0 +1,116 @@
+// The admin API. Results are the JSON of the routes in docs/admin-api.md, and times are in the format of RFC 3339.
+
+import type { Fanfare, Position } from "./index.js";
+
+/** Returns the admin API of a client whose token or API key has `admin`. Use it on your server, never in a user's page. */
+export function admin(client: Fanfare): Admin;
+
+/** The `sub` of a user's tokens. */
+export type Subject = string | number | bigint;
+
+/** Each call applies to the whole cluster, and is retried until the client's `timeout`. */
+export interface Admin extends Pick<Fanfare, "deleteMessage" | "deleteTopic"> {
+  /** Lists topics by name. While `more` is true, pass the last topic as `after`. */
+  topics(query?: { prefix?: string; after?: string; limit?: number }): Promise<{ topics: Topic[]; more: boolean }>;
+  /** Creates a topic with rules of its own. It is not an error if it exists with these rules. */
+  createTopic(topic: string, rules?: Rules<number | string>): Promise<Topic>;
+  /** Lists the rules of all patterns, the least specific first. */
+  rules(): Promise<{ rules: Rule[]; defaults: Rules; create: "on_use" | "explicit" }>;
+  /** Replaces the rules of a pattern, so that omitted ones are unset. A size may be text such as `"4MiB"`. */
+  setRule(pattern: string, rules: Rules<number | string>): Promise<Rule>;
+  /** Removes the rules of a pattern. It is not an error if it has none. */
+  deleteRule(pattern: string): Promise<void>;
+  /** Lists open sessions. While `more` is true, pass the last session as `after`. */
+  sessions(query?: { subject?: Subject; topic?: string; after?: string; limit?: number }): Promise<AllNodes & { sessions: Session[]; more: boolean }>;
+  /** Closes the sessions of a subject, or one session. Their tokens stay valid unless you revoke them. */
+  disconnect(target: Subject | { subject: Subject; topic?: string } | { session: string }): Promise<AllNodes & { closed: number }>;
+  /** Lists what recently happened to a subject, the oldest event first. Pass `cursor` as `after` for the events that follow. */
+  trace(subject: Subject, query?: { after?: string; limit?: number }): Promise<Trace>;
+  /** Invalidates all tokens issued so far for a subject. Its clients fetch new ones. */
+  revoke(subject: Subject): Promise<{ subject: string; revoked_ms: number }>;
+}
+
+/** Durations are text such as `"30d"`, and sizes are in bytes. */
+export interface Rules<Size = number> {
+  class?: "durable" | "ephemeral";
+  retain_count?: number;
+  retain_bytes?: Size;
+  retain_age?: string;
+  retain_last?: number;
+  max_payload?: Size;
+  slow?: "catch_up" | "conflate";
+  slow_lag?: number;
+  dedup_age?: string;
+  html?: "escape" | "verbatim";
+  forget_after?: string;
+}
+
+export interface Rule extends Rules {
+  pattern: string;
+}
+
+export interface Topic {
+  topic: string;
+  class: "durable" | "ephemeral";
+  start: Position;
+  head: Position;
+  messages: number;
+  bytes: number;
+  /** The rules in effect. */
+  rules: Rules;
+  /** The rules that it was created with. */
+  own: Rules;
+}
+
+export interface AllNodes {
+  /** The nodes that did not respond. The result lacks their part. */
+  unresponsive: { node: string; reason: string }[];
+}
+
+export interface Session {
+  session: string;
+  node: string;
+  transport: string;
+  subject: string | null;
+  address: string | null;
+  agent: string | null;
+  name: string | null;
+  /** The first ten of its `topic_count` topics. */
+  topics: { topic: string; position: Position; lag: number | null }[];
+  topic_count: number;
+  patterns?: string[];
+  joins: string[];
+  lag: number;
+  waiting_bytes: number;
+  delivered: number;
+  age_ms: number;
+  quiet_ms: number | null;
+}
+
+export interface Trace extends AllNodes {
+  events: TraceEvent[];
+  more: boolean;
+  cursor: string;
+  /** The time from which the trace is complete. */
+  since: string | null;
+  nodes: { node: string; since: string }[];
+}
+
+export interface TraceEvent {
+  time: string;
+  node: string;
+  kind: "connected" | "subscribed" | "refused" | "gap" | "disconnected";
+  subject: string;
+  session?: string;
+  transport?: string;
+  address?: string;
+  client?: string;
+  topic?: string;
+  position?: Position;
+  code?: string;
+  detail?: string;
+  /** How often it happened, if it was repeated. */
+  count?: number;
+  /** At a disconnect, the last position written for each topic. */
+  positions?: Record<string, Position>;
+}

@@ -1,0 +1,118 @@
+"""The admin API: topics, rules, sessions, traces and revocations."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from types import EllipsisType
+from typing import Generic, TypeVar
+from uuid import UUID
+
+from ._http import NOT_A_NODE, Method, Params
+from .failure import Failure, Json
+from .message import to_json
+
+# The `sub` of a user's tokens.
+Subject = str | int | UUID
+Rules = Mapping[str, str | int | timedelta | None]
+_Result = TypeVar("_Result")
+
+
+@dataclass(frozen=True)
+class AdminRequest:
+    """A request of the admin API. Every valid response has the member `expects`."""
+
+    method: Method
+    path: str
+    expects: str
+    params: Params = ()
+    body: Json | None = None
+
+    def verify(self, response: Json) -> Json:
+        """Raises unless the response is from a node, because a proxy may respond with 200, too."""
+        if self.expects not in response:
+            raise Failure("bad_response", NOT_A_NODE)
+        return response
+
+
+class Admin(Generic[_Result]):
+    """The admin API of a client whose token or API key has `admin`.
+
+    Each method returns the JSON of its route (docs/admin-api.md): await it with `Fanfare.admin`, and not with
+    `Publisher.admin`. A call applies to the whole cluster, and is retried until the client's timeout. The
+    client itself has `delete_message` and `delete_topic`.
+    """
+
+    def __init__(self, send: Callable[[AdminRequest], _Result]) -> None:
+        self._send = send
+
+    def topics(self, *, prefix: str | None = None, after: str | None = None, limit: int = 100) -> _Result:
+        """Lists `topics` by name. While `more` is true, pass the last topic as `after`."""
+        params = _query(prefix=prefix, after=after, limit=limit)
+        return self._send(AdminRequest("GET", "/v1/topics", "topics", params))
+
+    def create_topic(self, topic: str, rules: Rules | None = None) -> _Result:
+        """Creates a topic with rules of its own. It is not an error if it exists with these rules."""
+        body = _encode(rules or {})
+        return self._send(AdminRequest("PUT", "/v1/topics", "topic", _query(topic=topic), body))
+
+    def rules(self) -> _Result:
+        """Lists the `rules` of all patterns, the least specific first, and the `defaults`."""
+        return self._send(AdminRequest("GET", "/v1/rules", "rules"))
+
+    def set_rule(self, pattern: str, rules: Rules) -> _Result:
+        """Replaces the rules of a pattern, as in `{"retain_age": "30d"}`. Omitted ones are unset."""
+        body = _encode(rules)
+        return self._send(AdminRequest("PUT", "/v1/rules", "pattern", _query(pattern=pattern), body))
+
+    def delete_rule(self, pattern: str) -> _Result:
+        """Removes the rules of a pattern. It is not an error if it has none."""
+        return self._send(AdminRequest("DELETE", "/v1/rules", "deleted", _query(pattern=pattern)))
+
+    def sessions(
+        self,
+        *,
+        subject: Subject | EllipsisType = ...,
+        topic: str | None = None,
+        after: str | None = None,
+        limit: int = 100,
+    ) -> _Result:
+        """Lists open `sessions`. While `more` is true, pass the last session as `after`."""
+        if subject is None:
+            raise ValueError("subject: the id is None; to list the sessions of all users, omit it")
+        params = _query(subject=None if subject is ... else subject, topic=topic, after=after, limit=limit)
+        return self._send(AdminRequest("GET", "/v1/sessions", "sessions", params))
+
+    def disconnect(
+        self, subject: Subject | None = None, *, topic: str | None = None, session: str | None = None
+    ) -> _Result:
+        """Closes a subject's sessions, those of them with a `topic`, or one `session`.
+
+        `closed` is their number. Their tokens stay valid unless you revoke them.
+        """
+        body = dict(_query(subject=subject, topic=topic, session=session))
+        return self._send(AdminRequest("POST", "/v1/disconnect", "closed", body=body))
+
+    def trace(self, subject: Subject, *, after: str | None = None, limit: int = 1000) -> _Result:
+        """Lists a subject's recent `events`, oldest first. Pass `cursor` as `after` for those that follow."""
+        params = _query(subject=subject, after=after, limit=limit)
+        return self._send(AdminRequest("GET", "/v1/trace", "events", params))
+
+    def revoke(self, subject: Subject) -> _Result:
+        """Invalidates all tokens issued so far for a subject. Its clients fetch new ones."""
+        body = dict(_query(subject=subject))
+        return self._send(AdminRequest("POST", "/v1/revoke", "revoked_ms", body=body))
+
+
+def _query(**values: object) -> Params:
+    return [(name, str(value)) for name, value in values.items() if value is not None]
+
+
+def _encode(rules: Rules) -> Json:
+    """Converts rules to JSON now, so that an invalid value raises here and is not retried."""
+    unit = timedelta(milliseconds=1)
+    plain = {key: f"{rule // unit}ms" if isinstance(rule, timedelta) else rule for key, rule in rules.items()}
+    encoded: Json = json.loads(to_json(plain))
+    return encoded

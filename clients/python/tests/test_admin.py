@@ -1,0 +1,46 @@
+"""The admin API, blocking and with asyncio."""
+
+from datetime import timedelta
+
+import pytest
+
+from fanfare_client import Failure, Publisher, connect, grant
+
+from .test_cluster import fresh, run
+
+
+def test_rules_and_topics_are_set_listed_and_deleted(guarded):
+    admin = Publisher(guarded.url, token=grant(guarded.secret, "root", {"admin": True}), timeout=60).admin
+    prefix = fresh("a+b")
+    rule = admin.set_rule(f"{prefix}.>", {"retain_age": timedelta(days=30), "retain_bytes": "4MiB"})
+    assert rule == {"pattern": f"{prefix}.>", "retain_age": "30d", "retain_bytes": 4 << 20}
+    assert rule in admin.rules()["rules"]
+    with pytest.raises(Failure, match="invalid_argument"):
+        admin.set_rule(f"{prefix}.>", {"retain_ag": "1d"})
+    first, second = (admin.create_topic(f"{prefix}.{n}")["topic"] for n in (1, 2))
+    assert admin.topics(prefix=prefix, limit=1)["more"]
+    assert [row["topic"] for row in admin.topics(prefix=prefix, after=first)["topics"]] == [second]
+    admin.delete_rule(f"{prefix}.>")
+    assert rule not in admin.rules()["rules"]
+
+
+def test_a_user_is_listed_traced_disconnected_and_revoked(guarded):
+    name, root = fresh("anna"), grant(guarded.secret, "root", {"admin": True})
+    token = grant(guarded.secret, name, {"subscribe": ["news"]})
+
+    async def story():
+        backend, user = connect(guarded.url, token=root), connect(guarded.url, token=lambda: token)
+        async with backend, user, user.subscribe("news") as news:
+            with pytest.raises(Failure, match="forbidden"):
+                await user.admin.sessions()
+            with pytest.raises(ValueError, match="subject"):
+                await backend.admin.sessions(subject=None)
+            (session,) = (await backend.admin.sessions(subject=name, topic="news"))["sessions"]
+            event = (await backend.admin.trace(name))["events"][0]
+            assert (event["kind"], event["session"]) == ("connected", session["session"])
+            assert (await backend.admin.disconnect(name))["closed"] == 1
+            with pytest.raises(Failure, match="disconnected"):
+                await anext(news)
+            assert (await backend.admin.revoke(name))["subject"] == name
+
+    run(story())

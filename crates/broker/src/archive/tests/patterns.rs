@@ -1,0 +1,335 @@
+//! Readers of patterns, which stop anywhere and continue on any replica.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fanfare_core::id::ShardId;
+use fanfare_core::matching::{MatchRequest, Matched, MatchedItem, Matches, ShardPlace};
+use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::shard::{At, Batch, MatchPlan, Shard};
+use fanfare_core::testing::{draft, retain};
+
+use super::*;
+use crate::archive::Fault;
+use crate::search::Searches;
+
+const PATTERNS: [&str; 4] = [">", "a.*", "*.1", "a.1"];
+
+pub(super) struct Reader {
+    request: MatchRequest,
+    searches: Searches,
+    pub(super) items: Vec<Matched>,
+    /// The gaps of the whole pattern, each with the last entry that it stands for.
+    gaps: Vec<(GapReason, u64)>,
+}
+
+impl Reader {
+    pub(super) fn new(pattern: &str, index: u64) -> Self {
+        let mut searches = Searches::default();
+        // Every request stops as early as it may.
+        searches.work_time = Duration::ZERO;
+        let request = MatchRequest {
+            shard: ShardId(0),
+            pattern: pattern.parse().unwrap(),
+            after: ShardPlace {
+                index,
+                ..ShardPlace::default()
+            },
+            until: None,
+            min_index: 0,
+            limit: 1_000,
+            bytes: 1 << 20,
+        };
+        Self {
+            request,
+            searches,
+            items: Vec::new(),
+            gaps: Vec::new(),
+        }
+    }
+
+    /// Requests a page and takes up to `count` new items. Returns false once it is at the end.
+    async fn step(&mut self, node: &Node, count: usize) -> Result<bool, Fault> {
+        let plan = node.replica.read().plan_match(&self.request);
+        let page = match plan {
+            MatchPlan::Search(goal) => {
+                self.searches
+                    .page(&node.replica, &self.request, goal)
+                    .await?
+            }
+            MatchPlan::Done(page) => page,
+            MatchPlan::NeedsUpgrade | MatchPlan::Behind | MatchPlan::ReaderAhead(_) => {
+                return Ok(false);
+            }
+        };
+        assert!(page.more || !page.through.owes_gap());
+        let places = page.places(self.request.after);
+        let Matches {
+            gap,
+            items,
+            through,
+            more,
+            ..
+        } = page;
+        self.gaps.extend(gap.map(|gap| (gap, through.note >> 1)));
+        let last = self.items.last().map(Matched::order);
+        let mut new = (items.into_iter().zip(places)).filter(|(item, _)| Some(item.order()) > last);
+        self.items
+            .extend(new.by_ref().take(count).map(|(item, _)| item));
+        let cut = new.next().map(|(_, place)| place);
+        self.request.after = cut.unwrap_or(through);
+        Ok(more || cut.is_some())
+    }
+
+    pub(super) async fn finish(mut self, node: &Node) -> Result<Self, Fault> {
+        while self.step(node, usize::MAX).await? {}
+        Ok(self)
+    }
+
+    /// Describes each item by its topic, its offset and the reason of a gap.
+    fn summary(&self) -> Vec<String> {
+        let describe = |one: &Matched| match &one.item {
+            MatchedItem::Message(message) => format!("{} {}", one.topic, message.position.offset.0),
+            MatchedItem::Gap(gap) => format!("{} {} {:?}", one.topic, gap.to.offset.0, gap.reason),
+        };
+        self.items.iter().map(describe).collect()
+    }
+
+    /// Asserts that each of `published` has arrived in order, or that a gap has taken its place.
+    fn assert_complete(&self, published: &[Matched]) {
+        let excused = self.gaps.iter().map(|(_, through)| *through).max();
+        let mut reached: BTreeMap<&TopicName, Position> = BTreeMap::new();
+        for item in &self.items {
+            let before = reached.insert(&item.topic, item.position());
+            assert!(
+                before < Some(item.position()),
+                "REPEATED {:?}",
+                item.order()
+            );
+        }
+        for one in published.iter().filter(|one| Some(one.entry) > excused) {
+            let mut items = self.items.iter().filter(|item| item.topic == one.topic);
+            let next = items.find(|item| item.position() >= one.position());
+            let is_there = next.is_some_and(|next| match next.item {
+                MatchedItem::Message(_) => next == one,
+                MatchedItem::Gap(gap) => gap.from < one.position(),
+            });
+            assert!(
+                is_there,
+                "GAP_UNSIGNALLED {} {} of entry {}",
+                one.topic,
+                one.position(),
+                one.entry
+            );
+        }
+    }
+}
+
+/// Returns the matching messages that the entries after `after` append, as the live feed has them.
+fn published(log: &[Entry], pattern: &TopicPattern, after: u64) -> Vec<Matched> {
+    let (mut shard, mut all) = (Shard::new(1), Vec::new());
+    for (entry, index) in log.iter().zip(1..) {
+        for (topic, messages) in shard
+            .apply(
+                At {
+                    index,
+                    ..At::default()
+                },
+                entry,
+            )
+            .1
+            .placed
+        {
+            all.extend(messages.into_iter().map(|message| Matched {
+                entry: index,
+                topic: topic.clone(),
+                item: MatchedItem::Message(message),
+            }));
+        }
+    }
+    all.retain(|one| one.entry > after && pattern.matches(&one.topic));
+    all.sort_by_key(Matched::order);
+    all
+}
+
+/// Returns a log of 200 entries that keeps its history on disk from entry 60 at the latest.
+fn log_without_repairs(seed: u64) -> Vec<Entry> {
+    let mut log = Log::random(seed, 200, Mix::All);
+    let repairs = log
+        .iter_mut()
+        .filter(|entry| entry.command == Command::Repair);
+    repairs.for_each(|entry| entry.command = Command::Tick);
+    log
+}
+
+#[tokio::test]
+async fn any_cuts_of_files_join_to_what_memory_and_the_readers_of_each_topic_have() {
+    for seed in seeds(4) {
+        let (log, rng) = (log_without_repairs(seed), SeededRng::new(seed));
+        let mut nodes = [0, 100_000].map(|budget| Node::start(new_disk(), budget));
+        for applied in 1..=log.len() {
+            for node in &mut nodes {
+                node.catch_up(&log[..applied]).await;
+                maintain(node, &rng).await;
+            }
+        }
+        let memory = Node::after(&log).await;
+        let retained = memory.read_all().await.unwrap();
+        for pattern in PATTERNS {
+            let after = 60 + rng.below(140);
+            let whole = Reader::new(pattern, after).finish(&memory).await.unwrap();
+            let all = published(&log, &whole.request.pattern, after);
+            whole.assert_complete(&all);
+            for one in &all {
+                let mut messages = retained.iter().flat_map(Responses::messages).cloned();
+                let is_retained = messages.any(|message| MatchedItem::Message(message) == one.item);
+                assert_eq!(whole.items.contains(one), is_retained, "{:?}", one.order());
+            }
+            let has_cause = |item: &Matched| {
+                all.iter()
+                    .any(|one| (one.entry, &one.topic) == (item.entry, &item.topic))
+            };
+            assert!(whole.items.iter().all(has_cause), "FALSE_GAP");
+
+            let mut cut = Reader::new(pattern, after);
+            cut.request.limit = 5;
+            while cut
+                .step(&nodes[pick(&rng, 2)], pick(&rng, 12))
+                .await
+                .unwrap()
+            {
+                cut.request.bytes = rng.below(30_000);
+            }
+            assert_eq!((cut.summary(), &cut.gaps), (whole.summary(), &whole.gaps));
+            assert!(cut.items == whole.items);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_reader_misses_nothing_between_lagging_replicas_and_the_live_feed() {
+    for seed in seeds(8) {
+        let (log, rng) = (log_without_repairs(seed), SeededRng::new(seed));
+        let mut nodes = [0, 100_000].map(|budget| Node::start(new_disk(), budget));
+        let mut reader = Reader::new(PATTERNS[pick(&rng, 3)], 60);
+        let all = published(&log, &reader.request.pattern, 60);
+        for applied in 60..=log.len() {
+            for (node, lag) in nodes.iter_mut().zip([0, 25]) {
+                node.catch_up(&log[..applied - lag]).await;
+                maintain(node, &rng).await;
+            }
+            let request = &mut reader.request;
+            request.limit = 1 + pick(&rng, 4) as u32;
+            request.until = (rng.below(30) == 0).then(|| request.after.index + rng.below(10));
+            match rng.below(8) {
+                0 | 1 => drop(
+                    reader
+                        .step(&nodes[pick(&rng, 2)], pick(&rng, 6))
+                        .await
+                        .unwrap(),
+                ),
+                2 if !request.after.owes_gap() && request.after.index < applied as u64 => {
+                    (request.after.index, request.after.note) = (request.after.index + 1, 0);
+                    let last = reader.items.last().map(Matched::order);
+                    let live = all.iter().filter(|one| one.entry == request.after.index);
+                    reader
+                        .items
+                        .extend(live.filter(|one| Some(one.order()) > last).cloned());
+                }
+                _ => {}
+            }
+        }
+        (reader.request.until, reader.request.limit) = (None, 20);
+        reader
+            .finish(&nodes[0])
+            .await
+            .unwrap()
+            .assert_complete(&all);
+    }
+}
+
+/// Returns a log in which `b.*` retains one message. Each of `names` gets an entry, from 3 on.
+fn log_of(names: &[&str]) -> Log {
+    let mut log = Log::at_level(ON_DISK);
+    log.set_rules([("b.*", retain(1).into())]);
+    names.iter().for_each(|name| log.publish(name, "x"));
+    log
+}
+
+/// Returns a replica that has all of a log in files.
+async fn filed(log: &Log) -> Node {
+    let mut node = Node::after(&log.entries).await;
+    node.checkpoint();
+    node.restart();
+    node
+}
+
+#[tokio::test]
+async fn a_gap_is_at_the_entry_of_its_last_message() {
+    let mut log = log_of(&["b.1", "a.1", "b.1", "a.2", "b.1", "a.1"]);
+    log.delete_message(&topic("a.1"), 1, false);
+    log.push(Command::Delete {
+        topic: topic("a.2"),
+        epoch: None,
+    });
+    log.publish("a.2", "again");
+    let node = filed(&log).await;
+    let all = [
+        "a.1 1 Deleted",
+        "b.1 2 Trimmed(Count)",
+        "a.2 0 EpochChanged",
+        "b.1 3",
+        "a.1 2",
+        "a.2 1",
+    ];
+    for passed in 0..all.len() {
+        let reader = Reader::new(">", 3 + passed as u64)
+            .finish(&node)
+            .await
+            .unwrap();
+        assert_eq!(reader.summary(), all[passed..]);
+        assert_eq!(reader.gaps, []);
+    }
+}
+
+#[tokio::test]
+async fn a_stop_before_a_gap_turns_it_into_a_gap_of_the_pattern() {
+    let node = filed(&log_of(&["b.1", "a.1", "b.1", "b.1"])).await;
+    let mut reader = Reader::new(">", 2);
+    reader.request.until = Some(4);
+    let reader = reader.finish(&node).await.unwrap();
+    assert_eq!(reader.summary(), ["a.1 1"]);
+    assert_eq!(reader.gaps, [(GapReason::Trimmed(TrimmedBy::Count), 4)]);
+    assert_eq!(
+        (reader.request.after.index, reader.request.after.note),
+        (4, 0)
+    );
+}
+
+#[tokio::test]
+async fn many_trimmed_topics_are_one_gap_and_their_other_messages_follow() {
+    let mut log = log_of(&[]);
+    let drafts = Vec::from_iter((0..3_000).map(|n| draft(&format!("b.{}", n % 1_500), "x")));
+    for drafts in drafts.chunks(300).map(<[_]>::to_vec) {
+        log.push(Command::Place(Batch { wall_ms: 1, drafts }));
+    }
+    for node in [filed(&log).await, Node::after(&log.entries).await] {
+        let reader = Reader::new("b.*", 2).finish(&node).await.unwrap();
+        assert_eq!(reader.gaps.len(), 1);
+        assert!(reader.items == published(&log.entries, &reader.request.pattern, 7));
+    }
+}
+
+#[tokio::test]
+async fn after_an_accepted_loss_a_reader_goes_back_to_the_repair() {
+    let mut log = log_of(&["a.1", "a.2"]);
+    log.push(Command::Repair);
+    log.publish("a.1", "x");
+    let node = filed(&log).await;
+    for (index, expected) in [(90, &["a.1 2"][..]), (3, &["a.2 1", "a.1 2"])] {
+        let reader = Reader::new(">", index).finish(&node).await.unwrap();
+        assert_eq!(reader.gaps, [(GapReason::DataLoss, 0)]);
+        assert_eq!(reader.summary(), expected);
+        assert!(reader.items[0].position().epoch > node.replica.read().repaired());
+    }
+}

@@ -1,0 +1,199 @@
+//! The subscribers of `fanfare sub`: one for all its topics, and one for each pattern.
+
+use std::collections::BTreeMap;
+
+use fanfare_client::{
+    Endpoints, Event, Machine, Message, PatternEvent, PatternItem, PatternProgress,
+    PatternSubscriber, Progress, ReceivedMessage, Stopped, SubscribeOptions, Subscriber,
+    TopicPattern, Transport,
+};
+use futures_util::future::{FutureExt as _, select_all};
+
+use crate::args::Subscribe;
+use crate::cursor_file::Saved;
+use crate::failure::{Failure, or_usage_error};
+
+/// Each pattern takes a connection.
+const MAX_PATTERNS: usize = 16;
+
+pub fn is_pattern(name: &str) -> bool {
+    name.contains(['*', '>'])
+}
+
+/// Parses the patterns among the arguments, and verifies that the flags suit them.
+pub fn patterns(args: &Subscribe) -> Result<Vec<TopicPattern>, Failure> {
+    let wrong = |why: &str| Err(Failure::Usage(why.to_owned()));
+    let mut patterns = Vec::new();
+    for (index, name) in args
+        .topics
+        .iter()
+        .enumerate()
+        .filter(|(_, name)| is_pattern(name))
+    {
+        let syntax = "in a pattern, `*` replaces a whole segment of a topic and `>` the last one, as in 'orders.*.paid' or 'orders.>'";
+        let pattern: TopicPattern =
+            or_usage_error(&format!("TOPIC `{name}`"), name.parse().map_err(|_| syntax))?;
+        let mut others = args.topics[..index].iter().chain(&args.topics[index + 1..]);
+        if let Some(other) =
+            others.find(|other| other.parse().is_ok_and(|other| pattern.overlaps(&other)))
+        {
+            return wrong(&format!(
+                "TOPIC: `{name}` and `{other}` overlap, so messages would be printed twice"
+            ));
+        }
+        patterns.push(pattern);
+    }
+    match patterns.len() {
+        0 => Ok(patterns),
+        count if count > MAX_PATTERNS => wrong(&format!(
+            "TOPIC: at most {MAX_PATTERNS} patterns; use a wider one"
+        )),
+        count if count == args.topics.len() && args.from.iter().any(|from| from != "latest") => {
+            wrong("--from: a pattern starts at `latest`, or resumes from --cursor-file")
+        }
+        _ if args.until_head && args.cursor_file.is_none() => wrong(
+            "--until-head: a pattern starts at its head, unless it resumes from --cursor-file",
+        ),
+        _ if args.until_head && super::is_all_grpc(args) => {
+            wrong("--until-head: this reads a pattern with polls, so use --url instead of gRPC")
+        }
+        _ => Ok(patterns),
+    }
+}
+
+/// An event of any subscriber.
+pub enum SourceEvent {
+    /// An event of the topics, or one of a pattern that is handled in the same way.
+    Common(Event),
+    Pattern(TopicPattern, PatternEvent),
+}
+
+enum Source {
+    Topics(Box<Subscriber>),
+    Pattern(TopicPattern, Box<PatternSubscriber>),
+}
+
+impl Source {
+    async fn next(&mut self) -> Result<SourceEvent, Stopped> {
+        let (pattern, event) = match self {
+            Self::Topics(subscriber) => return subscriber.next().await.map(SourceEvent::Common),
+            Self::Pattern(pattern, subscriber) => (pattern, subscriber.next().await?),
+        };
+        Ok(SourceEvent::Common(match event {
+            PatternEvent::Item(PatternItem::Message(delivery)) => Event::Message(ReceivedMessage {
+                topic: delivery.topic,
+                message: Message {
+                    position: delivery.position,
+                    wall_ms: delivery.time_ms,
+                    content: delivery.content,
+                },
+            }),
+            PatternEvent::Item(PatternItem::Gap(gap)) => Event::Gap(gap),
+            PatternEvent::Resuming { why, after } => Event::Resuming { why, after },
+            PatternEvent::Attached { .. }
+            | PatternEvent::Item(_)
+            | PatternEvent::Advanced { .. }
+            | _ => {
+                return Ok(SourceEvent::Pattern(pattern.clone(), event));
+            }
+        }))
+    }
+}
+
+/// Merges the events of all subscribers.
+pub struct Sources {
+    sources: Vec<Source>,
+    /// The content of the cursor file, including entries that this run does not use.
+    saved: Saved,
+}
+
+impl Sources {
+    pub fn new(
+        machine: &Machine,
+        endpoints: &Endpoints,
+        mut options: SubscribeOptions,
+        patterns: Vec<TopicPattern>,
+        mut saved: BTreeMap<TopicPattern, PatternProgress>,
+        until_head: bool,
+    ) -> Self {
+        let mut sources = Vec::new();
+        if !options.topics.is_empty() {
+            let subscriber = Subscriber::new(machine.clone(), endpoints.clone(), options.clone());
+            sources.push(Source::Topics(Box::new(subscriber)));
+        } else if saved.is_empty()
+            && let Some(cursor) = options.progress.cursor()
+            && options.progress == Progress::after(cursor)
+            && let Ok(progress) = cursor.parse::<PatternProgress>()
+        {
+            // The file has only a cursor, which was copied from another client.
+            saved.extend(
+                patterns
+                    .iter()
+                    .map(|pattern| (pattern.clone(), progress.clone())),
+            );
+            options.progress = Progress::default();
+        }
+        if until_head {
+            // Only a poll reports that a pattern has no more items.
+            options.transports = vec![Transport::Poll];
+        }
+        for pattern in patterns {
+            let progress = saved.get(&pattern).cloned().unwrap_or_default();
+            let (machine, endpoints) = (machine.clone(), endpoints.clone());
+            let subscriber = PatternSubscriber::new(
+                machine,
+                endpoints,
+                pattern.clone(),
+                progress,
+                options.clone(),
+            );
+            sources.push(Source::Pattern(pattern, Box::new(subscriber)));
+        }
+        let saved = Saved {
+            topics: options.progress,
+            patterns: saved,
+        };
+        Self { sources, saved }
+    }
+
+    /// Returns the next event. Cancel safe.
+    pub async fn next(&mut self) -> Result<SourceEvent, Stopped> {
+        let (event, index) = match self.sources.as_mut_slice() {
+            [] => return Err(Stopped::NoTopics),
+            [only] => return only.next().await,
+            all => {
+                let (event, index, _) =
+                    select_all(all.iter_mut().map(|source| source.next().boxed())).await;
+                (event, index)
+            }
+        };
+        // The source goes to the back, so that a busy one cannot starve the others.
+        self.sources.rotate_left(index + 1);
+        event
+    }
+
+    /// Marks the last event as processed.
+    pub fn processed(&mut self) {
+        match self.sources.last_mut() {
+            Some(Source::Topics(subscriber)) => subscriber.processed(),
+            Some(Source::Pattern(_, subscriber)) => subscriber.processed(),
+            None => {}
+        }
+    }
+
+    /// Returns what to save in the cursor file.
+    pub fn progress(&mut self) -> &Saved {
+        for source in &self.sources {
+            match source {
+                Source::Topics(subscriber) => self.saved.topics = subscriber.progress().clone(),
+                Source::Pattern(_, subscriber) if subscriber.progress().cursor().is_none() => {}
+                Source::Pattern(pattern, subscriber) => {
+                    self.saved
+                        .patterns
+                        .insert(pattern.clone(), subscriber.progress().clone());
+                }
+            }
+        }
+        &self.saved
+    }
+}

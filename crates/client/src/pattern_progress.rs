@@ -1,0 +1,160 @@
+//! Tracks how far a wildcard subscription has been processed, in space that does not depend on the
+//! number of matching topics.
+//!
+//! Nodes send a cursor after each batch of items. Within a batch, the progress is the previous
+//! cursor plus the positions processed since. A node may order topics differently when it sends
+//! those items again, so a position is kept until a cursor has passed it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use fanfare_core::name::TopicName;
+use fanfare_core::position::Position;
+use fanfare_protocol::json::Reason;
+
+use crate::item::PatternItem;
+
+/// The number of positions that are read from a saved progress, newest first. A batch has far
+/// fewer, but positions accumulate if their messages expire before they are sent again.
+const MAX_AHEAD: usize = 4_000;
+
+/// How far a wildcard subscription has been processed. The default starts at the next message.
+///
+/// Save it with `to_string`, and `parse` it to resume the same pattern. The text is one line, which
+/// the JavaScript and Python libraries accept as well. A node's cursor alone is valid, too.
+#[derive(Clone, Debug, Default)]
+pub struct PatternProgress {
+    cursor: Option<String>,
+    ahead: BTreeMap<TopicName, Ahead>,
+    recorded: u64,
+}
+
+/// A processed position that the cursor does not cover.
+#[derive(Clone, Copy, Debug)]
+struct Ahead {
+    position: Position,
+    /// Orders the positions by age.
+    number: u64,
+    /// The current session has sent it, so its next cursor covers it.
+    is_passed: bool,
+}
+
+impl PatternProgress {
+    /// Returns the last cursor of a node whose items are all processed. There is one as soon as a
+    /// node has confirmed the subscription.
+    pub fn cursor(&self) -> Option<&str> {
+        self.cursor.as_deref()
+    }
+
+    /// Records the start of a session, which continues after the cursor if there is one already.
+    pub(crate) fn on_attached(&mut self, cursor: String) {
+        self.cursor.get_or_insert(cursor);
+        for ahead in self.ahead.values_mut() {
+            ahead.is_passed = false;
+        }
+    }
+
+    pub(crate) fn is_new(&self, item: &PatternItem) -> bool {
+        let moves_back =
+            matches!(item, PatternItem::Gap(gap) if gap.reason == Reason::PositionAhead);
+        let is_above = |(topic, position): (&TopicName, Position)| {
+            self.ahead
+                .get(topic)
+                .is_none_or(|ahead| position > ahead.position)
+        };
+        moves_back || place(item).is_none_or(is_above)
+    }
+
+    /// Records an item that was processed, or dropped as a duplicate.
+    pub(crate) fn on_item(&mut self, item: &PatternItem) {
+        // New messages may reuse the positions of lost ones.
+        if let PatternItem::PatternGap(gap) = item
+            && matches!(gap.reason, Reason::DataLoss | Reason::PositionAhead)
+        {
+            self.ahead.clear();
+        }
+        let Some((topic, position)) = place(item) else {
+            return;
+        };
+        if self.is_new(item) {
+            self.record(topic.clone(), position, true);
+        } else if let Some(ahead) = self.ahead.get_mut(topic) {
+            ahead.is_passed |= ahead.position == position;
+        }
+    }
+
+    /// Records that all items before this cursor are processed.
+    pub(crate) fn on_cursor(&mut self, cursor: String) {
+        self.cursor = Some(cursor);
+        self.ahead.retain(|_, ahead| !ahead.is_passed);
+    }
+
+    fn record(&mut self, topic: TopicName, position: Position, is_passed: bool) {
+        self.recorded += 1;
+        let ahead = Ahead {
+            position,
+            number: self.recorded,
+            is_passed,
+        };
+        self.ahead.insert(topic, ahead);
+    }
+}
+
+fn place(item: &PatternItem) -> Option<(&TopicName, Position)> {
+    match item {
+        PatternItem::Message(message) => Some((&message.topic, message.position)),
+        PatternItem::Gap(gap) => Some((&gap.topic, gap.to)),
+        PatternItem::PatternGap(_) => None,
+    }
+}
+
+impl fmt::Display for PatternProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.cursor().unwrap_or_default())?;
+        let mut positions: Vec<_> = self.ahead.iter().collect();
+        positions.sort_by_key(|(_, ahead)| ahead.number);
+        for (topic, ahead) in positions {
+            write!(f, " {} {topic}", ahead.position)?;
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for PatternProgress {
+    type Err = BadPatternProgress;
+
+    fn from_str(text: &str) -> Result<Self, BadPatternProgress> {
+        let words: Vec<&str> = text
+            .trim_start_matches('\u{feff}')
+            .split_whitespace()
+            .collect();
+        let mut progress = Self::default();
+        let Some((cursor, rest)) = words.split_first() else {
+            return Ok(progress);
+        };
+        let is_base64 = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+        // The length rules out words such as `earliest`.
+        let is_cursor = cursor.len() >= 10 && cursor.chars().all(is_base64);
+        if !is_cursor || cursor.parse::<Position>().is_ok() {
+            return Err(BadPatternProgress);
+        }
+        progress.cursor = Some((*cursor).to_owned());
+        for pair in rest.chunks(2).rev().take(MAX_AHEAD).rev() {
+            let [position, topic] = pair else {
+                return Err(BadPatternProgress);
+            };
+            let (Ok(position), Ok(topic)) = (position.parse(), topic.parse()) else {
+                return Err(BadPatternProgress);
+            };
+            progress.record(topic, position, false);
+        }
+        Ok(progress)
+    }
+}
+
+/// The error for a string that is not a saved [`PatternProgress`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the progress of a pattern is a cursor, followed by any number of `POSITION TOPIC`")]
+#[non_exhaustive]
+pub struct BadPatternProgress;

@@ -1,0 +1,402 @@
+//! What recently happened to each subject on one node, for `fanfare trace`.
+//!
+//! The log has a limit in bytes, and each subject has a smaller one, so that a single busy client
+//! cannot displace the events of all others.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crate::id::NodeId;
+use crate::name::TopicName;
+use crate::position::Position;
+
+/// The maximum number of events of one subject.
+const MAX_EVENTS: usize = 1_000;
+/// One subject may use the log's size divided by this.
+const SUBJECT_SHARE: usize = 4;
+/// The maximum size of one subject's events, which must fit into one response.
+const MAX_SUBJECT_BYTES: usize = 1 << 20;
+/// After a pause of this length, a repeated event is recorded as a new one.
+const REPEAT_WINDOW_MS: u64 = 120_000;
+
+/// The kind of a trace event.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum TraceKind {
+    #[default]
+    Connected,
+    Subscribed,
+    Refused,
+    Gap,
+    Disconnected,
+}
+
+impl TraceKind {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Connected => "connected",
+            Self::Subscribed => "subscribed",
+            Self::Refused => "refused",
+            Self::Gap => "gap",
+            Self::Disconnected => "disconnected",
+        }
+    }
+
+    /// Parses the result of [`as_str`](Self::as_str).
+    pub fn parse(text: &str) -> Option<Self> {
+        let all = [
+            Self::Connected,
+            Self::Subscribed,
+            Self::Refused,
+            Self::Gap,
+            Self::Disconnected,
+        ];
+        all.into_iter().find(|kind| kind.as_str() == text)
+    }
+}
+
+/// An event as operators see it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TraceEvent {
+    /// Increases with each event of a node, also across its restarts.
+    pub seq: u64,
+    pub time_ms: u64,
+    pub kind: TraceKind,
+    pub session: Option<String>,
+    pub transport: Option<String>,
+    pub address: Option<IpAddr>,
+    pub client: Option<String>,
+    /// A topic or a pattern.
+    pub topic: Option<String>,
+    pub position: Option<Position>,
+    /// An error code, the reason for a gap, or the result of a subscription.
+    pub code: Option<String>,
+    pub detail: Option<String>,
+    /// The last position that a disconnected session was sent in each topic.
+    pub positions: Vec<(String, Position)>,
+    /// How often the event occurred, from `time_ms` to `last_ms`.
+    pub count: u32,
+    pub last_ms: u64,
+}
+
+/// The events of one subject on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TracePage {
+    /// The oldest event comes first.
+    pub events: Vec<TraceEvent>,
+    /// No event of the subject after this time has been dropped.
+    pub since_ms: u64,
+    /// Later events have a higher `seq` than this.
+    pub next: u64,
+}
+
+/// The connection or request that events belong to.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Origin {
+    pub subject: Arc<str>,
+    /// The session's number on this node.
+    pub session: Option<u64>,
+    pub transport: &'static str,
+    pub address: Option<IpAddr>,
+    pub client: Option<Arc<str>>,
+}
+
+/// The content of an event. It shares its strings with the session, which makes recording cheap.
+#[derive(Clone, Debug, Default)]
+pub struct Activity {
+    pub kind: TraceKind,
+    pub topic: Option<TopicName>,
+    pub position: Option<Position>,
+    pub code: Option<&'static str>,
+    pub detail: Option<Box<str>>,
+    pub positions: Box<[(TopicName, Position)]>,
+    /// Identifies the event for [`ActivityLog::repeat`].
+    pub key: Option<u64>,
+}
+
+/// Formats a session's id, as clients and operators see it.
+pub fn session_id(node: NodeId, number: u64) -> String {
+    format!("s-{node}-{number:x}")
+}
+
+struct Record {
+    seq: u64,
+    time_ms: u64,
+    last_ms: u64,
+    count: u32,
+    origin: Arc<Origin>,
+    activity: Activity,
+}
+
+impl Record {
+    /// Estimates the memory of the record, including its share of the log's indexes.
+    fn cost(&self) -> usize {
+        const OVERHEAD: usize = 200;
+        let Self {
+            origin, activity, ..
+        } = self;
+        let topics = activity
+            .positions
+            .iter()
+            .map(|(topic, _)| topic)
+            .chain(&activity.topic);
+        let texts = [
+            Some(&*origin.subject),
+            origin.client.as_deref(),
+            activity.detail.as_deref(),
+        ];
+        let texts = topics
+            .map(TopicName::as_str)
+            .chain(texts.into_iter().flatten());
+        let text_bytes: usize = texts.map(str::len).sum();
+        size_of::<Self>() + OVERHEAD + size_of_val(&*activity.positions) + text_bytes
+    }
+
+    fn to_event(&self, node: NodeId) -> TraceEvent {
+        let Self {
+            origin, activity, ..
+        } = self;
+        let positions = activity.positions.iter();
+        TraceEvent {
+            seq: self.seq,
+            time_ms: self.time_ms,
+            kind: activity.kind,
+            session: origin.session.map(|number| session_id(node, number)),
+            transport: Some(origin.transport.to_owned()),
+            address: origin.address,
+            client: origin.client.as_deref().map(str::to_owned),
+            topic: activity.topic.as_ref().map(ToString::to_string),
+            position: activity.position,
+            code: activity.code.map(str::to_owned),
+            detail: activity.detail.as_deref().map(str::to_owned),
+            positions: positions
+                .map(|(topic, at)| (topic.to_string(), *at))
+                .collect(),
+            count: self.count,
+            last_ms: self.last_ms,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Subject {
+    records: VecDeque<Record>,
+    bytes: usize,
+    /// The last time at which one of its dropped events occurred.
+    dropped_ms: u64,
+}
+
+/// The recent events of all subjects.
+pub struct ActivityLog {
+    limit: usize,
+    bytes: usize,
+    last_seq: u64,
+    /// When the log began, or the time of the last event that was dropped for lack of space.
+    since_ms: u64,
+    subjects: BTreeMap<Arc<str>, Subject>,
+    /// The subjects, by the `seq` of their oldest event.
+    oldest: BTreeMap<u64, Arc<str>>,
+}
+
+impl ActivityLog {
+    /// Creates a log of at most `limit` bytes.
+    pub fn new(limit: usize, wall_ms: u64) -> Self {
+        Self {
+            limit,
+            bytes: 0,
+            last_seq: wall_ms.saturating_mul(1_000),
+            since_ms: wall_ms,
+            subjects: BTreeMap::new(),
+            oldest: BTreeMap::new(),
+        }
+    }
+
+    /// Appends an event, and drops old ones as needed.
+    pub fn record(&mut self, origin: &Arc<Origin>, activity: Activity, wall_ms: u64) {
+        self.append(origin, activity, wall_ms);
+        while self.bytes > self.limit
+            && let Some((_, name)) = self.oldest.pop_first()
+            && let Some(dropped) = self.drop_oldest(&name)
+        {
+            self.since_ms = self.since_ms.max(dropped.time_ms);
+            // The last occurrence of a repeated event may be within the time that the log covers.
+            if dropped.last_ms > self.since_ms {
+                self.append(&dropped.origin, dropped.activity, dropped.last_ms);
+            }
+        }
+    }
+
+    /// Appends an event, and keeps its subject within its share.
+    fn append(&mut self, origin: &Arc<Origin>, activity: Activity, wall_ms: u64) {
+        self.last_seq += 1;
+        let record = Record {
+            seq: self.last_seq,
+            time_ms: wall_ms,
+            last_ms: wall_ms,
+            count: 1,
+            origin: Arc::clone(origin),
+            activity,
+        };
+        let name = &origin.subject;
+        let subject = self.subjects.entry(Arc::clone(name)).or_default();
+        if subject.records.is_empty() {
+            // Most subjects have only connected and subscribed.
+            subject.records.reserve_exact(2);
+            self.oldest.insert(record.seq, Arc::clone(name));
+        }
+        let cost = record.cost();
+        subject.bytes += cost;
+        self.bytes += cost;
+        subject.records.push_back(record);
+
+        let share = (self.limit / SUBJECT_SHARE).min(MAX_SUBJECT_BYTES);
+        let is_too_large = |subject: &Subject| {
+            let count = subject.records.len();
+            count > MAX_EVENTS || (count > 1 && subject.bytes > share)
+        };
+        let mut must_drop = is_too_large(subject);
+        while must_drop {
+            self.drop_oldest(name);
+            must_drop = self.subjects.get(name).is_some_and(is_too_large);
+        }
+    }
+
+    /// Removes and returns a subject's oldest event.
+    fn drop_oldest(&mut self, name: &Arc<str>) -> Option<Record> {
+        let subject = self.subjects.get_mut(name)?;
+        let record = subject.records.pop_front()?;
+        let cost = record.cost();
+        subject.bytes -= cost;
+        self.bytes -= cost;
+        subject.dropped_ms = subject.dropped_ms.max(record.last_ms);
+        self.oldest.remove(&record.seq);
+        if subject.records.len() < subject.records.capacity() / 3 {
+            subject.records.shrink_to_fit();
+        }
+        if let Some(next) = subject.records.front() {
+            self.oldest.insert(next.seq, Arc::clone(name));
+        } else {
+            self.subjects.remove(name);
+        }
+        Some(record)
+    }
+
+    /// Counts another occurrence of the subject's recent event with this key. Returns false if the
+    /// caller must record a new event instead.
+    pub fn repeat(&mut self, subject: &str, key: u64, wall_ms: u64) -> bool {
+        let Some(subject) = self.subjects.get_mut(subject) else {
+            return false;
+        };
+        let mut refused_since = false;
+        for record in subject.records.iter_mut().rev() {
+            let kind = record.activity.kind;
+            if record.activity.key != Some(key) {
+                refused_since |= kind == TraceKind::Refused;
+                continue;
+            }
+            // The timeline must show that a client has come back after it was refused.
+            let has_returned = refused_since && kind == TraceKind::Connected;
+            if has_returned || wall_ms.saturating_sub(record.last_ms) > REPEAT_WINDOW_MS {
+                return false;
+            }
+            record.count = record.count.saturating_add(1);
+            record.last_ms = wall_ms;
+            return true;
+        }
+        false
+    }
+
+    /// Returns the subject's events whose `seq` is above `after`.
+    pub fn page(&self, node: NodeId, subject: &str, after: u64) -> TracePage {
+        let subject = self.subjects.get(subject);
+        let records = subject.iter().flat_map(|subject| &subject.records);
+        let records = records.filter(|record| record.seq > after);
+        TracePage {
+            events: records.map(|record| record.to_event(node)).collect(),
+            since_ms: self
+                .since_ms
+                .max(subject.map_or(0, |subject| subject.dropped_ms)),
+            next: self.last_seq,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(log: &mut ActivityLog, subject: &str, kind: TraceKind, wall_ms: u64) {
+        let origin = Origin {
+            subject: subject.into(),
+            session: None,
+            transport: "poll",
+            address: None,
+            client: None,
+        };
+        let key = Some(kind as u64);
+        log.record(
+            &Arc::new(origin),
+            Activity {
+                kind,
+                key,
+                ..Activity::default()
+            },
+            wall_ms,
+        );
+    }
+
+    fn page(log: &ActivityLog, subject: &str) -> TracePage {
+        log.page(NodeId(1), subject, 0)
+    }
+
+    #[test]
+    fn a_busy_subject_displaces_only_its_own_events() {
+        let mut log = ActivityLog::new(64 << 10, 1);
+        record(&mut log, "quiet", TraceKind::Connected, 2);
+        for time in 3..2_000 {
+            record(&mut log, "busy", TraceKind::Connected, time);
+        }
+        let (quiet, busy) = (page(&log, "quiet"), page(&log, "busy"));
+        assert_eq!((quiet.events.len(), quiet.since_ms), (1, 1));
+        assert!(busy.since_ms > 1_900);
+        assert_eq!(busy.events[0].time_ms, busy.since_ms + 1);
+    }
+
+    #[test]
+    fn a_full_log_drops_the_oldest_events_and_says_how_far_back_it_reaches() {
+        let mut log = ActivityLog::new(64 << 10, 0);
+        for time in 1..1_000 {
+            record(&mut log, &time.to_string(), TraceKind::Connected, time);
+        }
+        let since = page(&log, "unknown").since_ms;
+        assert!(page(&log, &since.to_string()).events.is_empty());
+        assert_eq!(page(&log, &(since + 1).to_string()).events.len(), 1);
+        assert!(log.bytes <= log.limit && log.subjects.len() < 200);
+    }
+
+    #[test]
+    fn a_full_log_keeps_the_last_poll_of_a_client_that_began_long_ago() {
+        let mut log = ActivityLog::new(64 << 10, 0);
+        record(&mut log, "poller", TraceKind::Connected, 1);
+        for time in 2..1_000 {
+            assert!(log.repeat("poller", TraceKind::Connected as u64, time));
+            record(&mut log, &time.to_string(), TraceKind::Connected, time);
+        }
+        assert_eq!(page(&log, "poller").events[0].last_ms, 999);
+    }
+
+    #[test]
+    fn repeats_are_counted_until_a_pause_or_a_refusal() {
+        let mut log = ActivityLog::new(64 << 10, 0);
+        let key = TraceKind::Connected as u64;
+        record(&mut log, "user", TraceKind::Connected, 1);
+        assert!(log.repeat("user", key, 5));
+        assert!(!log.repeat("user", key, 6 + REPEAT_WINDOW_MS));
+        let first = page(&log, "user");
+        assert_eq!((first.events[0].count, first.events[0].last_ms), (2, 5));
+
+        record(&mut log, "user", TraceKind::Refused, 7);
+        assert!(!log.repeat("user", key, 8));
+        assert_eq!(log.page(NodeId(1), "user", first.next).events.len(), 1);
+    }
+}

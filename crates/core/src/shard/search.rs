@@ -1,0 +1,219 @@
+//! Finds what matches a pattern after a log entry, in the order of the log.
+//!
+//! Messages are stored by topic. A search lists the topics that have changed, and merges them by
+//! entry. It works in steps, between which entries are applied, and no step reads a file while it
+//! borrows the shard. docs/adr/022-wildcards-by-log-index.md explains where gaps appear.
+
+mod page;
+mod visit;
+
+use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+pub use page::SearchPage;
+pub use visit::Visit;
+
+use super::Shard;
+use crate::extent::Extent;
+use crate::gap::GapReason;
+use crate::matching::{MatchRequest, Matches, ShardPlace};
+use crate::name::{TopicName, TopicPattern};
+use crate::position::Offset;
+use crate::topic::Row;
+
+/// The number of rows in memory that one step lists.
+const LIST_STEP: usize = 1_024;
+
+/// What a replica can do with a request.
+#[derive(Debug)]
+pub enum MatchPlan {
+    /// The shard is below the feature level for patterns.
+    NeedsUpgrade,
+    /// The replica has not applied an entry that the request depends on.
+    Behind,
+    /// The replica has not reached the reader's place. If it is the confirmed leader, this is the
+    /// response.
+    ReaderAhead(Matches),
+    Done(Matches),
+    /// A search up to this entry is needed.
+    Search(u64),
+}
+
+/// The topics that have items between two entries. Keeping it for the next page saves listing and
+/// reading all of them again, but is not required.
+#[derive(Debug)]
+pub struct Search {
+    pattern: TopicPattern,
+    /// The place of the last request, and the last entry for which the topics are listed.
+    after: ShardPlace,
+    horizon: u64,
+    listing: Listing,
+    /// The topics that were found in memory, while those of the files are being listed.
+    resident: BTreeSet<TopicName>,
+    /// Each topic, with an entry before which it has no item after `after`.
+    agenda: BTreeSet<(u64, TopicName)>,
+    /// The entry and the reason of the latest gap that was seen.
+    last_loss: Option<(u64, GapReason)>,
+    /// The value of [`Matches::read_at`] in the last response.
+    read_at: u64,
+}
+
+/// Where the listing continues. Rows only move from memory to files, so this order misses none.
+#[derive(Debug)]
+enum Listing {
+    Memory(Option<TopicName>),
+    Files(Option<TopicName>),
+    Done,
+}
+
+impl Shard {
+    /// Returns the place of a reader that has everything that this replica has applied.
+    pub fn head_place(&self) -> ShardPlace {
+        ShardPlace {
+            // Each repair adds at least 2^32 to the epoch.
+            repaired: (self.row.repaired.0 >> 32) as u32,
+            index: self.row.applied.index,
+            note: 0,
+        }
+    }
+
+    /// Decides how to serve a request.
+    pub fn plan_match(&self, request: &MatchRequest) -> MatchPlan {
+        let (head, after) = (self.head_place(), request.after);
+        let gap =
+            |reason, index| Matches::pattern_gap(reason, ShardPlace { index, ..head }, head.index);
+        if !self.begun() {
+            return MatchPlan::Behind;
+        } else if !self.is_paged() {
+            return MatchPlan::NeedsUpgrade;
+        } else if after.repaired < head.repaired {
+            let index = after.index.min(self.row.repaired_index.saturating_sub(1));
+            return MatchPlan::Done(gap(GapReason::DataLoss, index));
+        } else if after.order() > head.order() || after.owed_since() > Some(head.index) {
+            return MatchPlan::ReaderAhead(gap(GapReason::PositionAhead, head.index));
+        } else if request.min_index > head.index || request.until > Some(head.index) {
+            return MatchPlan::Behind;
+        }
+        let until = (request.until).filter(|until| *until > after.index || !after.owes_gap());
+        match until.unwrap_or(head.index) {
+            goal if goal > after.index => MatchPlan::Search(goal),
+            _ => MatchPlan::Done(Matches {
+                gap: None,
+                items: Vec::new(),
+                through: after.advanced(after.index, None),
+                more: false,
+                read_at: head.index,
+            }),
+        }
+    }
+
+    /// Serves a request as the leader of a paged shard that has no files.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn matching(&self, request: &MatchRequest) -> Matches {
+        let goal = match self.plan_match(request) {
+            MatchPlan::Search(goal) => goal,
+            MatchPlan::Done(matches) | MatchPlan::ReaderAhead(matches) => return matches,
+            plan @ (MatchPlan::NeedsUpgrade | MatchPlan::Behind) => panic!("{plan:?}"),
+        };
+        let mut search = Search::new(request, goal);
+        while search.list_memory(self) {}
+        search.list_filed(Vec::new(), None);
+        let mut page = SearchPage::new(search, request, goal);
+        while let Some(mut visit) = page.next_visit(self) {
+            let read = visit.read(&mut page, &super::NoFiles, |_| Ok(None));
+            assert_eq!(read, Ok(()));
+        }
+        page.finish(self).0
+    }
+}
+
+impl Search {
+    /// Starts a search up to `goal`.
+    pub fn new(request: &MatchRequest, goal: u64) -> Self {
+        Self {
+            pattern: request.pattern.clone(),
+            after: request.after,
+            horizon: goal,
+            listing: Listing::Memory(None),
+            resident: BTreeSet::new(),
+            agenda: BTreeSet::new(),
+            last_loss: None,
+            read_at: 0,
+        }
+    }
+
+    /// Returns true if a request to the same replica can continue this search.
+    pub fn serves(&self, MatchRequest { pattern, after, .. }: &MatchRequest) -> bool {
+        *pattern == self.pattern
+            && after.repaired == self.after.repaired
+            && (self.after.index..self.horizon).contains(&after.index)
+            // Another search may have seen a gap that this one does not know of.
+            && after.owed_since().is_none_or(|since| since == self.read_at)
+    }
+
+    /// Returns the entry after which the last request began.
+    pub fn after(&self) -> u64 {
+        self.after.index
+    }
+
+    /// Returns the number of names that it holds.
+    pub fn topic_count(&self) -> usize {
+        self.agenda.len() + self.resident.len()
+    }
+
+    /// Lists the next rows in memory. Returns true if more remain.
+    pub fn list_memory(&mut self, shard: &Shard) -> bool {
+        let Listing::Memory(after) = &self.listing else {
+            return false;
+        };
+        let pattern = self.pattern.clone();
+        let prefix = pattern.prefix();
+        let from = (after.as_ref()).map_or(Included(prefix), |name| Excluded(name.as_str()));
+        let rows = shard.topics.range::<str, _>((from, Unbounded));
+        let rows = rows.take_while(|(name, _)| name.as_str().starts_with(prefix));
+        for ((name, topic), count) in rows.zip(1..) {
+            if topic.extent().is_some_and(|extent| self.list(name, extent)) {
+                self.resident.insert(name.clone());
+            }
+            if count == LIST_STEP {
+                self.listing = Listing::Memory(Some(name.clone()));
+                return true;
+            }
+        }
+        self.listing = Listing::Files(None);
+        false
+    }
+
+    /// Returns the name after which the rows of the files are needed next, if they are.
+    pub fn wanted_rows(&self) -> Option<Option<TopicName>> {
+        match &self.listing {
+            Listing::Files(after) => Some(after.clone()),
+            Listing::Memory(_) | Listing::Done => None,
+        }
+    }
+
+    /// Lists the rows that the files have up to `through`, or up to their end.
+    pub fn list_filed(&mut self, rows: Vec<(TopicName, Row)>, through: Option<TopicName>) {
+        for (name, row) in rows {
+            if !self.resident.contains(&name) {
+                self.list(&name, &row.extent);
+            }
+        }
+        if through.is_none() {
+            self.resident.clear();
+        }
+        self.listing = through.map_or(Listing::Done, |name| Listing::Files(Some(name)));
+    }
+
+    /// Adds a topic to the agenda if it may have items, and returns true then.
+    fn list(&mut self, name: &TopicName, extent: &Extent) -> bool {
+        let first = match extent.oldest_offset {
+            Offset(1) => extent.oldest.entry,
+            Offset(_) => 0,
+        };
+        extent.newest.entry > self.after.index
+            && first <= self.horizon
+            && self.pattern.matches(name)
+            && self.agenda.insert((first, name.clone()))
+    }
+}

@@ -1,0 +1,193 @@
+//! Collects the earliest items of a search for one response, and decides how its gaps are reported.
+
+use std::collections::BTreeMap;
+
+use super::{Listing, Search};
+use crate::gap::{Gap, GapReason, TrimmedBy};
+use crate::matching::{MatchRequest, Matched, MatchedItem, Matches};
+use crate::name::TopicName;
+use crate::position::Position;
+use crate::shard::Shard;
+
+/// The maximum items and bytes of a response before its last entry, regardless of the request.
+const MAX_PAGE: (u32, u64) = (1_000, 1 << 20);
+/// More gaps than this are replaced by one gap of the pattern.
+const MAX_GAPS: usize = 100;
+
+/// A search while it serves one request.
+#[derive(Debug)]
+pub struct SearchPage {
+    search: Search,
+    limit: (usize, u64),
+    /// The entry at which the reader wants to stop.
+    goal: u64,
+    /// The last entry that the response can have. It falls as earlier items are found.
+    bound: u64,
+    /// The items of each entry and their cost, and the totals of both.
+    entries: BTreeMap<u64, (Vec<Matched>, u64)>,
+    size: (usize, u64),
+    /// The topics that return to the agenda.
+    visited: Vec<(u64, TopicName)>,
+    /// The reasons of the gaps that a gap of the pattern may replace.
+    gaps: Vec<GapReason>,
+}
+
+impl SearchPage {
+    /// Continues a search that is new, or that [serves](Search::serves) the request.
+    pub fn new(mut search: Search, request: &MatchRequest, goal: u64) -> Self {
+        search.after = request.after;
+        let excused = request.after.excused_through();
+        let bound = goal.min(search.horizon).min(excused.unwrap_or(u64::MAX));
+        Self {
+            search,
+            limit: (
+                request.limit.clamp(1, MAX_PAGE.0) as usize,
+                request.bytes.clamp(1, MAX_PAGE.1),
+            ),
+            goal,
+            bound,
+            entries: BTreeMap::new(),
+            size: (0, 0),
+            visited: Vec::new(),
+            gaps: Vec::new(),
+        }
+    }
+
+    pub(super) fn after(&self) -> u64 {
+        self.search.after.index
+    }
+
+    /// Returns false while the topics of the reader's next entry are being read. If the response
+    /// ended there, the next request would have to read the same topics again.
+    pub fn may_stop(&self) -> bool {
+        (self.search.agenda.first()).is_none_or(|(entry, _)| *entry != self.after() + 1)
+    }
+
+    /// Takes the next topic that may have items for this response.
+    pub(super) fn next_topic(&mut self) -> Option<TopicName> {
+        let is_open = matches!(self.search.listing, Listing::Done) && self.gaps.len() <= MAX_GAPS;
+        let agenda = &mut self.search.agenda;
+        agenda
+            .first()
+            .filter(|(entry, _)| is_open && *entry <= self.bound)?;
+        agenda.pop_first().map(|(_, name)| name)
+    }
+
+    fn is_full(&self, (count, bytes): (usize, u64)) -> bool {
+        count >= self.limit.0 || bytes >= self.limit.1
+    }
+
+    /// Returns true if the response may have room for `entry`, after items of this count and cost.
+    pub(super) fn has_room(&self, entry: u64, earlier: (usize, u64)) -> bool {
+        entry <= self.bound && !self.is_full(earlier)
+    }
+
+    /// Takes the next items of a topic, up to the first for which there is no room.
+    pub(super) fn add_topic(&mut self, name: TopicName, items: Vec<Matched>) {
+        // The reader may stop anywhere in the response, so the topic stays due at its first item.
+        let first = items.first().map(|item| item.entry);
+        let first = first.filter(|entry| *entry <= self.search.horizon);
+        self.visited.extend(first.map(|entry| (entry, name)));
+        items.into_iter().for_each(|item| self.add(item));
+    }
+
+    fn add(&mut self, item: Matched) {
+        let is_excused = self.search.after.excused_through().is_some();
+        if let Some(reason) = item.loss() {
+            self.search.last_loss = self.search.last_loss.max(Some((item.entry, reason)));
+            // A data loss is never hidden behind a gap with a harmless reason.
+            if reason != GapReason::DataLoss {
+                if is_excused {
+                    return;
+                }
+                self.gaps.push(reason);
+            }
+        }
+        if item.entry > self.bound {
+            return;
+        }
+        let (items, bytes) = self.entries.entry(item.entry).or_default();
+        *bytes += item.cost();
+        self.size = (self.size.0 + 1, self.size.1 + item.cost());
+        items.push(item);
+        while self.is_full(self.size)
+            && let Some((last, (items, bytes))) = self.entries.last_key_value()
+        {
+            self.bound = *last;
+            let without = (self.size.0 - items.len(), self.size.1 - bytes);
+            if !self.is_full(without) {
+                break;
+            }
+            self.size = without;
+            self.entries.pop_last();
+        }
+    }
+
+    /// Adds a gap for each deleted topic of which the reader lacks messages.
+    fn add_deleted(&mut self, shard: &Shard) {
+        for stone in shard.tombstones.after(self.after()) {
+            if self.gaps.len() > MAX_GAPS {
+                break;
+            }
+            if self.search.pattern.matches(&stone.topic) {
+                let to = Position::new(stone.counter.0, 0);
+                self.add(Matched {
+                    entry: stone.newest_index,
+                    topic: stone.topic.clone(),
+                    item: MatchedItem::Gap(Gap::new(GapReason::EpochChanged, Position::NONE, to)),
+                });
+            }
+        }
+    }
+
+    /// Returns the reason and the last entry of a gap of the whole pattern, if one is needed.
+    fn pattern_gap(&self, shard: &Shard) -> Option<(GapReason, u64)> {
+        let forgotten = shard.row.forgotten_index;
+        if self.search.after.excused_through().is_some() {
+            return None;
+        } else if forgotten > self.after() {
+            return Some((GapReason::Trimmed(TrimmedBy::Age), forgotten));
+        } else if let Some(reason) = self.gaps.get(MAX_GAPS) {
+            return Some((*reason, self.goal));
+        }
+        // A gap beyond the goal cannot be owed, because a busy topic would push it on for ever.
+        let (entry, reason) = self.search.last_loss?;
+        (entry > self.goal).then_some((reason, self.goal))
+    }
+
+    /// Returns the response, and the search for the next request.
+    pub fn finish(mut self, shard: &Shard) -> (Matches, Search) {
+        // This comes last, so that it covers the topics that were removed during the search.
+        self.add_deleted(shard);
+        let (gap, read_at) = (self.pattern_gap(shard), shard.applied().index);
+        let (after, mut search) = (self.search.after, self.search);
+        let unread = match search.listing {
+            Listing::Done => search.agenda.first().map_or(u64::MAX, |(entry, _)| *entry),
+            Listing::Memory(_) | Listing::Files(_) => 0,
+        };
+        search.agenda.extend(self.visited);
+        search.read_at = read_at;
+        if let Some((reason, through)) = gap {
+            return (
+                Matches::pattern_gap(reason, after.excused(through), read_at),
+                search,
+            );
+        }
+        let index = unread.saturating_sub(1).clamp(after.index, self.bound);
+        let is_owed = match index == after.index {
+            true => after.owes_gap(),
+            false => search.last_loss.is_some_and(|(entry, _)| entry > index),
+        };
+        let entries = self.entries.into_iter().take_while(|(at, _)| *at <= index);
+        let mut items: Vec<_> = entries.flat_map(|(_, (items, _))| items).collect();
+        items.sort_by_cached_key(Matched::order);
+        let matches = Matches {
+            gap: None,
+            items,
+            through: after.advanced(index, is_owed.then_some(read_at)),
+            more: index < self.goal,
+            read_at,
+        };
+        (matches, search)
+    }
+}

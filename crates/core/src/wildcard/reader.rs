@@ -1,0 +1,382 @@
+//! One subscriber of a pattern. In each shard it continues from the shared tail if that reaches back
+//! to its cursor, and otherwise with pages from a replica.
+
+use std::collections::VecDeque;
+
+use super::followed::{FollowedPattern, ShardTail};
+use crate::cursor::{Cursor, ItemKey, Mark, PatternPlace};
+use crate::gap::GapReason;
+use crate::id::ShardId;
+use crate::injected::bug;
+use crate::link::Run;
+use crate::matching::{MatchRequest, Matched, Matches, ShardPlace};
+use crate::name::TopicPattern;
+
+/// A reader stays with one shard for this many pages, because replicas remember only a few searches.
+const PAGES_PER_TURN: u64 = 16;
+/// While other shards need pages too, a shard that has failed is retried once in this many pages.
+const PAGES_PER_RETRY: u64 = 256;
+
+/// What a reader passes to its client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output<T> {
+    /// A message or a gap of one topic.
+    Match(T),
+    /// Messages may be missing in any topic that matches.
+    Gap(GapReason),
+}
+
+/// The rest of a page: each output with the mark after it, and the mark after the page.
+struct Page<T> {
+    shard: usize,
+    outputs: VecDeque<(Output<T>, Mark)>,
+    end: Mark,
+}
+
+#[derive(Clone, Default)]
+struct ShardState {
+    /// True once the shard's log is known to reach the cursor, which came from the client.
+    verified: bool,
+    /// True if the last read failed or made no progress.
+    failed: bool,
+    /// The last pattern gap, and the shard's head when it was sent, if no match has followed.
+    reported: Option<(GapReason, u64)>,
+}
+
+/// The state of one subscription, apart from its place, which is in the session's cursor.
+pub struct Reader<T> {
+    pattern: TopicPattern,
+    shards: Vec<ShardState>,
+    /// For a short poll, the heads that it must reach.
+    goal: Option<Vec<ShardPlace>>,
+    /// The start of this cluster's logs, until the client's cursor is known to belong to them.
+    origin: Option<PatternPlace>,
+    /// The shard whose page is being read.
+    reading: Option<usize>,
+    page: Option<Page<T>>,
+    /// The shard that is first in line for a page.
+    turn: usize,
+    /// The number of pages requested.
+    pages: u64,
+}
+
+impl<T: From<Matched>> Reader<T> {
+    /// Creates a reader. `origin` is the start of the cluster's logs. `turn` should be random, so
+    /// that successive polls do not all favour one shard.
+    pub fn new(
+        pattern: TopicPattern,
+        origin: PatternPlace,
+        goal: Option<Vec<ShardPlace>>,
+        turn: usize,
+    ) -> Self {
+        Self {
+            pattern,
+            shards: vec![ShardState::default(); origin.marks.len()],
+            goal,
+            origin: Some(origin),
+            reading: None,
+            page: None,
+            turn,
+            pages: 0,
+        }
+    }
+
+    /// Records that the cursor comes from the leaders, and so cannot be ahead of them.
+    pub fn trust_cursor(&mut self) {
+        self.shards
+            .iter_mut()
+            .for_each(|shard| shard.verified = true);
+    }
+
+    pub fn pattern(&self) -> &TopicPattern {
+        &self.pattern
+    }
+
+    /// Offers `sink` everything that is available, each with the cursor after it. Returns false if
+    /// the sink has refused something. The cursor never moves past that.
+    pub fn drain(
+        &mut self,
+        cursor: &mut Cursor,
+        followed: &FollowedPattern<T>,
+        mut sink: impl FnMut(&mut Cursor, Output<&T>) -> bool,
+    ) -> bool {
+        self.check_origin(cursor, &mut sink)
+            && self.drain_page(cursor, followed, &mut sink)
+            && self.drain_tail(cursor, followed, &mut sink)
+    }
+
+    /// Restarts a cursor of another cluster, after a gap.
+    fn check_origin(
+        &mut self,
+        cursor: &mut Cursor,
+        sink: &mut impl FnMut(&mut Cursor, Output<&T>) -> bool,
+    ) -> bool {
+        let Some(origin) = &self.origin else {
+            return true;
+        };
+        let place = cursor.pattern(&self.pattern);
+        if !place.is_some_and(|place| place.has_same_cluster(origin)) {
+            let mut restarted = cursor.clone();
+            restarted.set_pattern(&self.pattern, origin.clone());
+            if !sink(&mut restarted, Output::Gap(GapReason::EpochChanged)) {
+                return false;
+            }
+            *cursor = restarted;
+        }
+        self.origin = None;
+        true
+    }
+
+    fn drain_page(
+        &mut self,
+        cursor: &mut Cursor,
+        followed: &FollowedPattern<T>,
+        sink: &mut impl FnMut(&mut Cursor, Output<&T>) -> bool,
+    ) -> bool {
+        let Some(mut page) = self.page.take() else {
+            return true;
+        };
+        while let Some((output, after)) = page.outputs.front() {
+            let offered = match output {
+                Output::Match(item) => Output::Match(item),
+                Output::Gap(reason) => Output::Gap(*reason),
+            };
+            if !self.advance(cursor, page.shard, *after, |cursor| sink(cursor, offered)) {
+                self.page = Some(page);
+                return false;
+            }
+            if let Output::Gap(reason @ (GapReason::Trimmed(_) | GapReason::EpochChanged)) = output
+            {
+                for (state, tail) in self.shards.iter_mut().zip(&followed.shards) {
+                    state.reported = Some((*reason, tail.head.index));
+                }
+            }
+            page.outputs.pop_front();
+        }
+        cursor.marks_mut(&self.pattern)[page.shard] = page.end;
+        true
+    }
+
+    fn drain_tail(
+        &mut self,
+        cursor: &mut Cursor,
+        followed: &FollowedPattern<T>,
+        sink: &mut impl FnMut(&mut Cursor, Output<&T>) -> bool,
+    ) -> bool {
+        // The shards that have matches, each with the index of its next one.
+        let mut pending = Vec::new();
+        let marks = cursor.marks_mut(&self.pattern).iter_mut();
+        for (shard, (mark, tail)) in marks.zip(&followed.shards).enumerate() {
+            if self.reading == Some(shard) || !tail.covers(mark) {
+                continue;
+            }
+            self.shards[shard].verified = true;
+            if tail
+                .items
+                .back()
+                .is_none_or(|last| mark.has_passed(last.key))
+            {
+                *mark = Mark::new(tail.head, mark.inside);
+            } else if self.goal.is_none() {
+                // A short poll reads pages instead, which reflect every earlier deletion (C36).
+                let next = tail.items.partition_point(|one| mark.has_passed(one.key));
+                pending.push((shard, tail, next));
+            }
+        }
+        loop {
+            let earliest = pending
+                .iter_mut()
+                .min_by_key(|(_, tail, next)| tail.items[*next].serial);
+            let Some((shard, tail, next)) = earliest else {
+                return true;
+            };
+            let cached = &tail.items[*next];
+            *next += 1;
+            let index = tail
+                .items
+                .get(*next)
+                .map_or(tail.head.index, |one| one.key.0 - 1);
+            let after = mark_after(cached.key, ShardPlace { index, ..tail.head });
+            if !self.advance(cursor, *shard, after, |cursor| {
+                sink(cursor, Output::Match(&cached.item))
+            }) {
+                return false;
+            }
+            pending.retain(|(_, tail, next)| *next < tail.items.len());
+        }
+    }
+
+    /// Moves a shard's mark to `after`, unless `send` then returns false.
+    fn advance(
+        &mut self,
+        cursor: &mut Cursor,
+        shard: usize,
+        after: Mark,
+        send: impl FnOnce(&mut Cursor) -> bool,
+    ) -> bool {
+        let before = std::mem::replace(&mut cursor.marks_mut(&self.pattern)[shard], after);
+        let sent = send(cursor);
+        match sent {
+            true => self.shards[shard].reported = None,
+            false => cursor.marks_mut(&self.pattern)[shard] = before,
+        }
+        sent
+    }
+
+    fn needs_page(&self, shard: usize, mark: &Mark, tail: &ShardTail<T>) -> bool {
+        let at = mark.place.order();
+        let (lowest, highest) = match &self.goal {
+            Some(goal) => (goal[shard], goal[shard]),
+            None => (tail.floor, tail.head),
+        };
+        let may_be_ahead = at > highest.order() && !self.shards[shard].verified;
+        mark.place.owes_gap() || at < lowest.order() || may_be_ahead
+    }
+
+    /// Iterates over the shards that need a page.
+    fn behind<'a>(
+        &'a self,
+        cursor: &'a Cursor,
+        followed: &'a FollowedPattern<T>,
+    ) -> impl Iterator<Item = (usize, Mark)> {
+        let place = cursor
+            .pattern(&self.pattern)
+            .filter(|_| self.origin.is_none());
+        let marks = place
+            .into_iter()
+            .flat_map(|place| place.marks.iter().copied());
+        marks
+            .enumerate()
+            .filter(|(shard, mark)| self.needs_page(*shard, mark, &followed.shards[*shard]))
+    }
+
+    /// Returns true if the reader needs no page.
+    pub fn has_caught_up(&self, cursor: &Cursor, followed: &FollowedPattern<T>) -> bool {
+        let is_busy = self.origin.is_some() || self.reading.is_some() || self.page.is_some();
+        !is_busy && self.behind(cursor, followed).next().is_none()
+    }
+
+    /// Returns true if the reader needs pages, and has failed to read each of them.
+    pub fn is_stalled(&self, cursor: &Cursor, followed: &FollowedPattern<T>) -> bool {
+        let mut behind = self.behind(cursor, followed).peekable();
+        behind.peek().is_some() && behind.all(|(shard, _)| self.shards[shard].failed)
+    }
+
+    /// Returns the number of matches in the tail that the reader has not received.
+    pub fn lag(&self, cursor: &Cursor, followed: &FollowedPattern<T>) -> u64 {
+        let marks = cursor
+            .pattern(&self.pattern)
+            .into_iter()
+            .flat_map(|place| &place.marks);
+        let lags = marks.zip(&followed.shards).map(|(mark, tail)| {
+            tail.items.len() - tail.items.partition_point(|one| mark.has_passed(one.key))
+        });
+        lags.sum::<usize>() as u64
+    }
+
+    /// Returns the page to read next, and whether that is a retry. The caller must pass the result
+    /// to [`on_page`](Self::on_page).
+    pub fn next_request(
+        &mut self,
+        cursor: &Cursor,
+        followed: &FollowedPattern<T>,
+    ) -> Option<(MatchRequest, bool)> {
+        if self.reading.is_some() || self.page.is_some() {
+            return None;
+        }
+        let count = self.shards.len();
+        let is_retry_due = (self.pages + 1).is_multiple_of(PAGES_PER_RETRY);
+        let (shard, mark) = self.behind(cursor, followed).min_by_key(|(shard, mark)| {
+            // Finishing an entry first keeps the cursor short.
+            let is_urgent = mark.inside.is_some() && !self.shards[*shard].failed;
+            let must_wait = self.shards[*shard].failed != is_retry_due;
+            (
+                must_wait,
+                !is_urgent,
+                (shard + count - self.turn % count) % count,
+            )
+        })?;
+        (self.reading, self.turn) = (Some(shard), shard + 1);
+        self.pages += 1;
+        let head = self
+            .goal
+            .as_ref()
+            .map_or(followed.shards[shard].head, |goal| goal[shard]);
+        let request = MatchRequest {
+            shard: ShardId(shard as u32),
+            pattern: self.pattern.clone(),
+            after: mark.place,
+            until: None,
+            // A replica that is behind the head may still have a deleted message (C36).
+            min_index: if head.repaired == mark.place.repaired {
+                head.index
+            } else {
+                0
+            },
+            limit: Run::MAX_MESSAGES as u32,
+            bytes: Run::MAX_BYTES,
+        };
+        Some((request, self.shards[shard].failed))
+    }
+
+    /// Takes the response to the last request, or `None` if no replica could serve it.
+    pub fn on_page(&mut self, cursor: &Cursor, matches: Option<Matches>) {
+        let (Some(shard), Some(place)) = (self.reading.take(), cursor.pattern(&self.pattern))
+        else {
+            return;
+        };
+        let (state, mark) = (&mut self.shards[shard], place.marks[shard]);
+        let Some(matches) = matches else {
+            state.failed = true;
+            return;
+        };
+        state.failed = state.verified && !matches.more && matches.through == mark.place;
+        state.verified = true;
+        let is_searching = matches.through == mark.place;
+        if matches.more && (is_searching || !self.pages.is_multiple_of(PAGES_PER_TURN)) {
+            self.turn = shard;
+        }
+        // After these gaps, the entry that the reader was in no longer exists.
+        let is_reset = matches!(
+            matches.gap,
+            Some(GapReason::DataLoss | GapReason::PositionAhead)
+        );
+        let end = Mark::new(matches.through, mark.inside.filter(|_| !is_reset));
+        // After a long absence every shard has a gap, but the client needs to reload only once.
+        let is_new = |reason: &GapReason| {
+            state
+                .reported
+                .is_none_or(|(sent, head)| sent != *reason || matches.read_at > head)
+        };
+        let gap = matches.gap.filter(is_new);
+        let mut outputs: VecDeque<_> = gap
+            .map(|reason| (Output::Gap(reason), end))
+            .into_iter()
+            .collect();
+        let places = matches
+            .places(mark.place)
+            .into_iter()
+            .skip(1)
+            .chain([matches.through]);
+        for (matched, next) in matches.items.into_iter().zip(places) {
+            let key = matched.order();
+            if mark.inside.is_none_or(|inside| key > inside) {
+                outputs.push_back((Output::Match(matched.into()), mark_after(key, next)));
+            }
+        }
+        self.page = Some(Page {
+            shard,
+            outputs,
+            end,
+        });
+    }
+}
+
+/// Returns the mark after an item, given the place before the entry of the following one.
+fn mark_after(key: ItemKey, mut next: ShardPlace) -> Mark {
+    // Injected: the cursor passes an entry before all of its items are sent.
+    if bug("B28") {
+        next.index = next.index.max(key.0);
+    }
+    Mark::new(next, Some(key))
+}

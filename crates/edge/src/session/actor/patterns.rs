@@ -1,0 +1,119 @@
+//! The commands that subscribe to and unsubscribe from patterns.
+
+use std::sync::atomic::Ordering;
+
+use fanfare_core::code::Code;
+use fanfare_core::cursor::Cursor;
+use fanfare_core::grant::Act;
+use fanfare_core::name::TopicPattern;
+use fanfare_core::receipt::Refusal;
+use fanfare_core::wildcard::about;
+
+use super::{Event, Msg, SessionRef, State};
+use crate::pattern::AttachedPattern;
+
+impl State {
+    /// Authorizes a pattern and adds it to the session. Returns the serial of its attachment.
+    pub(super) fn authorize_pattern(&mut self, pattern: &TopicPattern) -> Result<u64, Refusal> {
+        let (access, client) = (&self.common.state.access, self.stats.client());
+        access.check_pattern(self.control.rights(), client, Act::Subscribe, pattern)?;
+        self.serial += 1;
+        self.control.on_subscribe_pattern(pattern, self.serial)?;
+        Ok(self.serial)
+    }
+
+    /// Attaches a pattern in a task, which sends the result to the actor.
+    pub(super) fn attach_pattern(
+        &self,
+        myself: &SessionRef,
+        serial: u64,
+        id: Option<u64>,
+        pattern: TopicPattern,
+        cursor: Option<&Cursor>,
+    ) {
+        let cursor = cursor.or(self.cursor.as_deref());
+        let place = cursor.and_then(|cursor| cursor.pattern(&pattern)).cloned();
+        if let Some(place) = &place {
+            self.output.present_pattern(&pattern, place.clone());
+        }
+        let (common, myself, wanted) = (self.common.clone(), myself.clone(), pattern.clone());
+        let attached = async move { common.patterns.attach(&wanted, place, false).await };
+        let tasks = self.common.state.deps.tracker.without_panic_handler();
+        tasks.spawn_with_callback(attached, move |result| {
+            let internal = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
+            let result = result.unwrap_or_else(internal).map(Box::new);
+            myself.send(Msg::PatternAttached {
+                serial,
+                id,
+                pattern,
+                result,
+            });
+        });
+    }
+
+    pub(super) fn pattern_attached(
+        &mut self,
+        serial: u64,
+        id: Option<u64>,
+        pattern: &TopicPattern,
+        result: Result<Box<AttachedPattern>, Refusal>,
+    ) {
+        if !self.control.wants_pattern(serial) {
+            let forbidden = self.control.rights().check_pattern(Act::Subscribe, pattern);
+            let why = "unsubscribed before the subscription was ready";
+            let cancelled = about(pattern, Refusal::new(Code::InvalidArgument, why));
+            return self.refuse(id, forbidden.err().unwrap_or(cancelled));
+        }
+        match result {
+            Ok(attached) => {
+                if let Some(cursor) = &mut self.cursor {
+                    cursor.remove_pattern(pattern);
+                }
+                self.deliver_pattern(id, *attached);
+                self.mark_responded(id);
+            }
+            Err(refusal) if id.is_none() => self.end(refusal),
+            Err(refusal) => {
+                self.control.remove_pattern(pattern);
+                self.output.end_pattern(pattern, refusal.is_retryable());
+                self.refuse(id, refusal);
+            }
+        }
+    }
+
+    pub(super) fn deliver_pattern(&self, id: Option<u64>, attached: AttachedPattern) {
+        let (grants, start) = (&self.control.rights().grants, &attached.start);
+        if grants.will_deny_pattern(Act::Subscribe, &start.pattern) {
+            self.stats.count_as_open();
+        }
+        self.stats
+            .resumed
+            .fetch_add(start.recovered.into(), Ordering::Relaxed);
+        self.output.begin_pattern(id, attached);
+    }
+
+    pub(super) fn unsubscribe_pattern(&mut self, id: Option<u64>, pattern: TopicPattern) {
+        // The cursor may contain a pattern that was refused temporarily.
+        self.output.end_pattern(&pattern, false);
+        if self.control.remove_pattern(&pattern) {
+            let why = None;
+            return self.respond(id, Event::PatternUnsubscribed { id, pattern, why });
+        }
+        let why = "this session is not subscribed to this pattern";
+        self.refuse(
+            id,
+            about(&pattern, Refusal::new(Code::InvalidArgument, why)),
+        );
+    }
+
+    /// Ends the patterns that the new credentials do not allow.
+    pub(super) fn check_patterns(&mut self) {
+        for pattern in self.control.take_forbidden_patterns() {
+            self.output.end_pattern(&pattern, false);
+            let detail = "the new credentials do not allow this pattern";
+            let (id, why) = (None, Some(Refusal::new(Code::Forbidden, detail)));
+            self.output
+                .send(Event::PatternUnsubscribed { id, pattern, why });
+        }
+    }
+}

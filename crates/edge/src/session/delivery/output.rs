@@ -1,0 +1,296 @@
+//! The operations on a session's delivery that its actor and the registry use.
+
+use std::sync::{Arc, Weak};
+use std::task::Waker;
+
+use fanfare_core::code::Code;
+use fanfare_core::cursor::PatternPlace;
+use fanfare_core::gap::{Answer, Resumed};
+use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::position::Position;
+use fanfare_core::session::IoTimes;
+use fanfare_core::subscription::Subscription;
+use fanfare_core::wildcard::MAX_PATTERNS;
+
+use super::Delivery;
+use crate::pattern::AttachedPattern;
+use crate::relay::LiveReader;
+use crate::session::event::Event;
+use crate::session::locked::{AHEAD_TIMEOUT, SessionStatus, State, Sub};
+use crate::session::sink::Source;
+use crate::session::wire::Wire;
+use crate::trace::Tracer;
+
+/// A session's delivery with the type of its wire erased, for the actor and the registry.
+pub(crate) trait SessionOutput: LiveReader {
+    /// Sends an event. [`Event::Disconnect`] gets the session's cursor, and nothing is sent after it.
+    fn send(&self, event: Event);
+    /// Sends [`Event::Subscribed`], with the session's cursor if `with_cursor`, and starts
+    /// delivery.
+    fn begin(
+        self: Arc<Self>,
+        id: Option<u64>,
+        topic: &TopicName,
+        source: Source,
+        resumed: &Resumed,
+        with_cursor: bool,
+    );
+    /// Puts a client's position into the cursor while its topic is still being attached.
+    fn present(&self, topic: &TopicName, at: Position);
+    /// Stops delivering a topic and removes it from the cursor.
+    fn end(&self, topic: &TopicName);
+    /// Stops delivering a topic but keeps it in the cursor, because the client will subscribe
+    /// again.
+    fn leave(&self, topic: &TopicName);
+    /// Sends [`Event::PatternSubscribed`], and starts delivery.
+    fn begin_pattern(&self, id: Option<u64>, attached: AttachedPattern);
+    /// Like [`present`](Self::present), for a pattern that is not being delivered.
+    fn present_pattern(&self, pattern: &TopicPattern, place: PatternPlace);
+    /// Stops delivering a pattern. With `keep_place`, it stays in the cursor if there is room.
+    fn end_pattern(&self, pattern: &TopicPattern, keep_place: bool);
+    /// Sends [`Event::Heartbeat`] or [`Event::Cursor`].
+    fn heartbeat(&self);
+    /// Records the following events with `tracer`. Returns the previous one.
+    fn set_tracer(&self, tracer: Tracer) -> Option<Tracer>;
+    /// Returns the topic of a subscription.
+    fn topic_of(&self, id: u64) -> Option<TopicName>;
+    /// Returns when the session last wrote. Also wakes the pump if a subscription has stalled.
+    fn pulse(&self) -> IoTimes;
+    /// Returns the number of messages that the session has not received yet.
+    fn lag(&self) -> u64;
+    /// Drops all subscriptions and stops sending.
+    fn close(&self);
+    /// Closes the session and aborts the wire of a client that has stopped reading.
+    fn abort(&self);
+    /// Sends a cursor with every delivery from now on.
+    fn enable_cursors(&self);
+    /// Returns the number of delivered messages.
+    fn delivered(&self) -> u64;
+    /// Returns the session's status with at most `named` topics, or `None` if it does not follow
+    /// `wanted`.
+    fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus>;
+    /// Returns the code of the session's [`Event::Disconnect`], if it has sent one.
+    fn ended_by(&self) -> Option<Code>;
+}
+
+impl<W: Wire> SessionOutput for Delivery<W> {
+    fn send(&self, mut event: Event) {
+        if let Some(code) = event.code() {
+            self.counts.metrics.refusals.note(code);
+        }
+        let mut state = self.state.lock();
+        // The cursor is read under the same lock, so that no item can come between it and the event.
+        if let Event::Disconnect { cursor, .. } = &mut event {
+            *cursor = state.cursor();
+        }
+        self.put(&mut state, event);
+        self.settle(state, true);
+    }
+
+    fn begin(
+        self: Arc<Self>,
+        id: Option<u64>,
+        topic: &TopicName,
+        source: Source,
+        resumed: &Resumed,
+        with_cursor: bool,
+    ) {
+        let mut core = Subscription::default();
+        let at = core.begin(resumed);
+        if resumed.answer != Answer::Latest {
+            self.counts.metrics.resumes.inc();
+        }
+        let mut state = self.state.lock();
+        if state.over {
+            return;
+        }
+        let sub = state.next_sub;
+        state.next_sub += 1;
+        let hash = topic.hash64();
+        state.cursor.set(hash, at);
+        let subscribed = Event::Subscribed {
+            id,
+            topic: topic.clone(),
+            resumed: resumed.clone(),
+            cursor: with_cursor.then(|| state.cursor.to_string()),
+        };
+        self.put(&mut state, subscribed);
+        // New runs are offered from here on. Earlier ones are in the tail, where the pump finds
+        // them.
+        let reader: Weak<dyn LiveReader> = Arc::downgrade(&(self.clone() as Arc<dyn LiveReader>));
+        let (place, refused) = match &source {
+            Source::Relay(relay) => (Some(relay.join(sub, reader)), relay.is_refused()),
+            Source::UpTo(_) => (None, false),
+        };
+        // The rules are read after joining, so that no change can fall in between.
+        if let Source::Relay(relay) = &source
+            && let Some(policy) = relay.policy()
+        {
+            core.set_policy(policy);
+        }
+        let row = Sub {
+            id: sub,
+            place,
+            topic: topic.clone(),
+            hash,
+            source,
+            core,
+            ahead_since: None,
+            ask_leader: false,
+            fruitless: false,
+            unreadable: None,
+            deletion: resumed.into(),
+        };
+        // Most sessions have one topic, but a `Vec` would allocate room for four.
+        if state.subs.is_empty() {
+            state.subs.reserve_exact(1);
+        }
+        state.subs.push(row);
+        self.settle(state, true);
+        if refused {
+            (self.on_lost)(sub, &crate::relay::not_found());
+        }
+    }
+
+    fn present(&self, topic: &TopicName, at: Position) {
+        let mut state = self.state.lock();
+        if state.subs.iter().all(|sub| sub.topic != *topic) {
+            state.cursor.set(topic.hash64(), at);
+        }
+    }
+
+    fn end(&self, topic: &TopicName) {
+        let mut state = self.state.lock();
+        state.cursor.remove(topic.hash64());
+        state.subs.retain(|sub| sub.topic != *topic);
+    }
+
+    fn leave(&self, topic: &TopicName) {
+        self.state.lock().leave(topic);
+    }
+
+    fn begin_pattern(&self, id: Option<u64>, attached: AttachedPattern) {
+        let AttachedPattern {
+            start,
+            place,
+            reader,
+            lease,
+        } = attached;
+        let mut state = self.state.lock();
+        if state.over {
+            return;
+        }
+        state.cursor.set_pattern(&start.pattern, place);
+        let cursor = state.cursor.to_string();
+        self.put(&mut state, Event::PatternSubscribed { id, start, cursor });
+        state.patterns.get_or_insert_default().add(reader, lease);
+        self.settle(state, true);
+    }
+
+    fn present_pattern(&self, pattern: &TopicPattern, place: PatternPlace) {
+        self.state.lock().cursor.set_pattern(pattern, place);
+    }
+
+    fn end_pattern(&self, pattern: &TopicPattern, keep_place: bool) {
+        let mut state = self.state.lock();
+        state.patterns.take_if(|all| all.remove(pattern));
+        if !keep_place || state.cursor.pattern_count() > 2 * MAX_PATTERNS {
+            state.cursor.remove_pattern(pattern);
+        }
+    }
+
+    fn heartbeat(&self) {
+        let mut state = self.state.lock();
+        let State {
+            patterns, cursor, ..
+        } = &mut *state;
+        let moved = patterns.as_mut().and_then(|all| all.announce(cursor));
+        self.put(&mut state, moved.map_or(Event::Heartbeat, Event::Cursor));
+        self.settle(state, true);
+    }
+
+    fn set_tracer(&self, tracer: Tracer) -> Option<Tracer> {
+        self.counts.tracer.lock().replace(tracer)
+    }
+
+    fn topic_of(&self, id: u64) -> Option<TopicName> {
+        let state = self.state.lock();
+        state
+            .subs
+            .iter()
+            .find(|sub| sub.id == id)
+            .map(|sub| sub.topic.clone())
+    }
+
+    fn pulse(&self) -> IoTimes {
+        let now = self.clock.now();
+        let mut state = self.state.lock();
+        if let State {
+            patterns: Some(patterns),
+            cursor,
+            ..
+        } = &mut *state
+        {
+            patterns.skip_unmatched(cursor);
+        }
+        let late = |sub: &Sub| {
+            sub.ahead_since
+                .is_some_and(|then| now.saturating_sub(then) >= AHEAD_TIMEOUT)
+        };
+        let waker = if state.subs.iter().any(late) {
+            state.wake()
+        } else {
+            None
+        };
+        let pulse = IoTimes {
+            last_received: None,
+            sent: state.sent,
+            stuck: state.stuck,
+        };
+        drop(state);
+        waker.into_iter().for_each(Waker::wake);
+        pulse
+    }
+
+    fn lag(&self) -> u64 {
+        self.state.lock().lag()
+    }
+
+    fn close(&self) {
+        let mut state = self.state.lock();
+        state.over = true;
+        if let Some(tracer) = self.counts.tracer.lock().take() {
+            tracer.disconnected(
+                self.ended_by(),
+                state.last_positions(),
+                state.wire.queued_bytes(),
+            );
+        }
+        let subs = (std::mem::take(&mut state.subs), state.patterns.take());
+        let waker = state.wake();
+        drop(state);
+        drop(subs);
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    fn abort(&self) {
+        self.close();
+        self.with_wire(W::abort);
+    }
+
+    fn enable_cursors(&self) {
+        self.state.lock().cursors = true;
+    }
+
+    fn delivered(&self) -> u64 {
+        self.counts.delivered.get()
+    }
+
+    fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus> {
+        self.state.lock().status(wanted, named)
+    }
+
+    fn ended_by(&self) -> Option<Code> {
+        *self.ended_by.lock()
+    }
+}

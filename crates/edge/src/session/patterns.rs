@@ -1,0 +1,197 @@
+//! Delivers the patterns of one session. This runs in the session's pump, under its lock.
+
+use std::collections::VecDeque;
+use std::task::{Context, Poll, Waker};
+
+use fanfare_core::cursor::Cursor;
+use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::position::Position;
+use fanfare_core::rule::Html;
+use fanfare_core::wildcard::{Output, Reader};
+use futures_util::FutureExt as _;
+
+use super::backpressure::UNCOUNTED_BYTES;
+use super::sink::Counts;
+use super::wire::{Target, Wire};
+use crate::pattern::{Match, PatternLease, PendingPage};
+
+/// The number of items whose positions are kept for the trace.
+const RECENT_ITEMS: usize = 100;
+
+struct PatternSub {
+    reader: Reader<Match>,
+    lease: PatternLease,
+    page: Option<PendingPage>,
+}
+
+/// The patterns of a session that has any.
+#[derive(Default)]
+pub(super) struct Patterns {
+    subs: Vec<PatternSub>,
+    /// Alternates, so that neither patterns nor topics can starve the others.
+    pub(super) goes_first: bool,
+    /// The cursor of the last heartbeat.
+    announced: String,
+    pub(super) recent: VecDeque<(TopicName, Position)>,
+}
+
+impl Patterns {
+    pub(super) fn add(&mut self, reader: Reader<Match>, lease: PatternLease) {
+        self.subs.push(PatternSub {
+            reader,
+            lease,
+            page: None,
+        });
+    }
+
+    /// Removes a pattern, and returns true if none is left.
+    pub(super) fn remove(&mut self, pattern: &TopicPattern) -> bool {
+        self.subs.retain(|sub| sub.reader.pattern() != pattern);
+        self.subs.is_empty()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &TopicPattern> {
+        self.subs.iter().map(|sub| sub.reader.pattern())
+    }
+
+    pub(super) fn have_caught_up(&self, cursor: &Cursor) -> bool {
+        self.subs
+            .iter()
+            .all(|sub| sub.reader.has_caught_up(cursor, &sub.lease.followed()))
+    }
+
+    /// Returns a pattern whose remaining pages no replica can serve.
+    pub(super) fn stalled(&self, cursor: &Cursor) -> Option<&TopicPattern> {
+        let stalled = self
+            .subs
+            .iter()
+            .find(|sub| sub.reader.is_stalled(cursor, &sub.lease.followed()));
+        stalled.map(|sub| sub.reader.pattern())
+    }
+
+    /// Returns a lower bound for the number of messages not received yet.
+    pub(super) fn lag(&self, cursor: &Cursor) -> u64 {
+        self.subs
+            .iter()
+            .map(|sub| sub.reader.lag(cursor, &sub.lease.followed()))
+            .sum()
+    }
+
+    /// Moves the cursor past entries without matches, for which relays wake no session.
+    pub(super) fn skip_unmatched(&mut self, cursor: &mut Cursor) {
+        for sub in &mut self.subs {
+            sub.reader
+                .drain(cursor, &sub.lease.followed(), |_, _| false);
+        }
+    }
+
+    /// Returns the cursor for a heartbeat, if it has moved since the last one.
+    pub(super) fn announce(&mut self, cursor: &Cursor) -> Option<String> {
+        let before = std::mem::replace(&mut self.announced, cursor.to_string());
+        (before != self.announced).then(|| self.announced.clone())
+    }
+
+    /// Delivers what is available, and has `waker` woken when there is more. Returns true if the
+    /// wire ran out of room.
+    pub(super) fn drain(
+        &mut self,
+        wire: &mut impl Wire,
+        cursor: &mut Cursor,
+        counts: &Counts,
+        waker: &Waker,
+    ) -> bool {
+        let (mut blocked, mut has_sent) = (false, false);
+        for PatternSub {
+            reader,
+            lease,
+            page,
+        } in &mut self.subs
+        {
+            lease.register(waker);
+            let pattern = reader.pattern().clone();
+            loop {
+                let followed = lease.followed();
+                blocked |= !reader.drain(cursor, &followed, |cursor, output| {
+                    let sent = has_room(wire, counts)
+                        && match output {
+                            Output::Match(item) => {
+                                send_match(wire, cursor, counts, item, &mut self.recent)
+                            }
+                            Output::Gap(reason) => {
+                                let sent =
+                                    wire.queue_pattern_gap(&pattern, reason, &cursor.to_string());
+                                if sent {
+                                    counts.metrics.gaps.inc();
+                                    counts.trace(|tracer| tracer.pattern_gap(&pattern, reason));
+                                }
+                                sent
+                            }
+                        };
+                    has_sent |= sent;
+                    sent
+                });
+                if let Some((request, is_retry)) = reader.next_request(cursor, &followed) {
+                    *page = Some(lease.read_page(request, is_retry));
+                }
+                drop(followed);
+                let polled = page
+                    .as_mut()
+                    .map(|page| page.poll_unpin(&mut Context::from_waker(waker)));
+                let Some(Poll::Ready(result)) = polled else {
+                    break;
+                };
+                *page = None;
+                reader.on_page(cursor, result.ok().flatten());
+            }
+        }
+        if has_sent {
+            self.subs.rotate_left(1);
+        }
+        blocked
+    }
+}
+
+fn has_room(wire: &impl Wire, counts: &Counts) -> bool {
+    let is_throttled = counts.is_full() && wire.queued_bytes() >= UNCOUNTED_BYTES;
+    if is_throttled {
+        counts.metrics.held_back.inc();
+    }
+    !is_throttled && wire.has_room()
+}
+
+fn send_match(
+    wire: &mut impl Wire,
+    cursor: &mut Cursor,
+    counts: &Counts,
+    item: &Match,
+    recent: &mut VecDeque<(TopicName, Position)>,
+) -> bool {
+    let (Match::Message(topic, _) | Match::Gap(topic, _)) = item;
+    let target = Target {
+        topic,
+        hash: 0,
+        is_match: true,
+        // The edge does not know the rules of each matching topic.
+        html: Html::Escape,
+        single_topic: false,
+        wants_cursor: true,
+        cursor,
+    };
+    let position = match item {
+        Match::Message(_, run) if wire.queue_run(&target, run, 0..1) > 0 => {
+            counts.delivered.inc();
+            counts.metrics.delivered.inc();
+            run.run().end()
+        }
+        Match::Gap(_, gap) if wire.queue_gap(&target, gap) => {
+            counts.note_gap(topic, gap);
+            gap.to
+        }
+        Match::Message(..) | Match::Gap(..) => return false,
+    };
+    if recent.len() == RECENT_ITEMS {
+        recent.pop_front();
+    }
+    recent.push_back((topic.clone(), position));
+    true
+}

@@ -1,0 +1,262 @@
+//! Records what happens to each subject, in the node's buffer and optionally in its log. Nothing is
+//! recorded for a delivered message, or for a client without a subject.
+
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::sync::Arc;
+
+use fanfare_core::activity::{Activity, ActivityLog, Origin, TraceKind, TracePage, session_id};
+use fanfare_core::code::Code;
+use fanfare_core::gap::{Answer, Gap, GapReason, Resumed, TrimmedBy};
+use fanfare_core::id::NodeId;
+use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::position::Position;
+use fanfare_core::receipt::Refusal;
+use fanfare_core::wildcard;
+use fanfare_host::{Clock, escape_controls};
+use parking_lot::Mutex;
+
+use crate::auth::Client;
+use crate::config::{EdgeDeps, TraceConfig};
+
+/// The memory for recognizing repeated events, if events go only to the log.
+const LOG_ONLY_BYTES: usize = 4 << 20;
+const MAX_DETAIL_BYTES: usize = 300;
+
+/// The trace of one node.
+pub(crate) struct Trace {
+    config: TraceConfig,
+    node: NodeId,
+    clock: Arc<dyn Clock>,
+    events: Mutex<ActivityLog>,
+}
+
+impl Trace {
+    pub(crate) fn new(config: &TraceConfig, deps: &EdgeDeps) -> Arc<Self> {
+        let limit = match config.bytes {
+            0 => LOG_ONLY_BYTES,
+            bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
+        };
+        Arc::new(Self {
+            config: config.clone(),
+            node: deps.node,
+            clock: Arc::clone(&deps.clock),
+            events: Mutex::new(ActivityLog::new(limit, deps.clock.wall_ms())),
+        })
+    }
+
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.config.bytes > 0 || self.config.log
+    }
+
+    /// Returns the recorder for a session or request, unless it is not traced.
+    pub(crate) fn tracer(
+        self: &Arc<Self>,
+        subject: Option<&Arc<str>>,
+        client: &Client,
+        transport: &'static str,
+        session: Option<u64>,
+    ) -> Option<Tracer> {
+        let subject = subject.filter(|_| self.is_enabled())?;
+        let origin = Origin {
+            subject: Arc::clone(subject),
+            session,
+            transport,
+            address: client.address,
+            client: client.name.as_ref().or(client.agent.as_ref()).cloned(),
+        };
+        Some(Tracer {
+            trace: Arc::clone(self),
+            origin: Arc::new(origin),
+        })
+    }
+
+    pub(crate) fn page(&self, subject: &str, after: u64) -> TracePage {
+        if self.config.bytes == 0 {
+            return TracePage {
+                events: Vec::new(),
+                since_ms: self.clock.wall_ms(),
+                next: after,
+            };
+        }
+        self.events.lock().page(self.node, subject, after)
+    }
+}
+
+/// Records the events of one session or request.
+#[derive(Clone)]
+pub(crate) struct Tracer {
+    trace: Arc<Trace>,
+    origin: Arc<Origin>,
+}
+
+impl Tracer {
+    pub(crate) fn subject(&self) -> &str {
+        &self.origin.subject
+    }
+
+    /// Returns a key under which this client's repeats of `what` are counted as one event.
+    pub(crate) fn key(&self, what: impl Hash) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (&self.origin, what).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Counts a repeat of a recent event. Returns false if there is none with this key.
+    pub(crate) fn repeat(&self, key: u64) -> bool {
+        let now = self.trace.clock.wall_ms();
+        self.trace.events.lock().repeat(self.subject(), key, now)
+    }
+
+    pub(crate) fn connected(&self, key: Option<u64>) {
+        self.record(Activity {
+            kind: TraceKind::Connected,
+            key,
+            ..Activity::default()
+        });
+    }
+
+    pub(crate) fn subscribed(&self, topic: &TopicName, resumed: &Resumed) {
+        let (code, position) = match resumed.answer {
+            Answer::Recovered(from) => ("recovered", from),
+            Answer::Gap(gap) => ("gap", gap.from),
+            Answer::Latest => ("latest", resumed.head),
+        };
+        self.record(Activity {
+            position: Some(position),
+            detail: (!resumed.exists).then(|| "the topic did not exist at this time".into()),
+            ..activity(TraceKind::Subscribed, Some(topic.clone()), code)
+        });
+    }
+
+    pub(crate) fn subscribed_pattern(&self, pattern: &TopicPattern, recovered: bool) {
+        let code = if recovered { "recovered" } else { "latest" };
+        self.record(activity(
+            TraceKind::Subscribed,
+            Some(wildcard::label(pattern)),
+            code,
+        ));
+    }
+
+    pub(crate) fn refused(&self, topic: Option<&TopicName>, why: &Refusal) {
+        // An invalid name is repeated as the client sent it, and can have any length.
+        let topic = topic.filter(|topic| topic.as_str().len() <= TopicName::MAX_LEN);
+        // These errors may quote the request, which can contain a payload or a token.
+        let may_quote = matches!(why.code, Code::InvalidArgument | Code::ProtocolError);
+        let detail = &why.detail[..why.detail.floor_char_boundary(MAX_DETAIL_BYTES)];
+        self.record(Activity {
+            detail: (topic.is_some() || !may_quote).then(|| detail.into()),
+            key: Some(self.key((topic, why.code.as_str()))),
+            ..activity(TraceKind::Refused, topic.cloned(), why.code.as_str())
+        });
+    }
+
+    pub(crate) fn gap(&self, topic: &TopicName, gap: &Gap) {
+        let Gap {
+            reason,
+            from,
+            to,
+            missed,
+        } = *gap;
+        let (code, cause) = describe(reason);
+        let count =
+            missed.map_or_else(|| "an unknown number".to_owned(), |count| count.to_string());
+        // A slow session can get any number of these, so they are counted as one event.
+        let is_frequent = matches!(reason, GapReason::Conflated | GapReason::Deleted);
+        self.record(Activity {
+            position: Some(to),
+            detail: Some(format!("missed {count} after {from}: {cause}").into()),
+            key: Some(self.key((topic, reason, (!is_frequent).then_some(from)))),
+            ..activity(TraceKind::Gap, Some(topic.clone()), code)
+        });
+    }
+
+    pub(crate) fn pattern_gap(&self, pattern: &TopicPattern, reason: GapReason) {
+        let (code, cause) = describe(reason);
+        self.record(Activity {
+            detail: Some(cause.into()),
+            key: Some(self.key((pattern, reason))),
+            ..activity(TraceKind::Gap, Some(wildcard::label(pattern)), code)
+        });
+    }
+
+    /// Records the end of a session. `unsent` is the number of bytes that were still queued.
+    pub(crate) fn disconnected(
+        &self,
+        code: Option<Code>,
+        positions: Box<[(TopicName, Position)]>,
+        unsent: usize,
+    ) {
+        self.record(Activity {
+            positions,
+            detail: (unsent > 0).then(|| format!("the last {unsent} bytes were not sent").into()),
+            ..activity(
+                TraceKind::Disconnected,
+                None,
+                code.map_or("client", Code::as_str),
+            )
+        });
+    }
+
+    fn record(&self, activity: Activity) {
+        if activity.key.is_some_and(|key| self.repeat(key)) {
+            return;
+        }
+        if self.trace.config.log {
+            self.log(&activity);
+        }
+        let now = self.trace.clock.wall_ms();
+        self.trace.events.lock().record(&self.origin, activity, now);
+    }
+
+    fn log(&self, activity: &Activity) {
+        let origin = &self.origin;
+        let positions: Vec<_> = activity
+            .positions
+            .iter()
+            .map(|(topic, at)| format!("{topic}={at}"))
+            .collect();
+        let session = origin
+            .session
+            .map(|number| session_id(self.trace.node, number));
+        let topic = activity.topic.as_ref().map(TopicName::as_str);
+        tracing::info!(
+            target: "fanfare::trace",
+            subject = escape_controls(&origin.subject),
+            session = session.map(tracing::field::display),
+            transport = origin.transport,
+            address = origin.address.map(tracing::field::display),
+            client = origin.client.as_deref().map(escape_controls),
+            topic = topic.map(escape_controls),
+            position = activity.position.map(tracing::field::display),
+            code = activity.code,
+            detail = activity.detail.as_deref().map(escape_controls),
+            positions = (!positions.is_empty()).then(|| positions.join(" ")),
+            "{}",
+            activity.kind.as_str()
+        );
+    }
+}
+
+fn activity(kind: TraceKind, topic: Option<TopicName>, code: &'static str) -> Activity {
+    Activity {
+        kind,
+        topic,
+        code: Some(code),
+        ..Activity::default()
+    }
+}
+
+/// Returns the name of a gap's reason, and an explanation for operators.
+fn describe(reason: GapReason) -> (&'static str, &'static str) {
+    match reason {
+        GapReason::DataLoss => ("data_loss", "the shard was repaired after a loss of data"),
+        GapReason::EpochChanged => ("epoch_changed", "the topic was deleted or started again"),
+        GapReason::PositionAhead => ("position_ahead", "the client's position does not exist"),
+        GapReason::Trimmed(TrimmedBy::Age) => ("trimmed", "removed by `retain_age`"),
+        GapReason::Trimmed(TrimmedBy::Count) => ("trimmed", "removed by `retain_count`"),
+        GapReason::Trimmed(TrimmedBy::Bytes) => ("trimmed", "removed by `retain_bytes`"),
+        GapReason::Trimmed(TrimmedBy::Budget) => ("trimmed", "removed to free space"),
+        GapReason::Conflated => ("conflated", "the client read too slowly"),
+        GapReason::Deleted => ("deleted", "the message was deleted"),
+    }
+}

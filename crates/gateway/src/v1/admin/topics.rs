@@ -1,0 +1,119 @@
+//! `GET` and `PUT /v1/topics`: lists and creates topics.
+
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+use fanfare_core::rule::PatternRules;
+use fanfare_protocol::spelling::Spelled as _;
+use fanfare_rpc::public::ListTopics;
+use fanfare_rpc::topics::TopicRow;
+use serde_json::{Value, json};
+
+use super::{AdminCall, rules};
+use crate::admin_json;
+use crate::v1::json_body::invalid;
+
+const DEFAULT_PAGE: u32 = 100;
+const MAX_PAGE: u32 = 1_000;
+
+pub(super) async fn list(call: AdminCall) -> Result<Value, Refusal> {
+    let query = call.query(&["prefix", "after", "limit"])?;
+    let (prefix, limit) = (
+        query.get("prefix").unwrap_or(""),
+        query.limit(DEFAULT_PAGE, MAX_PAGE)?,
+    );
+    if prefix.contains(['*', '>']) {
+        let why = "must be the start of a name, such as `orders.`, and not a pattern";
+        return Err(invalid("prefix", why));
+    }
+    // Shards are sorted by name, so they seek to the prefix instead of filtering all their topics.
+    let after = query.topic("after")?.max(last_name_before(prefix));
+    let mut rows = page(&call, prefix, after, MAX_PAGE.min(limit + 1)).await?;
+    if let Some(last) = rows.get(MAX_PAGE as usize - 1).map(|row| row.name.clone()) {
+        rows.extend(page(&call, prefix, Some(last), 1).await?);
+    }
+    let topics: Value = rows.iter().take(limit as usize).map(describe).collect();
+    Ok(json!({ "topics": topics, "more": rows.len() > limit as usize }))
+}
+
+async fn page(
+    call: &AdminCall,
+    prefix: &str,
+    after: Option<TopicName>,
+    limit: u32,
+) -> Result<Vec<TopicRow>, Refusal> {
+    let request = ListTopics {
+        pattern: None,
+        after,
+        limit,
+    };
+    let mut rows = call.services.topics.list(call.caller(), request).await?;
+    rows.retain(|row| row.name.as_str().starts_with(prefix));
+    Ok(rows)
+}
+
+/// Returns the greatest possible name that sorts before all names with this prefix.
+fn last_name_before(prefix: &str) -> Option<TopicName> {
+    if !prefix.is_ascii() || prefix.len() > TopicName::MAX_LEN {
+        return None;
+    }
+    prefix.char_indices().rev().find_map(|(at, last)| {
+        let (stem, padding) = (&prefix[..at], "~".repeat(TopicName::MAX_LEN - at - 1));
+        let lower = ('!'..last)
+            .rev()
+            .map(|lower| format!("{stem}{lower}{padding}"));
+        lower
+            .chain([stem.to_owned()])
+            .find_map(|name| name.parse().ok())
+    })
+}
+
+pub(super) async fn create(call: AdminCall) -> Result<Value, Refusal> {
+    let name = call.query(&["topic"])?.topic("topic")?;
+    let name = name.ok_or_else(|| invalid("topic", "this parameter is required"))?;
+    let rules = match call.body.is_empty() {
+        true => PatternRules::default(),
+        false => rules::parse(&call.body, ("topic", name.as_str()))?,
+    };
+    if let Some(rule) = admin_json::pattern_only_rule(&rules) {
+        let why = "only a pattern can have this rule: use PUT /v1/rules, with the topic's name";
+        return Err(invalid(rule, why));
+    }
+    let topics = &call.services.topics;
+    Ok(describe(
+        &topics.create(call.caller(), name, rules.rules).await?,
+    ))
+}
+
+fn describe(row: &TopicRow) -> Value {
+    json!({
+        "topic": row.name.as_str(),
+        "class": row.class.spelling(),
+        "epoch": row.epoch.0,
+        "start": row.start.to_string(),
+        "head": row.head.to_string(),
+        "messages": row.retained(),
+        "bytes": row.bytes,
+        "rules": admin_json::rules(&row.effective_rules()),
+        "own": admin_json::rules(&row.own.clone().into()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_listing_starts_exactly_at_its_prefix(
+            prefix in "[!+/?~]([.]?[!+/?~]){0,2}[.]?",
+            names in prop::collection::vec("[!)+./=?}~-]{1,4}", 200),
+        ) {
+            let after = last_name_before(&prefix);
+            for name in names.iter().filter_map(|name| name.parse::<TopicName>().ok()) {
+                prop_assert_eq!(Some(&name) > after.as_ref(), name.as_str() >= prefix.as_str());
+            }
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Reads and writes the JSON bodies of administrative requests.
+
+use std::fmt::Display;
+use std::ops::ControlFlow;
+
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+use fanfare_host::within;
+use http::{StatusCode, header};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::publish::reject_encoding;
+use crate::call::Call;
+use crate::problem::problem;
+
+/// The largest body, in bytes. A subject and a full list of the longest patterns fit into it.
+const MAX_BODY: usize = 64 << 10;
+
+/// Returns the whole body of a request, or else the error response.
+pub(super) async fn read(call: &Call, body: Body) -> ControlFlow<Response, Bytes> {
+    if let Some(response) = reject_encoding(call) {
+        return ControlFlow::Break(response);
+    }
+    let (edge, body) = (call.edge(), Limited::new(body, MAX_BODY).collect());
+    let timeout = edge.config().publish.body_timeout;
+    ControlFlow::Break(match within(&*edge.deps().clock, timeout, body).await {
+        Some(Ok(body)) => return ControlFlow::Continue(body.to_bytes()),
+        Some(Err(why)) if why.is::<LengthLimitError>() => {
+            let why = format!("the body can have at most {MAX_BODY} bytes");
+            let refusal = Refusal::new(Code::PayloadTooLarge, why).field("body");
+            problem(&refusal, &call.context.id)
+        }
+        Some(Err(_)) => StatusCode::BAD_REQUEST.into_response(),
+        None => StatusCode::REQUEST_TIMEOUT.into_response(),
+    })
+}
+
+/// Parses a body that must be a JSON object like `example`.
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, Refusal> {
+    let text = str::from_utf8(body)
+        .ok()
+        .filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| invalid("body", "the body must be encoded as UTF-8"))?;
+    let text = text.trim_start_matches('\u{feff}');
+    if !text.trim_start().starts_with('{') {
+        let why = format!("the body must be a JSON object, such as {example}");
+        return Err(invalid("body", why));
+    }
+    serde_json::from_str(text)
+        .map_err(|why| invalid("body", format!("the body is not valid: {why}")))
+}
+
+pub(super) fn invalid(field: &str, why: impl Display) -> Refusal {
+    Refusal::new(Code::InvalidArgument, why.to_string()).field(field)
+}
+
+pub(super) fn respond(body: &Value) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "application/json"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    (headers, format!("{body}\n")).into_response()
+}

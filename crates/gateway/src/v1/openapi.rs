@@ -1,0 +1,94 @@
+//! `GET /v1/openapi.json`: the description of the HTTP API.
+//!
+//! Requests and responses are not serde types, so nothing could be derived from them. Tests compare
+//! the document's routes and parameters with the code, and `.ci/openapi` its schemas.
+
+use std::future::ready;
+
+use axum::response::{IntoResponse as _, Response};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use serde_json::Value;
+
+use crate::Gateway;
+use crate::call::Call;
+use crate::middleware::origin::Public;
+use crate::route::Route;
+use crate::router::Routes;
+
+const DOCUMENT: &str = include_str!("openapi.json");
+
+pub(super) fn add_routes(routes: &mut Routes) {
+    let route = Route {
+        public: true,
+        while_starting: Some(Box::new(|gateway, _, _| respond(gateway))),
+        ..Route::get()
+    };
+    let handler = |call: Call, _| ready(Ok(respond(call.gateway())));
+    routes.add("/v1/openapi.json", route, handler);
+}
+
+fn respond(gateway: &Gateway) -> Response {
+    let headers = [
+        (CONTENT_TYPE, "application/json"),
+        (CACHE_CONTROL, "no-cache"),
+    ];
+    let mut response = match gateway.config().base_path.as_str() {
+        "" => (headers, DOCUMENT).into_response(),
+        base => {
+            let server = format!(r#""url": {}"#, Value::from(base));
+            (headers, DOCUMENT.replacen(r#""url": "/""#, &server, 1)).into_response()
+        }
+    };
+    response.extensions_mut().insert(Public);
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use fanfare_core::code::Code;
+    use http::Request;
+
+    use super::*;
+    use crate::testing::Fixture;
+
+    #[test]
+    fn the_document_has_every_route_method_and_error_code() {
+        let mut routes = Routes::default();
+        crate::v1::add_routes(&mut routes);
+        let mut served = BTreeSet::new();
+        for (path, allow) in routes.list() {
+            let path = match path.split('/').nth(2) {
+                Some("errors") => "/v1/errors/{code}",
+                Some("client") => "/v1/client/{file}",
+                _ => path,
+            };
+            let methods = allow
+                .split(", ")
+                .filter(|method| !["HEAD", "OPTIONS"].contains(method));
+            served.extend(methods.map(|method| (path, method.to_lowercase())));
+        }
+        let document: Value = DOCUMENT.parse().unwrap();
+        let mut described = BTreeSet::new();
+        for (path, methods) in document["paths"].as_object().unwrap() {
+            let methods = methods.as_object().unwrap().keys();
+            described.extend(methods.map(|method| (path.as_str(), method.clone())));
+        }
+        assert_eq!(described, served);
+
+        let page = &document["paths"]["/v1/errors/{code}"]["get"];
+        let codes: Value = Code::ALL.iter().map(|code| code.as_str()).collect();
+        assert_eq!(page["parameters"][0]["schema"]["enum"], codes);
+        assert_eq!(document["info"]["version"], "1");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn any_page_can_load_the_document_and_finds_the_base_path_in_it() {
+        let fixture = Fixture::with(|config| config.http.base_path = "/push".to_owned()).await;
+        let request = Request::get("/v1/openapi.json").header("Origin", "https://any.example");
+        let response = fixture.send(request, "").await;
+        assert_eq!(response.header("access-control-allow-origin"), "*");
+        assert_eq!(response.json()["servers"][0]["url"], "/push");
+    }
+}

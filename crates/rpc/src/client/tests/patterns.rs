@@ -1,0 +1,107 @@
+//! Tests for pattern links and searches between nodes.
+
+use fanfare_core::gap::{GapReason, TrimmedBy};
+use fanfare_core::matching::{Matched, MatchedItem, ShardPlace, needs_upgrade};
+
+use super::*;
+use crate::server::Routes;
+
+const PLACE: ShardPlace = ShardPlace {
+    repaired: 1,
+    index: 9,
+    note: 24,
+};
+const FOLLOW: Follow = Follow {
+    shard: ShardId(4),
+    after: Some(PLACE),
+};
+
+fn items(pattern: &TopicPattern) -> Vec<Matched> {
+    let gap = testing::trimmed(TrimmedBy::Age, Position::new(7, 0), Position::new(7, 1));
+    let topic = testing::topic(&format!("{}7", pattern.prefix()));
+    let matched = |item| Matched {
+        entry: 5,
+        topic: topic.clone(),
+        item,
+    };
+    vec![
+        matched(MatchedItem::Gap(gap)),
+        matched(MatchedItem::Message(message(2))),
+    ]
+}
+
+/// Returns the scripted response to a search.
+pub(super) fn matches(request: &MatchRequest) -> Matches {
+    Matches {
+        items: items(&request.pattern),
+        ..Matches::pattern_gap(GapReason::DataLoss, request.after, request.min_index)
+    }
+}
+
+/// Returns the scripted response on a link, which has every kind of event.
+pub(super) fn events(pattern: &TopicPattern, &Follow { shard, after }: &Follow) -> Vec<Followed> {
+    let (at, why) = (after.unwrap(), ReadError::Reroute(redirect(3)));
+    vec![
+        Followed::Start { shard, at },
+        Followed::Run {
+            shard,
+            items: items(pattern),
+            through: at,
+        },
+        Followed::Progress(vec![(shard, at)]),
+        Followed::Erased { shard, through: 8 },
+        Followed::Ended { shard, why },
+    ]
+}
+
+fn search() -> MatchRequest {
+    MatchRequest {
+        shard: FOLLOW.shard,
+        pattern: "orders.>".parse().unwrap(),
+        after: PLACE,
+        until: Some(30),
+        min_index: 20,
+        limit: 10,
+        bytes: 1_000,
+    }
+}
+
+/// Follows one shard, closes the link, and returns all events.
+async fn follow_once(peer: &dyn Peer) -> Vec<Followed> {
+    let (shards, rx) = mpsc::channel(1);
+    shards.send(FOLLOW).await.unwrap();
+    drop(shards);
+    let (mut link, mut all) = (peer.follow(search().pattern, rx), Vec::new());
+    while link.recv_many(&mut all, 10).await > 0 {}
+    all
+}
+
+#[tokio::test]
+async fn events_and_matches_arrive_unchanged() {
+    let pair = pair().await;
+    let peer = pair.peer(2);
+    assert_eq!(
+        follow_once(&*peer).await,
+        events(&search().pattern, &FOLLOW)
+    );
+    assert_eq!(peer.matching(search()).await, Ok(matches(&search())));
+}
+
+#[tokio::test]
+async fn a_node_of_an_older_release_is_not_ready() {
+    let old = serve(Routes::default()).await;
+    let caller = local_state(
+        1,
+        view(&[(1, nowhere().await), (2, old.address.to_string())]),
+    );
+    let settings = ClientSettings {
+        short_timeout: Duration::from_secs(30),
+        ..Default::default()
+    };
+    let clients = clients(&caller, Arc::new(TcpConnector), settings);
+    let peer = clients.peer(NodeId(2)).unwrap();
+    let (shard, why) = (FOLLOW.shard, ReadError::Refused(needs_upgrade()));
+    assert_eq!(peer.matching(search()).await, Err(why.clone()));
+    assert_eq!(peer.heads(vec![shard]).await, [Err(why.clone())]);
+    assert_eq!(follow_once(&*peer).await, [Followed::Ended { shard, why }]);
+}

@@ -1,0 +1,54 @@
+//! Conversions for the requests that one node passes to all others for an operator.
+
+use fanfare_core::activity::TracePage;
+
+use super::wire::{Required, Wire, wire, wire_oneof};
+use super::{Malformed, required};
+use crate::inspect::{InspectResponse, KnownNode, NodeReport, NodeRequest, NodeResponse};
+use crate::pb::peer as pb;
+use crate::pb::peer::node_request::{self, Request};
+use crate::pb::peer::node_response;
+
+wire! {
+    InspectResponse = pb::InspectResponse { response in Required, edges }
+    KnownNode = pb::inspect_response::Edge { id, name, alive }
+    TracePage = node_response::Trace { events, since_ms, next }
+    NodeReport = node_response::Report { counts in Required, not_ready, remarks }
+    NodeResponse as response = pb::NodeResponse { response in Required }
+}
+
+wire_oneof! {
+    NodeResponse = node_response::Response {
+        values { Sessions = Sessions, Disconnected = Disconnected, Trace = Trace, Report = Report, Failed = Failed }
+        flags { Done }
+    }
+}
+
+impl Wire<Option<pb::NodeRequest>> for NodeRequest {
+    fn to_wire(&self) -> Option<pb::NodeRequest> {
+        let request = Some(match self.clone() {
+            Self::Sessions(query) => Request::Sessions(query.into()),
+            Self::Disconnect(target) => Request::Disconnect(target.into()),
+            Self::Trace { subject, after } => {
+                Request::Trace(node_request::Trace { subject, after })
+            }
+            Self::AwaitRules(version) => Request::AwaitRules(version),
+            Self::Report => Request::Report(true),
+        });
+        Some(pb::NodeRequest { request })
+    }
+
+    fn from_wire(raw: Option<pb::NodeRequest>) -> Result<Self, Malformed> {
+        Ok(
+            match required(raw.and_then(|raw| raw.request), "request")? {
+                Request::Sessions(query) => Self::Sessions(query.try_into()?),
+                Request::Disconnect(target) => Self::Disconnect(target.try_into()?),
+                Request::Trace(node_request::Trace { subject, after }) => {
+                    Self::Trace { subject, after }
+                }
+                Request::AwaitRules(version) => Self::AwaitRules(version),
+                Request::Report(_) => Self::Report,
+            },
+        )
+    }
+}

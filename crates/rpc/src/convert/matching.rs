@@ -1,0 +1,78 @@
+//! Conversions for pattern links and searches.
+
+use std::sync::Arc;
+
+use fanfare_core::id::ShardId;
+use fanfare_core::link::ReadError;
+use fanfare_core::matching::{
+    Follow, Followed, MatchRequest, Matched, MatchedItem, Matches, ShardPlace,
+};
+
+use super::content::{MetaCache, message, message_to_pb};
+use super::wire::{Required, Wire, wire, wire_inner, wire_oneof};
+use super::{Malformed, required, topic};
+use crate::pb::peer as pb;
+use crate::pb::peer::{head_result, match_response, matched, pattern_event};
+
+wire! {
+    ShardPlace = pb::ShardPlace { repaired, index, note }
+    MatchRequest = pb::MatchRequest { shard, pattern, after, until, min_index, limit, bytes }
+    Matches = pb::Matches { gap, items, through, more, read_at }
+    Result<Matches, ReadError> as result = pb::MatchResponse { result in Required }
+    Result<ShardPlace, ReadError> as result = pb::HeadResult { result in Required }
+
+    Follow = pb::FollowShard { shard, after }
+    Followed as event = pb::PatternEvent { event in Required }
+    (ShardId, ShardPlace) as (shard, at) = pattern_event::Reached { shard, at }
+    Vec<(ShardId, ShardPlace)> as shards = pattern_event::Progress { shards }
+}
+
+wire_oneof! {
+    Result<Matches, ReadError> = match_response::Result { values { Ok = Matches, Err = None } }
+    Result<ShardPlace, ReadError> = head_result::Result { values { Ok = Head, Err = None } }
+    Followed = pattern_event::Event {
+        fields {
+            start: Start { shard, at }
+            run: Run { shard, items, through }
+            erased: Erased { shard, through }
+            ended: Ended { shard, why }
+        }
+        values { Progress = Progress }
+    }
+}
+
+wire_inner! { required: ShardPlace = pb::ShardPlace, ReadError = pb::NoRead }
+
+/// The list is converted as a whole, so that its messages share equal metadata.
+impl Wire<Vec<pb::Matched>> for Vec<Matched> {
+    fn to_wire(&self) -> Vec<pb::Matched> {
+        let encode = |Matched { entry, topic, item }: &Matched| pb::Matched {
+            entry: *entry,
+            topic: topic.to_wire(),
+            item: Some(match item {
+                MatchedItem::Message(one) => matched::Item::Message(message_to_pb(one)),
+                MatchedItem::Gap(gap) => matched::Item::Gap(gap.into()),
+            }),
+        };
+        self.iter().map(encode).collect()
+    }
+
+    fn from_wire(raw: Vec<pb::Matched>) -> Result<Self, Malformed> {
+        let mut metas = MetaCache::default();
+        let decode = |raw: pb::Matched| {
+            Ok(Matched {
+                entry: raw.entry,
+                topic: topic(&raw.topic, "topic")?,
+                item: match required(raw.item, "item")? {
+                    matched::Item::Message(mut one) => {
+                        // A cached message must not keep the whole receive buffer alive.
+                        one.payload = bytes::Bytes::copy_from_slice(&one.payload);
+                        MatchedItem::Message(Arc::new(message(one, &mut metas)?))
+                    }
+                    matched::Item::Gap(gap) => MatchedItem::Gap(gap.try_into()?),
+                },
+            })
+        };
+        raw.into_iter().map(decode).collect()
+    }
+}

@@ -1,0 +1,107 @@
+//! Operators' requests for what only each node knows, in core types. One node authorizes such a
+//! request, passes it to all others and merges their responses.
+
+use fanfare_core::activity::TracePage;
+use fanfare_core::id::NodeId;
+use futures_util::future::BoxFuture;
+
+use crate::caller::{Caller, Reply};
+use crate::roster::{
+    NodeCounts, SessionInfo, SessionsAsked, SessionsPage, Target, Unresponsive, Whom,
+};
+use crate::trace::TraceAdmin;
+
+/// The number of requests that a storage node may have pending at one edge node.
+pub(crate) const MAX_FORWARDED: usize = 256;
+
+/// Manages the sessions of all nodes. The implementation must check for the `admin` grant.
+pub trait SessionAdmin: TraceAdmin {
+    /// Returns a page of sessions, sorted by node and number.
+    fn all_sessions(&self, caller: Caller, query: SessionQuery) -> Reply<ClusterSessions>;
+
+    /// Ends sessions, and returns their number and the nodes that may still have some.
+    fn disconnect_all(&self, caller: Caller, target: Target) -> Reply<(u64, Vec<Unresponsive>)>;
+}
+
+/// A request for a page of the sessions of all nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionQuery {
+    pub whom: Whom,
+    /// The node and number of the last session of the previous page.
+    pub after: Option<(NodeId, u64)>,
+    pub limit: usize,
+}
+
+/// A page of the sessions of all nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterSessions {
+    /// Each session with the name of its node.
+    pub sessions: Vec<(String, SessionInfo)>,
+    pub more: bool,
+    pub unresponsive: Vec<Unresponsive>,
+}
+
+/// This node, as other nodes inspect it.
+pub trait Inspected: Send + Sync + 'static {
+    fn respond(&self, request: NodeRequest) -> BoxFuture<'_, NodeResponse>;
+
+    /// Lists the edge nodes of a storage node.
+    fn edges(&self) -> Vec<KnownNode>;
+}
+
+/// A request to one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeRequest {
+    Sessions(SessionsAsked),
+    Disconnect(Target),
+    Trace {
+        subject: String,
+        after: u64,
+    },
+    Report,
+    /// Waits until the node and its replicas use at least this version of the rules.
+    AwaitRules(u64),
+}
+
+/// The response of one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeResponse {
+    Sessions(SessionsPage<SessionInfo>),
+    Disconnected(u64),
+    Trace(TracePage),
+    Report(NodeReport),
+    Done,
+    /// Why the request was not carried out, or may not have been.
+    Failed(String),
+}
+
+/// The metrics and health of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeReport {
+    pub counts: NodeCounts,
+    pub not_ready: Option<String>,
+    pub remarks: Vec<String>,
+}
+
+/// A node, as another one sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownNode {
+    pub id: NodeId,
+    pub name: String,
+    pub alive: bool,
+}
+
+/// A response that came from or through a storage node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InspectResponse {
+    pub response: NodeResponse,
+    /// Its edge nodes, unless the request was for one of them.
+    pub edges: Vec<KnownNode>,
+}
+
+impl From<NodeResponse> for InspectResponse {
+    fn from(response: NodeResponse) -> Self {
+        let edges = Vec::new();
+        Self { response, edges }
+    }
+}

@@ -1,0 +1,189 @@
+//! Sends an operator's request to every node, and responds to such requests for this one.
+//!
+//! Storage nodes are called directly. Each lists its edge nodes in its response, and the first that
+//! reaches an edge node passes the request on to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::id::NodeId;
+use fanfare_edge::Roster;
+use fanfare_host::{Clock, within};
+use fanfare_rpc::client::PeerClients;
+use fanfare_rpc::inspect::{
+    InspectResponse, Inspected, KnownNode, NodeReport, NodeRequest, NodeResponse,
+};
+use fanfare_rpc::roster::NodeCounts;
+use fanfare_rpc::server::Inspection;
+use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+
+use super::storage::alive;
+use super::{RoleAdmin, VIEW_TIMEOUT};
+use crate::health::Health;
+use crate::metrics::Metrics;
+
+/// The timeout for a node that seems to be down. It is still asked, because it may just be back.
+const SUSPECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// The interval at which replicas are checked while a caller waits for new rules.
+const RULES_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The name and the response of each node.
+pub(super) type Responses = BTreeMap<NodeId, (String, NodeResponse)>;
+
+/// This node's access to the sessions, traces and metrics of all nodes.
+pub(crate) struct Inspector {
+    pub(crate) id: NodeId,
+    pub(crate) role: RoleAdmin,
+    pub(crate) peers: PeerClients,
+    pub(crate) inspection: Inspection,
+    pub(crate) roster: Roster,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) health: Health,
+    pub(crate) clock: Arc<dyn Clock>,
+}
+
+impl Inspector {
+    /// Sends each node its request. A node that does not respond within `timeout` has failed.
+    pub(super) async fn ask_all(
+        &self,
+        timeout: Duration,
+        request: impl Fn(NodeId) -> NodeRequest,
+    ) -> Responses {
+        let deadline = self.clock.now() + timeout;
+        let direct = self.direct_nodes();
+        let mut responses = Responses::new();
+        let mut asked: BTreeSet<NodeId> = direct.iter().map(|node| node.id).collect();
+        let mut calls = FuturesUnordered::new();
+        for node in direct {
+            calls.push(self.ask(node.id, request(node.id), node, deadline));
+        }
+        while let Some((node, InspectResponse { response, edges })) = calls.next().await {
+            for edge in edges {
+                if !edge.alive {
+                    let failed = NodeResponse::Failed("no storage node reaches it".to_owned());
+                    responses.entry(edge.id).or_insert((edge.name, failed));
+                } else if asked.insert(edge.id) {
+                    calls.push(self.ask(node.id, request(edge.id), edge, deadline));
+                }
+            }
+            responses.insert(node.id, (node.name, response));
+        }
+        responses
+    }
+
+    async fn ask(
+        &self,
+        through: NodeId,
+        request: NodeRequest,
+        node: KnownNode,
+        deadline: Duration,
+    ) -> (KnownNode, InspectResponse) {
+        let edge = Some(node.id).filter(|id| *id != through);
+        let timeout = match node.alive {
+            true => deadline.saturating_sub(self.clock.now()),
+            false => SUSPECT_TIMEOUT,
+        };
+        if through != self.id {
+            return (
+                node,
+                self.peers.inspect(through, edge, &request, timeout).await,
+            );
+        }
+        let response = within(
+            &*self.clock,
+            timeout,
+            self.inspection.inspect(edge, request),
+        )
+        .await;
+        let late = || NodeResponse::Failed("it did not respond in time".to_owned()).into();
+        (node, response.unwrap_or_else(late))
+    }
+
+    /// Returns this node and the storage nodes.
+    fn direct_nodes(&self) -> Vec<KnownNode> {
+        let (alive, own) = match &self.role {
+            RoleAdmin::Storage(storage) => (alive(&storage.handle), None),
+            RoleAdmin::Edge(member) => {
+                let open = member
+                    .links()
+                    .borrow()
+                    .open()
+                    .map(|(node, _)| node)
+                    .collect();
+                (open, Some((self.id, member.status().node.name)))
+            }
+        };
+        let view = Arc::clone(&self.role.metadata().view().borrow());
+        let storage = view.member_nodes().map(|node| (node.id, node.name.clone()));
+        let known = |(id, name)| KnownNode {
+            id,
+            name,
+            alive: id == self.id || alive.contains(&id),
+        };
+        storage.chain(own).map(known).collect()
+    }
+
+    fn uses_rules(&self, version: u64) -> bool {
+        let view = Arc::clone(&self.role.metadata().view().borrow());
+        let applied = view.shards.iter().filter_map(|shard| match &self.role {
+            RoleAdmin::Storage(storage) => storage.broker.rules_version(shard.id),
+            RoleAdmin::Edge(_) => None,
+        });
+        applied.fold(view.rules.version, u64::min) >= version
+    }
+
+    /// Returns the numbers that this node's `/metrics` shows.
+    pub(super) fn counts(&self) -> NodeCounts {
+        NodeCounts {
+            node: self.id,
+            at: self.clock.now(),
+            values: self.metrics.numbers().into_iter().collect(),
+        }
+    }
+}
+
+impl Inspected for Inspector {
+    fn respond(&self, request: NodeRequest) -> BoxFuture<'_, NodeResponse> {
+        let roster = &self.roster;
+        async move {
+            match request {
+                NodeRequest::Sessions(query) => NodeResponse::Sessions(roster.search(&query).await),
+                NodeRequest::Disconnect(target) => {
+                    NodeResponse::Disconnected(roster.disconnect(&target))
+                }
+                NodeRequest::Trace { subject, after } => {
+                    NodeResponse::Trace(roster.trace(&subject, after))
+                }
+                NodeRequest::AwaitRules(version) => {
+                    let deadline = self.clock.now() + VIEW_TIMEOUT;
+                    while !self.uses_rules(version) && self.clock.now() < deadline {
+                        self.clock.sleep(RULES_INTERVAL).await;
+                    }
+                    NodeResponse::Done
+                }
+                NodeRequest::Report => NodeResponse::Report(NodeReport {
+                    counts: self.counts(),
+                    not_ready: self.health.explain().err(),
+                    remarks: self.health.remarks(),
+                }),
+            }
+        }
+        .boxed()
+    }
+
+    fn edges(&self) -> Vec<KnownNode> {
+        let RoleAdmin::Storage(storage) = &self.role else {
+            return Vec::new();
+        };
+        let edges = storage.handle.edge_nodes().into_iter();
+        edges
+            .map(|edge| KnownNode {
+                id: edge.node.id,
+                name: edge.node.name,
+                alive: edge.alive,
+            })
+            .collect()
+    }
+}

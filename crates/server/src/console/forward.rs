@@ -1,0 +1,108 @@
+//! Passes the console's requests to the router of the client port, so that they have the same
+//! validation, limits and audit lines as any other request.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::extract::{ConnectInfo, Path, Request, State};
+use axum::response::{IntoResponse as _, Response};
+use fanfare_gateway::ConsoleRequest;
+use http::{StatusCode, header};
+
+use super::ConsoleState;
+
+/// The header for the admin credential, because `Authorization` carries `ops.token`.
+const ADMIN_AUTHORIZATION: &str = "fanfare-admin-authorization";
+
+/// The routes below `/v1` that the page uses. Streams are left out, because the ops port has few
+/// connections to spare.
+const ROUTES: [&str; 11] = [
+    "disconnect",
+    "history",
+    "members",
+    "messages",
+    "poll",
+    "publish",
+    "revoke",
+    "rules",
+    "sessions",
+    "topics",
+    "trace",
+];
+
+pub(super) async fn to_gateway(
+    State(console): State<Arc<ConsoleState>>,
+    Path(route): Path<String>,
+    request: Request,
+) -> Response {
+    let Some(request) = rewrite(&route, request) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    let responding = console.gateway.respond(request);
+    let Some(Ok(mut response)) = console.close.run_until_cancelled(responding).await else {
+        return (StatusCode::SERVICE_UNAVAILABLE, "this node is stopping\n").into_response();
+    };
+    // A shortcut would serve later requests of this connection without the gate.
+    response.extensions_mut().clear();
+    let headers = response.headers_mut();
+    headers.remove(header::ACCESS_CONTROL_ALLOW_ORIGIN);
+    response
+}
+
+/// Builds the request for the gateway, or returns `None` for an unknown route. It has no `Host` or
+/// `Origin`, which the gate has checked by the rules of the ops port, and no cookies.
+fn rewrite(route: &str, request: Request) -> Option<Request> {
+    let route = ROUTES.into_iter().find(|known| *known == route)?;
+    let (parts, body) = request.into_parts();
+    let query = parts.uri.query().unwrap_or_default();
+    let mut inner = Request::builder()
+        .method(parts.method)
+        .uri(format!("/v1/{route}?{query}"))
+        .extension(ConsoleRequest);
+    if let Some(peer) = parts.extensions.get::<ConnectInfo<SocketAddr>>() {
+        inner = inner.extension(*peer);
+    }
+    if let Some(credential) = parts.headers.get(ADMIN_AUTHORIZATION) {
+        inner = inner.header(header::AUTHORIZATION, credential);
+    }
+    for name in ["content-type", "content-length", "user-agent"] {
+        if let Some(value) = parts.headers.get(name) {
+            inner = inner.header(name, value);
+        }
+    }
+    inner.body(body).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+
+    use super::*;
+
+    fn request(headers: &[(&str, &str)]) -> Request {
+        let mut request = Request::get("/console/api/v1/history?topic=a%2Bb");
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        request.body(Body::empty()).unwrap()
+    }
+
+    #[test]
+    fn the_gateway_gets_the_admin_credential_and_no_other() {
+        let others = [("authorization", "Bearer ops"), ("cookie", "fanfare=user")];
+        let inner = rewrite("history", request(&others)).unwrap();
+        assert_eq!(inner.uri(), "/v1/history?topic=a%2Bb");
+        assert!(inner.headers().is_empty());
+
+        let both = [others[0], (ADMIN_AUTHORIZATION, "Bearer admin")];
+        let inner = rewrite("history", request(&both)).unwrap();
+        assert_eq!(inner.headers()[header::AUTHORIZATION], "Bearer admin");
+    }
+
+    #[test]
+    fn streams_are_not_forwarded() {
+        for route in ["ws", "sse", "tail", "poll/../ws"] {
+            assert!(rewrite(route, request(&[])).is_none(), "{route}");
+        }
+    }
+}

@@ -1,0 +1,58 @@
+// Follows the cluster's health and metrics on every page, so that the charts continue while they are not shown.
+
+import { request } from "./api.js";
+import { toSample } from "./samples.js";
+import { pause, restartable } from "./tasks.js";
+
+const INTERVAL_MS = 2000;
+const WINDOW_SECONDS = 15 * 60;
+
+/** Dispatches `change` after each request. */
+class Monitor extends EventTarget {
+  /** The last response. @type {Overview | undefined} */
+  overview;
+  /** Set while requests fail. @type {Error | undefined} */
+  error;
+  /** @type {import("./samples.js").Sample[]} */
+  samples = [];
+  #restart = restartable();
+
+  async start() {
+    const signal = this.#restart();
+    while (!signal.aborted) {
+      const previous = this.overview?.nodes ?? [];
+      try {
+        this.overview = await request("overview", {}, { signal });
+        this.error = undefined;
+        this.#record(toSample(Date.now() / 1000, previous, this.overview.nodes));
+      } catch (error) {
+        if (signal.aborted) return;
+        this.error = /** @type {Error} */ (error);
+        this.#record({ time: Date.now() / 1000 });
+      }
+      this.dispatchEvent(new Event("change"));
+      await pause(INTERVAL_MS);
+    }
+  }
+
+  stop() {
+    this.#restart();
+  }
+
+  /** @param {import("./samples.js").Sample} sample */
+  #record(sample) {
+    // A chart needs increasing times, even if the clock was set back.
+    this.samples = this.samples.filter(({ time }) => time > sample.time - WINDOW_SECONDS && time < sample.time);
+    this.samples.push(sample);
+  }
+
+  /** @returns {[Tone, string]} */
+  get health() {
+    if (this.error || !this.overview) return ["bad", "No connection"];
+    const { problems } = this.overview;
+    if (problems.some(({ outage }) => outage)) return ["bad", "Unavailable"];
+    return problems.length > 0 ? ["warn", "Degraded"] : ["good", "Healthy"];
+  }
+}
+
+export const monitor = new Monitor();

@@ -1,0 +1,71 @@
+// The overview page: health with its reasons, live charts, and the nodes.
+
+import { chart } from "./chart.js";
+import { badge, card, code, h, heading, notice, prose, table, update } from "./dom.js";
+import { bytes, count, latency, plural, short } from "./format.js";
+import { monitor } from "./monitor.js";
+import { total } from "./samples.js";
+
+const WHOLE_STEPS = Array.from({ length: 9 }, (_, power) => [1, 2, 5].map((step) => step * 10 ** power)).flat();
+const BYTE_STEPS = Array.from({ length: 50 }, (_, power) => 2 ** power);
+
+/** @type {import("./chart.js").ChartSpec[]} */
+const CHARTS = [
+  { title: "Connections", series: { connections: "Open", sessions: "Sessions" }, format: count, steps: WHOLE_STEPS },
+  { title: "Messages per second", series: { delivered: "Delivered", published: "Published" }, format: short },
+  { title: "Latency, 99th percentile", series: { ack: "Publish", delivery: "Delivery" }, format: latency },
+  { title: "Disk", series: { history: "History", log: "Log" }, format: bytes, steps: BYTE_STEPS },
+];
+
+/** @param {Overview} overview */
+function health({ problems, node }) {
+  if (monitor.error) {
+    const advice = "The list of nodes is out of date. This page keeps trying, and every other node has the same console.";
+    return [notice("bad", `No connection to ${node}`, h("p", {}, `${monitor.error.message} ${advice}`))];
+  }
+  if (problems.length > 0) {
+    return problems.map(({ outage, title, detail }) => notice(outage ? "bad" : "warn", title, h("p", {}, ...prose(detail))));
+  }
+  return [notice("good", "The cluster is healthy", h("p", {}, "Every node is ready, and every shard has a leader."))];
+}
+
+/** @param {Overview} overview */
+function describe({ nodes, shards, node, open }) {
+  const size = `${plural(nodes.length, "node")}, ${plural(shards, "shard")} and ${plural(total(nodes, "topics_led"), "topic")}`;
+  return `${size}, as seen from ${node}.${open ? " Authentication is off." : ""}`;
+}
+
+/** @param {NodeRow[]} nodes */
+const nodeTable = (nodes) => table(nodes, {
+  Node: ({ name }) => h("strong", {}, name),
+  State: ({ state }) => badge(state === "ready" ? "good" : state === "down" ? "bad" : "warn", state),
+  Role: ({ role }) => role,
+  "Client address": ({ address }) => code(address),
+  Sessions: ({ at_ms, metrics }) => at_ms !== null && count(metrics.sessions),
+  "Shards led": ({ at_ms, role, metrics }) => at_ms !== null && role === "storage" && count(metrics.shards_led),
+  "History on disk": ({ metrics: { history_disk_bytes: used, history_disk_budget_bytes: budget } }) =>
+    budget > 0 && `${bytes(used)} of ${bytes(budget)}`,
+  Version: ({ version }) => version,
+});
+
+/** @type {View} */
+export function overviewPage(_query, signal) {
+  const status = h("section", { class: "stack", "aria-label": "Health" });
+  const [subtitle, nodes] = [h("span"), h("div")];
+  const charts = CHARTS.map((spec) => chart(spec, signal));
+  function draw() {
+    if (!monitor.overview) return;
+    update(subtitle, describe(monitor.overview));
+    update(status, ...health(monitor.overview));
+    update(nodes, nodeTable(monitor.overview.nodes));
+    for (const each of charts) each.draw(monitor.samples);
+  }
+  monitor.addEventListener("change", draw, { signal });
+  draw();
+  return [
+    heading("Overview", subtitle),
+    status,
+    h("div", { class: "charts" }, ...charts.map(({ element }) => element)),
+    card("Nodes", nodes),
+  ];
+}

@@ -1,0 +1,71 @@
+// The rules of the cluster, and those that apply to one topic.
+
+import { findTopic, request } from "./api.js";
+import { badge, card, code, empty, h, heading, hint, prose, row, table } from "./dom.js";
+import { bytes, count } from "./format.js";
+import { matches } from "./names.js";
+import { topicLink } from "./routes.js";
+import { panel } from "./tasks.js";
+
+/** @type {Record<string, string>} */
+const MEANINGS = {
+  class: "Whether messages are replicated to disk, or only held in memory",
+  retain_age: "How long a message is kept",
+  retain_count: "How many messages are kept",
+  retain_bytes: "How much history is kept",
+  retain_last: "How many messages are kept regardless of their age",
+  max_payload: "The size of the largest message",
+  slow: "Whether a slow subscriber catches up, or skips messages",
+  slow_lag: "How many messages behind a subscriber counts as slow",
+  dedup_age: "How long an idempotency key is remembered",
+  html: "Whether payloads are escaped in HTML responses",
+  forget_after: "When an unused topic is no longer listed",
+};
+
+/** @param {string} name @param {string | number} value */
+function valueText(name, value) {
+  if (typeof value === "string") return value;
+  return name === "retain_bytes" || name === "max_payload" ? bytes(value) : count(value);
+}
+
+/** @param {Rules} rules @param {Record<string, (name: string) => Child>} [columns] */
+const ruleTable = (rules, columns) => table(Object.keys(MEANINGS).filter((name) => name in rules), {
+  Rule: code,
+  Value: (name) => h("strong", {}, valueText(name, rules[name])),
+  ...columns,
+  Meaning: (name) => hint(MEANINGS[name]),
+});
+
+/** @param {string} name @param {AbortSignal} signal */
+export function topicRulesCard(name, signal) {
+  return card("Rules", panel(signal, async (signal) => {
+    const [topic, { rules, defaults }] = await Promise.all([findTopic(name, signal), request("v1/rules", {}, { signal })]);
+    // Only the most specific pattern applies, and that is the last one.
+    const matching = rules.findLast(({ pattern }) => matches(pattern, name));
+    const effective = { ...defaults, ...matching, ...topic?.rules };
+    /** @param {string} rule */
+    function source(rule) {
+      if (topic && rule in topic.own) return "this topic";
+      return matching?.[rule] === effective[rule] ? code(matching.pattern) : "default";
+    }
+    return [ruleTable(effective, { "Set by": source })];
+  }).element);
+}
+
+/** @type {View} */
+export function rulesPage(_query, signal) {
+  const content = panel(signal, async (signal) => {
+    const { rules, defaults, create } = await request("v1/rules", {}, { signal });
+    const patterns = table(rules, {
+      Pattern: ({ pattern }) => topicLink(pattern),
+      Rules: ({ pattern, ...set }) => row(...Object.entries(set).map(([name, value]) => badge("plain", `${name}: ${valueText(name, value)}`))),
+    });
+    const policy = create === "explicit" ? "A topic has to be created before it is used, with `fanfare topic create`." : "The first message to a topic creates it.";
+    return [
+      card("Patterns", hint(...prose("Change them with `fanfare topic apply` or `fanfare topic set`.")),
+        rules.length > 0 ? patterns : empty("No pattern has rules.")),
+      card("Defaults", hint(...prose(policy)), ruleTable(defaults)),
+    ];
+  });
+  return [heading("Rules", "A topic gets the rules of the most specific pattern that matches it, and otherwise the defaults."), content.element];
+}

@@ -1,0 +1,86 @@
+//! What the overview reports for a cluster of three nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::testing::running_cluster;
+use fanfare_rpc::public::Metadata;
+use fanfare_rpc::roster::NodeCounts;
+
+use super::*;
+
+fn healthy() -> (ClusterStatus, Vec<NodeReport>) {
+    let nodes = [1, 2, 3].map(NodeId);
+    let leader = Some(nodes[0]);
+    let shard = ShardStatus {
+        leader,
+        ..ShardStatus::default()
+    };
+    let status = ClusterStatus {
+        view: Arc::new(running_cluster(3, 2)),
+        shards: vec![shard; 2],
+        alive: nodes.into(),
+        full: BTreeSet::new(),
+        slow: BTreeSet::new(),
+        node: nodes[0],
+        not_ready: None,
+        data_gone: BTreeSet::new(),
+        versions: BTreeMap::new(),
+        ahead: BTreeMap::new(),
+        metadata: Metadata {
+            leader,
+            voters: nodes.into(),
+        },
+        remarks: Vec::new(),
+        edges: Vec::new(),
+        storage: None,
+    };
+    let report = |node| NodeReport {
+        counts: NodeCounts {
+            node,
+            at: Duration::ZERO,
+            values: BTreeMap::new(),
+        },
+        not_ready: None,
+        remarks: Vec::new(),
+    };
+    (status, nodes.map(report).into())
+}
+
+fn titles(status: &ClusterStatus, reports: &[NodeReport]) -> Vec<String> {
+    let problems = of_cluster(status, reports).into_iter();
+    problems.map(|problem| problem.title).collect()
+}
+
+#[test]
+fn a_failed_node_is_an_outage_only_if_a_shard_has_no_leader() {
+    let (mut status, mut reports) = healthy();
+    assert!(titles(&status, &reports).is_empty());
+
+    reports.pop();
+    assert_eq!(titles(&status, &reports), ["n3 did not report its state"]);
+    status.alive.remove(&NodeId(3));
+    assert_eq!(titles(&status, &reports), ["n3 is down or unreachable"]);
+    assert!(!of_cluster(&status, &reports)[0].outage);
+
+    status.shards[1].leader = None;
+    assert_eq!(titles(&status, &reports)[0], "No leader for 1 of 2 shards");
+    assert!(of_cluster(&status, &reports)[0].outage);
+}
+
+#[test]
+fn the_problems_of_every_node_are_listed() {
+    let (mut status, mut reports) = healthy();
+    status.full.insert(NodeId(1));
+    status.ahead.insert(NodeId(2), -600_000);
+    reports[2].not_ready = Some("draining".to_owned());
+    reports[2].remarks.push("a certificate expires".to_owned());
+    let expected = [
+        "n1 has a full disk",
+        "n2 has a wrong clock",
+        "n3 is not ready",
+        "n3 has a warning",
+    ];
+    assert_eq!(titles(&status, &reports), expected);
+}

@@ -1,0 +1,244 @@
+//! Parses the file of `fanfare topic apply`. Every mistake is reported with its line.
+
+use std::ops::Range;
+
+use fanfare_core::limit::PAYLOAD;
+use fanfare_core::name::TopicPattern;
+use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, RuleTable};
+use fanfare_gateway::admin_json::{pattern_only_rule, set_rule};
+use serde_json::Value;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+use crate::text;
+
+/// The contents of a rules file.
+#[derive(Debug, Default)]
+pub struct RulesFile {
+    pub create: Option<CreatePolicy>,
+    /// The defaults that the file sets. They never have a class.
+    pub defaults: Section<RuleLayer>,
+    pub rules: Vec<(TopicPattern, Section<PatternRules>)>,
+}
+
+/// A table of the file.
+#[derive(Debug, Default)]
+pub struct Section<T> {
+    pub rules: T,
+    line: usize,
+    keys: Vec<(String, usize)>,
+}
+
+impl<T> Section<T> {
+    /// Returns the line of a key, or that of the table if it lacks the key.
+    pub fn line_of(&self, key: &str) -> usize {
+        let found = self.keys.iter().find(|(name, _)| name == key);
+        found.map_or(self.line, |(_, line)| *line)
+    }
+}
+
+/// The 1-based line of a mistake, and its description.
+pub type Mistake = (usize, String);
+
+impl RulesFile {
+    /// Parses a file, or returns its mistakes in the order of their lines.
+    pub fn parse(text: &str) -> Result<Self, Vec<Mistake>> {
+        let text = &text.replace("\r\n", "\n").replace('\r', "\n");
+        let mut parser = Parser {
+            text,
+            file: Self::default(),
+            mistakes: Vec::new(),
+        };
+        match DeTable::parse(text) {
+            Ok(table) => parser.document(table.get_ref()),
+            Err(error) => parser.syntax_error(&error),
+        }
+        parser.mistakes.sort();
+        match parser.mistakes.is_empty() {
+            true => Ok(parser.file),
+            false => Err(parser.mistakes),
+        }
+    }
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    file: RulesFile,
+    mistakes: Vec<Mistake>,
+}
+
+impl Parser<'_> {
+    fn line(&self, span: &Range<usize>) -> usize {
+        text::line(self.text.as_bytes().get(..span.start).unwrap_or_default())
+    }
+
+    fn mistake(&mut self, line: usize, why: impl Into<String>) {
+        self.mistakes.push((line, why.into()));
+    }
+
+    fn syntax_error(&mut self, error: &toml::de::Error) {
+        let line = self.line(&error.span().unwrap_or_default());
+        let source = self.text.lines().nth(line - 1).unwrap_or_default();
+        let code = source.split('#').next().unwrap_or_default();
+        let why = match code.chars().find(|letter| !letter.is_ascii()) {
+            Some('“' | '”' | '„' | '‘' | '’') => {
+                "replace the typographic quotes with \"".to_owned()
+            }
+            Some(letter) => format!("remove the character U+{:04X}", u32::from(letter)),
+            None => format!(
+                r#"{} (a rule looks like `retain_age = "30d"`)"#,
+                error.message()
+            ),
+        };
+        self.mistake(line, format!("not valid TOML: {why}"));
+    }
+
+    fn document(&mut self, table: &DeTable<'_>) {
+        for (key, value) in table.iter() {
+            let line = self.line(&key.span());
+            match (&**key.get_ref(), value.get_ref()) {
+                ("rule", DeValue::Array(rules)) => rules.iter().for_each(|rule| self.rule(rule)),
+                ("rule", _) => {
+                    self.mistake(line, "begin each rule with `[[rule]]`, in double brackets")
+                }
+                ("defaults", DeValue::Table(table)) => self.defaults(table, line),
+                ("create", value) => match value.as_str().and_then(CreatePolicy::parse) {
+                    None => self.mistake(line, r#"`create` must be "on_use" or "explicit""#),
+                    policy => self.file.create = policy,
+                },
+                (name, _) => {
+                    let expected = "the file has `[[rule]]` tables, `[defaults]` and `create`";
+                    self.mistake(line, format!("`{name}` is not expected here: {expected}"));
+                }
+            }
+        }
+    }
+
+    fn rule(&mut self, rule: &Spanned<DeValue<'_>>) {
+        let line = self.line(&rule.span());
+        let DeValue::Table(table) = rule.get_ref() else {
+            return self.mistake(line, "begin each rule with `[[rule]]`");
+        };
+        let section = self.section(table, line);
+        let line = section.line_of("pattern");
+        let Some(raw) = table.get("pattern").and_then(|raw| raw.get_ref().as_str()) else {
+            return self.mistake(
+                line,
+                r#"a rule needs one pattern, such as `pattern = "chat.>"`"#,
+            );
+        };
+        let pattern: TopicPattern = match raw.parse() {
+            Ok(pattern) => pattern,
+            Err(why) => return self.mistake(line, format!("the pattern `{raw}`: {why}")),
+        };
+        if let Some((_, first)) = self.file.rules.iter().find(|(other, _)| *other == pattern) {
+            let first = first.line_of("pattern");
+            return self.mistake(
+                line,
+                format!("`{pattern}` already has a rule, on line {first}"),
+            );
+        }
+        if self.file.rules.len() == RuleTable::MAX_ROWS {
+            self.mistake(
+                line,
+                format!("a cluster has at most {} rules", RuleTable::MAX_ROWS),
+            );
+        }
+        self.file.rules.push((pattern, section));
+    }
+
+    fn defaults(&mut self, table: &DeTable<'_>, line: usize) {
+        let mut section = self.section(table, line);
+        let is_ephemeral = section.rules.rules.class.take() == Some(Class::Ephemeral);
+        let misplaced = pattern_only_rule(&section.rules)
+            .or(is_ephemeral.then_some("class"))
+            .or(table.contains_key("pattern").then_some("pattern"));
+        if let Some(key) = misplaced {
+            self.mistake(
+                section.line_of(key),
+                format!("only a `[[rule]]` can have `{key}`"),
+            );
+        }
+        let (rules, keys) = (section.rules.rules, section.keys);
+        self.file.defaults = Section { rules, line, keys };
+    }
+
+    fn section(&mut self, table: &DeTable<'_>, line: usize) -> Section<PatternRules> {
+        let (mut rules, mut keys) = (PatternRules::default(), Vec::new());
+        for (key, value) in table.iter() {
+            let (name, line) = (&**key.get_ref(), self.line(&key.span()));
+            keys.push((name.to_owned(), line));
+            if name == "create" {
+                self.mistake(
+                    line,
+                    "`create` applies to all topics: move it above the first table",
+                );
+            } else if name != "pattern"
+                && let Err(why) = set_rule(&mut rules, name, &scalar(value.get_ref()))
+            {
+                self.mistake(line, why);
+            }
+        }
+        let section = Section { rules, line, keys };
+        if let Err(bad) = section.rules.check(PAYLOAD as u64) {
+            self.mistake(section.line_of(bad.rule), bad.to_string());
+        }
+        section
+    }
+}
+
+/// Converts text or a whole number. Anything else becomes a value that no rule accepts.
+fn scalar(value: &DeValue<'_>) -> Value {
+    let number = value.as_integer();
+    let number =
+        number.and_then(|number| u64::from_str_radix(number.as_str(), number.radix()).ok());
+    let text = value.as_str().map(Value::from);
+    text.or(number.map(Value::from))
+        .unwrap_or(Value::Bool(false))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_has_rules_defaults_and_a_policy_with_any_line_ending() {
+        let text = "create = 'explicit'\n[defaults]\nretain_count = 5_000\n\
+                    [[rule]]\npattern = 'chat.>'\nretain_age = '30 days'\nretain_bytes = '4 MiB'";
+        for ending in ["\n", "\r\n", "\r"] {
+            let file = RulesFile::parse(&text.replace('\n', ending)).unwrap();
+            assert_eq!(file.create, Some(CreatePolicy::Explicit));
+            assert_eq!(file.defaults.rules.retain_count, Some(5_000));
+            let (pattern, section) = &file.rules[0];
+            let shown = format!("{pattern}: {}", section.rules);
+            assert_eq!(shown, "chat.>: retain-bytes 4194304, retain-age 30d");
+            assert_eq!(section.line_of("retain_age"), 6);
+        }
+    }
+
+    #[test]
+    fn a_mistake_is_reported_with_its_line_and_cause() {
+        for (rest, line, cause) in [
+            ("retain-age = '1d'", 3, "did you mean `retain_age`?"),
+            ("retain_age = 30", 3, "with its unit"),
+            ("retain_age = 30d", 3, "not valid TOML"),
+            ("retain_age = “30d”", 3, "typographic quotes"),
+            ("retain_age = '1M'", 3, "minutes or months"),
+            ("retain_count = 10.000", 3, "whole number"),
+            ("\nretain_count = 0", 4, "from 1 to"),
+            ("class = 'disk'", 3, "\"durable\" or \"ephemeral\""),
+            ("create = 'explicit'", 3, "above the first table"),
+            ("[[rule]]\nslow_lag = 1", 3, "needs one pattern"),
+            ("[[rule]]\npattern = 'a'", 4, "on line 2"),
+            ("[[rule]]\npattern = 'a.>.b'", 4, "`a.>.b`"),
+            ("[[rules]]", 3, "`rules` is not expected"),
+            ("[defaults]\nretain_last = 1", 4, "only a `[[rule]]`"),
+        ] {
+            let found = RulesFile::parse(&format!("[[rule]]\npattern = 'a'\n{rest}")).unwrap_err();
+            assert!(
+                matches!(&found[..], [(at, why)] if *at == line && why.contains(cause)),
+                "{rest}: {found:?}"
+            );
+        }
+    }
+}
