@@ -3,6 +3,10 @@
 // Nodes send a cursor after each batch of items. The cursor of an item within a batch is the previous one, followed by
 // ` POSITION TOPIC` for each item up to it. A node may order topics differently when it sends those items again, so a position is
 // kept until a node's cursor has passed it.
+//
+// After a loss of data, a position no longer identifies a message: a repair moves the surviving messages to a new epoch, and a
+// restored node reuses positions. The gap does not name the topics, so each position is saved with the latest time of its topic's
+// messages, as `POSITION@MS`, or as `POSITION~MS` after such a gap.
 
 import { above, positionAfter, valid } from "./position.js";
 
@@ -19,14 +23,14 @@ const wordsOf = (text) => String(text).trim().split(/\s+/);
 /** Returns whether a value has the form of a pattern's cursor. The length rules out words such as `earliest`. @param {unknown} text */
 export function isCursor(text) {
   const [cursor, ...rest] = wordsOf(text);
-  return /^[\w-]{10,}$/.test(cursor) && !valid(cursor) && !(rest.length % 2) && rest.every((word, index) => index % 2 || valid(word));
+  return /^[\w-]{10,}$/.test(cursor) && !valid(cursor) && !(rest.length % 2) && rest.every((word, index) => index % 2 || valid(word.replace(/[@~]\d+$/, "")));
 }
 
 /** @param {string} [saved] The cursor to continue after. */
 export function newProgress(saved = "") {
   const words = wordsOf(saved);
   let cursor = words[0];
-  /** The delivered positions that `cursor` does not cover. @type {Map<string, string>} */
+  /** The delivered positions that `cursor` does not cover, with their times. @type {Map<string, string>} */
   const ahead = new Map();
   for (let at = Math.max(1, words.length - 2 * MAX_AHEAD); at < words.length; at += 2) ahead.set(words[at + 1], words[at]);
 
@@ -42,17 +46,27 @@ export function newProgress(saved = "") {
       const fresh = [], passed = [];
       let line = text();
       for (const item of items) {
-        const { type, topic, reason } = item, position = positionAfter(item), known = ahead.get(topic);
+        const { type, topic, reason } = item, position = positionAfter(item);
         if (type === "gap" && !topic) {
-          // New messages may reuse the positions of lost ones.
-          if (/data_loss|position_ahead/.test(reason)) ahead.clear();
+          if (/data_loss|position_ahead/.test(reason)) {
+            for (const [name, word] of ahead) {
+              if (valid(word)) ahead.delete(name);
+              else ahead.set(name, word.replace("@", "~"));
+            }
+          }
           fresh.push({ ...item, topic: item.pattern, from: "0-0", to: "0-0", missed: null, cursor: (line = text()) });
         } else if (type === "message" || type === "gap") {
-          if (!known || above(position, known) || reason === "position_ahead") {
-            ahead.set(topic, position);
-            fresh.push({ ...item, cursor: (line += ` ${position} ${topic}`) });
+          const [known, sign, knownTime = 0] = ahead.get(topic)?.split(/([@~])/) ?? [], predatesLoss = sign === "~";
+          const last = predatesLoss && above(position, known) ? `${position.split("-")[0]}-${known.split("-")[1]}` : known;
+          const time = Math.max(Date.parse(item.time) || 0, Number(knownTime));
+          const isNew = !known || above(position, last) || (knownTime && time > Number(knownTime)) || reason === "position_ahead";
+          if (isNew) {
+            ahead.set(topic, time ? `${position}@${time}` : position);
+            line += ` ${ahead.get(topic)} ${topic}`;
           }
-          if (ahead.get(topic) === position) passed.push(topic);
+          // A gap has no time, so after a loss it may stand for new messages.
+          if (isNew || (predatesLoss && type === "gap")) fresh.push({ ...item, cursor: line });
+          if (isNew || last === position) passed.push(topic);
         }
       }
       if (!next) return fresh;

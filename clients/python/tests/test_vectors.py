@@ -121,7 +121,7 @@ def test_patterns(case: Case) -> None:
     progress = Progress(case["from"])
     for step in case["steps"]:
         content = {"time": "", "data": "", "content_type": ""}
-        items = [{**item, **content, "by": str(index)} for index, item in enumerate(step["items"])]
+        items = [{**content, **item, "by": str(index)} for index, item in enumerate(step["items"])]
         fresh = progress.receive(items, step["cursor"])
         if step.get("stop"):
             fresh, progress = fresh[: len(step["deliver"])], Progress(step["saved"])

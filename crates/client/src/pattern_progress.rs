@@ -4,13 +4,17 @@
 //! Nodes send a cursor after each batch of items. Within a batch, the progress is the previous
 //! cursor plus the positions processed since. A node may order topics differently when it sends
 //! those items again, so a position is kept until a cursor has passed it.
+//!
+//! After a loss of data, a position no longer identifies a message: a repair moves the surviving
+//! messages to a new epoch, and a restored node reuses positions. The gap does not name the topics,
+//! so each position is saved with a time, as `POSITION@MS`, or as `POSITION~MS` after such a gap.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
+use fanfare_core::position::{Epoch, Position};
 use fanfare_protocol::json::Reason;
 
 use crate::item::PatternItem;
@@ -34,10 +38,43 @@ pub struct PatternProgress {
 #[derive(Clone, Copy, Debug)]
 struct Ahead {
     position: Position,
+    /// The latest time of the topic's processed messages, or 0 if there were only gaps.
+    time_ms: u64,
+    /// A loss of data was reported after this position was processed.
+    predates_loss: bool,
     /// Orders the positions by age.
     number: u64,
     /// The current session has sent it, so its next cursor covers it.
     is_passed: bool,
+}
+
+impl Ahead {
+    fn parse(word: &str, number: u64) -> Option<Self> {
+        let (position, time_ms) = word.split_once(['@', '~']).unwrap_or((word, "0"));
+        Some(Self {
+            position: position.parse().ok()?,
+            time_ms: time_ms.parse().ok()?,
+            predates_loss: word.contains('~'),
+            number,
+            is_passed: false,
+        })
+    }
+
+    /// Returns the position in `epoch`, if a repair may have moved it there.
+    fn position_in(&self, epoch: Epoch) -> Position {
+        let offset = self.position.offset;
+        match self.predates_loss {
+            true => self.position.max(Position { epoch, offset }),
+            false => self.position,
+        }
+    }
+
+    fn covers(&self, item: &PatternItem, position: Position) -> bool {
+        let moves_back =
+            matches!(item, PatternItem::Gap(gap) if gap.reason == Reason::PositionAhead);
+        let is_later = self.time_ms != 0 && time_ms(item) > self.time_ms;
+        !moves_back && !is_later && position <= self.position_in(position.epoch)
+    }
 }
 
 impl PatternProgress {
@@ -56,31 +93,44 @@ impl PatternProgress {
     }
 
     pub(crate) fn is_new(&self, item: &PatternItem) -> bool {
-        let moves_back =
-            matches!(item, PatternItem::Gap(gap) if gap.reason == Reason::PositionAhead);
-        let is_above = |(topic, position): (&TopicName, Position)| {
-            self.ahead
-                .get(topic)
-                .is_none_or(|ahead| position > ahead.position)
+        let Some((topic, position)) = place(item) else {
+            return true;
         };
-        moves_back || place(item).is_none_or(is_above)
+        self.ahead.get(topic).is_none_or(|ahead| {
+            // A gap has no time, so after a loss it may stand for new messages.
+            let may_be_new = ahead.predates_loss && matches!(item, PatternItem::Gap(_));
+            may_be_new || !ahead.covers(item, position)
+        })
     }
 
     /// Records an item that was processed, or dropped as a duplicate.
     pub(crate) fn on_item(&mut self, item: &PatternItem) {
-        // New messages may reuse the positions of lost ones.
         if let PatternItem::PatternGap(gap) = item
             && matches!(gap.reason, Reason::DataLoss | Reason::PositionAhead)
         {
-            self.ahead.clear();
+            self.ahead.retain(|_, ahead| {
+                ahead.predates_loss = true;
+                ahead.time_ms != 0
+            });
         }
         let Some((topic, position)) = place(item) else {
             return;
         };
-        if self.is_new(item) {
-            self.record(topic.clone(), position, true);
-        } else if let Some(ahead) = self.ahead.get_mut(topic) {
-            ahead.is_passed |= ahead.position == position;
+        match self.ahead.get_mut(topic) {
+            Some(ahead) if ahead.covers(item, position) => {
+                ahead.is_passed |= ahead.position_in(position.epoch) == position;
+            }
+            known => {
+                self.recorded += 1;
+                let ahead = Ahead {
+                    position,
+                    time_ms: time_ms(item).max(known.map_or(0, |ahead| ahead.time_ms)),
+                    predates_loss: false,
+                    number: self.recorded,
+                    is_passed: true,
+                };
+                self.ahead.insert(topic.clone(), ahead);
+            }
         }
     }
 
@@ -89,15 +139,12 @@ impl PatternProgress {
         self.cursor = Some(cursor);
         self.ahead.retain(|_, ahead| !ahead.is_passed);
     }
+}
 
-    fn record(&mut self, topic: TopicName, position: Position, is_passed: bool) {
-        self.recorded += 1;
-        let ahead = Ahead {
-            position,
-            number: self.recorded,
-            is_passed,
-        };
-        self.ahead.insert(topic, ahead);
+fn time_ms(item: &PatternItem) -> u64 {
+    match item {
+        PatternItem::Message(message) => message.time_ms,
+        PatternItem::Gap(_) | PatternItem::PatternGap(_) => 0,
     }
 }
 
@@ -115,7 +162,11 @@ impl fmt::Display for PatternProgress {
         let mut positions: Vec<_> = self.ahead.iter().collect();
         positions.sort_by_key(|(_, ahead)| ahead.number);
         for (topic, ahead) in positions {
-            write!(f, " {} {topic}", ahead.position)?;
+            let sign = if ahead.predates_loss { '~' } else { '@' };
+            match ahead.time_ms {
+                0 => write!(f, " {} {topic}", ahead.position)?,
+                time_ms => write!(f, " {}{sign}{time_ms} {topic}", ahead.position)?,
+            }
         }
         Ok(())
     }
@@ -144,10 +195,12 @@ impl FromStr for PatternProgress {
             let [position, topic] = pair else {
                 return Err(BadPatternProgress);
             };
-            let (Ok(position), Ok(topic)) = (position.parse(), topic.parse()) else {
+            progress.recorded += 1;
+            let ahead = Ahead::parse(position, progress.recorded);
+            let (Some(ahead), Ok(topic)) = (ahead, topic.parse()) else {
                 return Err(BadPatternProgress);
             };
-            progress.record(topic, position, false);
+            progress.ahead.insert(topic, ahead);
         }
         Ok(progress)
     }

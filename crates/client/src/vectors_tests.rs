@@ -197,7 +197,9 @@ fn outboxes() {
 /// Reads an item of a pattern, with the members that the vectors leave out.
 fn pattern_item(item: &Value) -> Option<PatternItem> {
     let mut item = item.clone();
-    item["time"] = json!("2026-03-01T10:15:30.123Z");
+    if item["time"].is_null() {
+        item["time"] = json!("1970-01-01T00:00:00.000Z");
+    }
     (item["content_type"], item["data"]) = (json!("text/plain"), json!("hi"));
     let frame = json!({ "type": "items", "items": [item] }).to_string();
     let Ok(PatternFrame::Items { mut items, .. }) = PatternFrame::read(frame.as_bytes()) else {
