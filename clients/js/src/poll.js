@@ -106,6 +106,11 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
       sendsAge = false;
       return 0;
     }
+    if (target.pattern && body.code === "invalid_argument" && /^(topic|pattern)$/.test(body.field)) {
+      // The next poll may reach a node that is already upgraded.
+      if (!failures) console.warn(`fanfare: the node is too old for the pattern ${topic}: upgrade the cluster`);
+      return failed();
+    }
     if (status >= 400 && status < 500 && ![408, 425, 429].includes(status)) {
       end.abort();
       refused(Object.assign(new Error(body.detail ?? `the response had status ${status}`), { code: body.code ?? `http_${status}`, outcome: /** @type {const} */ ("none"), topic }));

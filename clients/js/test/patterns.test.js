@@ -115,6 +115,17 @@ test("short polls follow a pattern", async (t) => {
   await eventually(() => seen, ["orders.1", "orders.2"]);
 });
 
+test("short polls of a pattern continue after an older node has refused one", async (t) => {
+  const server = fakeServer(), seen = [], fetch = t.mock.fn(server.options.fetch), warn = t.mock.method(console, "warn", () => {});
+  fetch.mock.mockImplementationOnce(async () => {
+    server.publish("orders.1", "paid");
+    return Response.json({ code: "invalid_argument", advice: "give_up", field: "pattern" }, { status: 400 });
+  }, 1);
+  t.after(poll("http://fake", "orders.>", ({ data }) => seen.push(data), { every: 5, fetch }));
+  await eventually(() => seen, ["paid"]);
+  assert.match(warn.mock.calls[0].arguments[0], /too old/);
+});
+
 test("an older node is skipped, a heartbeat moves the cursor, and a gap may name only the pattern", async (t) => {
   const token = t.mock.fn(() => "t"), { client, sockets } = scripted({ urls: ["http://old", "http://new"], token }), gaps = [];
   t.after(() => client.close());
