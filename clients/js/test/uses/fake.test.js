@@ -11,8 +11,9 @@ const subscribe = (from, topic = "news") => ({ type: "subscribe", topic, from })
 const unsubscribe = { type: "unsubscribe", topic: "news" };
 
 test("both give the same answers, refusals and items", async () => {
-  const cluster = await start();
-  const [site, browser] = [await serve(cluster.edges), await launch()];
+  // The frames are never retried, so an election among several nodes would change the responses.
+  const cluster = await start("--nodes", "1");
+  const [site, browser] = [await serve(cluster.edges.slice(0, 1)), await launch()];
   try {
     const { page, said } = await open(browser, `${site.url}/fake.js`);
     const frames = [
