@@ -105,6 +105,8 @@ fn the_admin_api_manages_rules_topics_and_users() -> Result<()> {
 
         let mut news = user.subscribe("news").await?;
         let listed = admin.sessions().subject("backend").topic("news").await?;
+        let nobody = admin.sessions().subject("").await;
+        assert_eq!(nobody.unwrap_err().code(), "invalid_argument");
         let id = &listed.sessions[0].session;
         let events = admin.trace("backend").await?.events;
         assert!(
