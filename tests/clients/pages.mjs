@@ -28,6 +28,7 @@ export const ROWS = [
     "clients/conformance/README.md",
     "docs/admin-api.md",
     "docs/rules-file.md",
+    "docs/wildcards.md",
   ],
 ];
 
