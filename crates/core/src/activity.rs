@@ -3,7 +3,7 @@
 //! The log has a limit in bytes, and each subject has a smaller one, so that a single busy client
 //! cannot displace the events of all others.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -19,6 +19,8 @@ const SUBJECT_SHARE: usize = 4;
 const MAX_SUBJECT_BYTES: usize = 1 << 20;
 /// After a pause of this length, a repeated event is recorded as a new one.
 const REPEAT_WINDOW_MS: u64 = 120_000;
+/// A subject's polls may replace all of its events at most once in this time.
+const MIN_TURNOVER_MS: u64 = 10_000;
 
 /// The kind of a trace event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -110,7 +112,7 @@ pub struct Activity {
     pub code: Option<&'static str>,
     pub detail: Option<Box<str>>,
     pub positions: Box<[(TopicName, Position)]>,
-    /// Identifies the event for [`ActivityLog::repeat`].
+    /// Identifies the event for [`ActivityLog::repeat`], among those of all subjects.
     pub key: Option<u64>,
 }
 
@@ -184,6 +186,10 @@ struct Subject {
     bytes: usize,
     /// The last time at which one of its dropped events occurred.
     dropped_ms: u64,
+    /// The `seq` of its latest refusal.
+    refused_seq: u64,
+    /// The time of the last event that newer ones of the same subject have displaced.
+    displaced_ms: Option<u64>,
 }
 
 /// The recent events of all subjects.
@@ -193,7 +199,9 @@ pub struct ActivityLog {
     last_seq: u64,
     /// When the log began, or the time of the last event that was dropped for lack of space.
     since_ms: u64,
-    subjects: BTreeMap<Arc<str>, Subject>,
+    subjects: HashMap<Arc<str>, Subject>,
+    /// The `seq` of the latest event with each key.
+    keys: HashMap<u64, u64>,
     /// The subjects, by the `seq` of their oldest event.
     oldest: BTreeMap<u64, Arc<str>>,
 }
@@ -206,7 +214,8 @@ impl ActivityLog {
             bytes: 0,
             last_seq: wall_ms.saturating_mul(1_000),
             since_ms: wall_ms,
-            subjects: BTreeMap::new(),
+            subjects: HashMap::new(),
+            keys: HashMap::new(),
             oldest: BTreeMap::new(),
         }
     }
@@ -216,11 +225,13 @@ impl ActivityLog {
         self.append(origin, activity, wall_ms);
         while self.bytes > self.limit
             && let Some((_, name)) = self.oldest.pop_first()
-            && let Some(dropped) = self.drop_oldest(&name)
+            && let Some(mut dropped) = self.drop_oldest(&name)
         {
             self.since_ms = self.since_ms.max(dropped.time_ms);
             // The last occurrence of a repeated event may be within the time that the log covers.
             if dropped.last_ms > self.since_ms {
+                // A poll's subscriptions are dropped next, so its next repeat must record them again.
+                dropped.activity.key = None;
                 self.append(&dropped.origin, dropped.activity, dropped.last_ms);
             }
         }
@@ -244,6 +255,12 @@ impl ActivityLog {
             subject.records.reserve_exact(2);
             self.oldest.insert(record.seq, Arc::clone(name));
         }
+        if let Some(key) = record.activity.key {
+            self.keys.insert(key, record.seq);
+        }
+        if record.activity.kind == TraceKind::Refused {
+            subject.refused_seq = record.seq;
+        }
         let cost = record.cost();
         subject.bytes += cost;
         self.bytes += cost;
@@ -255,9 +272,12 @@ impl ActivityLog {
             count > MAX_EVENTS || (count > 1 && subject.bytes > share)
         };
         let mut must_drop = is_too_large(subject);
-        while must_drop {
-            self.drop_oldest(name);
-            must_drop = self.subjects.get(name).is_some_and(is_too_large);
+        while must_drop
+            && let Some(dropped) = self.drop_oldest(name)
+            && let Some(subject) = self.subjects.get_mut(name)
+        {
+            subject.displaced_ms = Some(dropped.time_ms);
+            must_drop = is_too_large(subject);
         }
     }
 
@@ -270,6 +290,11 @@ impl ActivityLog {
         self.bytes -= cost;
         subject.dropped_ms = subject.dropped_ms.max(record.last_ms);
         self.oldest.remove(&record.seq);
+        if let Some(key) = record.activity.key
+            && self.keys.get(&key) == Some(&record.seq)
+        {
+            self.keys.remove(&key);
+        }
         if subject.records.len() < subject.records.capacity() / 3 {
             subject.records.shrink_to_fit();
         }
@@ -284,26 +309,42 @@ impl ActivityLog {
     /// Counts another occurrence of the subject's recent event with this key. Returns false if the
     /// caller must record a new event instead.
     pub fn repeat(&mut self, subject: &str, key: u64, wall_ms: u64) -> bool {
-        let Some(subject) = self.subjects.get_mut(subject) else {
+        let (Some(seq), Some(subject)) = (self.keys.get(&key), self.subjects.get_mut(subject))
+        else {
             return false;
         };
-        let mut refused_since = false;
-        for record in subject.records.iter_mut().rev() {
-            let kind = record.activity.kind;
-            if record.activity.key != Some(key) {
-                refused_since |= kind == TraceKind::Refused;
-                continue;
-            }
-            // The timeline must show that a client has come back after it was refused.
-            let has_returned = refused_since && kind == TraceKind::Connected;
-            if has_returned || wall_ms.saturating_sub(record.last_ms) > REPEAT_WINDOW_MS {
-                return false;
-            }
-            record.count = record.count.saturating_add(1);
-            record.last_ms = wall_ms;
+        let Ok(at) = subject
+            .records
+            .binary_search_by_key(seq, |record| record.seq)
+        else {
+            return false;
+        };
+        let record = &mut subject.records[at];
+        // The timeline must show that a client has come back after it was refused.
+        let has_returned =
+            record.activity.kind == TraceKind::Connected && subject.refused_seq > *seq;
+        if has_returned || wall_ms.saturating_sub(record.last_ms) > REPEAT_WINDOW_MS {
+            return false;
+        }
+        record.count = record.count.saturating_add(1);
+        record.last_ms = wall_ms;
+        true
+    }
+
+    /// Like [`repeat`](Self::repeat), but drops a new poll of a subject that is full of recent
+    /// events. Otherwise, clients that share a credential would displace each other with every poll.
+    pub fn repeat_poll(&mut self, subject: &str, key: u64, wall_ms: u64) -> bool {
+        if self.repeat(subject, key, wall_ms) {
             return true;
         }
-        false
+        let is_recent = |time: u64| wall_ms.abs_diff(time) < MIN_TURNOVER_MS;
+        match self.subjects.get_mut(subject) {
+            Some(subject) if subject.displaced_ms.is_some_and(is_recent) => {
+                subject.dropped_ms = subject.dropped_ms.max(wall_ms);
+                true
+            }
+            Some(_) | None => false,
+        }
     }
 
     /// Returns the subject's events whose `seq` is above `after`.
@@ -322,81 +363,4 @@ impl ActivityLog {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn record(log: &mut ActivityLog, subject: &str, kind: TraceKind, wall_ms: u64) {
-        let origin = Origin {
-            subject: subject.into(),
-            session: None,
-            transport: "poll",
-            address: None,
-            client: None,
-        };
-        let key = Some(kind as u64);
-        log.record(
-            &Arc::new(origin),
-            Activity {
-                kind,
-                key,
-                ..Activity::default()
-            },
-            wall_ms,
-        );
-    }
-
-    fn page(log: &ActivityLog, subject: &str) -> TracePage {
-        log.page(NodeId(1), subject, 0)
-    }
-
-    #[test]
-    fn a_busy_subject_displaces_only_its_own_events() {
-        let mut log = ActivityLog::new(64 << 10, 1);
-        record(&mut log, "quiet", TraceKind::Connected, 2);
-        for time in 3..2_000 {
-            record(&mut log, "busy", TraceKind::Connected, time);
-        }
-        let (quiet, busy) = (page(&log, "quiet"), page(&log, "busy"));
-        assert_eq!((quiet.events.len(), quiet.since_ms), (1, 1));
-        assert!(busy.since_ms > 1_900);
-        assert_eq!(busy.events[0].time_ms, busy.since_ms + 1);
-    }
-
-    #[test]
-    fn a_full_log_drops_the_oldest_events_and_says_how_far_back_it_reaches() {
-        let mut log = ActivityLog::new(64 << 10, 0);
-        for time in 1..1_000 {
-            record(&mut log, &time.to_string(), TraceKind::Connected, time);
-        }
-        let since = page(&log, "unknown").since_ms;
-        assert!(page(&log, &since.to_string()).events.is_empty());
-        assert_eq!(page(&log, &(since + 1).to_string()).events.len(), 1);
-        assert!(log.bytes <= log.limit && log.subjects.len() < 200);
-    }
-
-    #[test]
-    fn a_full_log_keeps_the_last_poll_of_a_client_that_began_long_ago() {
-        let mut log = ActivityLog::new(64 << 10, 0);
-        record(&mut log, "poller", TraceKind::Connected, 1);
-        for time in 2..1_000 {
-            assert!(log.repeat("poller", TraceKind::Connected as u64, time));
-            record(&mut log, &time.to_string(), TraceKind::Connected, time);
-        }
-        assert_eq!(page(&log, "poller").events[0].last_ms, 999);
-    }
-
-    #[test]
-    fn repeats_are_counted_until_a_pause_or_a_refusal() {
-        let mut log = ActivityLog::new(64 << 10, 0);
-        let key = TraceKind::Connected as u64;
-        record(&mut log, "user", TraceKind::Connected, 1);
-        assert!(log.repeat("user", key, 5));
-        assert!(!log.repeat("user", key, 6 + REPEAT_WINDOW_MS));
-        let first = page(&log, "user");
-        assert_eq!((first.events[0].count, first.events[0].last_ms), (2, 5));
-
-        record(&mut log, "user", TraceKind::Refused, 7);
-        assert!(!log.repeat("user", key, 8));
-        assert_eq!(log.page(NodeId(1), "user", first.next).events.len(), 1);
-    }
-}
+mod tests;

@@ -21,12 +21,21 @@ use crate::config::{EdgeDeps, TraceConfig};
 /// The memory for recognizing repeated events, if events go only to the log.
 const LOG_ONLY_BYTES: usize = 4 << 20;
 const MAX_DETAIL_BYTES: usize = 300;
+/// The minimum size of a stripe, at which one subject's share holds about 1,000 events.
+const STRIPE_BYTES: usize = 2 << 20;
+const MAX_STRIPES: usize = 64;
 
 /// The trace of one node.
 pub(crate) struct Trace {
     config: TraceConfig,
+    stripes: Box<[Arc<Stripe>]>,
+}
+
+/// The events of some subjects. Each stripe has its own lock, so that users rarely wait for others.
+struct Stripe {
     node: NodeId,
     clock: Arc<dyn Clock>,
+    is_logged: bool,
     events: Mutex<ActivityLog>,
 }
 
@@ -36,12 +45,22 @@ impl Trace {
             0 => LOG_ONLY_BYTES,
             bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
         };
-        Arc::new(Self {
-            config: config.clone(),
+        let count = (limit / STRIPE_BYTES).clamp(1, MAX_STRIPES);
+        let stripe = |_| Stripe {
             node: deps.node,
             clock: Arc::clone(&deps.clock),
-            events: Mutex::new(ActivityLog::new(limit, deps.clock.wall_ms())),
+            is_logged: config.log,
+            events: Mutex::new(ActivityLog::new(limit / count, deps.clock.wall_ms())),
+        };
+        Arc::new(Self {
+            config: config.clone(),
+            stripes: (0..count).map(stripe).map(Arc::new).collect(),
         })
+    }
+
+    fn stripe(&self, subject: &str) -> &Arc<Stripe> {
+        let at = hash(subject) % self.stripes.len() as u64;
+        &self.stripes[usize::try_from(at).unwrap_or(0)]
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
@@ -50,7 +69,7 @@ impl Trace {
 
     /// Returns the recorder for a session or request, unless it is not traced.
     pub(crate) fn tracer(
-        self: &Arc<Self>,
+        &self,
         subject: Option<&Arc<str>>,
         client: &Client,
         transport: &'static str,
@@ -65,27 +84,28 @@ impl Trace {
             client: client.name.as_ref().or(client.agent.as_ref()).cloned(),
         };
         Some(Tracer {
-            trace: Arc::clone(self),
+            stripe: Arc::clone(self.stripe(subject)),
             origin: Arc::new(origin),
         })
     }
 
     pub(crate) fn page(&self, subject: &str, after: u64) -> TracePage {
+        let stripe = self.stripe(subject);
         if self.config.bytes == 0 {
             return TracePage {
                 events: Vec::new(),
-                since_ms: self.clock.wall_ms(),
+                since_ms: stripe.clock.wall_ms(),
                 next: after,
             };
         }
-        self.events.lock().page(self.node, subject, after)
+        stripe.events.lock().page(stripe.node, subject, after)
     }
 }
 
 /// Records the events of one session or request.
 #[derive(Clone)]
 pub(crate) struct Tracer {
-    trace: Arc<Trace>,
+    stripe: Arc<Stripe>,
     origin: Arc<Origin>,
 }
 
@@ -96,15 +116,16 @@ impl Tracer {
 
     /// Returns a key under which this client's repeats of `what` are counted as one event.
     pub(crate) fn key(&self, what: impl Hash) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        (&self.origin, what).hash(&mut hasher);
-        hasher.finish()
+        hash((&self.origin, what))
     }
 
-    /// Counts a repeat of a recent event. Returns false if there is none with this key.
+    /// Counts a repeat of a recent poll. Returns false if the caller must record it as a new one.
     pub(crate) fn repeat(&self, key: u64) -> bool {
-        let now = self.trace.clock.wall_ms();
-        self.trace.events.lock().repeat(self.subject(), key, now)
+        let now = self.stripe.clock.wall_ms();
+        self.stripe
+            .events
+            .lock()
+            .repeat_poll(self.subject(), key, now)
     }
 
     pub(crate) fn connected(&self, key: Option<u64>) {
@@ -198,14 +219,15 @@ impl Tracer {
     }
 
     fn record(&self, activity: Activity) {
-        if activity.key.is_some_and(|key| self.repeat(key)) {
+        let (events, now) = (&self.stripe.events, self.stripe.clock.wall_ms());
+        let is_repeat = |key| events.lock().repeat(self.subject(), key, now);
+        if activity.key.is_some_and(is_repeat) {
             return;
         }
-        if self.trace.config.log {
+        if self.stripe.is_logged {
             self.log(&activity);
         }
-        let now = self.trace.clock.wall_ms();
-        self.trace.events.lock().record(&self.origin, activity, now);
+        events.lock().record(&self.origin, activity, now);
     }
 
     fn log(&self, activity: &Activity) {
@@ -217,7 +239,7 @@ impl Tracer {
             .collect();
         let session = origin
             .session
-            .map(|number| session_id(self.trace.node, number));
+            .map(|number| session_id(self.stripe.node, number));
         let topic = activity.topic.as_ref().map(TopicName::as_str);
         tracing::info!(
             target: "fanfare::trace",
@@ -235,6 +257,12 @@ impl Tracer {
             activity.kind.as_str()
         );
     }
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 fn activity(kind: TraceKind, topic: Option<TopicName>, code: &'static str) -> Activity {

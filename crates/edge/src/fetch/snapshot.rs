@@ -69,19 +69,23 @@ impl PollSnapshot {
         })
     }
 
-    /// Returns true if no topic has changed, and the trace has counted the poll as a repeat. This
-    /// does not check the client's credentials.
+    /// Returns true if no topic has changed. This does not check the client's credentials.
     pub fn is_current(&self) -> bool {
         self.topics.iter().all(|(shard, request, resumed)| {
             self.broker.try_resume(*shard, request).as_ref() == Some(resumed)
-        }) && self
-            .trace
-            .as_ref()
-            .is_none_or(|(key, tracer)| tracer.repeat(*key))
+        })
     }
 
-    /// Updates the metrics as if the fetch had run again.
+    /// Updates the trace and the metrics as if the fetch had run again.
     pub fn record_reuse(&self) {
+        if let Some((key, tracer)) = &self.trace
+            && !tracer.repeat(*key)
+        {
+            tracer.connected(Some(*key));
+            for (_, request, resumed) in &self.topics {
+                tracer.subscribed(&request.topic, resumed);
+            }
+        }
         let topics = self.topics.iter();
         let resumes = topics.filter(|(_, _, resumed)| resumed.answer != Answer::Latest);
         self.metrics.resumes.add(resumes.count() as u64);
