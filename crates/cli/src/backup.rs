@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use fanfare_client::{
     Admin, AdminError, PatternRules, Received, RuleLayer, TopicPattern, TopicRow,
 };
-use fanfare_core::rule::RuleTable;
+use fanfare_core::rule::{CreatePolicy, RuleTable};
 use serde_json::json;
 
 use crate::args::Backup;
@@ -28,6 +28,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
         };
         export.defaults()?;
         if pattern.is_none() {
+            export.policy()?;
             export.all_rules()?;
         }
         let mut progress = Progress::start(&client.clock);
@@ -55,10 +56,17 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
     })
 }
 
-/// Fetches the cluster's defaults and pattern rules.
+/// Fetches the cluster's defaults, create policy and pattern rules.
 pub async fn table(admin: &Admin) -> Result<RuleTable, AdminError> {
     let mut table = RuleTable::default();
     table.defaults = default_layer::current(admin).await?;
+    table.create = match admin.create_policy().await {
+        // Older releases lack this call, and cannot change the policy.
+        Err(AdminError::Refused(why)) if why.problem.code.as_str() == "unsupported" => {
+            CreatePolicy::OnUse
+        }
+        policy => policy?,
+    };
     for (pattern, rules) in admin.patterns().await? {
         // The cluster's table has the same capacity, so every pattern fits.
         let _fits = table.put(pattern, rules);
@@ -88,6 +96,15 @@ impl Export {
         output::line(&json!({ "type": "defaults", "rules": rules }).to_string())
     }
 
+    /// Writes the create policy. Like the defaults, it is omitted unless it was changed.
+    fn policy(&self) -> Result<(), Failure> {
+        if self.table.create == CreatePolicy::OnUse {
+            return Ok(());
+        }
+        let line = json!({ "type": "policy", "create": self.table.create.as_str() });
+        output::line(&line.to_string())
+    }
+
     fn all_rules(&mut self) -> Result<(), Failure> {
         let patterns = self.table.patterns().map(|(pattern, _)| pattern.clone());
         let patterns: Vec<TopicPattern> = patterns.collect();
@@ -114,7 +131,8 @@ impl Export {
         if let Some(pattern) = self.table.pattern_of(name).cloned() {
             self.rules(&pattern)?;
         }
-        if row.own != RuleLayer::default() {
+        // Under the explicit policy, clients cannot use even an empty topic unless it is restored.
+        if row.own != RuleLayer::default() || self.table.create == CreatePolicy::Explicit {
             let own = rules_json(&PatternRules::from(row.own.clone()));
             let line = json!({ "type": "topic", "topic": name.as_str(), "own": own });
             output::line(&line.to_string())?;

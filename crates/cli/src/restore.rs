@@ -3,6 +3,7 @@
 
 mod batch;
 mod lookup;
+mod policy;
 mod report;
 mod topic_state;
 
@@ -62,6 +63,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         let by = by.as_ref().and_then(|token| token::subject(token.expose()));
         let mut run = Run {
             table: backup::table(&admin).await?,
+            has_new_rules: false,
             args,
             unmatched: only.clone(),
             only,
@@ -116,6 +118,8 @@ struct Run<'a> {
     client: RetryingAdmin,
     publisher: Publisher,
     table: RuleTable,
+    /// Whether patterns have been restored that the shards may not know yet.
+    has_new_rules: bool,
     /// The topics that have not been reported yet, and the number of fingerprints that they hold.
     topics: BTreeMap<TopicName, Row>,
     fingerprints: usize,
@@ -199,7 +203,10 @@ impl Run<'_> {
             self.flush().await?;
         }
         match kind {
-            "rules" | "defaults" if !self.only.is_empty() => {}
+            "rules" | "defaults" | "policy" if !self.only.is_empty() => {}
+            "policy" => {
+                policy::restore(&self.client, &mut self.table.create, text("create")).await?
+            }
             "defaults" => {
                 let rules = topic::rules_of(&line["rules"]).rules;
                 topic::defaults::restore(&self.client, &mut self.table.defaults, rules).await?;
@@ -244,6 +251,7 @@ impl Run<'_> {
                     .call(async |admin| admin.put_pattern(&pattern, &rules).await);
                 put.await?;
                 let _fits = self.table.put(pattern, rules);
+                self.has_new_rules = true;
             }
             "topic" => {
                 let name: TopicName = or_usage_error("`topic`", text("topic").parse())?;
@@ -290,6 +298,10 @@ impl Run<'_> {
         if self.topics.len() >= MAX_OPEN_TOPICS || self.fingerprints >= MAX_FINGERPRINTS {
             // A topic that continues in this batch needs the state that it has reached.
             self.close_topics(&batch.topics).await?;
+        }
+        if std::mem::take(&mut self.has_new_rules) {
+            // A topic keeps the class that it is created with. Older nodes lack this call.
+            drop(self.client.admin.await_rules().await);
         }
         self.create_topics(batch.creations).await?;
         self.open_topics(&batch.messages).await?;

@@ -82,6 +82,40 @@ fn a_history_of_ten_times_the_budget_is_exported_and_restored() -> Result<()> {
 }
 
 #[test]
+fn the_explicit_policy_is_restored_with_its_topics_unless_the_cluster_is_in_use() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let (node, file) = (cluster.node(0), tempfile::NamedTempFile::new()?);
+        let restore = async |backup: &str| {
+            fs::write(&file, backup)?;
+            let path = file.path().to_string_lossy();
+            piped(node, &["restore", &path]).await?.done()
+        };
+        cluster.publish(0, "news", 1..=2).await?;
+        let without_policy = succeeds(node, &["backup"]).await?;
+        ensure!(!without_policy.contains("policy"), "{without_policy}");
+        succeeds(node, &["topic", "policy", "explicit"]).await?;
+        succeeds(node, &["topic", "create", "empty"]).await?;
+        let with_policy = succeeds(node, &["backup"]).await?;
+
+        succeeds(node, &["topic", "delete", "news"]).await?;
+        contains(
+            &restore(&without_policy).await?.stdout,
+            &["news: 2 messages"],
+        )?;
+
+        succeeds(node, &["topic", "policy", "on_use"]).await?;
+        contains(&restore(&with_policy).await?.stderr, &["already in use"])?;
+        contains(&succeeds(node, &["topic", "policy"]).await?, &["on_use"])?;
+
+        succeeds(node, &["topic", "delete", ">", "--yes"]).await?;
+        contains(&restore(&with_policy).await?.stdout, &["news: 2 messages"])?;
+        contains(&succeeds(node, &["topic", "policy"]).await?, &["explicit"])?;
+        succeeds(node, &["pub", "empty", "hi"]).await?;
+        Ok(())
+    })
+}
+
+#[test]
 fn topics_that_span_batches_keep_their_rules_and_order_up_to_an_unreadable_line() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
