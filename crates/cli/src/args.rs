@@ -118,7 +118,7 @@ pub struct Dev {
     /// Delete the data of earlier runs first. Fails if the directory contains other files.
     #[arg(long)]
     pub fresh: bool,
-    /// Apply the rules of this file at the start, as `fanfare topic apply` does.
+    /// Apply the rules of this file at the start, as `fanfare topic apply --yes` does.
     #[arg(long, value_name = "FILE")]
     pub rules: Option<PathBuf>,
     /// Log filter, such as `info` or `fanfare=debug`. Default: only warnings that need your

@@ -15,7 +15,7 @@ use crate::args::{ApplyOptions, Dev};
 use crate::ask::count;
 use crate::failure::Failure;
 use crate::topic::apply::{self, Source};
-use crate::{configure, connection, output, runtime};
+use crate::{configure, connection, output, runtime, scan};
 
 /// The election timeout. Nodes on a busy development machine respond more slowly than on servers.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -117,7 +117,7 @@ fn apply_rules(plan: &Plan, rules: &Source) -> Result<(), Failure> {
     };
     let apply = async {
         let admin = connection::admin_client(Machine::real(), &endpoints);
-        apply::run(&admin, rules, options, false).await
+        apply::run(&scan::client(Machine::real(), admin), rules, options, false).await
     };
     runtime::run(&mut Builder::new_current_thread(), Box::pin(apply))?
 }

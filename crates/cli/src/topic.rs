@@ -89,8 +89,8 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
             common,
         } => {
             let source = apply::Source::read(&file)?;
-            connection::run_admin(&common.connection, async |_, admin| {
-                apply::run(&admin, &source, options, common.json).await
+            connection::run_admin(&common.connection, async |machine, admin| {
+                apply::run(&scan::client(machine, admin), &source, options, common.json).await
             })
         }
         TopicCommand::Policy { policy, common } => {

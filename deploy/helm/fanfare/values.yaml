@@ -52,8 +52,9 @@ settings: {}
 
 # The text of a rules file (docs/rules-file.md), usually from `--set-file rules=rules.toml`. The init job applies it
 # after each change, and no node restarts. If the file has a mistake, that job fails and its log names the line.
-# Lower limits drop messages without confirmation: check with `fanfare topic apply --dry-run` first.
 rules: ""
+# Applies rules even if they drop stored messages. Otherwise the job changes nothing, fails, and logs their number.
+rulesMayDrop: false
 # Also deletes the rules of patterns that are not in the file.
 pruneRules: false
 

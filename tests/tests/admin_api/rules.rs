@@ -2,11 +2,20 @@
 
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::Cluster;
+use fanfare_tests::operator::CommandOutput;
 use fanfare_tests::wait::until;
+use fanfare_tests::wire::session::Node;
 use serde_json::json;
 
 use super::{call, column};
 use crate::support::{TIMEOUT, contains, piped, post_batch, succeeds};
+
+async fn apply(node: &Node, text: &str, flags: &[&str]) -> Result<CommandOutput> {
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, text)?;
+    let path = file.path().to_string_lossy();
+    piped(node, &[&["topic", "apply", &path], flags].concat()).await
+}
 
 #[test]
 fn topics_are_listed_by_prefix_in_pages() -> Result<()> {
@@ -107,12 +116,8 @@ fn a_backend_sets_lists_and_deletes_rules() -> Result<()> {
 #[test]
 fn a_rules_file_is_applied_once_and_not_at_all_if_it_has_a_mistake() -> Result<()> {
     Cluster::run(1, async |cluster| {
-        let (node, file) = (cluster.node(0), tempfile::NamedTempFile::new()?);
-        let apply = async |text: &str, flags: &[&str]| {
-            std::fs::write(&file, text)?;
-            let path = file.path().to_string_lossy();
-            piped(node, &[&["topic", "apply", &path], flags].concat()).await
-        };
+        let node = cluster.node(0);
+        let apply = async |text: &str, flags: &[&str]| apply(node, text, flags).await;
         succeeds(node, &["pub", "chat.1", "hi", "--count", "5"]).await?;
         succeeds(node, &["topic", "set", "old", "--retain-count", "9"]).await?;
         let before = call(node, "GET /v1/rules", "").await?;
@@ -135,10 +140,12 @@ fn a_rules_file_is_applied_once_and_not_at_all_if_it_has_a_mistake() -> Result<(
             &["line 8", "history.disk"],
         )?;
         apply("", &["--prune"]).await?.exits(2)?;
+        let unconfirmed = apply(text, &[]).await?.exits(2)?;
+        contains(&unconfirmed.stderr, &["drops 3 messages", "--yes"])?;
         ensure!(call(node, "GET /v1/rules", "").await? == before);
 
         contains(
-            &apply(text, &[]).await?.done()?.text(),
+            &apply(text, &["--yes"]).await?.done()?.text(),
             &["applied 2 changes", "--prune"],
         )?;
         let version = cluster.inner().view(0)?.rules.version;
@@ -147,16 +154,30 @@ fn a_rules_file_is_applied_once_and_not_at_all_if_it_has_a_mistake() -> Result<(
         contains(&apply(text, &["--prune"]).await?.done()?.stdout, &["- old"])?;
         let after = call(node, "GET /v1/rules", "").await?;
         ensure!(after["rules"] == json!([{ "pattern": "chat.>", "retain_count": 2 }]));
+        Ok(())
+    })
+}
+
+#[test]
+fn a_script_needs_yes_only_if_the_changes_together_drop_messages() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        succeeds(node, &["pub", "chat.1", "hi", "--count", "5"]).await?;
+        // The defaults would drop messages by themselves, but the patterns retain them.
+        let harmless = "defaults = { retain_count = 1, retain_age = '1d' }
+            rule = [{ pattern = 'chat.>', retain_count = 5 }, { pattern = 'chat.*', retain_count = 5 }]";
+        let applied = apply(node, harmless, &[]).await?.done()?;
+        contains(&applied.text(), &["drop no messages", "applied 3 changes"])?;
 
         // Deleting either of two nested rules drops nothing, because the other one still applies.
-        succeeds(node, &["topic", "set", "chat.*", "--retain-count", "2"]).await?;
-        let unconfirmed = apply("[[rule]]\npattern = 'other'", &["--prune"])
-            .await?
-            .exits(2)?;
-        contains(
-            &unconfirmed.stderr,
-            &["the changes affect each other", "--yes"],
-        )?;
+        for (flags, code) in [(&["--prune"][..], 2), (&["--prune", "--dry-run"], 0)] {
+            let output = apply(node, "[[rule]]\npattern = 'other'", flags).await?;
+            contains(
+                &output.exits(code)?.stderr,
+                &["drops 4 messages of 1 topic"],
+            )?;
+        }
+        ensure!(call(node, "GET /v1/topics", "").await?["topics"][0]["messages"] == 5);
         Ok(())
     })
 }

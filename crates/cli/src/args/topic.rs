@@ -108,8 +108,8 @@ The file has a table for each pattern, with the rules of `fanfare topic set`:
   retain_count = 5000
 
 Each pattern gets exactly the rules in the file. If the file has a mistake, nothing is changed. If \
-the change would drop messages, the command prints how many and, in a terminal, asks for \
-confirmation.")]
+the change would drop messages, the command prints how many and asks for confirmation. A script \
+must then pass --yes.")]
     Apply {
         /// The rules file, or `-` for standard input.
         file: PathBuf,

@@ -1,5 +1,6 @@
 //! `fanfare topic apply`: compares a rules file with the cluster, and makes the changes.
 
+mod loss;
 mod plan;
 
 use std::io::Read as _;
@@ -9,10 +10,11 @@ use fanfare_client::{Admin, AdminError, Code, RuleChange, Toll};
 use fanfare_core::rule::RuleTable;
 use fanfare_server::rules_file::{Mistake, RulesFile, Section};
 
-use super::change::{confirm_drop, describe_dropped, dropped, estimate_impact};
+use super::change::{describe_dropped, dropped, estimate_impact};
 use super::{default_layer, retention};
 use crate::args::ApplyOptions;
 use crate::ask::{count, require_confirmation};
+use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal, or_usage_error};
 use crate::{output, text};
 use plan::{Change, Plan};
@@ -64,7 +66,7 @@ fn mistakes(name: &str, found: &[Mistake]) -> Failure {
 }
 
 pub async fn run(
-    admin: &Admin,
+    client: &RetryingAdmin,
     source: &Source,
     options: ApplyOptions,
     json: bool,
@@ -76,6 +78,7 @@ pub async fn run(
             source.name
         )));
     }
+    let admin = &client.admin;
     let (patterns, defaults) = (
         admin.patterns().await?,
         default_layer::current(admin).await?,
@@ -90,10 +93,29 @@ pub async fn run(
         let why = format!("the cluster would have more than {most} rules: delete some first");
         return Err(Failure::Usage(why));
     }
-    let impact = preview(admin, source, &plan, json).await?;
-    let mut table = RuleTable::default();
-    table.defaults = source.file.defaults.rules.with(&defaults);
+    let table = plan.table_after(&patterns, &defaults);
+    let sum = preview(client, source, &plan, json).await?;
+    let mut impact = sum.filter(|_| !plan.has_combined_effects());
+    // One change may also retain what another would drop by itself.
+    let is_exact = impact.is_some_and(|sum| sum.messages == 0 || plan.changes.len() == 1);
+    // A full table has no room for the pattern with which a topic is weighed.
+    if !is_exact && patterns.len() < RuleTable::MAX_ROWS {
+        impact = loss::count(client, &table).await.or(impact);
+    }
+    let loss = match impact {
+        Some(impact) if impact.messages == 0 => None,
+        Some(impact) => Some(format!("this drops {}", describe_dropped(impact))),
+        None => Some("this may drop messages that could not be counted".to_owned()),
+    };
     note_surprises(&plan, &table);
+    match loss {
+        Some(loss) if options.yes || options.dry_run => output::note(&format!("warning: {loss}")),
+        Some(loss) => require_confirmation(&loss).await?,
+        None if sum.is_some_and(|sum| sum.messages > 0) => {
+            output::note("together, the changes drop no messages");
+        }
+        None => {}
+    }
     let changes = count(plan.changes.len() as u64, "change");
     let summary = if plan.changes.is_empty() && source.file.rules.is_empty() {
         format!("no changes: {} has no `[[rule]]`", source.name)
@@ -102,15 +124,6 @@ pub async fn run(
     } else if options.dry_run {
         format!("dry run: {changes} not applied")
     } else {
-        let deletes = plan
-            .changes
-            .iter()
-            .any(|change| matches!(change, Change::Delete { .. }));
-        if deletes && !options.yes && impact.is_none_or(|impact| impact.messages > 0) {
-            require_confirmation("this deletes rules, and may drop messages").await?;
-        } else {
-            confirm_drop(impact, options.yes).await?;
-        }
         let advice = "some changes may have been applied: run the command again to complete them";
         execute(admin, &plan)
             .await
@@ -124,16 +137,16 @@ pub async fn run(
     output::line(&summary)
 }
 
-/// Has a node check all changes, prints them, and returns their impact if it is known.
+/// Has a node check all changes, prints them, and returns the sum of their impacts if it is known.
 async fn preview(
-    admin: &Admin,
+    client: &RetryingAdmin,
     source: &Source,
     plan: &Plan<'_>,
     json: bool,
 ) -> Result<Option<Toll>, Failure> {
     let mut impacts = Vec::new();
     for change in &plan.changes {
-        impacts.push(check(admin, source, change).await?);
+        impacts.push(check(client, source, change).await?);
     }
     let mut total = Toll::default();
     for (change, impact) in plan.changes.iter().zip(&impacts) {
@@ -147,25 +160,15 @@ async fn preview(
         }
         output::result(json, object, text)?;
     }
-    let why = match (
-        impacts.iter().any(Option::is_none),
-        plan.has_combined_effects(),
-    ) {
-        (false, false) => return Ok(Some(total)),
-        (true, _) => "not every shard could count them",
-        (false, true) => "the changes affect each other",
-    };
-    output::note(&format!(
-        "warning: this may drop messages that are not counted above, because {why}"
-    ));
-    Ok(None)
+    Ok(impacts.iter().all(Option::is_some).then_some(total))
 }
 
 async fn check(
-    admin: &Admin,
+    client: &RetryingAdmin,
     source: &Source,
     change: &Change<'_>,
 ) -> Result<Option<Toll>, Failure> {
+    let admin = &client.admin;
     let change = match *change {
         Change::Put { pattern, new, .. } => {
             match admin.check_pattern(pattern, &new.rules).await {
@@ -177,7 +180,8 @@ async fn check(
         }
         Change::Delete { pattern, .. } => RuleChange::Pattern(pattern.clone(), None),
         Change::Defaults { new, .. } => {
-            let impact = admin.weigh_defaults(&new.rules).await;
+            let weigh = async |admin: &Admin| admin.weigh_defaults(&new.rules).await;
+            let impact = client.call(weigh).await;
             return impact.map(Some).map_err(|error| source.locate(new, error));
         }
         Change::Policy { .. } => return Ok(Some(Toll::default())),

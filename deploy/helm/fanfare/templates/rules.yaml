@@ -11,7 +11,7 @@ containers:
   - name: rules
     image: {{ $container.image | quote }}
     imagePullPolicy: {{ $container.imagePullPolicy }}
-    args: [topic, apply, /etc/fanfare/rules/rules.toml, --grpc, {{ join "," $addresses | quote }}{{ if .Values.pruneRules }}, --prune, --yes{{ end }}]
+    args: [topic, apply, /etc/fanfare/rules/rules.toml, --grpc, {{ join "," $addresses | quote }}{{ if .Values.pruneRules }}, --prune{{ end }}{{ if .Values.rulesMayDrop }}, --yes{{ end }}]
     env: {{- toYaml $container.env | nindent 6 }}
     resources:
       requests: {cpu: 10m, memory: 32Mi}

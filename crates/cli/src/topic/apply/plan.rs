@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use fanfare_core::name::TopicPattern;
-use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer};
+use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer, RuleTable};
 use fanfare_server::admin_json;
 use fanfare_server::rules_file::{RulesFile, Section};
 use serde_json::{Value, json};
@@ -114,6 +114,32 @@ impl<'a> Plan<'a> {
                 .any(|other| *other != one && other.overlaps(one))
         };
         deleted.into_iter().any(overlaps) || (lowers_defaults && !changed.is_empty())
+    }
+
+    /// Returns the rules that a cluster with these patterns and defaults has after the changes.
+    pub fn table_after(
+        &self,
+        patterns: &[(TopicPattern, PatternRules)],
+        defaults: &RuleLayer,
+    ) -> RuleTable {
+        let mut table = RuleTable::default();
+        table.defaults = defaults.clone();
+        for (pattern, rules) in patterns {
+            let _fits = table.put(pattern.clone(), rules.clone());
+        }
+        for change in &self.changes {
+            match *change {
+                Change::Put { pattern, new, .. } => {
+                    let _fits = table.put(pattern.clone(), new.rules.clone());
+                }
+                Change::Delete { pattern, .. } => {
+                    table.remove(pattern);
+                }
+                Change::Defaults { old, new } => table.defaults = new.rules.with(old),
+                Change::Policy { new, .. } => table.create = new,
+            }
+        }
+        table
     }
 
     /// Returns the number of patterns that have no rules yet.
