@@ -85,6 +85,24 @@ fn every_admin_route_refuses_callers_without_admin() -> Result<()> {
 }
 
 #[test]
+fn an_open_node_grants_admin_only_to_callers_without_a_token_over_http_and_grpc() -> Result<()> {
+    let mut setup = Setup::of(1);
+    setup.auth.secret = Hidden(SECRET.to_owned());
+    Cluster::run_with(setup, async |cluster| {
+        let (node, command) = (cluster.node(0), ["topic", "rules"]);
+        ensure!(call(node, "GET /v1/rules", "").await?["rules"] == json!([]));
+        piped_with(node, &command, &[]).await?.done()?;
+
+        let user = token("anna", json!({ "subscribe": [">"] }));
+        ensure!(call_as(node, Some(&user), "GET /v1/rules", "").await?["code"] == "forbidden");
+        piped_with(node, &command, &[("FANFARE_TOKEN", &user)])
+            .await?
+            .exits(4)?;
+        Ok(())
+    })
+}
+
+#[test]
 fn the_document_lists_the_parameters_that_each_route_supports() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
