@@ -80,9 +80,9 @@ fn a_skip_drops_the_rest_of_its_entry_and_a_late_catch_up() {
 #[test]
 fn a_pattern_leaves_out_the_ephemeral_rules_that_apply_to_it() {
     let mut rules = RuleTable::default();
-    rules.put(pattern("live.>"), ephemeral());
-    rules.put(pattern("live.kept.>"), durable());
-    rules.put(pattern("chat.*.typing"), ephemeral());
+    assert!(rules.put(pattern("live.>"), ephemeral()));
+    assert!(rules.put(pattern("live.kept.>"), durable()));
+    assert!(rules.put(pattern("chat.*.typing"), ephemeral()));
     let of = |text| leaves_out(&rules, &pattern(text));
     assert_eq!(of("chat.>"), [pattern("chat.*.typing")]);
     assert_eq!(of("live.a.*"), [pattern("live.>")]);

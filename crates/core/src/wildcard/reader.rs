@@ -336,11 +336,10 @@ impl<T: From<Matched>> Reader<T> {
         if matches.more && (is_searching || !self.pages.is_multiple_of(PAGES_PER_TURN)) {
             self.turn = shard;
         }
-        // After these gaps, the entry that the reader was in no longer exists.
-        let is_reset = matches!(
-            matches.gap,
-            Some(GapReason::DataLoss | GapReason::PositionAhead)
-        );
+        // In these cases, the entry that the reader was in no longer exists. A damaged record is
+        // also reported as `data_loss`, but leaves the log as it is.
+        let is_reset = matches.gap == Some(GapReason::PositionAhead)
+            || matches.through.repaired != mark.place.repaired;
         let end = Mark::new(matches.through, mark.inside.filter(|_| !is_reset));
         // After a long absence every shard has a gap, but the client needs to reload only once.
         let is_new = |reason: &GapReason| {

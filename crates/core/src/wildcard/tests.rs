@@ -219,6 +219,35 @@ fn a_reader_stays_with_a_shard_unless_it_fails() {
     }
 }
 
+#[test]
+fn a_data_loss_repeats_a_partly_delivered_entry_only_if_the_log_was_repaired() {
+    for (repaired, keeps_its_item) in [(0, true), (1, false)] {
+        let mut world = World::new(origin());
+        world.publish(0, 3, true);
+        world.read(1);
+        world.reconnect();
+        let World {
+            reader,
+            cursor,
+            followed,
+            ..
+        } = &mut world;
+        reader.drain(cursor, followed, |_, _| true);
+        let (request, _) = reader.next_request(cursor, followed).unwrap();
+        let through = ShardPlace {
+            repaired,
+            ..request.after
+        };
+        reader.on_page(
+            cursor,
+            Some(Matches::pattern_gap(GapReason::DataLoss, through, 2)),
+        );
+        reader.drain(cursor, followed, |_, _| true);
+        let mark = cursor.pattern(&TopicPattern::all()).unwrap().marks[0];
+        assert_eq!(mark.inside.is_some(), keeps_its_item);
+    }
+}
+
 proptest! {
     #[test]
     fn any_mix_of_tails_pages_and_reconnects_delivers_each_message_once(
