@@ -6,6 +6,7 @@
 
 mod followed;
 mod reader;
+mod share;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use crate::receipt::Refusal;
 
 pub use followed::FollowedPattern;
 pub use reader::{Output, Reader};
+pub use share::Starter;
 
 /// The maximum number of patterns in a session or poll, which bounds the size of its cursor.
 pub const MAX_PATTERNS: usize = 4;

@@ -123,7 +123,7 @@ impl Sources {
     /// Attaches the request's patterns, and records the fetch in the trace.
     async fn new(
         sessions: &Sessions,
-        rights: &Rights,
+        principal: &Principal,
         request: &FetchRequest<'_>,
         topics: Vec<Attached>,
         tracer: Option<&Tracer>,
@@ -136,11 +136,9 @@ impl Sources {
             } else {
                 OnDrain::Refuse
             };
+            let (relays, rights) = (&sessions.common().patterns, &principal.rights);
             let attaching =
-                sessions
-                    .common()
-                    .patterns
-                    .attach_all(request.patterns, request.cursor, is_short);
+                relays.attach_all(principal, request.patterns, request.cursor, is_short);
             patterns = Box::pin(sessions.state.guarded(rights, on_drain, attaching)).await?;
         }
         if let Some(tracer) = tracer
@@ -202,7 +200,7 @@ async fn authorize_and_read(
     let join = || Memberships::of_request(state, principal, request.joins, stay);
     let _memberships = (!request.dry_run).then(join).transpose()?;
     if is_long {
-        return fetch_long(sessions, rights, request, tracer).await;
+        return fetch_long(sessions, principal, request, tracer).await;
     }
     let requests = request.attach_requests();
     let resuming = in_batches(requests.map(|request| resume(sessions, request)));
@@ -211,7 +209,7 @@ async fn authorize_and_read(
         let refining = Box::pin(find_exact_starts(sessions, request, &mut attached));
         state.guarded(rights, OnDrain::Continue, refining).await?;
     }
-    let sources = Sources::new(sessions, rights, request, attached, tracer).await?;
+    let sources = Sources::new(sessions, principal, request, attached, tracer).await?;
     let result = gather(sessions, rights, sources, request, None, tracer).await?;
     Ok(Arc::new(result))
 }
@@ -219,11 +217,11 @@ async fn authorize_and_read(
 /// Returns the existing items, or else the first ones that arrive.
 async fn fetch_long(
     sessions: &Sessions,
-    rights: &Rights,
+    principal: &Principal,
     request: &FetchRequest<'_>,
     tracer: Option<&Tracer>,
 ) -> Result<Arc<FetchResult>, Refusal> {
-    let state = &sessions.state;
+    let (state, rights) = (&sessions.state, &principal.rights);
     // The deadline is set first, so that the time spent attaching counts towards the wait.
     let until = state.deps.clock.now() + wait_time(state, request);
     let attaching = attach_all(sessions.common(), request.attach_requests().collect());
@@ -232,7 +230,7 @@ async fn fetch_long(
         let refining = Box::pin(find_exact_starts(sessions, request, &mut attached));
         state.guarded(rights, OnDrain::Refuse, refining).await?;
     }
-    let mut sources = Sources::new(sessions, rights, request, attached, tracer).await?;
+    let mut sources = Sources::new(sessions, principal, request, attached, tracer).await?;
     let role = match request.exact || !sources.patterns.is_empty() {
         true => Role::Alone,
         false => sessions.waits().role(&sources.topics, request.limit),

@@ -15,27 +15,43 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::cursor::PatternPlace;
 use fanfare_core::gap::Gap;
-use fanfare_core::grant::Act;
+use fanfare_core::grant::{Act, Rights};
 use fanfare_core::id::ShardId;
 use fanfare_core::link::Run;
 use fanfare_core::matching::{self, Matched, MatchedItem, ShardPlace};
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::network::host;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::LINGER;
-use fanfare_core::wildcard::{self, FollowedPattern, MAX_SHARDS, Reader};
+use fanfare_core::wildcard::{self, FollowedPattern, MAX_SHARDS, Reader, Starter};
 use fanfare_host::{RequestCoalescer, within};
 use futures_util::future::try_join_all;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::DropGuard;
 
-use crate::auth::Principal;
+use crate::auth::{Client, Principal};
 use crate::directory::no_shards;
+use crate::limits::counted;
 use crate::relay::EdgeRun;
 use crate::relay::reading::READY_TIMEOUT;
 use crate::state::EdgeState;
 
 pub(crate) use reading::PendingPage;
+
+/// The number of short polls of one pattern that search beyond its tail at once.
+const POLL_TURNS: usize = 2;
+/// How often the other short polls check the tail. A busy relay would wake them far more often.
+const POLL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Returns the user that a client's patterns count against. As with sessions, programs and
+/// addresses that may be proxies have no limit of their own.
+pub(crate) fn starter(rights: &Rights, client: &Client) -> Option<Starter> {
+    match &rights.subject {
+        Some(subject) => counted(Some(subject)).cloned().map(Starter::Subject),
+        None => client.exclusive_address().map(host).map(Starter::Address),
+    }
+}
 
 /// A match in the form that wires accept. Each message is a run of its own, so that it is followed
 /// by its own cursor.
@@ -89,6 +105,7 @@ struct PatternRelay {
     responded: Notify,
     /// Why a leader has refused the pattern, until all leaders serve it.
     refusal: Mutex<Option<Refusal>>,
+    poll_turns: Arc<Semaphore>,
 }
 
 #[derive(Default)]
@@ -96,6 +113,7 @@ struct Leases {
     next: u64,
     wakers: BTreeMap<u64, Option<Waker>>,
     last_released: Duration,
+    starter: Option<Starter>,
 }
 
 impl PatternRelay {
@@ -133,23 +151,43 @@ impl PatternRelay {
             responded.await;
         }
     }
+
+    /// Waits until a short poll may search for matches between the tail and `heads`. Leaders report
+    /// every second, so a poll that gets no turn by then no longer needs one.
+    async fn poll_turn(&self, heads: &[ShardPlace]) -> Option<OwnedSemaphorePermit> {
+        let reached = async {
+            while !self.followed.read().has_reached(heads) {
+                self.state.deps.clock.sleep(POLL_CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = reached => None,
+            turn = Arc::clone(&self.poll_turns).acquire_owned() => turn.ok(),
+        }
+    }
 }
 
 /// Keeps a relay running for one subscriber.
 pub(crate) struct PatternLease {
     relay: Arc<PatternRelay>,
     id: u64,
+    poll_turn: Option<OwnedSemaphorePermit>,
 }
 
 impl PatternLease {
-    fn new(relay: &Arc<PatternRelay>) -> Self {
+    fn new(relay: &Arc<PatternRelay>, starter: Option<&Starter>) -> Self {
         let mut leases = relay.leases.lock();
+        if leases.wakers.is_empty() {
+            leases.starter = starter.cloned();
+        }
         let id = leases.next;
         leases.next += 1;
         leases.wakers.insert(id, None);
         Self {
             relay: Arc::clone(relay),
             id,
+            poll_turn: None,
         }
     }
 
@@ -213,15 +251,17 @@ impl PatternRelays {
     /// Attaches several patterns at their places in `cursor`, and fails at the first refusal.
     pub(crate) async fn attach_all(
         &self,
+        principal: &Principal,
         patterns: &[TopicPattern],
         cursor: Option<&Cursor>,
         is_short_poll: bool,
     ) -> Result<Vec<AttachedPattern>, Refusal> {
         let place = |pattern| cursor?.pattern(pattern).cloned();
+        let starter = starter(&principal.rights, &principal.client);
         try_join_all(
             patterns
                 .iter()
-                .map(|one| self.attach(one, place(one), is_short_poll)),
+                .map(|one| self.attach(starter.as_ref(), one, place(one), is_short_poll)),
         )
         .await
     }
@@ -230,22 +270,27 @@ impl PatternRelays {
     /// starts at the leaders' heads.
     pub(crate) async fn attach(
         &self,
+        starter: Option<&Starter>,
         pattern: &TopicPattern,
         place: Option<PatternPlace>,
         is_short_poll: bool,
     ) -> Result<AttachedPattern, Refusal> {
         let (deps, about) = (&self.state.deps, |why| wildcard::about(pattern, why));
-        let lease = self.lease(pattern).map_err(about)?;
+        let mut lease = self.lease(starter, pattern).map_err(about)?;
         let recovered = place.is_some();
         let heads = async {
             lease.relay.until_current().await;
-            match recovered && !is_short_poll {
-                true => Ok(Vec::new()),
-                false => self.heads().await,
+            if recovered && !is_short_poll {
+                return Ok(Vec::new());
             }
+            let heads = self.heads().await?;
+            if recovered {
+                lease.poll_turn = lease.relay.poll_turn(&heads).await;
+            }
+            Ok(heads)
         };
-        let timed_out = || Err(lease.relay.refusal.lock().clone().unwrap_or_else(not_ready));
         let heads = within(&*deps.clock, READY_TIMEOUT, heads).await;
+        let timed_out = || Err(lease.relay.refusal.lock().clone().unwrap_or_else(not_ready));
         let heads = heads.unwrap_or_else(timed_out).map_err(about)?;
 
         // A new subscriber must not receive a message that is known to be deleted (C36).
@@ -295,12 +340,27 @@ impl PatternRelays {
     }
 
     /// Leases the relay of a pattern, and starts it if necessary.
-    fn lease(&self, pattern: &TopicPattern) -> Result<PatternLease, Refusal> {
+    fn lease(
+        &self,
+        starter: Option<&Starter>,
+        pattern: &TopicPattern,
+    ) -> Result<PatternLease, Refusal> {
         let shards = self.check_cluster()?;
         let EdgeState { deps, config, .. } = &*self.state;
         let mut relays = self.relays.lock();
-        if let Some((relay, _)) = relays.get(pattern) {
-            return Ok(PatternLease::new(relay));
+        let running = relays.get(pattern).map(|(relay, _)| relay);
+        // Joining a pattern that is in use takes nothing from other users.
+        if let Some(starter) = starter
+            && running.is_none_or(|relay| relay.idle_since().is_some())
+        {
+            let in_use = relays.values().filter_map(|(relay, _)| {
+                let leases = relay.leases.lock();
+                (!leases.wakers.is_empty()).then(|| leases.starter.as_ref() == Some(starter))
+            });
+            starter.check_share(config.sessions.patterns, in_use)?;
+        }
+        if let Some(relay) = running {
+            return Ok(PatternLease::new(relay, starter));
         }
         if relays.len() >= config.sessions.patterns {
             let idle = relays
@@ -321,8 +381,9 @@ impl PatternRelays {
             deletions: Mutex::default(),
             responded: Notify::new(),
             refusal: Mutex::default(),
+            poll_turns: Arc::new(Semaphore::new(POLL_TURNS)),
         });
-        let (lease, stop) = (PatternLease::new(&relay), deps.stop.child_token());
+        let (lease, stop) = (PatternLease::new(&relay, starter), deps.stop.child_token());
         relays.insert(
             pattern.clone(),
             (Arc::clone(&relay), stop.clone().drop_guard()),

@@ -95,6 +95,12 @@ impl<T: From<Matched>> FollowedPattern<T> {
             .all(|tail| tail.route.as_ref().is_some_and(is_live))
     }
 
+    /// Returns true if the leader of every shard has reported up to its place in `heads`.
+    pub fn has_reached(&self, heads: &[ShardPlace]) -> bool {
+        let mut shards = self.shards.iter().zip(heads);
+        shards.all(|(tail, head)| tail.head.order() >= head.order())
+    }
+
     /// Assigns a shard to its presumed leader, and returns the request to send there.
     pub fn follow(&mut self, shard: ShardId, to: Redirect, now: Duration) -> Follow {
         let tail = &mut self.shards[shard.0 as usize];

@@ -1,17 +1,25 @@
 //! Pattern relays on a fake cluster.
 
 use super::*;
-use crate::auth::Client;
 use crate::config::EdgeConfig;
+use crate::fetch::FetchRequest;
 use crate::testing::{Fixture, NODES, Subscriber};
 
+/// Returns an anonymous user if `name` is an address, and otherwise a user with that subject.
+async fn user(fixture: &Fixture, name: &str) -> Principal {
+    let address = name.parse().ok();
+    let client = Client::new(address, false, None);
+    let mut principal = fixture.edge.authenticate(None, client).await.unwrap();
+    principal.rights.subject = address.is_none().then(|| name.into());
+    principal
+}
+
 async fn subscribe(fixture: &Fixture, pattern: &str) -> Result<Subscriber, Code> {
-    let principal = fixture
-        .edge
-        .authenticate(None, Client::default())
-        .await
-        .unwrap();
-    Subscriber::open(&fixture.edge, principal, pattern)
+    subscribe_as(fixture, "192.0.2.1", pattern).await
+}
+
+async fn subscribe_as(fixture: &Fixture, name: &str, pattern: &str) -> Result<Subscriber, Code> {
+    Subscriber::open(&fixture.edge, user(fixture, name).await, pattern)
         .await
         .map_err(|why| why.code)
 }
@@ -70,5 +78,75 @@ async fn a_pattern_is_not_ready_without_a_leader_or_before_the_upgrade() {
         .view
         .send_modify(|view| Arc::make_mut(view).level = matching::LEVEL - 1);
     assert_eq!(subscribe(&fixture, ">").await.err(), Some(Code::NotReady));
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_who_takes_all_patterns_that_it_can_leaves_some_for_others() {
+    for (greedy, other) in [("anna", "ben"), ("192.0.2.1", "192.0.2.2")] {
+        let mut config = EdgeConfig::default();
+        config.sessions.patterns = 20;
+        let fixture = Fixture::open(config).await;
+        let open = async |name, pattern: &str| subscribe_as(&fixture, name, pattern).await;
+        drop(open(greedy, "idle.>").await.unwrap());
+        let mut held = Vec::new();
+        for n in 0..10 {
+            held.push(open(greedy, &format!("news.{n}.>")).await.unwrap());
+        }
+        for pattern in ["new.>", "idle.>"] {
+            assert_eq!(open(greedy, pattern).await.err(), Some(Code::RateLimited));
+        }
+        held.push(open(other, "new.>").await.unwrap());
+        assert!(open(greedy, "new.>").await.is_ok());
+        drop(held);
+        assert!(open(greedy, "idle.>").await.is_ok());
+        fixture.close().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_exceeds_the_budget_of_the_tail_needs_no_search() {
+    let mut config = EdgeConfig::default();
+    config.sessions.tail_bytes = 100;
+    let fixture = Fixture::open(config).await;
+    let mut subscriber = subscribe(&fixture, "orders.>").await.unwrap();
+    let position = fixture.cluster.publish("orders.1", "paid");
+    assert_eq!(subscriber.next_line().await, format!("{position} paid"));
+    assert_eq!(fixture.deps.metrics.pages.get(), 0);
+    drop(subscriber);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_poll_without_a_turn_searches_only_where_messages_match() {
+    let fixture = Fixture::start().await;
+    let (principal, patterns) = (user(&fixture, "anna").await, ["orders.>".parse().unwrap()]);
+    let mut cursor: Option<Cursor> = None;
+    // This returns the number of items, and that of all searches so far.
+    let mut poll = async || {
+        fixture.cluster.publish("other", "no match");
+        let request = FetchRequest {
+            patterns: &patterns,
+            cursor: cursor.as_ref(),
+            limit: 10,
+            ..FetchRequest::default()
+        };
+        let page = fixture.edge.fetch(&principal, &request).await.unwrap();
+        assert!(!page.more);
+        cursor = Some(page.cursor.parse().unwrap());
+        (page.items.len(), fixture.deps.metrics.pages.get())
+    };
+    assert_eq!(poll().await, (0, 0));
+    assert_eq!(poll().await, (0, 1));
+
+    let relays = &fixture.edge.sessions.common().patterns;
+    let lease = relays.lease(None, &patterns[0]).unwrap();
+    assert_eq!(
+        lease.relay.poll_turns.forget_permits(POLL_TURNS),
+        POLL_TURNS
+    );
+    assert_eq!(poll().await, (0, 1));
+    fixture.cluster.publish("orders.1", "paid");
+    assert_eq!(poll().await, (1, 2));
     fixture.close().await;
 }

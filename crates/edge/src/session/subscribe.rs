@@ -154,7 +154,7 @@ async fn open_stream(
     let rights = &principal.rights;
     opening.attached = state.guarded(rights, OnDrain::Refuse, attaching).await?;
     if !patterns.is_empty() {
-        let attaching = relays.attach_all(&patterns, Some(positions), false);
+        let attaching = relays.attach_all(principal, &patterns, Some(positions), false);
         opening.attached_patterns = state.guarded(rights, OnDrain::Refuse, attaching).await?;
     }
     Ok(admission)

@@ -10,7 +10,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::wildcard::about;
 
 use super::{Event, Msg, SessionRef, State};
-use crate::pattern::AttachedPattern;
+use crate::pattern::{AttachedPattern, starter};
 
 impl State {
     /// Authorizes a pattern and adds it to the session. Returns the serial of its attachment.
@@ -37,7 +37,13 @@ impl State {
             self.output.present_pattern(&pattern, place.clone());
         }
         let (common, myself, wanted) = (self.common.clone(), myself.clone(), pattern.clone());
-        let attached = async move { common.patterns.attach(&wanted, place, false).await };
+        let starter = starter(self.control.rights(), self.stats.client());
+        let attached = async move {
+            common
+                .patterns
+                .attach(starter.as_ref(), &wanted, place, false)
+                .await
+        };
         let tasks = self.common.state.deps.tracker.without_panic_handler();
         tasks.spawn_with_callback(attached, move |result| {
             let internal = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
