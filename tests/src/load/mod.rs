@@ -3,6 +3,7 @@
 
 pub(crate) mod clients;
 mod data;
+mod gaps;
 mod gate;
 mod operate;
 mod operation;

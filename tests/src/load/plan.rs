@@ -42,6 +42,10 @@ pub struct Plan {
     /// turn under the same name and under a new one.
     #[arg(long, value_name = "SECONDS", requires = "edges")]
     pub kill_edges_every: Option<NonZeroU64>,
+    /// Start the load once the new cluster has balanced its leaders, which takes over a minute. A
+    /// gap in a member list then fails the run too.
+    #[arg(long, requires = "edges", conflicts_with_all = ["kill_at", "kill_all_at"])]
+    pub balanced: bool,
     /// Shards of the cluster.
     #[arg(long, default_value_t = 16)]
     pub shards: u32,

@@ -10,6 +10,7 @@ use fanfare_workload::members;
 use serde_json::{Value, json};
 
 use super::data::DataReport;
+use super::gaps::Gaps;
 use super::pauses::{Pauses, Table, outages, quantile};
 
 /// The results of a run.
@@ -30,9 +31,10 @@ pub struct Outcome {
     pub data: Option<DataReport>,
     /// The part of presence that was never checked, although users were simulated.
     pub unverified: Option<&'static str>,
-    /// Gaps in the topics of the load. Those of `$members.T` come with every new leader.
-    gaps: u64,
-    /// Whether the clients used edge nodes, in which case such a gap fails the run.
+    gaps: Gaps,
+    /// Whether no leader is expected to change, so that a gap in `$members.T` counts like any other.
+    pub(super) keeps_leaders: bool,
+    /// Whether the clients used edge nodes, in which case a gap fails the run.
     pub(super) through_edges: bool,
 }
 
@@ -43,10 +45,8 @@ impl Outcome {
         let mut first_sent: BTreeMap<&str, u64> = BTreeMap::new();
         // For each attempt, when its draft was first sent.
         let mut attempts: BTreeMap<u64, u64> = BTreeMap::new();
-        let mut gaps = 0;
         for Line { t, event, .. } in lines {
             match event {
-                Event::Gap { topic, .. } => gaps += u64::from(!topic.starts_with(members::PREFIX)),
                 Event::Publish { op, draft, .. } => {
                     attempts.insert(*op, *first_sent.entry(draft).or_insert(*t));
                 }
@@ -73,7 +73,8 @@ impl Outcome {
             through_edges: false,
             data: None,
             unverified: None,
-            gaps,
+            gaps: Gaps::new(lines),
+            keeps_leaders: false,
         }
     }
 
@@ -85,7 +86,10 @@ impl Outcome {
     /// Returns true if nothing was lost, duplicated, reordered or left undelivered, and the data
     /// stayed within its limit. A run with operations or edge nodes must also have no gaps.
     pub fn is_clean(&self) -> bool {
-        let gaps = (self.through_edges || !self.pauses.is_empty()) && self.gaps > 0;
+        // A member list starts again with each new leader (C19).
+        let counts = |topic: &str| self.keeps_leaders || !topic.starts_with(members::PREFIX);
+        let gaps =
+            (self.through_edges || !self.pauses.is_empty()) && self.gaps.topics().any(counts);
         let data = self.data.as_ref().is_none_or(DataReport::is_within);
         self.report.is_clean() && self.behind.is_empty() && !gaps && data
     }
@@ -100,6 +104,7 @@ impl Outcome {
             "outage_ms": {"p50": self.outage(0.5).as_millis(), "p99": self.outage(0.99).as_millis(), "max": self.outage(1.0).as_millis()},
             "ack": latency(&self.ack),
             "delivery": latency(&self.delivery),
+            "gaps": self.gaps.json(),
             "behind": self.behind,
             "operations": Table::new(&self.pauses).json(),
             "data": self.data.as_ref().map(DataReport::json),
@@ -109,7 +114,7 @@ impl Outcome {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.report)?;
+        write!(f, "{}{}", self.report, self.gaps)?;
         let ms = |us: u64| us as f64 / 1_000.0;
         for (name, latency) in [("ack", &self.ack), ("delivery", &self.delivery)] {
             writeln!(

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use fanfare_checker::Trouble;
 use fanfare_workload::save;
+use tokio::time::Instant;
 
 use super::clients::ENDLESS;
 use super::data;
@@ -19,7 +20,11 @@ use super::{print_progress, status};
 use crate::process::{Process, Processes};
 use crate::secured;
 use crate::tunnel::Tunnel;
+use crate::wait;
 use crate::wire::session::Node;
+
+/// A cluster begins to balance its leaders after 30 s without changes, so it is done after this.
+const BALANCED_AFTER: Duration = Duration::from_secs(35);
 
 /// Runs the plan and checks the result. Progress goes to stderr.
 pub async fn run(plan: &Plan) -> Result<Outcome> {
@@ -27,6 +32,10 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     let dir = plan.dir.clone().unwrap_or_else(|| own.path().to_owned());
     let (mut cluster, _ways) = start(plan, &dir).await?;
     let mut edges = cluster.start_edges(plan.edges).await?;
+    if plan.balanced {
+        let limit = Duration::from_secs(plan.patience);
+        wait::within("balanced leaders", limit, until_balanced(&cluster, limit)).await??;
+    }
     let serving = if edges.is_empty() {
         &cluster.nodes
     } else {
@@ -52,6 +61,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     let (mut outcome, lines) = traffic.finish().await?;
     outcome.pauses = pauses(&lines, &windows, plan.shards);
     outcome.data = data;
+    outcome.keeps_leaders = plan.balanced;
     if let Some(dir) = &plan.dir {
         save(
             dir,
@@ -75,6 +85,28 @@ async fn start(plan: &Plan, dir: &Path) -> Result<(Processes, Vec<Tunnel>)> {
         bail!("--tls is for transfer and restart, not for {other}");
     }
     secured::start(plan.nodes, dir, plan.shards).await
+}
+
+/// Waits until no shard has changed its leader for [`BALANCED_AFTER`].
+async fn until_balanced(cluster: &Processes, limit: Duration) -> Result<()> {
+    print_progress("waiting for the cluster to balance its leaders");
+    let endpoints = status::endpoints(cluster);
+    let stable = || {
+        status::until("a stable cluster", limit, &endpoints, |now| {
+            now.ensure_stable().map(|()| now.clone())
+        })
+    };
+    let (mut before, mut since) = (stable().await?, Instant::now());
+    let mut tick = tokio::time::interval(Duration::from_secs(1));
+    while tick.tick().await < since + BALANCED_AFTER {
+        let now = stable().await?;
+        let shards = now.reelected_since(&before);
+        if !shards.is_empty() {
+            print_progress(format!("new leaders in shards {shards:?}"));
+            (before, since) = (now, Instant::now());
+        }
+    }
+    Ok(())
 }
 
 /// Removes the time limit from a plan whose operations or sampling determine when it ends.

@@ -194,9 +194,12 @@ fn patterns_follow_topics_that_are_created_while_nodes_die() {
             world.revive(victim);
             world.pass(secs(4))?;
         }
-        // Member lists have a gap with each new leader.
-        let is_gap =
-            |event: &Event| matches!(event, Event::Gap { topic, .. } if !topic.starts_with('$'));
+        // The followers of member lists subscribe by name. Those lists are ephemeral, so each new
+        // leader starts them again after a gap (C28).
+        let is_gap = |event: &Event| match event {
+            Event::Gap { topic, .. } => !topic.starts_with(fanfare_workload::members::PREFIX),
+            _ => false,
+        };
         ensure!(world.events.count(is_gap) == 0, "a pattern had a gap");
         Ok(())
     };
