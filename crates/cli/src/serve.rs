@@ -34,9 +34,16 @@ pub fn run(args: &Serve) -> Result<(), Failure> {
     let config = layers.resolve()?;
     runtime::raise_open_file_limit();
     runtime::run(
-        &mut Builder::new_multi_thread(),
+        Builder::new_multi_thread().max_blocking_threads(disk_threads(config.history.budget)),
         serve(config, args.single_node),
     )?
+}
+
+/// Returns how many threads may wait for the disk. Each has an allocator heap that keeps several MiB
+/// of freed memory, so their number follows the history budget and not the number of shards.
+fn disk_threads(history_budget: u64) -> usize {
+    const BUDGET_PER_THREAD: u64 = 32 << 20;
+    (history_budget / BUDGET_PER_THREAD).clamp(32, 512) as usize
 }
 
 async fn serve(config: Config, single: bool) -> Result<(), Failure> {

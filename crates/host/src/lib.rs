@@ -6,6 +6,7 @@
 mod clock;
 mod count;
 mod disk;
+mod dns;
 mod escape;
 #[cfg(any(test, feature = "testing"))]
 mod faulty;

@@ -12,6 +12,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, poll_fn};
 use rustix::net::RecvFlags;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
+use crate::dns;
 use crate::peer_certificate::PeerCertificate;
 
 /// A connected, non-blocking socket. Poll it for readiness, then try the operation.
@@ -326,7 +327,8 @@ impl Connector for TcpConnector {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Stream>> {
         let address = address.to_owned();
         async move {
-            let stream = tokio::net::TcpStream::connect(address).await?;
+            let addresses = dns::resolve(address).await?;
+            let stream = tokio::net::TcpStream::connect(&*addresses).await?;
             stream.set_nodelay(true)?;
             Ok(TcpSocket::stream(stream, false))
         }
