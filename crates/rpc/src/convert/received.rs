@@ -359,6 +359,7 @@ mod tests {
     fn a_gap_with_an_unknown_reason_is_still_a_gap() {
         let gap = |reason, by| pb::Gap {
             topic: "news".to_owned(),
+            pattern: String::new(),
             reason,
             by,
             from: Some(pb::Position {

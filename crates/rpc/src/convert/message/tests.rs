@@ -85,6 +85,7 @@ proptest! {
             Start { topic, since: since.map(Into::into), min_position: None }
         };
         let sent = SubscribeRequest {
+            patterns: vec!["orders.>".parse().unwrap()],
             topics: topics.into_iter().map(start).collect(),
             cursor: Some(cursor),
             heartbeat: heartbeat.map(Duration::from_millis),
