@@ -17,7 +17,7 @@ use fanfare_client::{
     AdminError, Code, ContentType, Draft, EventName, Pending, PublishOptions, Publisher, Received,
     ReceivedMessage, RuleChange, RuleLayer, TopicName, TopicPattern,
 };
-use fanfare_core::rule::RuleTable;
+use fanfare_core::rule::{CreatePolicy, RuleTable};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
 use tokio::io::AsyncRead;
@@ -303,7 +303,7 @@ impl Run<'_> {
             // A topic keeps the class that it is created with. Older nodes lack this call.
             drop(self.client.admin.await_rules().await);
         }
-        self.create_topics(batch.creations).await?;
+        self.create_topics(batch.creations, true).await?;
         self.open_topics(&batch.messages).await?;
         for message in batch.messages {
             self.message(message).await?;
@@ -314,6 +314,7 @@ impl Run<'_> {
     async fn create_topics(
         &mut self,
         creations: Vec<(TopicName, RuleLayer)>,
+        are_rules_known: bool,
     ) -> Result<(), Failure> {
         let client = &self.client;
         let results = stream::iter(creations).map(|(name, own)| async move {
@@ -327,7 +328,9 @@ impl Run<'_> {
             match made {
                 Ok(_) => {}
                 Err(error) if is_refusal(&error, Code::TopicExists) => {
-                    output::note(&format!("{name}: keeps its current rules: {error}"));
+                    if are_rules_known {
+                        output::note(&format!("{name}: keeps its current rules: {error}"));
+                    }
                 }
                 // Under different rules, the topic might not retain the same messages.
                 Err(AdminError::Refused(server_error)) => {
@@ -340,11 +343,18 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Looks up the topics of these messages, except those that are already open.
+    /// Looks up the topics of these messages, except those that are already open. Creates the missing
+    /// ones if publishing would not.
     async fn open_topics(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
         let names = messages.iter().map(|message| &message.topic);
         let names = names.filter(|name| !self.topics.contains_key(*name));
         let names: BTreeSet<TopicName> = names.cloned().collect();
+        if self.table.create == CreatePolicy::Explicit {
+            let creations = names
+                .iter()
+                .map(|name| (name.clone(), RuleLayer::default()));
+            self.create_topics(creations.collect(), false).await?;
+        }
         let (client, table) = (&self.client, &self.table);
         let states = stream::iter(names).map(|name| async move {
             let state = lookup::read_state(client, table, &name).await;

@@ -1,7 +1,7 @@
 //! Reads what a topic already has, for the comparison with the backup.
 
 use fanfare_client::{AdminError, Received, RuleLayer, TopicName};
-use fanfare_core::rule::{CreatePolicy, RuleTable};
+use fanfare_core::rule::RuleTable;
 
 use super::topic_state::TopicState;
 use crate::connection::RetryingAdmin;
@@ -10,8 +10,7 @@ use crate::topic;
 /// Number of messages at each end of a topic that are compared with the backup.
 const COMPARED_MESSAGES: u32 = 100;
 
-/// Reads the state of a topic before anything is restored to it. Creates a missing topic if
-/// publishing would not.
+/// Reads the state of a topic before anything is restored to it.
 pub async fn read_state(
     client: &RetryingAdmin,
     table: &RuleTable,
@@ -19,12 +18,7 @@ pub async fn read_state(
 ) -> Result<TopicState, AdminError> {
     let row = client.call(async |admin| topic::optional(admin.topic_row(name).await));
     let Some(row) = row.await? else {
-        let own = RuleLayer::default();
-        if table.create == CreatePolicy::Explicit {
-            let create = client.call(async |admin| admin.create(name, &own).await);
-            create.await?;
-        }
-        let rules = table.resolve(name, &own);
+        let rules = table.resolve(name, &RuleLayer::default());
         return Ok(TopicState::empty(&rules));
     };
     let (rules, head, retained) = (&row.info.rules, row.info.head, row.retained());

@@ -96,10 +96,9 @@ pub async fn run(
     let table = plan.table_after(&patterns, &defaults);
     let sum = preview(client, source, &plan, json).await?;
     let mut impact = sum.filter(|_| !plan.has_combined_effects());
-    // One change may also retain what another would drop by itself.
-    let is_exact = impact.is_some_and(|sum| sum.messages == 0 || plan.changes.len() == 1);
+    let is_known = impact.is_some_and(|sum| loss::is_conclusive(sum, plan.changes.len()));
     // A full table has no room for the pattern with which a topic is weighed.
-    if !is_exact && patterns.len() < RuleTable::MAX_ROWS {
+    if !is_known && patterns.len() < RuleTable::MAX_ROWS {
         impact = loss::count(client, &table).await.or(impact);
     }
     let loss = match impact {

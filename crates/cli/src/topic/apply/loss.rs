@@ -11,6 +11,17 @@ use crate::scan::Topics;
 /// With more topics than this, counting would take minutes.
 const MAX_TOPICS: usize = 200_000;
 const CONCURRENT_TOPICS: usize = 32;
+/// A node reads the files of this many topics of a shard, and estimates the others from them.
+const SAMPLED_TOPICS: u64 = 2_000;
+
+/// Returns true if the sum of the impacts of single changes shows whether messages are dropped.
+pub fn is_conclusive(sum: Toll, changes: usize) -> bool {
+    match sum.messages {
+        0 => sum.topics + sum.others <= SAMPLED_TOPICS,
+        // One change may retain what another would drop by itself.
+        _ => changes == 1,
+    }
+}
 
 /// Returns what the rules of `table` would drop, or `None` if that cannot be counted.
 pub async fn count(client: &RetryingAdmin, table: &RuleTable) -> Option<Toll> {
@@ -32,7 +43,7 @@ pub async fn count(client: &RetryingAdmin, table: &RuleTable) -> Option<Toll> {
         for changes in changes.chunks(CONCURRENT_TOPICS) {
             let calls = changes
                 .iter()
-                .map(|change| client.admin.weigh_rules(change));
+                .map(|change| client.call(async move |admin| admin.weigh_rules(change).await));
             for impact in try_join_all(calls).await.ok()? {
                 total += impact;
             }
@@ -53,4 +64,19 @@ fn tighter_rules(row: &TopicRow, table: &RuleTable) -> Option<PatternRules> {
     let mut rules = PatternRules::from(new.to_layer());
     rules.retain_last = (retain_last > 0).then_some(retain_last);
     (may_drop && old.class == Class::Durable && row.retained() > 0).then_some(rules)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sample_without_losses_does_not_prove_that_nothing_is_dropped() {
+        let harmless = |topics| Toll {
+            topics,
+            ..Toll::default()
+        };
+        assert!(is_conclusive(harmless(SAMPLED_TOPICS), 1));
+        assert!(!is_conclusive(harmless(SAMPLED_TOPICS + 1), 1));
+    }
 }
