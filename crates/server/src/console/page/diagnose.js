@@ -69,11 +69,12 @@ function failures(events) {
     const alike = failed.filter((event) => event.code === code);
     const [{ kind, detail }] = alike;
     const what = { gap: "the user was told that messages are missing", refused: "a request was refused" }[kind] ?? "the session was ended";
+    const quoted = detail && kind !== "gap" ? "The user was told: " : "";
     const other = kind === "gap" ? OTHER_GAP : { title: "Refused request", advice: `\`fanfare errors ${code}\` explains this error.` };
     return {
       tone: "bad",
       ...(CAUSES[code ?? ""] ?? other),
-      evidence: `At ${dateTime(lastTime(alike[0]))}, ${what} (\`${code}\`). ${sentence(detail ?? "")}`,
+      evidence: `At ${dateTime(lastTime(alike[0]))}, ${what} (\`${code}\`). ${quoted}${sentence(detail ?? "")}`,
       topics: [...new Set(alike.flatMap(({ topic }) => topic ?? []))],
     };
   });
@@ -85,7 +86,7 @@ function neverConnected({ since, unresponsive }) {
   return {
     tone: complete ? "bad" : "warn",
     title: complete ? "Never connected" : "No record of this user",
-    evidence: `No node${unresponsive.length === 0 ? "" : " that responded"} has seen this user${since ? ` since ${dateTime(since)}` : ""}. ` +
+    evidence: `No node${unresponsive.length === 0 ? "" : " that responded"} has a record of this user${since ? `, and the trace begins at ${dateTime(since)}` : ""}. ` +
       "Anything earlier is unknown: a node's trace is lost when it restarts, and limited by `trace.buffer`.",
     advice: "Check that this ID is exactly the token's `sub`. Then check that the client starts, has the right URL, and " +
       "sends a correctly signed token: without one, a node cannot tell who it is.",

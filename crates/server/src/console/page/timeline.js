@@ -5,6 +5,7 @@ import { count, dateTime, sentence, visible } from "./format.js";
 import { topicLink } from "./routes.js";
 
 const EVENTS_AT_A_TIME = 50;
+const TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 /** @type {Record<string, [Tone, string]>} */
 const KINDS = {
@@ -26,7 +27,8 @@ function description({ kind, code, position, detail }) {
 
 /** @param {TraceEvent} event */
 function eventItem(event) {
-  const [tone, title] = KINDS[event.kind] ?? ["plain", event.kind];
+  const [usual, title] = KINDS[event.kind] ?? ["plain", event.kind];
+  const tone = event.kind === "disconnected" && event.code !== "client" ? "warn" : usual;
   const source = [event.node, event.transport, event.session, event.address, event.client].filter(Boolean).join(" · ");
   const positions = Object.entries(event.positions ?? {}).map(([topic, position]) => h("span", {}, topicLink(topic), " ", code(position)));
   const repeats = event.count && event.last_time ? `${count(event.count)} times, last at ${dateTime(event.last_time)}` : "";
@@ -60,7 +62,7 @@ export function timelineCard() {
     events = trace.events;
     const since = trace.more ? events[0].time : trace.since;
     update(summary,
-      since && hint("Newest first, in your local time. The trace reaches back to ", time(since), "."),
+      since && hint(`Newest first, in your time zone (${TIME_ZONE}). The trace reaches back to `, time(since), "."),
       events.length === 0 && empty("No events."));
     draw();
   }

@@ -2,7 +2,7 @@
 
 import { findTopic } from "./api.js";
 import { code, facts, h, heading, hint } from "./dom.js";
-import { bytes, count } from "./format.js";
+import { bytes, count, plural } from "./format.js";
 import { membersCard } from "./members.js";
 import { messagesCard } from "./messages.js";
 import { offset } from "./names.js";
@@ -20,7 +20,7 @@ function summary(topic) {
     ["Messages", count(topic.messages)],
     ["Size", bytes(topic.bytes)],
     ["Trimmed", count(Math.max(0, offset(topic.start) - 1))],
-    ["Kept for", String(topic.rules.retain_age)],
+    ["Keeps at most", `${topic.rules.retain_age}, ${plural(Number(topic.rules.retain_count), "message")}`],
   ]);
 }
 
