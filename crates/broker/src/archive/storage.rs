@@ -128,8 +128,8 @@ impl Storage {
         }
     }
 
-    /// Runs a read from the cache if it can, and otherwise from the disk. An urgent read does not
-    /// queue behind others.
+    /// Runs a read from the cache if it can, and otherwise from the disk. An urgent read waits only
+    /// for a thread, and is never refused.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         is_urgent: bool,
