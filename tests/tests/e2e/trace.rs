@@ -96,6 +96,9 @@ fn a_session_is_traced_up_to_its_last_positions_without_payloads_or_tokens() -> 
         let (_gap, news) = (ws.frame().await?, ws.frame().await?);
         publish("orders.7").await?;
         let order = ws.frame().await?;
+        for (key, name) in [("topic", "news"), ("pattern", "orders.>")] {
+            round_trip(&mut ws, json!({"type": "unsubscribe", "id": 1, key: name})).await?;
+        }
         ws.close().await?;
 
         let expected = [

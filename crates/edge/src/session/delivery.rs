@@ -83,6 +83,7 @@ impl<W: Wire> Delivery<W> {
         let state = State {
             subs: Vec::new(),
             patterns: None,
+            ended: Box::default(),
             wire,
             cursor,
             places: config.sessions.topics + SPARE_CURSOR_TOPICS,
@@ -172,7 +173,7 @@ impl<W: Wire> Delivery<W> {
             Ok(page) => page,
             Err(refusal) if refusal.code == Code::TopicNotFound => {
                 drop(state);
-                return (self.on_lost)(want.sub, &refusal);
+                return (self.on_lost)(want.sub, &refusal.topic(want.read.topic.clone()));
             }
             Err(Refusal { code, .. }) => {
                 // Retries alternate, because the leader may be the replica with the slow disk.

@@ -114,6 +114,8 @@ pub(super) const SPARE_CURSOR_TOPICS: usize = 50;
 pub(super) struct State<W> {
     pub(super) subs: Vec<Sub>,
     pub(super) patterns: Option<Box<Patterns>>,
+    /// The last positions of subscriptions that have ended, oldest first, if the session is traced.
+    pub(super) ended: Box<[(TopicName, Position)]>,
     pub(super) wire: W,
     pub(super) cursor: Cursor,
     /// The maximum number of topics in the cursor.
@@ -216,12 +218,35 @@ impl<W: Wire> State<W> {
     /// Returns the last position queued in each topic, and in the latest topics of patterns.
     pub(super) fn last_positions(&self) -> Box<[(TopicName, Position)]> {
         let recent = self.patterns.iter().flat_map(|all| &all.recent);
-        let recent: BTreeMap<_, _> = recent.cloned().collect();
+        let mut recent: BTreeMap<_, _> = self.ended.iter().chain(recent).cloned().collect();
+        for sub in &self.subs {
+            recent.remove(&sub.topic);
+        }
         let named = self
             .subs
             .iter()
             .map(|sub| (sub.topic.clone(), sub.core.at()));
         named.chain(recent).collect()
+    }
+
+    /// Keeps positions for the trace, because many clients unsubscribe before they disconnect.
+    pub(super) fn keep_ended(
+        &mut self,
+        positions: impl IntoIterator<Item = (TopicName, Position)>,
+    ) {
+        let mut ended = std::mem::take(&mut self.ended).into_vec();
+        for (topic, position) in positions {
+            ended.retain(|(other, _)| *other != topic);
+            ended.push((topic, position));
+        }
+        ended.drain(..ended.len().saturating_sub(self.places));
+        self.ended = ended.into();
+    }
+
+    /// Keeps the position of a topic whose subscription is about to end.
+    pub(super) fn keep_position(&mut self, topic: &TopicName) {
+        let sub = self.subs.iter().find(|sub| sub.topic == *topic);
+        self.keep_ended(sub.map(|sub| (sub.topic.clone(), sub.core.at())));
     }
 
     /// Returns the session's cursor, or `None` if it has no topic.

@@ -148,7 +148,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         state.subs.push(row);
         self.settle(state, true);
         if refused {
-            (self.on_lost)(sub, &crate::relay::not_found());
+            (self.on_lost)(sub, &crate::relay::not_found().topic(topic.clone()));
         }
     }
 
@@ -161,12 +161,15 @@ impl<W: Wire> SessionOutput for Delivery<W> {
 
     fn end(&self, topic: &TopicName) {
         let mut state = self.state.lock();
+        self.counts.trace(|_| state.keep_position(topic));
         state.cursor.remove(topic.hash64());
         state.subs.retain(|sub| sub.topic != *topic);
     }
 
     fn leave(&self, topic: &TopicName) {
-        self.state.lock().leave(topic);
+        let mut state = self.state.lock();
+        self.counts.trace(|_| state.keep_position(topic));
+        state.leave(topic);
     }
 
     fn begin_pattern(&self, id: Option<u64>, attached: AttachedPattern) {
@@ -193,7 +196,9 @@ impl<W: Wire> SessionOutput for Delivery<W> {
 
     fn end_pattern(&self, pattern: &TopicPattern, keep_place: bool) {
         let mut state = self.state.lock();
-        state.patterns.take_if(|all| all.remove(pattern));
+        if let Some(patterns) = state.patterns.take_if(|all| all.remove(pattern)) {
+            self.counts.trace(|_| state.keep_ended(patterns.recent));
+        }
         if !keep_place || state.cursor.pattern_count() > 2 * MAX_PATTERNS {
             state.cursor.remove_pattern(pattern);
         }
