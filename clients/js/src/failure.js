@@ -41,7 +41,7 @@ function describe(cause) {
  * @param {End} end @param {"not_placed" | "unknown" | "none"} [outcome]
  */
 export function failure(end, outcome = "none") {
-  const { code = "cut", detail, field, topic, head, cause } = end, reason = describe(cause);
+  const { code = "cut", detail, field, topic, head, cause } = end, reason = (code === "topic_not_found" && topic) || describe(cause);
   const text = `${code}: ${detail || DETAILS[code] || "no reason was given"}${reason && ` (${reason})`}`;
   const error = new Failure(end instanceof Failure ? end.message : text, { code, outcome, field, topic, head, cause });
   return /** @type {import("../types/index.js").Failure} */ (error);

@@ -89,7 +89,7 @@ export function newGroups() {
      */
     blame(topics, { topic, code = "", field = "" }) {
       if (topic !== undefined && topics.includes(topic)) return [topic];
-      if (!/^(invalid_topic|limit_exceeded|forbidden|unauthenticated)$/.test(code) && !/^(topic|from)$/.test(field)) return topics;
+      if (!/^(invalid_topic|topic_not_found|limit_exceeded|forbidden|unauthenticated)$/.test(code) && !/^(topic|from)$/.test(field)) return topics;
       if (topics.every((one) => accepted.has(one))) for (const one of topics) accepted.delete(one);
       const candidates = topics.filter((one) => !accepted.has(one));
       if (candidates.length === 1) return candidates;

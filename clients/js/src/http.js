@@ -90,7 +90,10 @@ export function http(to) {
     const why = finalIfOversized(end, target);
     // Without a token, some topics may be public and others not.
     const isPrivate = why.code === "unauthenticated" && !token && (why.topic !== undefined || topics.size > 1);
-    if (why.type === "disconnect" || (why.advice !== "give_up" && !isPrivate)) return onEnd(why);
+    if (why.type === "disconnect" && why.code === "topic_not_found") {
+      // A disconnect does not name the deleted topic, but the refusal of the next request does.
+      if (names.length > 1) return onEnd({ ...why, advice: "retry_later" });
+    } else if (why.type === "disconnect" || (why.advice !== "give_up" && !isPrivate)) return onEnd(why);
     if (why.field === "from" && why.topic === undefined && names.length > 1 && names.every((topic) => KNOWN_FROM.test(topics.get(topic).from))) {
       // The earliest releases accept only one position in a request.
       onePerStream = true;

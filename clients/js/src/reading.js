@@ -118,7 +118,7 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
     const body = await get(route, topic, () => `${new URLSearchParams(params)}`, { method, json }).catch((error) => {
       throw /^(no_route|method_not_allowed)$/.test(error.code) ? failure({ code: "unsupported", topic, detail: "the node is too old for this: upgrade the cluster" }) : error;
     });
-    if (!body?.[field] && body?.[field] !== 0) throw failure({ code: "bad_response", topic });
+    if ((body?.[field] ?? null) === null) throw failure({ code: "bad_response", topic });
     return body;
   }
 

@@ -53,7 +53,9 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
   /** @param {Position} position */
   const mark = (position) => {
     processed = position;
-    if (kept) timer ||= setTimeout(listener.save, 1e3);
+    // A handler may finish after `close`, and the program may exit before a timer fires.
+    if (listener.over) listener.save();
+    else if (kept) timer ||= setTimeout(listener.save, 1e3);
   };
 
   /** Calls the application's function until it returns a position, or the listener ends. @param {() => Promise<Position>} get */

@@ -99,6 +99,16 @@ test("B3: what is processed is kept, and a new client begins there", async () =>
   assert.equal(second.sockets[0].take("subscribe")[0].from, "7-3");
 });
 
+test("B3: `keep` saves the message whose handler closes the client", async () => {
+  const kept = new Map(), store = { getItem: (key) => kept.get(key), setItem: (key, value) => kept.set(key, value) };
+  const { client, sockets } = scripted();
+  client.subscribe("news", () => void client.close(), { keep: "inbox", store });
+  await settle();
+  await sockets[0].accept("7-0");
+  await sockets[0].say({ type: "items", items: [message("7-1"), message("7-2")] });
+  assert.equal(kept.get("inbox"), "7-1");
+});
+
 test("B3: `keep` without a store is refused outside a page", async () => {
   const { client } = scripted();
   const subscription = client.subscribe("news", () => {}, { keep: "inbox" });

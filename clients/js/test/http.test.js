@@ -58,6 +58,27 @@ test("a refused topic ends alone, the others go on", async () => {
   assert.equal(path(requests[1]), "/v1/sse?topic=news&from=latest&heartbeat=15");
 });
 
+test("B18: a topic that is deleted during an event stream ends alone", async () => {
+  mock.method(console, "error", () => {});
+  const { client, requests } = scripted({ transports: ["sse"] });
+  const names = ["news", "chat"], [news, chat] = names.map((topic) => client.subscribe(topic, () => {}));
+  const notFound = { code: "topic_not_found", advice: "give_up", detail: "no such topic" };
+  await settle();
+  const write = await requests[0].stream();
+  for (const topic of names) await write(subscribed(topic, "7-4"));
+  await write({ ...notFound, type: "disconnect" });
+  await pass(600);
+  await requests[1].json({ ...notFound, topic: "chat" }, 404);
+  await assert.rejects(chat.done, { message: "topic_not_found: no such topic (chat)" });
+  assert.equal(path(requests[2]), "/v1/sse?topic=news&from=7-4&heartbeat=15");
+
+  const again = await requests[2].stream();
+  await again(subscribed("news", "7-4", "7-4"));
+  await again({ ...notFound, type: "disconnect" });
+  await assert.rejects(news.done, { code: "topic_not_found", topic: "news" });
+  assert.notEqual(client.status.state, "closed");
+});
+
 test("an older node that takes one position only gets a stream for each topic", async () => {
   const { client, requests } = scripted({ transports: ["sse"] });
   client.subscribe("news", () => {}, { from: "7-4" });

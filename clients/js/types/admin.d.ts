@@ -22,7 +22,7 @@ export interface Admin extends Pick<Fanfare, "deleteMessage" | "deleteTopic"> {
   deleteRule(pattern: string): Promise<void>;
   /** Lists open sessions. While `more` is true, pass the last session as `after`. */
   sessions(query?: { subject?: Subject; topic?: string; after?: string; limit?: number }): Promise<AllNodes & { sessions: Session[]; more: boolean }>;
-  /** Closes the sessions of a subject, or one session. Their tokens stay valid unless you revoke them. */
+  /** Closes the sessions of a subject, or one session. Polling clients are not affected, and tokens stay valid: use `revoke` for both. */
   disconnect(target: Subject | { subject: Subject; topic?: string } | { session: string }): Promise<AllNodes & { closed: number }>;
   /** Lists what recently happened to a subject, the oldest event first. Pass `cursor` as `after` for the events that follow. */
   trace(subject: Subject, query?: { after?: string; limit?: number }): Promise<Trace>;

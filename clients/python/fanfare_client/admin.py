@@ -90,7 +90,7 @@ class Admin(Generic[_Result]):
     ) -> _Result:
         """Closes a subject's sessions, those of them with a `topic`, or one `session`.
 
-        `closed` is their number. Their tokens stay valid unless you revoke them.
+        `closed` is their number. Polling clients are not affected, and tokens stay valid: use `revoke`.
         """
         body = dict(_query(subject=subject, topic=topic, session=session))
         return self._send(AdminRequest("POST", "/v1/disconnect", "closed", body=body))

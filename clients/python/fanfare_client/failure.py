@@ -193,9 +193,10 @@ class Ending:
         code = "outcome_unknown" if outcome == "unknown" else self.code
         text = {name: str(problem[name]) for name in ("field", "topic", "head") if problem.get(name)}
         text.setdefault("topic", topic or "")
+        missing = f" ({text['topic']})" if code == "topic_not_found" and text["topic"] else ""
         failure = Failure(
             code,
-            self.why + _HINTS.get(code, ""),
+            self.why + missing + _HINTS.get(code, ""),
             outcome=outcome,
             field=text.get("field"),
             topic=text["topic"] or None,

@@ -44,3 +44,9 @@ def test_a_user_is_listed_traced_disconnected_and_revoked(guarded):
             assert (await backend.admin.revoke(name))["subject"] == name
 
     run(story())
+
+
+def test_the_error_for_a_missing_topic_names_it(guarded):
+    backend = Publisher(guarded.url, token=grant(guarded.secret, "root", {"delete": [">"]}), timeout=60)
+    with pytest.raises(Failure, match=r"topic_not_found: .* \(nwes\)"):
+        backend.delete_message("nwes", "7-1")

@@ -254,6 +254,10 @@ impl fmt::Display for ServerError {
             ("", Some(known)) => write!(f, "{code}: {}", known.title()),
             ("", None) => write!(f, "{code}"),
             (detail, _) => write!(f, "{code}: {detail}"),
+        }?;
+        match &self.problem.topic {
+            Some(topic) if self.is(Code::TopicNotFound) => write!(f, " ({topic})"),
+            Some(_) | None => Ok(()),
         }
     }
 }

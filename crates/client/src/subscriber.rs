@@ -420,6 +420,9 @@ impl Subscriber {
             self.one_from = true;
             ending = Ending::Cut(ending.to_string());
         }
+        if healthy && self.has_lost_one_topic(&ending) {
+            ending = Ending::Cut(ending.to_string());
+        }
         let tries_another = match &mut self.fallback {
             Some(fallback) => fallback.on_end(&ending, healthy),
             None => self.has_untried_transport(&ending),

@@ -28,6 +28,7 @@ test("rules and topics are set, listed and deleted", async () => {
   assert.deepEqual([await page(), await page("a+b.1")], [["a+b.1", true], ["a+b.2", false]]);
   await api.deleteTopic("a+b.1");
   await api.deleteRule("a+b.>");
+  await assert.doesNotReject(api.deleteRule("a+b.>"));
   assert.deepEqual([await page(), (await api.rules()).rules], [["a+b.2", false], []]);
 });
 

@@ -94,3 +94,16 @@ async fn a_refusal_whose_body_is_cut_is_not_final() {
     let (attached, _) = outcome(&edge, &[Transport::Sse], &["news".to_owned()]).await;
     assert_eq!(attached, 1);
 }
+
+#[tokio::test]
+async fn the_error_for_a_missing_topic_names_it() {
+    let refusal = r#"{"code":"topic_not_found","advice":"give_up","topic":"nwes"}"#;
+    let edge = FakeEdge::routes(move |_, _| respond(404, refusal)).await;
+    let options = SubscribeOptions {
+        transports: vec![Transport::Sse],
+        ..SubscribeOptions::new(vec!["nwes".parse().unwrap()])
+    };
+    let mut subscriber = Subscriber::new(real_time(), FakeEdge::endpoints(&[&edge]), options);
+    let error = crate::Error::from(subscriber.next().await.unwrap_err());
+    assert!(error.to_string().ends_with(" (nwes)"), "{error}");
+}

@@ -82,6 +82,13 @@ impl Subscriber {
         last.filter(|_| is_only || error.is(Code::LimitExceeded))
     }
 
+    /// Returns whether a stream has ended because one of several topics was deleted. A disconnect
+    /// does not name that topic, but the refusal of the next request does.
+    pub(super) fn has_lost_one_topic(&self, ending: &Ending) -> bool {
+        self.topics.len() > 1
+            && matches!(ending, Ending::Told(error) if error.is(Code::TopicNotFound))
+    }
+
     /// Parks a topic until there is a newer token. Returns false if a newer token cannot help.
     fn park(&mut self, topic: &TopicName, denial: &Ending) -> bool {
         let interest = self.interests.get(topic);
