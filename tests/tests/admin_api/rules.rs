@@ -104,9 +104,9 @@ fn a_backend_sets_lists_and_deletes_rules() -> Result<()> {
             );
         }
         ensure!(call(node, "GET /v1/rules", "").await?["rules"] == json!([rule]));
-        for _ in 0..2 {
+        for existed in [true, false] {
             let deleted = call(node, "DELETE /v1/rules?pattern=chat.%3E", "").await?;
-            ensure!(deleted["deleted"] == true, "{deleted}");
+            ensure!(deleted["deleted"] == existed, "{deleted}");
         }
         ensure!(call(node, "GET /v1/rules", "").await?["rules"] == json!([]));
         Ok(())

@@ -35,15 +35,14 @@ pub(super) async fn put(call: AdminCall) -> Result<Value, Refusal> {
 
 pub(super) async fn delete(call: AdminCall) -> Result<Value, Refusal> {
     let pattern = call.query(&["pattern"])?.pattern()?;
-    let response = json!({ "pattern": pattern.as_str(), "deleted": true });
     let topics = &call.services.topics;
-    match topics.delete_rule(call.caller(), pattern).await {
+    let deleted = match topics.delete_rule(call.caller(), pattern.clone()).await {
         // The pattern is valid, so it has no rules. A repeated request must succeed too.
-        Err(refusal) if refusal.code == Code::InvalidArgument => {}
-        deleted => deleted?,
-    }
+        Err(refusal) if refusal.code == Code::InvalidArgument => false,
+        result => result.map(|()| true)?,
+    };
     topics.await_rules(call.caller()).await?;
-    Ok(response)
+    Ok(json!({ "pattern": pattern.as_str(), "deleted": deleted }))
 }
 
 /// Parses a body of rules. It may repeat the parameter of the URL, so that a listed row can be
