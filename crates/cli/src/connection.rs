@@ -347,7 +347,8 @@ pub fn with_addresses(connection: &ConnectionArgs) -> impl Fn(Failure) -> Failur
         Failure::Unsuccessful(_)
         | Failure::Usage(_)
         | Failure::Refused { .. }
-        | Failure::Interrupted => failure,
+        | Failure::Interrupted
+        | Failure::Terminated => failure,
     }
 }
 

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{File, TryLockError};
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use fanfare_client::{BadProgress, PatternProgress, Progress, TopicPattern};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncReadExt as _;
 
 use crate::failure::Failure;
 use crate::text;
@@ -144,7 +144,10 @@ impl CursorFile {
     }
 
     /// Saves any unsaved progress. Until a topic is attached, there is no position to save.
-    pub async fn save(&mut self, progress: &Saved) -> Result<(), Failure> {
+    ///
+    /// This blocks, because a signal cancels the command wherever it awaits, and a cancelled save
+    /// would repeat items after a restart.
+    pub fn save(&mut self, progress: &Saved) -> Result<(), Failure> {
         let behind = self.has_unsaved_progress();
         (self.unsaved, self.attached) = (0, false);
         let Some(path) = self
@@ -155,7 +158,7 @@ impl CursorFile {
             return Ok(());
         };
         let text = progress.to_string();
-        let written = replace(path, text.as_bytes(), self.held.is_some()).await;
+        let written = replace(path, text.as_bytes(), self.held.is_some());
         self.held = Some(written.map_err(|error| bad(path, &error))?);
         Ok(())
     }
@@ -187,33 +190,36 @@ async fn read(path: &Path) -> io::Result<Option<(File, Vec<u8>)>> {
 
 /// Replaces the file atomically: writes and syncs a temporary file, renames it, and syncs the
 /// directory. The new file is locked before it becomes visible.
-async fn replace(path: &Path, bytes: &[u8], held: bool) -> io::Result<File> {
+#[expect(
+    clippy::disallowed_methods,
+    reason = "this is a file of the command, not of a node"
+)]
+fn replace(path: &Path, bytes: &[u8], held: bool) -> io::Result<File> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let temporary = PathBuf::from(temporary);
-    let mut options = tokio::fs::File::options();
+    let mut options = File::options();
     // Do not truncate before taking the lock, because another command may be writing this file.
     let file = options
         .create(true)
         .truncate(false)
         .write(true)
         .open(&temporary);
-    let file = file.await?.into_std().await;
+    let mut file = file?;
     lock(&file)?;
     file.set_len(0)?;
-    let mut file = tokio::fs::File::from_std(file);
-    file.write_all(bytes).await?;
-    file.sync_all().await?;
-    if !held && tokio::fs::try_exists(path).await? {
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    if !held && path.try_exists()? {
         return Err(in_use());
     }
-    tokio::fs::rename(&temporary, path).await?;
+    std::fs::rename(&temporary, path)?;
     let dir = match path.parent() {
         Some(dir) if !dir.as_os_str().is_empty() => dir,
         Some(_) | None => Path::new("."),
     };
-    tokio::fs::File::open(dir).await?.sync_all().await?;
-    Ok(file.into_std().await)
+    File::open(dir)?.sync_all()?;
+    Ok(file)
 }
 
 /// Locks the file, because two commands that share it would overwrite each other's position. On
@@ -243,10 +249,10 @@ mod tests {
         let progress: Saved = text.parse().unwrap();
         file.attached();
         assert!(file.has_unsaved_progress() && file.lacks_a_topic() && !file.save_is_due());
-        file.save(&progress).await.unwrap();
+        file.save(&progress).unwrap();
         assert!(!file.has_unsaved_progress() && !file.lacks_a_topic());
         file.processed();
-        file.save(&progress).await.unwrap();
+        file.save(&progress).unwrap();
         drop(file);
         let mut file = CursorFile::at(Some(path.clone()));
         assert_eq!(file.load().await.unwrap().to_string(), text);
@@ -279,14 +285,14 @@ mod tests {
         second.load().await.unwrap();
         let progress: Saved = "C42".parse().unwrap();
         first.attached();
-        first.save(&progress).await.unwrap();
+        first.save(&progress).unwrap();
         second.attached();
-        let message = second.save(&progress).await.unwrap_err().text();
+        let message = second.save(&progress).unwrap_err().text();
         assert!(message.contains("another command"), "{message}");
         let mut third = CursorFile::at(Some(path.clone()));
         assert!(third.load().await.is_err(), "the first one still runs");
         first.processed();
-        first.save(&progress).await.unwrap();
+        first.save(&progress).unwrap();
         drop(first);
         assert_eq!(third.load().await.unwrap().topics, progress.topics);
     }

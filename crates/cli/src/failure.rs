@@ -20,6 +20,8 @@ pub enum Failure {
         detail: String,
     },
     Interrupted,
+    /// The command has stopped at SIGTERM.
+    Terminated,
 }
 
 impl Failure {
@@ -31,6 +33,7 @@ impl Failure {
             Self::Unreachable(_) => 3,
             Self::Refused { .. } => 4,
             Self::Interrupted => 130,
+            Self::Terminated => 143,
         })
     }
 
@@ -40,6 +43,7 @@ impl Failure {
             Self::Unsuccessful(text) | Self::Usage(text) | Self::Unreachable(text) => text.clone(),
             Self::Refused { code, detail } => format!("refused: {code}: {detail}"),
             Self::Interrupted => "interrupted".to_owned(),
+            Self::Terminated => "terminated".to_owned(),
         }
     }
 }

@@ -19,6 +19,7 @@ use fanfare_core::position::{Offset, Position};
 use fanfare_core::seek::StartAt;
 use fanfare_server::config::Edge;
 use futures_util::future::FutureExt as _;
+use tokio::signal::unix::{SignalKind, signal};
 
 use self::sources::{SourceEvent, Sources, is_pattern};
 use crate::args::Subscribe;
@@ -36,6 +37,7 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
     connection::run_authenticated(&token, async move |machine| {
         let mut cursor_file = CursorFile::at(args.cursor_file.clone());
         let saved = cursor_file.load().await?;
+        sources::warn_about_new_patterns(&patterns, &saved);
         options.progress = saved.topics;
         for (topic, since) in options.topics.iter().zip(starts) {
             set_start_if_unset(&mut options.progress, topic, since);
@@ -60,15 +62,27 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
         let printed = match join_request.join(&client).await {
             Ok(memberships) => tokio::select! { biased;
                 why = joins::ended(&memberships) => Err(failed(why)),
+                failure = terminated(), if args.cursor_file.is_some() => Err(failure),
                 printed = print(&args, &mut subscriber, &mut cursor_file), if !args.topics.is_empty() => printed,
             },
             Err(error) => Err(failed(error)),
         };
         // Save the position of what was printed, however the command ended.
-        let saved = cursor_file.save(subscriber.progress()).await;
+        let saved = cursor_file.save(subscriber.progress());
         port.explain(&machine, &addresses, printed).await?;
         saved
     })
+}
+
+/// Waits for SIGTERM, which would otherwise end the process between printing and saving.
+async fn terminated() -> Failure {
+    match signal(SignalKind::terminate()) {
+        Ok(mut signals) => {
+            signals.recv().await;
+            Failure::Terminated
+        }
+        Err(error) => error.into(),
+    }
 }
 
 /// Sets the start position of a topic, unless it already has a saved position.
@@ -221,7 +235,7 @@ async fn print(
             }
         };
         if cursor_file.lacks_a_topic() {
-            cursor_file.save(subscriber.progress()).await?;
+            cursor_file.save(subscriber.progress())?;
         }
         output::line(&line(&item, args.json))?;
         heads.passed(&item);
@@ -332,13 +346,13 @@ async fn next(
     cursor_file: &mut CursorFile,
 ) -> Result<Result<SourceEvent, Stopped>, Failure> {
     if cursor_file.save_is_due() {
-        cursor_file.save(subscriber.progress()).await?;
+        cursor_file.save(subscriber.progress())?;
     }
     if cursor_file.has_unsaved_progress() {
         if let Some(event) = subscriber.next().now_or_never() {
             return Ok(event);
         }
-        cursor_file.save(subscriber.progress()).await?;
+        cursor_file.save(subscriber.progress())?;
     }
     Ok(subscriber.next().await)
 }

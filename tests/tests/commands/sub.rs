@@ -235,6 +235,59 @@ fn patterns_and_a_topic_resume_from_one_cursor_file_on_every_transport() -> Resu
             .collect();
         lines.sort_by_key(|line| line.split(' ').next());
         assert_eq!(lines, sent);
+
+        let other = piped(node, &["sub", "orders.*", &file, "--until-head"]).await?;
+        contains(&other.done()?.stderr, &["no cursor for `orders.*`"])
+    })
+}
+
+#[test]
+fn a_subscriber_that_is_stopped_cleanly_repeats_nothing() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let (node, dir) = (cluster.node(0), tempfile::tempdir()?);
+        let file = format!("--cursor-file={}", dir.path().join("seen").display());
+        let args = ["sub", "orders.>", &file, "--until-head"];
+        succeeds(node, &args).await?;
+        for (signal, code) in [("INT", 130), ("TERM", 143)] {
+            let mut sub = Running::start(&mut fanfare(node, &args[..3])?)?;
+            let publish = async {
+                for _ in 0..50 {
+                    http::publish(&node.edge, "orders.1", "paid").await?;
+                }
+                anyhow::Ok(())
+            };
+            let stop = async {
+                let first = sub.line().await?;
+                anyhow::Ok(first + "\n" + &sub.stop_with(signal).await?.exits(code)?.stdout)
+            };
+            let ((), mut printed) = tokio::try_join!(publish, stop)?;
+            printed += &succeeds(node, &args).await?;
+            ensure!(printed.lines().count() == 50, "{signal}: {printed}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_deleted_topic_ends_alone_on_every_transport() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        succeeds(node, &["topic", "policy", "explicit"]).await?;
+        for transport in TRANSPORTS {
+            let (gone, kept) = (format!("gone.{transport}"), format!("kept.{transport}"));
+            for topic in [&gone, &kept] {
+                succeeds(node, &["topic", "create", topic]).await?;
+            }
+            http::publish(&node.edge, &gone, "before").await?;
+            let via = format!("--transport={transport}");
+            let args = ["sub", &gone, &kept, "--from=earliest", "--count=2", &via];
+            let mut sub = Running::start(&mut fanfare(node, &args)?)?;
+            sub.line().await?;
+            succeeds(node, &["topic", "delete", &gone, "--yes"]).await?;
+            sub.wait_for_stderr(&format!("`{gone}` ended")).await?;
+            http::publish(&node.edge, &kept, "after").await?;
+            contains(&sub.output().await?.done()?.stdout, &["after"])?;
+        }
         Ok(())
     })
 }

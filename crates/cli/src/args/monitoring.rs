@@ -100,7 +100,8 @@ Examples:
   fanfare disconnect --address 192.0.2.7 --agent old-app/1
 
 Clients receive the error `disconnected` and do not reconnect automatically. A client can still \
-connect again with a valid token; to block it, also revoke its token.
+connect again with a valid token; to block it, also revoke its token. Polling clients have no session \
+and are not affected: use `fanfare token revoke` for them.
 
 The exit code is 1 if no matching session was found.")]
 pub struct Disconnect {

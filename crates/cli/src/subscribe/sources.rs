@@ -12,6 +12,7 @@ use futures_util::future::{FutureExt as _, select_all};
 use crate::args::Subscribe;
 use crate::cursor_file::Saved;
 use crate::failure::{Failure, or_usage_error};
+use crate::output;
 
 /// Each pattern takes a connection.
 const MAX_PATTERNS: usize = 16;
@@ -58,6 +59,25 @@ pub fn patterns(args: &Subscribe) -> Result<Vec<TopicPattern>, Failure> {
             wrong("--until-head: this reads a pattern with polls, so use --url instead of gRPC")
         }
         _ => Ok(patterns),
+    }
+}
+
+/// Warns about patterns that cannot resume, because the cursor file was saved for other names.
+pub fn warn_about_new_patterns(patterns: &[TopicPattern], saved: &Saved) {
+    let only_cursor = saved
+        .topics
+        .cursor()
+        .map(Progress::after)
+        .unwrap_or_default();
+    if saved.patterns.is_empty() && saved.topics == only_cursor {
+        return;
+    }
+    for pattern in patterns {
+        if !saved.patterns.contains_key(pattern) {
+            output::note(&format!(
+                "warning: the cursor file has no cursor for `{pattern}`, so it starts at its next message"
+            ));
+        }
     }
 }
 
