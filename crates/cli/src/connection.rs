@@ -347,8 +347,7 @@ pub fn with_addresses(connection: &ConnectionArgs) -> impl Fn(Failure) -> Failur
         Failure::Unsuccessful(_)
         | Failure::Usage(_)
         | Failure::Refused { .. }
-        | Failure::Interrupted
-        | Failure::Terminated => failure,
+        | Failure::Interrupted => failure,
     }
 }
 

@@ -20,8 +20,6 @@ pub enum Failure {
         detail: String,
     },
     Interrupted,
-    /// The command has stopped at SIGTERM.
-    Terminated,
 }
 
 impl Failure {
@@ -33,7 +31,6 @@ impl Failure {
             Self::Unreachable(_) => 3,
             Self::Refused { .. } => 4,
             Self::Interrupted => 130,
-            Self::Terminated => 143,
         })
     }
 
@@ -43,7 +40,6 @@ impl Failure {
             Self::Unsuccessful(text) | Self::Usage(text) | Self::Unreachable(text) => text.clone(),
             Self::Refused { code, detail } => format!("refused: {code}: {detail}"),
             Self::Interrupted => "interrupted".to_owned(),
-            Self::Terminated => "terminated".to_owned(),
         }
     }
 }

@@ -89,7 +89,7 @@ pub fn refusal(text: &str) -> Option<Failure> {
 /// Returns true if retrying cannot succeed.
 fn is_final(failure: &Failure) -> bool {
     match failure {
-        Failure::Usage(_) | Failure::Interrupted | Failure::Terminated => true,
+        Failure::Usage(_) | Failure::Interrupted => true,
         Failure::Refused { code, .. } => match Code::by_name(code) {
             Some(code) => connection::is_final(code.advice(Outcome::None)),
             // An unknown code comes from a proxy, which only returns a status.

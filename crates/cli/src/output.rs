@@ -76,7 +76,7 @@ pub fn note(text: &str) {
 
 /// Prints the error that a command failed with.
 pub fn error(failure: &Failure) {
-    if matches!(failure, Failure::Interrupted | Failure::Terminated) {
+    if matches!(failure, Failure::Interrupted) {
         return;
     }
     let name = Painter::stderr().style(Style::Bad, "fanfare:");

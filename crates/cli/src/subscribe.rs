@@ -19,7 +19,6 @@ use fanfare_core::position::{Offset, Position};
 use fanfare_core::seek::StartAt;
 use fanfare_server::config::Edge;
 use futures_util::future::FutureExt as _;
-use tokio::signal::unix::{SignalKind, signal};
 
 use self::sources::{SourceEvent, Sources, is_pattern};
 use crate::args::Subscribe;
@@ -62,7 +61,6 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
         let printed = match join_request.join(&client).await {
             Ok(memberships) => tokio::select! { biased;
                 why = joins::ended(&memberships) => Err(failed(why)),
-                failure = terminated(), if args.cursor_file.is_some() => Err(failure),
                 printed = print(&args, &mut subscriber, &mut cursor_file), if !args.topics.is_empty() => printed,
             },
             Err(error) => Err(failed(error)),
@@ -72,17 +70,6 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
         port.explain(&machine, &addresses, printed).await?;
         saved
     })
-}
-
-/// Waits for SIGTERM, which would otherwise end the process between printing and saving.
-async fn terminated() -> Failure {
-    match signal(SignalKind::terminate()) {
-        Ok(mut signals) => {
-            signals.recv().await;
-            Failure::Terminated
-        }
-        Err(error) => error.into(),
-    }
 }
 
 /// Sets the start position of a topic, unless it already has a saved position.

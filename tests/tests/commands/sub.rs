@@ -248,7 +248,7 @@ fn a_subscriber_that_is_stopped_cleanly_repeats_nothing() -> Result<()> {
         let file = format!("--cursor-file={}", dir.path().join("seen").display());
         let args = ["sub", "orders.>", &file, "--until-head"];
         succeeds(node, &args).await?;
-        for (signal, code) in [("INT", 130), ("TERM", 143)] {
+        for round in 0..2 {
             let mut sub = Running::start(&mut fanfare(node, &args[..3])?)?;
             let publish = async {
                 for _ in 0..50 {
@@ -258,11 +258,11 @@ fn a_subscriber_that_is_stopped_cleanly_repeats_nothing() -> Result<()> {
             };
             let stop = async {
                 let first = sub.line().await?;
-                anyhow::Ok(first + "\n" + &sub.stop_with(signal).await?.exits(code)?.stdout)
+                anyhow::Ok(first + "\n" + &sub.interrupt().await?.exits(130)?.stdout)
             };
             let ((), mut printed) = tokio::try_join!(publish, stop)?;
             printed += &succeeds(node, &args).await?;
-            ensure!(printed.lines().count() == 50, "{signal}: {printed}");
+            ensure!(printed.lines().count() == 50, "round {round}: {printed}");
         }
         Ok(())
     })

@@ -120,13 +120,8 @@ impl Running {
 
     /// Sends SIGINT, like Ctrl-C, and waits for the command to exit.
     pub async fn interrupt(self) -> Result<CommandOutput> {
-        self.stop_with("INT").await
-    }
-
-    /// Sends a signal by name, and waits for the command to exit.
-    pub async fn stop_with(self, signal: &str) -> Result<CommandOutput> {
         let pid = self.child.id().context("it has exited")?.to_string();
-        run_to_end(Command::new("kill").args(["-s", signal, &pid]))
+        run_to_end(Command::new("kill").args(["-s", "INT", &pid]))
             .await?
             .done()?;
         self.output().await
