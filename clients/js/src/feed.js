@@ -4,7 +4,7 @@
 import { newReader } from "./access.js";
 import { isBinary, newKey } from "./content.js";
 import { deletedPosition, remember } from "./deletions.js";
-import { patternFeed } from "./pattern-stores.js";
+import { patternFeed } from "./wildcards.js";
 import { above, distance, positionAfter } from "./position.js";
 import { isPattern } from "./progress.js";
 import { coalesced, later, LINGER } from "./timing.js";

@@ -3,7 +3,7 @@
 import { needsNewToken, newReader } from "./access.js";
 import { deletedPosition, remember } from "./deletions.js";
 import { guard } from "./failure.js";
-import { patternFold } from "./pattern-stores.js";
+import { patternFold } from "./wildcards.js";
 import { above, positionAfter } from "./position.js";
 import { join, members } from "./presence.js";
 import { isPattern } from "./progress.js";
