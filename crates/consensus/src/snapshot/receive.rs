@@ -10,6 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_core::id::ReplicaId;
 use fanfare_host::{begin, within};
+use openraft::raft::AppendEntriesRequest;
+use openraft::type_config::async_runtime::watch::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +20,7 @@ use super::file::Output;
 use super::{SnapshotFile, Snapshots, WriteSpeed, is_full};
 use crate::format::{Part, Reply, group_number, read_part, reply};
 use crate::machine::{Raft, Snapshot, blocking};
-use crate::raft_types::{SnapshotMeta, Vote};
+use crate::raft_types::{LogId, SnapshotMeta, Vote};
 use crate::wire::Responses;
 use crate::{
     GroupId, Log, OtherReplica, Route, StateFiles, StateMachine, Transport, TransportError,
@@ -318,6 +320,8 @@ impl<M: StateMachine> Receiver<M> {
         mine: &CancellationToken,
     ) -> Result<Reply, TransportError> {
         let installing = async {
+            self.commit_if_logged(vote, snapshot.meta.last_log_id)
+                .await?;
             let installed = self.raft.install_full_snapshot(vote, snapshot).await;
             let vote = installed.map_err(|error| failed(&error))?.vote;
             // openraft returns immediately if it has already accepted the snapshot's entries, which
@@ -335,10 +339,31 @@ impl<M: StateMachine> Receiver<M> {
         with_keepalives(installing, &self.snapshots, responses).await
     }
 
+    /// Commits the entries up to a snapshot's `last` if the log has them and more, which happens when
+    /// acks are lost. openraft then skips the snapshot. Installing it would move openraft's record
+    /// of written entries backwards.
+    async fn commit_if_logged(
+        &self,
+        vote: Vote,
+        last: Option<LogId>,
+    ) -> Result<(), TransportError> {
+        let logged = self.raft.metrics().borrow_watched().last_log_index;
+        if logged <= last.map(|last| last.index) {
+            return Ok(());
+        }
+        let heartbeat = AppendEntriesRequest {
+            vote,
+            prev_log_id: last,
+            entries: Vec::new(),
+            leader_commit: last,
+        };
+        let response = self.raft.append_entries(heartbeat).await;
+        response.map(drop).map_err(|error| failed(&error))
+    }
+
     /// Returns this replica's vote if its term is higher than the sender's, which means that the
     /// sender is no longer the leader.
     fn higher_than(&self, vote: &Vote) -> Option<Vote> {
-        use openraft::type_config::async_runtime::watch::WatchReceiver as _;
         let metrics = self.raft.metrics();
         let own = metrics.borrow_watched().vote;
         (own.leader_id.term > vote.leader_id.term).then_some(own)
