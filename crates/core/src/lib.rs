@@ -5,6 +5,7 @@
 
 pub mod activity;
 pub mod attach;
+pub mod bookmark;
 pub mod budget;
 pub mod checksums;
 pub mod clocks;
@@ -28,6 +29,7 @@ pub mod leader;
 pub mod level;
 pub mod limit;
 pub mod link;
+pub mod long_tag;
 pub mod matching;
 pub mod membership;
 pub mod message;
@@ -55,6 +57,7 @@ pub mod subscription;
 pub mod testing;
 pub mod topic;
 pub mod trace;
+pub mod validity;
 pub mod view;
 pub mod wildcard;
 

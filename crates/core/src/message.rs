@@ -242,6 +242,8 @@ impl PartialEq for Tags {
 impl Tags {
     /// Maximum number of tags on a message.
     pub const MAX: usize = 16;
+    /// Maximum length of a value, in bytes.
+    pub(crate) const MAX_VALUE: usize = 256;
 
     /// Validates and sorts the tags.
     pub fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, BadField> {
@@ -251,7 +253,7 @@ impl Tags {
             if !(1..=64).contains(&key.len()) || !key.bytes().all(key_char) {
                 return Err(BadField::TagKey);
             }
-            if value.len() > 256 {
+            if value.len() > Self::MAX_VALUE {
                 return Err(BadField::TagValue);
             }
             rows.push((key.into(), value.into()));

@@ -11,6 +11,7 @@ mod local;
 mod room;
 mod rooms;
 mod settling;
+mod snapshot;
 mod stream;
 
 use std::str::FromStr;
@@ -22,6 +23,7 @@ use crate::receipt::Refusal;
 
 pub use local::{End, Full, Local, Visit};
 pub use rooms::{Memory, NoStream, Rooms};
+pub use snapshot::Snapshot;
 pub use stream::Stream;
 
 /// How long a member stays listed after its last connection has ended, in milliseconds (C30).

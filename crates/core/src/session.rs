@@ -1,6 +1,8 @@
 //! The control state machine of one session: hello, subscribe, publish, refresh, ping, heartbeats
 //! and closing. The caller handles sockets, credential verification and delivery.
 
+mod permits;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -8,6 +10,7 @@ use crate::code::Code;
 use crate::grant::{Act, Rights};
 use crate::name::{TopicName, TopicPattern};
 use crate::receipt::Refusal;
+use crate::validity::Validity;
 use crate::wildcard;
 
 /// The limits of a session.
@@ -66,10 +69,13 @@ pub struct Session {
     hello_done: bool,
     rights: Rights,
     heartbeat: Duration,
+    /// When the next heartbeat is due, if they are sent at a fixed interval.
+    next_heartbeat: Option<Duration>,
     pending_ping: Option<PendingPing>,
     /// The subscribed topics. The value is true once the topic is attached.
     topics: BTreeMap<TopicName, bool>,
     hashes: BTreeSet<u64>,
+    permits: Vec<(TopicName, Validity)>,
     /// The subscribed patterns, each with the serial of the request that added it.
     patterns: Vec<(TopicPattern, u64)>,
     pending: BTreeSet<u64>,
@@ -92,9 +98,11 @@ impl Session {
             hello_done: open,
             rights,
             heartbeat,
+            next_heartbeat: None,
             pending_ping: None,
             topics: BTreeMap::new(),
             hashes: BTreeSet::new(),
+            permits: Vec::new(),
             patterns: Vec::new(),
             pending: BTreeSet::new(),
         }
@@ -103,6 +111,26 @@ impl Session {
     /// Returns the idle time after which a heartbeat is sent.
     pub fn heartbeat(&self) -> Duration {
         self.heartbeat
+    }
+
+    /// Sends heartbeats at a fixed interval from now on, for clients that ignore other traffic.
+    pub fn fix_heartbeat(&mut self, now: Duration) {
+        self.next_heartbeat = Some(now + self.heartbeat);
+    }
+
+    /// Returns when the next heartbeat is due, if the interval is fixed.
+    pub fn next_heartbeat(&self) -> Option<Duration> {
+        self.next_heartbeat
+    }
+
+    /// Raises the limit of topics.
+    pub fn allow_extra_topics(&mut self, count: usize) {
+        self.limits.topics = self.limits.topics.saturating_add(count);
+    }
+
+    /// Returns true if the topic is attached or attaching.
+    pub fn is_subscribed(&self, topic: &TopicName) -> bool {
+        self.topics.contains_key(topic)
     }
 
     /// Returns the client's identity and grants.
@@ -181,7 +209,19 @@ impl Session {
     /// Checks a subscribe request. On success, the topic is attaching.
     pub fn on_subscribe(&mut self, topic: &TopicName) -> Result<(), Refusal> {
         self.rights.check(Act::Subscribe, topic)?;
-        if self.topics.contains_key(topic) {
+        self.add_topic(topic)
+    }
+
+    fn add_topic(&mut self, topic: &TopicName) -> Result<(), Refusal> {
+        self.check_addition(topic)?;
+        self.hashes.insert(topic.hash64());
+        self.topics.insert(topic.clone(), false);
+        Ok(())
+    }
+
+    /// Refuses a topic that conflicts with the session's others, or exceeds its limit.
+    pub fn check_addition(&self, topic: &TopicName) -> Result<(), Refusal> {
+        if self.is_subscribed(topic) {
             return Err(
                 invalid("this session is already subscribed to this topic", "topic")
                     .topic(topic.clone()),
@@ -199,11 +239,10 @@ impl Session {
             );
             return Err(Refusal::new(Code::LimitExceeded, detail).topic(topic.clone()));
         }
-        if !self.hashes.insert(topic.hash64()) {
+        if self.hashes.contains(&topic.hash64()) {
             let detail = "another topic of this session has the same hash: use a second session";
             return Err(invalid(detail, "topic").topic(topic.clone()));
         }
-        self.topics.insert(topic.clone(), false);
         Ok(())
     }
 
@@ -217,6 +256,7 @@ impl Session {
 
     /// Removes a topic that has ended or failed to attach. Returns false if it was not subscribed.
     pub fn on_detached(&mut self, topic: &TopicName) -> bool {
+        self.permits.retain(|(own, _)| own != topic);
         self.hashes.remove(&topic.hash64());
         self.topics.remove(topic).is_some()
     }
@@ -226,10 +266,7 @@ impl Session {
         if self.on_detached(topic) {
             Ok(())
         } else {
-            Err(
-                invalid("this session is not subscribed to this topic", "topic")
-                    .topic(topic.clone()),
-            )
+            Err(not_subscribed(topic))
         }
     }
 
@@ -269,14 +306,17 @@ impl Session {
     }
 
     /// Replaces the session's rights. The subject must stay the same, unless the session was
-    /// anonymous. Removes and returns the topics that the new rights do not allow.
+    /// anonymous. Removes and returns the topics that neither they nor a permit allow.
     pub fn on_refresh(&mut self, rights: Rights) -> Result<Vec<TopicName>, Refusal> {
         let known = self.rights.subject.is_some();
         if known && rights.subject != self.rights.subject {
             let detail = "the new token must have the same `sub` as the session";
             return Err(Refusal::new(Code::Unauthenticated, detail).field("token"));
         }
-        let lost = |topic: &&TopicName| !rights.grants.may(Act::Subscribe, topic);
+        let lost = |topic: &&TopicName| {
+            !rights.grants.may(Act::Subscribe, topic)
+                && self.permits.iter().all(|(own, _)| own != *topic)
+        };
         let lost: Vec<_> = self.topics.keys().filter(lost).cloned().collect();
         for topic in &lost {
             self.on_detached(topic);
@@ -302,11 +342,22 @@ impl Session {
             return Due::Close(Code::SlowConsumer);
         }
         let quiet = pulse.stuck.is_none() && since(pulse.sent) >= self.heartbeat;
-        match pulse.last_received.map_or(Due::Nothing, |last_received| {
+        let liveness = pulse.last_received.map_or(Due::Nothing, |last_received| {
             self.check_liveness(now, last_received, pulse.stuck.is_some())
-        }) {
-            Due::Nothing if quiet => Due::Heartbeat,
-            due @ (Due::Nothing | Due::Heartbeat | Due::Close(_)) => due,
+        });
+        match (liveness, self.next_heartbeat) {
+            (Due::Nothing, None) if quiet => Due::Heartbeat,
+            (Due::Close(_), _) | (_, None) => liveness,
+            (_, Some(due)) if now < due => Due::Nothing,
+            (_, Some(due)) => {
+                // Late ticks must not add up, and a pause must not cause a burst.
+                self.fix_heartbeat(if since(due) < self.heartbeat {
+                    due
+                } else {
+                    now
+                });
+                Due::Heartbeat
+            }
         }
     }
 
@@ -337,6 +388,10 @@ impl Session {
         }
         Due::Nothing
     }
+}
+
+fn not_subscribed(topic: &TopicName) -> Refusal {
+    invalid("this session is not subscribed to this topic", "topic").topic(topic.clone())
 }
 
 fn invalid(detail: &str, field: &str) -> Refusal {

@@ -168,6 +168,16 @@ impl<R: Clone> Subscription<R> {
         !taken
     }
 
+    /// Advances a live subscription within its epoch, over messages that its filter has excluded.
+    /// Returns true if it has moved.
+    pub fn skip_to(&mut self, to: Position) -> bool {
+        let moves = self.phase == Phase::Live && to.epoch == self.at.epoch && to > self.at;
+        if moves {
+            self.at = to;
+        }
+        moves
+    }
+
     /// Leaves the live phase after the tail was reset. `drain` then checks whether it is at the
     /// head.
     pub fn leave_live_phase(&mut self) {

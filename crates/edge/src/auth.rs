@@ -3,6 +3,7 @@
 //! Requests that succeed only because of `insecure_open` are counted and logged here.
 
 pub(crate) mod client;
+mod external;
 pub mod token;
 
 use std::sync::Arc;
@@ -22,7 +23,11 @@ use crate::config::{AuthConfig, EdgeDeps, Tokens};
 use crate::metrics::Metrics;
 use crate::presence::check_level;
 pub use client::Client;
-use token::{BadToken, Keys};
+pub use fanfare_core::validity::Validity;
+use token::{BadToken, Keys, Templates, TokenRules};
+
+/// The keys of adapters that may change while the node runs.
+type TrackedKeys = Vec<watch::Receiver<Arc<Keys>>>;
 
 /// An authenticated (or anonymous) client and what it may do.
 #[derive(Clone, Debug)]
@@ -42,6 +47,9 @@ struct CredentialsVersion {
 /// Verifies credentials and checks rights.
 pub struct Access {
     tokens: Option<Tokens>,
+    tracked: watch::Sender<TrackedKeys>,
+    open: bool,
+    user: Templates,
     anonymous: Arc<Grants>,
     /// The anonymous grants from the configuration, without those that `insecure_open` adds.
     public: Grants,
@@ -65,6 +73,9 @@ impl Access {
         };
         Self {
             tokens: config.tokens.clone(),
+            tracked: watch::Sender::default(),
+            open: config.open,
+            user: config.user.clone(),
             anonymous: Arc::new(anonymous),
             public: config.anonymous.clone(),
             author: config.author,
@@ -93,15 +104,29 @@ impl Access {
         if let Some(digest) = token::key_digest(credential) {
             return self.rights_of_key(digest);
         }
+        let wall_ms = self.clock.wall_ms();
+        let rights = self.with_keys(|keys, rules| token::read(credential, keys, rules, wall_ms))?;
+        self.check_still_valid(&rights)?;
+        // Authenticated clients also get the anonymous grants.
+        Ok(rights.and(&self.public))
+    }
+
+    /// Reads a token with the current keys, and requests the issuer's if its key is unknown.
+    fn with_keys<T>(
+        &self,
+        read: impl FnOnce(&Keys, &TokenRules) -> Result<T, BadToken>,
+    ) -> Result<T, Refusal> {
         let Some(tokens) = &self.tokens else {
-            return Err(Refusal::new(
-                Code::Unauthenticated,
-                "this node is open and has no key to check credentials with: do not send any",
-            ));
+            let why = match self.open {
+                true => {
+                    "this node is open and has no key to check credentials with: do not send any"
+                }
+                false => "this node has no key for this token: see `auth.secret_file`",
+            };
+            return Err(Refusal::new(Code::Unauthenticated, why));
         };
         let keys = tokens.keys.borrow().clone();
-        let read = token::read(credential, &keys, &tokens.rules, self.clock.wall_ms());
-        let rights = read.map_err(|why| {
+        read(&keys, &tokens.rules).map_err(|why| {
             if let BadToken::UnknownKey { key, .. } = &why
                 && let Some(wait) = time_until_known(tokens, &keys, key)
             {
@@ -112,10 +137,7 @@ impl Access {
                 tracing::info!(%why, "a token was refused");
             }
             Refusal::from(why)
-        })?;
-        self.check_still_valid(&rights)?;
-        // Authenticated clients also get the anonymous grants.
-        Ok(rights.and(&self.public))
+        })
     }
 
     /// Returns the rights of a token that was not sent in the `Authorization` header.
@@ -153,14 +175,19 @@ impl Access {
         client: Client,
     ) -> Result<Principal, Refusal> {
         // The version is read first, so that a change during verification counts as a later one.
-        let keys = self.tokens.as_ref();
-        let keys = keys.map(|tokens| tokens.keys.borrow().clone());
-        let version = self.view.borrow().credentials.version;
+        let verified_with = self.credentials_version();
         Ok(Principal {
             rights: self.rights(credential)?,
             client,
-            verified_with: CredentialsVersion { version, keys },
+            verified_with,
         })
+    }
+
+    fn credentials_version(&self) -> CredentialsVersion {
+        let keys = self.tokens.as_ref();
+        let keys = keys.map(|tokens| tokens.keys.borrow().clone());
+        let version = self.view.borrow().credentials.version;
+        CredentialsVersion { version, keys }
     }
 
     /// Refuses to reuse a principal unless verifying its credential again would give the same
@@ -181,8 +208,8 @@ impl Access {
     pub fn check_still_valid(&self, rights: &Rights) -> Result<(), Refusal> {
         let wall_ms = self.clock.wall_ms();
         self.view.borrow().credentials.check(rights, wall_ms)?;
-        match (rights.signed_by, &self.tokens) {
-            (Some(key), Some(tokens)) if !tokens.keys.borrow().contains(key) => {
+        match rights.signed_by {
+            Some(key) if !self.has_key(key) => {
                 let why = "the key that signed this token was withdrawn: get a new token";
                 Err(Refusal::new(Code::Unauthenticated, why))
             }
@@ -195,6 +222,7 @@ impl Access {
         Withdrawals {
             credentials: Arc::clone(&self.view.borrow().credentials),
             views: self.view.clone(),
+            tracked: self.tracked.subscribe(),
             keys: self.tokens.as_ref().map(|tokens| tokens.keys.clone()),
         }
     }
@@ -277,9 +305,9 @@ impl Access {
             if let Err(over) = self.check_still_valid(rights) {
                 return over;
             }
-            match rights.subject {
-                Some(_) => self.clock.sleep(Duration::from_secs(1)).await,
-                None => std::future::pending().await,
+            match rights.subject.is_some() || Validity::from(rights) != Validity::default() {
+                true => self.clock.sleep(Duration::from_secs(1)).await,
+                false => std::future::pending().await,
             }
         }
     }
@@ -334,6 +362,7 @@ fn time_until_known(tokens: &Tokens, used: &Arc<Keys>, key: &str) -> Option<Dura
 pub(crate) struct Withdrawals {
     credentials: Arc<Credentials>,
     views: watch::Receiver<Arc<View>>,
+    tracked: watch::Receiver<TrackedKeys>,
     keys: Option<watch::Receiver<Arc<Keys>>>,
 }
 
@@ -351,6 +380,7 @@ impl Withdrawals {
             let keys = async { self.keys.as_mut()?.changed().await.ok() };
             let now = tokio::select! { biased;
                 Some(()) = keys => return,
+                Ok(()) = self.tracked.changed() => return,
                 Some(now) = credentials => now,
                 else => std::future::pending().await,
             };

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::audit::Operator;
-use crate::auth::token::{Issuer, Keys, TokenRules};
+use crate::auth::token::{Issuer, Keys, Templates, TokenRules};
 use crate::limits::{Network, Pressure, Rate};
 use crate::metrics::Metrics;
 
@@ -61,6 +61,8 @@ pub struct AuthConfig {
     pub open: bool,
     /// The grants of clients without a credential.
     pub anonymous: Grants,
+    /// The grants of users that an adapter has authenticated, which needs no `tokens`.
+    pub user: Templates,
     /// If `None`, there is no key to verify tokens with, and every token is refused.
     pub tokens: Option<Tokens>,
     /// If true, messages record the subject that published them.
@@ -81,6 +83,7 @@ impl Default for AuthConfig {
         Self {
             open: true,
             anonymous: Grants::default(),
+            user: Templates::default(),
             tokens: None,
             author: true,
             revoker: None,

@@ -18,6 +18,7 @@ mod pattern;
 mod presence;
 pub mod publish;
 mod relay;
+mod rooms;
 pub mod session;
 mod state;
 #[cfg(any(test, feature = "testing"))]
@@ -30,19 +31,22 @@ mod tests;
 
 pub use audit::{AdminGate, DeleteGate, Operator};
 pub use auth::token;
-pub use metrics::{Metrics, Refusals};
+pub use metrics::{Metrics, Refusals, TransportGauges};
 pub use pattern::PatternStart;
 pub use relay::{EdgeRun, Encoder};
-pub use session::Roster;
+pub use rooms::{MemberSignal, Membership};
+pub use session::{Census, LocalSession, Roster};
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::bookmark::Bookmark;
 use fanfare_core::code::Code;
+use fanfare_core::credential::check_subject;
 use fanfare_core::grant::Act;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
-use fanfare_core::position::Epoch;
+use fanfare_core::position::{Epoch, Position};
 use fanfare_core::presence::{MemberList, MemberQuery, members_of};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_rpc::public::TopicAdmin;
@@ -57,6 +61,7 @@ use limits::{Admission, Limiter};
 use presence::Presence;
 use publish::publishers::PublisherId;
 use publish::{PublishStream, Publisher};
+use session::attach::{AttachRequest, resume_from};
 use session::registry::Sessions;
 use session::{Session, SubscribeRequest, Wire};
 use state::{EdgeState, OnDrain};
@@ -123,6 +128,37 @@ impl Edge {
         self.access().authenticate(credential, client)
     }
 
+    /// Like [`Edge::authenticate`], for a token whose claims the caller interprets. This verifies
+    /// only the signature, the issuer and the audience.
+    pub async fn verify_token(&self, token: &str) -> Result<token::Signed, Refusal> {
+        if let Some(fetched) = self.config().auth.fetch_missing_key(Some(token)) {
+            fetched.await;
+        }
+        self.access().verify(token)
+    }
+
+    /// Follows an adapter's keys, so that removing one ends the sessions and permits of its tokens.
+    pub fn track_keys(&self, keys: watch::Receiver<Arc<token::Keys>>) {
+        let EdgeDeps { tracker, stop, .. } = self.deps();
+        tracker.spawn(
+            stop.clone()
+                .run_until_cancelled_owned(self.access().track(keys)),
+        );
+    }
+
+    /// Like [`Edge::trace_refusal`], for a subject whose signature the caller has verified.
+    pub fn trace_subject(
+        &self,
+        subject: &str,
+        client: &Client,
+        transport: &'static str,
+        why: &Refusal,
+    ) {
+        let subject = check_subject(subject).is_ok().then(|| subject.into());
+        self.state()
+            .trace_subject(subject.as_ref(), client, transport, why);
+    }
+
     /// Records in the trace that a subscriber was refused before [`Edge::subscribe`] or
     /// [`Edge::fetch`]. The credential may have expired, but nothing is recorded for a forged one.
     pub fn trace_refusal(
@@ -170,6 +206,19 @@ impl Edge {
         request: &BackwardRequest,
     ) -> Result<BackwardResult, Refusal> {
         fetch::fetch_backward(&self.sessions, principal, request).await
+    }
+
+    /// Returns a bookmark's position, or `None` if it is not from the topic's current epoch.
+    pub async fn resolve(
+        &self,
+        principal: &Principal,
+        topic: &TopicName,
+        bookmark: Bookmark,
+    ) -> Result<Option<Position>, Refusal> {
+        self.access().authorize(principal, Act::Read, topic)?;
+        let request = AttachRequest::at(topic, bookmark.probe());
+        let probed = resume_from(self.sessions.common(), &request).await?;
+        Ok(bookmark.resolve(&probed))
     }
 
     /// Returns a cheap way to check whether a fetch that found nothing would still find nothing.

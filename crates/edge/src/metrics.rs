@@ -1,5 +1,7 @@
 //! The counters of an edge. The server names and exports them.
 
+use std::sync::OnceLock;
+
 use fanfare_core::code::Code;
 use fanfare_host::{Counter, Gauge, Histogram};
 
@@ -31,6 +33,12 @@ pub struct Metrics {
     /// The open sessions, including waiting polls, and those that have ended.
     pub sessions: Gauge,
     pub ended: Counter,
+    /// The open sessions of each transport, without polls.
+    pub transports: TransportGauges,
+    /// The events that adapters passed to all nodes without storing them, and how often one was
+    /// dropped for a node or a session.
+    pub transient: Counter,
+    pub transient_dropped: Counter,
     /// The messages passed to transports, and the writes that carried them.
     pub delivered: Counter,
     pub writes: Counter,
@@ -66,6 +74,28 @@ pub struct Metrics {
     pub pages: Counter,
     /// The different patterns that this node follows.
     pub patterns: Gauge,
+}
+
+/// One gauge for each transport that has been used. Looking one up takes no lock.
+#[derive(Debug, Default)]
+pub struct TransportGauges(OnceLock<Box<(&'static str, Gauge, Self)>>);
+
+impl TransportGauges {
+    pub(crate) fn of(&self, transport: &'static str) -> &Gauge {
+        let new = || Box::new((transport, Gauge::default(), Self::default()));
+        let (name, gauge, rest) = &**self.0.get_or_init(new);
+        if *name == transport {
+            gauge
+        } else {
+            rest.of(transport)
+        }
+    }
+
+    /// Returns each transport with its value.
+    pub fn get(&self) -> Vec<(&'static str, u64)> {
+        let entries = std::iter::successors(self.0.get(), |entry| entry.2.0.get());
+        entries.map(|entry| (entry.0, entry.1.get())).collect()
+    }
 }
 
 /// One counter for each error code.

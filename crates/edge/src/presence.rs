@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use fanfare_core::code::Code;
 use fanfare_core::level::PRESENCE;
+use fanfare_core::name::TopicName;
 use fanfare_core::presence::Local;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::View;
@@ -25,7 +26,7 @@ pub(crate) struct Presence {
     local: Mutex<Local>,
     /// Signals that there may be changes to report.
     changed: watch::Sender<()>,
-    deps: EdgeDeps,
+    pub(crate) deps: EdgeDeps,
 }
 
 impl Presence {
@@ -55,7 +56,7 @@ impl Presence {
     }
 
     /// Like [`with`](Self::with), for a change that must be reported to the leaders.
-    fn change<T>(&self, change: impl FnOnce(&mut Local, u64) -> T) -> T {
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Local, u64) -> T) -> T {
         let result = self.with(change);
         self.changed.send_replace(());
         result
@@ -64,6 +65,13 @@ impl Presence {
 
 fn now_ms(deps: &EdgeDeps) -> u64 {
     u64::try_from(deps.clock.now().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns the refusal for a member that does not fit into this node's memory.
+pub(crate) fn no_room(topic: &TopicName) -> Refusal {
+    let why = "this node has no room for more members (`presence.bytes`): try another one";
+    let refusal = Refusal::new(Code::Overloaded, why);
+    refusal.topic(topic.clone()).retry_after(2_000)
 }
 
 /// Refuses presence while the cluster may contain a node that lacks it. `code` is the one that such

@@ -6,6 +6,7 @@
 mod actor;
 mod attach;
 mod attachment;
+mod filter;
 mod link;
 mod members;
 pub(crate) mod reading;
@@ -35,6 +36,7 @@ use crate::state::EdgeState;
 use reading::Reading;
 
 pub(crate) use actor::supervise;
+pub use filter::{Filter, RunKeys};
 pub(crate) use members::{LiveReader, MemberKey};
 pub(crate) use run::Block;
 pub use run::{EdgeRun, Encoder};
@@ -127,7 +129,7 @@ impl Relays {
     /// its last lease is dropped.
     pub(crate) fn lease(self: &Arc<Self>, topic: &TopicName) -> Lease {
         let (hash, workers) = (topic.hash64(), self.workers.len());
-        let worker = usize::try_from(hash % workers as u64).unwrap_or(0);
+        let worker = self.worker_of(hash);
         let mut rows = self.workers[worker].rows.lock();
         if let Some(relay) = rows.get(topic).cloned() {
             let lease = Lease::new(relay.clone());
@@ -143,6 +145,24 @@ impl Relays {
         drop(rows);
         self.queue_attach(&relay);
         lease
+    }
+
+    fn worker_of(&self, hash: u64) -> usize {
+        usize::try_from(hash % self.workers.len() as u64).unwrap_or(0)
+    }
+
+    /// Returns the sessions that read a topic. This creates no relay.
+    pub(crate) fn live_readers(&self, topic: &TopicName) -> Vec<Arc<dyn LiveReader>> {
+        let rows = &self.workers[self.worker_of(topic.hash64())].rows;
+        let Some(relay) = rows.lock().get(topic).cloned() else {
+            return Vec::new();
+        };
+        let mut readers = Vec::new();
+        for worker in relay.helpers().chain([relay.worker()]) {
+            let members = relay.members_of(worker);
+            readers.extend(members.iter().filter_map(|member| Some(member.reach()?.1)));
+        }
+        readers
     }
 
     /// Returns true if a live tail is known to be at most a few seconds behind its leader, so that

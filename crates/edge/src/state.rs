@@ -57,7 +57,18 @@ impl EdgeState {
             return;
         }
         let subject = self.access.subject_of(credential);
-        if let Some(tracer) = self.trace.tracer(subject.as_ref(), client, transport, None) {
+        self.trace_subject(subject.as_ref(), client, transport, why);
+    }
+
+    /// Records a refusal that belongs to no session.
+    pub(crate) fn trace_subject(
+        &self,
+        subject: Option<&Arc<str>>,
+        client: &Client,
+        transport: &'static str,
+        why: &Refusal,
+    ) {
+        if let Some(tracer) = self.trace.tracer(subject, client, transport, None) {
             tracer.refused(why.topic.as_ref(), why);
         }
     }

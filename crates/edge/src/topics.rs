@@ -3,6 +3,7 @@
 //! Commands for a topic run on the leader of its shard. Rules for patterns belong to the cluster,
 //! and are proposed through a [`RuleProposer`].
 
+mod defaults;
 mod limits;
 mod listing;
 
@@ -30,6 +31,7 @@ use crate::deletion::{delete_messages, delete_topic};
 use crate::directory::no_shards;
 use crate::leader_call::{at_leader, no_leader, outcome_unknown};
 use crate::state::EdgeState;
+pub use defaults::DefaultRules;
 
 /// How long a change waits to learn its impact for the audit log.
 const IMPACT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -126,18 +128,8 @@ impl Topics {
         let Some(shard) = self.state.directory.shard_of(&name) else {
             return Err(no_shards());
         };
-        let result = self.of_shard(shard, command).await;
+        let result = run_at_leader(&self.state, shard, command).await;
         result.map_err(|refusal| refusal.topic(name))
-    }
-
-    async fn of_shard(
-        &self,
-        shard: ShardId,
-        command: TopicCommand,
-    ) -> Result<Vec<TopicRow>, Refusal> {
-        let ask = |peer: Arc<dyn Peer>| peer.topics(shard, command.clone());
-        let no_response = || no_response(&command);
-        at_leader(&self.state, shard, ask, no_response).await
     }
 
     /// Returns the impact that a change of rules would have on existing topics.
@@ -184,6 +176,15 @@ impl Topics {
         rows.pop()
             .ok_or_else(|| Refusal::new(Code::TopicNotFound, "no such topic"))
     }
+}
+
+async fn run_at_leader(
+    state: &EdgeState,
+    shard: ShardId,
+    command: TopicCommand,
+) -> Result<Vec<TopicRow>, Refusal> {
+    let ask = |peer: Arc<dyn Peer>| peer.topics(shard, command.clone());
+    at_leader(state, shard, ask, || no_response(&command)).await
 }
 
 /// Returns the refusal for a command that timed out. A change may still be committed.

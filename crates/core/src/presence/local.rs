@@ -161,6 +161,18 @@ impl Local {
         });
     }
 
+    /// Like [`part`](Self::part), with a grace period of the caller's choice. 0 means that the
+    /// client has left.
+    pub fn part_with_grace(&mut self, visit: &Visit, grace_ms: u64, now: u64) {
+        if grace_ms == 0 || visit.who == Who::Guest {
+            return self.part(visit, End::Left, now);
+        }
+        self.change(visit, now, |row| {
+            row.connections = row.connections.saturating_sub(1);
+            row.grace_until = row.grace_until.max(now + grace_ms);
+        });
+    }
+
     /// Removes expired members. Leaders run their own timers, so no claim is sent.
     pub fn expire(&mut self, now: u64) {
         while self.ends.first().is_some_and(|(end, _)| *end <= now) {

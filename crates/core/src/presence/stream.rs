@@ -20,9 +20,9 @@ use crate::rule::Class;
 
 /// Maximum members and bytes of a full list. A larger room is sampled until it falls below four
 /// fifths of both.
-const MAX_FULL_LIST: (u64, u64) = (1_000, 256 << 10);
+pub(super) const MAX_FULL_LIST: (u64, u64) = (1_000, 256 << 10);
 /// The number of members in a sampled list.
-const SAMPLE_SIZE: usize = 100;
+pub(super) const SAMPLE_SIZE: usize = 100;
 /// Up to this many bytes of changes, a new list is not worthwhile.
 const MIN_CHANGE_BYTES: u64 = 16 << 10;
 /// How long a stream without listeners is kept, because short polls return to it.
@@ -33,6 +33,11 @@ const LISTED_MEMBER_OVERHEAD: u64 = 40;
 
 /// History beyond one and a half lists and this many bytes is dropped when memory is short.
 const SLACK: u64 = 512;
+
+/// Returns true if a sampled room of this size is still too large for a full list.
+pub(super) fn stays_sampled(members: u64, bytes: u64) -> bool {
+    members * 5 >= MAX_FULL_LIST.0 * 4 || bytes * 5 >= MAX_FULL_LIST.1 * 4
+}
 
 /// Returns the minimum interval between messages for a room of this size, in milliseconds.
 fn pause(present: u64) -> u64 {
@@ -69,7 +74,7 @@ impl PublishedState {
     fn of(room: &Room, settling: bool, was_sample: bool) -> Self {
         let (members, bytes) = (room.len() as u64, room.list_bytes());
         let sample = match was_sample {
-            true => members * 5 >= MAX_FULL_LIST.0 * 4 || bytes * 5 >= MAX_FULL_LIST.1 * 4,
+            true => stays_sampled(members, bytes),
             false => members > MAX_FULL_LIST.0 || bytes > MAX_FULL_LIST.1,
         };
         let named = room

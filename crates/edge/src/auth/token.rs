@@ -4,6 +4,7 @@ mod api_key;
 mod claims;
 mod fingerprint;
 mod keys;
+mod signed;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ pub(crate) use api_key::key_digest;
 pub use api_key::new_key;
 pub use claims::{Claims, Templates, TokenRules, is_template, patterns};
 pub use keys::{BadKey, Keys};
+pub use signed::{Signed, verify};
 
 /// The maximum size of a token, in bytes.
 const MAX_TOKEN_BYTES: usize = 16 << 10;

@@ -12,7 +12,7 @@ use fanfare_core::presence::{
 };
 use fanfare_core::receipt::Refusal;
 
-use super::{Presence, check_level};
+use super::{Presence, check_level, no_room};
 use crate::auth::Principal;
 use crate::auth::client::Client;
 use crate::directory::no_shards;
@@ -138,11 +138,7 @@ impl Memberships {
                 })
             }
         };
-        done.map(|()| who).map_err(|Full| {
-            let why = "this node has no room for more members (`presence.bytes`): try another one";
-            let refusal = Refusal::new(Code::Overloaded, why);
-            refusal.topic(topic.clone()).retry_after(2_000)
-        })
+        done.map(|()| who).map_err(|Full| no_room(topic))
     }
 
     /// Leaves a topic immediately, without a grace period.

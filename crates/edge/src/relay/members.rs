@@ -2,18 +2,20 @@
 //!
 //! The topic's own worker serves a small audience. A large one is split into one list per worker.
 
+use std::any::Any;
 use std::sync::{Arc, Weak};
 
 use fanfare_core::gap::Policy;
 use fanfare_core::receipt::Refusal;
 
+use super::filter::{Filter, Index};
 use super::run::Block;
 
 /// The length of a list at which another worker takes a share.
 const SPLIT_AT: usize = 512;
 
 /// A session as its relays see it.
-pub(crate) trait LiveReader: Send + Sync + 'static {
+pub(crate) trait LiveReader: Any + Send + Sync {
     /// Offers new blocks to the subscription `sub`. They are written at once if it is up to date,
     /// and otherwise its pump is woken. `moved` means that the tail has also changed in another
     /// way, which always wakes the pump.
@@ -44,7 +46,7 @@ impl Member {
 /// Identifies an entry, so that its subscription can remove it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemberKey {
-    list: usize,
+    pub(super) list: usize,
     key: u64,
 }
 
@@ -64,6 +66,8 @@ struct List {
     /// The number of entries that have left. They are removed once they are half of the list, which
     /// makes leaving take amortized constant time.
     gone: usize,
+    /// Present once a subscription has had a filter.
+    index: Option<Box<Index>>,
 }
 
 impl Members {
@@ -86,7 +90,41 @@ impl Members {
         self.next_key += 1;
         let reader = Some(reader);
         Arc::make_mut(&mut self.lists[list].members).push(Member { key, sub, reader });
+        if let Some(index) = self.index(list) {
+            index.add_unfiltered(key);
+        }
         MemberKey { list, key }
+    }
+
+    pub(super) fn set_filter(&mut self, place: MemberKey, filter: Filter) {
+        if let Some(List { members, index, .. }) = self.lists.get_mut(place.list) {
+            let present = members.iter().filter(|member| member.reader.is_some());
+            let new = || Box::new(Index::new(filter.index, present.map(|member| member.key)));
+            index
+                .get_or_insert_with(new)
+                .set_keys(place.key, filter.keys);
+        }
+    }
+
+    pub(super) fn index(&mut self, list: usize) -> Option<&mut Index> {
+        self.lists.get_mut(list)?.index.as_deref_mut()
+    }
+
+    /// Like [`list`](Self::list), for the subscriptions that have one of the keys.
+    pub(super) fn select(&mut self, list: usize, keys: &[u64]) -> Arc<Vec<Member>> {
+        let all = self.list(list);
+        let selected = self.index(list).map(|index| index.select(keys));
+        let Some(selected) = selected.filter(|some| some.len() < self.lists[list].len()) else {
+            return all;
+        };
+        let find = |key| all.binary_search_by_key(key, |member| member.key).ok();
+        Arc::new(
+            selected
+                .iter()
+                .filter_map(find)
+                .map(|at| all[at].clone())
+                .collect(),
+        )
     }
 
     pub(super) fn leave(&mut self, place: MemberKey) {
@@ -122,6 +160,9 @@ impl List {
         let members = Arc::make_mut(&mut self.members);
         if members[at].reader.take().is_none() {
             return;
+        }
+        if let Some(index) = &mut self.index {
+            index.remove(key);
         }
         self.gone += 1;
         if self.gone * 2 >= members.len() {

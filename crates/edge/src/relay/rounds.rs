@@ -134,6 +134,8 @@ struct Pass {
     policy: Option<Policy>,
     members: Arc<Vec<Member>>,
     served: usize,
+    /// True if the topic's sessions have filters.
+    is_indexed: bool,
 }
 
 impl Rounds {
@@ -165,7 +167,7 @@ impl Rounds {
         }
         let mut pass = Pass::new(&relay, worker, update);
         if pass.members.len() <= SMALL_AUDIENCE {
-            return pass.go(SMALL_AUDIENCE).max(1);
+            return pass.go(&relay, worker, SMALL_AUDIENCE).max(1);
         }
         self.enqueue(relay, Some(pass), Update::default());
         0
@@ -200,7 +202,7 @@ impl Topic {
     fn go(&mut self, worker: usize, max: usize) -> usize {
         let Self { relay, pass, next } = self;
         let pass = pass.get_or_insert_with(|| Pass::new(relay, worker, std::mem::take(next)));
-        let served = pass.go(max);
+        let served = pass.go(relay, worker, max);
         if pass.served >= pass.members.len() {
             self.pass = None;
         }
@@ -210,7 +212,9 @@ impl Topic {
 
 impl Pass {
     fn new(relay: &Relay, worker: usize, update: Update) -> Self {
-        let members = relay.members_of(worker);
+        let only_blocks = !update.moved && !update.rules_changed;
+        let (members, is_indexed) =
+            relay.audience(worker, only_blocks.then_some(&update.blocks[..]));
         if !members.is_empty() {
             let credit = update.credit.iter();
             credit.for_each(|credit| credit.served.store(true, Ordering::Relaxed));
@@ -222,10 +226,11 @@ impl Pass {
             policy,
             members,
             served: 0,
+            is_indexed,
         }
     }
 
-    fn go(&mut self, max: usize) -> usize {
+    fn go(&mut self, relay: &Relay, worker: usize, max: usize) -> usize {
         let Update { blocks, moved, .. } = &self.update;
         let some = self.members.iter().skip(self.served).take(max);
         let mut count = 0;
@@ -239,6 +244,12 @@ impl Pass {
             }
         }
         self.served += count;
+        if self.is_indexed
+            && self.served >= self.members.len()
+            && let Some(last) = blocks.last()
+        {
+            relay.set_offered(worker, last.end());
+        }
         count
     }
 }

@@ -17,8 +17,9 @@ use fanfare_core::relay::{Follow, Next, RunStorage, Span};
 use parking_lot::Mutex;
 
 use super::attachment::Attachment;
+use super::filter::{Filter, keys_of};
 use super::members::{LiveReader, Member, MemberKey, Members};
-use super::run::EdgeRun;
+use super::run::{Block, EdgeRun};
 
 /// The state of a topic that this edge follows.
 pub(super) type Followed = fanfare_core::relay::FollowedTopic<Attachment, Arc<EdgeRun>>;
@@ -175,8 +176,48 @@ impl Relay {
 
     /// Returns the subscriptions that a worker serves.
     pub(super) fn members_of(&self, worker: usize) -> Arc<Vec<Member>> {
-        let list = (worker + self.workers - self.worker) % self.workers;
-        self.members.lock().list(list)
+        self.members.lock().list(self.list_of(worker))
+    }
+
+    fn list_of(&self, worker: usize) -> usize {
+        (worker + self.workers - self.worker) % self.workers
+    }
+
+    pub(crate) fn set_filter(&self, place: MemberKey, filter: Filter) {
+        self.members.lock().set_filter(place, filter);
+    }
+
+    /// Returns the subscriptions to which a worker must offer `blocks`, or all of them for `None`.
+    /// If the flag is true, the worker must call [`set_offered`](Self::set_offered) afterwards.
+    pub(super) fn audience(
+        &self,
+        worker: usize,
+        blocks: Option<&[Block]>,
+    ) -> (Arc<Vec<Member>>, bool) {
+        let (list, mut members) = (self.list_of(worker), self.members.lock());
+        let Some(index) = members.index(list) else {
+            return (members.list(list), false);
+        };
+        let source = blocks.and_then(|blocks| index.source_for(blocks));
+        let Some((source, blocks)) = source.zip(blocks) else {
+            return (members.list(list), true);
+        };
+        // Computing the keys may take long, and may need the adapter's locks.
+        drop(members);
+        let keys = keys_of(&*source, blocks);
+        (self.members.lock().select(list, &keys), true)
+    }
+
+    /// Records that a worker has offered everything up to `end`.
+    pub(super) fn set_offered(&self, worker: usize, end: Position) {
+        if let Some(index) = self.members.lock().index(self.list_of(worker)) {
+            index.offered = Some(end);
+        }
+    }
+
+    /// Returns the position to which a live subscription with a filter may skip.
+    pub(crate) fn offered(&self, place: MemberKey) -> Option<Position> {
+        self.members.lock().index(place.list)?.offered
     }
 
     /// Returns the other workers that serve some of this topic's sessions.

@@ -1,6 +1,7 @@
 //! The actor that handles a session's commands, heartbeats and end. Delivered messages do not pass
 //! through it.
 
+mod calls;
 mod credentials;
 mod patterns;
 mod presence;
@@ -30,6 +31,7 @@ use crate::presence::Memberships;
 use crate::publish::PublishStream;
 use crate::session::opening::Opening;
 use crate::session::stats::SessionStats;
+pub use calls::Options;
 
 /// The address of a session's actor.
 pub(crate) type SessionRef = Address<State>;
@@ -336,8 +338,10 @@ impl State {
         }
         let access = &self.common.state.access;
         if let Err(over) = access.check_still_valid(self.control.rights()) {
-            self.end(over);
+            return self.end(over);
         }
+        self.check_permits();
+        self.stats.set_deadlines(&self.control);
     }
 
     /// Aborts an ended session whose client does not even read the final event.
@@ -380,7 +384,7 @@ impl State {
     }
 
     /// Sends the final event, and notifies the transport.
-    fn end(&mut self, why: Refusal) {
+    pub(super) fn end(&mut self, why: Refusal) {
         self.over = true;
         self.memberships = None;
         self.closing = None;

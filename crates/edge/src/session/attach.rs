@@ -62,6 +62,16 @@ impl AttachRequest {
         }
     }
 
+    /// Like [`stream`](Self::stream), without a minimum position.
+    pub(crate) fn at(topic: &TopicName, since: Since) -> Self {
+        let start = TopicStart {
+            topic: topic.clone(),
+            from: None,
+            min_position: None,
+        };
+        Self::stream(&start, since.into())
+    }
+
     /// Returns the request for the leader. The search for a time begins with the head.
     pub(crate) fn resume(&self) -> ResumeRequest {
         ResumeRequest {

@@ -133,7 +133,11 @@ impl<W: Wire> Delivery<W> {
                 Flush::Pending if state.over || !state.wire.has_room() => return Pumped::Blocked,
                 Flush::Clear | Flush::Pending => {}
             }
-            let DrainResult { wanted, blocked } = state.drain(now, &self.counts, cx.waker());
+            let DrainResult {
+                wanted,
+                blocked,
+                ended,
+            } = state.drain(now, &self.counts, cx.waker());
             if let Some(want) = wanted {
                 let sub = want.sub;
                 if pager.start(want) {
@@ -142,6 +146,9 @@ impl<W: Wire> Delivery<W> {
             }
             let flush = state.flush(now, &self.counts);
             drop(state);
+            if let Some(sub) = ended {
+                self.end_at_gap(sub);
+            }
             if flush == Flush::Broken {
                 return Pumped::Broken;
             }
@@ -233,6 +240,24 @@ impl<W: Wire> Delivery<W> {
         take(&mut self.state.lock().wire)
     }
 
+    /// Like [`with_wire`](Self::with_wire), unless the session has ended.
+    pub(super) fn with_open_wire(&self, act: impl FnOnce(&mut W)) {
+        let mut state = self.state.lock();
+        if !state.over {
+            act(&mut state.wire);
+        }
+    }
+
+    pub(super) fn counts(&self) -> &Counts {
+        &self.counts
+    }
+
+    #[cold]
+    fn end_at_gap(&self, sub: u64) {
+        let why = "some messages of this topic are no longer available: subscribe again";
+        (self.on_lost)(sub, &Refusal::new(Code::NotReady, why));
+    }
+
     /// Flushes, releases the lock, and wakes the pump if it has work to do.
     fn settle(&self, mut state: MutexGuard<'_, State<W>>, wake: bool) {
         let flush = state.flush(self.clock.now(), &self.counts);
@@ -270,10 +295,18 @@ impl<W: Wire> LiveReader for Delivery<W> {
         let Some(sub) = subs.iter_mut().find(|sub| sub.id == id && !*over) else {
             return;
         };
+        if sub.is_filtered && blocks.first().map(Block::after) != Some(sub.core.at()) {
+            sub.skip_filtered(wire, cursor);
+        }
         let (core, _, mut sink) = sub.parts(wire, cursor, wants_cursor, &self.counts);
         let mut wake = moved;
         for block in blocks {
             wake |= core.offer(block, &mut sink);
+        }
+        if sink.ended {
+            core.detach();
+            self.settle(state, false);
+            return self.end_at_gap(id);
         }
         if moved {
             core.leave_live_phase();

@@ -8,6 +8,7 @@ use fanfare_core::grant::Grants;
 use fanfare_core::receipt::Refusal;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use super::actor::SessionRef;
 use super::command::{BadCommand, Command};
 use super::delivery::{Delivery, Pumped, SessionOutput as _};
 use super::event::Event;
@@ -40,6 +41,10 @@ impl<W: Wire> Session<W> {
 
     pub fn handle(&self) -> &SessionHandle<W> {
         &self.handle
+    }
+
+    pub(super) fn actor(&self) -> &SessionRef {
+        self.registration.actor()
     }
 
     /// Delivers pending messages, reading history if necessary, until the wire is full. Registers
@@ -80,8 +85,8 @@ impl<W: Wire> Session<W> {
 
 /// Shared access to a session's wire. A handle does not keep the session open.
 pub struct SessionHandle<W> {
-    delivery: Arc<Delivery<W>>,
-    stats: Arc<SessionStats>,
+    pub(super) delivery: Arc<Delivery<W>>,
+    pub(super) stats: Arc<SessionStats>,
 }
 
 impl<W> Clone for SessionHandle<W> {

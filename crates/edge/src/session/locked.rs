@@ -44,9 +44,23 @@ pub(super) struct Sub {
     pub(super) unreadable: Option<Code>,
     /// The topic's last deletion when the subscription began.
     pub(super) deletion: LastDeletion,
+    /// True if the relay omits the runs that do not match the wire's filter.
+    pub(super) is_filtered: bool,
 }
 
 impl Sub {
+    /// Advances over the runs that the relay has omitted.
+    pub(super) fn skip_filtered(&mut self, wire: &mut impl Wire, cursor: &mut Cursor) {
+        if self.is_filtered
+            && let (Source::Relay(relay), Some(place)) = (&self.source, self.place)
+            && let Some(to) = relay.offered(place)
+            && self.core.skip_to(to)
+        {
+            cursor.set(self.hash, to);
+            wire.skipped(to);
+        }
+    }
+
     /// Returns the number of messages that it has not received yet, if that is known.
     fn lag(&self) -> Option<u64> {
         let (at, head) = (self.core.at(), self.source.last());
@@ -80,6 +94,7 @@ impl Sub {
             wire,
             target,
             counts,
+            ended: false,
         };
         let source = CurrentSource(&self.source, self.deletion);
         (&mut self.core, source, sink)
@@ -152,6 +167,13 @@ impl<W: Wire> State<W> {
             (Flush::Pending | Flush::Broken, false) => self.stuck.or(Some(now)),
         };
         flush
+    }
+
+    /// See [`Sub::skip_filtered`].
+    pub(super) fn skip_filtered(&mut self) {
+        for sub in &mut self.subs {
+            sub.skip_filtered(&mut self.wire, &mut self.cursor);
+        }
     }
 
     /// Returns true if every delivery must carry a cursor.
@@ -307,13 +329,13 @@ impl<W: Wire> State<W> {
     fn drain_topics(&mut self, now: Duration, counts: &Counts) -> DrainResult {
         let wants_cursor = self.wants_cursor();
         let mut wanted: Option<PageWanted> = None;
-        let mut blocked = None;
+        let (mut blocked, mut ended) = (None, None);
         let Self {
             subs, wire, cursor, ..
         } = self;
         let line = subs.iter_mut().enumerate();
         for (place, sub) in line.filter(|(_, sub)| sub.core.phase() == Phase::Behind) {
-            let before = sub.core.at();
+            let (id, before) = (sub.id, sub.core.at());
             let (core, source, mut sink) = sub.parts(wire, cursor, wants_cursor, counts);
             let drained = core.drain(&source, &mut sink);
             let page = match drained {
@@ -322,6 +344,10 @@ impl<W: Wire> State<W> {
                     false
                 }
                 Drained::Blocked => {
+                    if sink.ended {
+                        core.detach();
+                        ended = Some(id);
+                    }
                     blocked = Some(place + usize::from(core.at() != before));
                     break;
                 }
@@ -354,6 +380,7 @@ impl<W: Wire> State<W> {
         DrainResult {
             wanted,
             blocked: blocked.is_some(),
+            ended,
         }
     }
 
@@ -371,4 +398,6 @@ pub(super) struct DrainResult {
     pub(super) wanted: Option<PageWanted>,
     /// True if the wire ran out of room, so that there is more to drain after a flush.
     pub(super) blocked: bool,
+    /// A subscription that has ended at a gap.
+    pub(super) ended: Option<u64>,
 }

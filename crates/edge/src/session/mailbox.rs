@@ -40,8 +40,7 @@ impl<S: Handler> Clone for Address<S> {
 
 struct Mailbox<S: Handler> {
     waiting: Mutex<Waiting<S::Msg>>,
-    /// `None` before the start and after the end. Only the actor's task and [`Address::end`] lock
-    /// it.
+    /// `None` before the start and after the end.
     state: Mutex<Option<S>>,
     tasks: Tasks,
     stop: CancellationToken,
@@ -91,6 +90,11 @@ impl<S: Handler> Address<S> {
             self.run();
         }
         true
+    }
+
+    /// Calls `act` between two messages, in the caller's task. Returns `None` if the actor has ended.
+    pub(crate) fn with<T>(&self, act: impl FnOnce(&mut S) -> T) -> Option<T> {
+        self.0.state.lock().as_mut().map(act)
     }
 
     /// Ends the actor, and drops its state and its messages.

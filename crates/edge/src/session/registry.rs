@@ -57,10 +57,10 @@ struct Shared {
 }
 
 #[derive(Clone)]
-struct Row {
-    actor: SessionRef,
-    output: Arc<dyn SessionOutput>,
-    stats: Arc<SessionStats>,
+pub(super) struct Row {
+    pub(super) actor: SessionRef,
+    pub(super) output: Arc<dyn SessionOutput>,
+    pub(super) stats: Arc<SessionStats>,
 }
 
 impl Row {
@@ -130,6 +130,14 @@ impl Sessions {
         self.shared.slots.iter().map(|slot| slot.lock().len()).sum()
     }
 
+    /// Visits all sessions. It yields after each slot, so that it does not block other tasks.
+    pub(super) async fn scan(&self, mut visit: impl FnMut(&Row)) {
+        for slot in self.shared.slots.iter() {
+            slot.lock().values().for_each(&mut visit);
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Reserves a session, or refuses with `overloaded`, `rate_limited` or `draining`. The limit
     /// per subject applies if `subject` is known.
     pub(crate) fn admit(
@@ -186,6 +194,8 @@ impl Sessions {
             stats,
         };
         self.shared.slots[slot(id)].lock().insert(id, row.clone());
+        let transports = &self.state.deps.metrics.transports;
+        transports.of(row.stats.transport).inc();
         // A session that was admitted just before the drain began may be missing from the drain's
         // list.
         if self.state.is_draining() {
@@ -325,6 +335,8 @@ impl Drop for Registration {
         self.sessions.shared.slots[slot(self.id)]
             .lock()
             .remove(&self.id);
+        let transports = &self.sessions.state.deps.metrics.transports;
+        transports.of(self.row.stats.transport).dec();
         self.row.output.close();
         self.row.actor.end();
         let now = self.sessions.state.deps.clock.now();

@@ -84,6 +84,8 @@ pub(super) struct WireSink<'a, W> {
     pub(super) wire: &'a mut W,
     pub(super) target: Target<'a>,
     pub(super) counts: &'a Counts,
+    /// True if a gap was not accepted because it ends the subscription.
+    pub(super) ended: bool,
 }
 
 impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
@@ -103,13 +105,19 @@ impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
         if taken > 0 {
             let last = span.position(skip + taken - 1);
             self.target.cursor.set(self.target.hash, last);
-            self.counts.delivered.add(u64::from(taken));
-            self.counts.metrics.delivered.add(u64::from(taken));
+            let queued = taken.saturating_sub(self.wire.take_omitted());
+            self.counts.delivered.add(u64::from(queued));
+            self.counts.metrics.delivered.add(u64::from(queued));
         }
         taken
     }
 
     fn gap(&mut self, gap: &Gap) -> bool {
+        if self.wire.ends_at_gap(gap) {
+            self.counts.note_gap(self.target.topic, gap);
+            self.ended = true;
+            return false;
+        }
         let taken = self.wire.has_room() && self.wire.queue_gap(&self.target, gap);
         if taken {
             self.target.cursor.set(self.target.hash, gap.to);

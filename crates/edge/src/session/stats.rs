@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::name::TopicName;
-use fanfare_core::session::IoTimes;
+use fanfare_core::session::{IoTimes, Session};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -45,9 +45,11 @@ pub(crate) struct SessionStats {
     pub(super) grants: Mutex<Arc<Grants>>,
     labels: Mutex<Labels>,
     heartbeat_ms: AtomicU64,
+    /// When the next heartbeat is due if their interval is fixed, and otherwise `u64::MAX`.
+    next_heartbeat_ms: AtomicU64,
     /// When the client last sent something, by the monotonic clock.
     last_activity_ms: AtomicU64,
-    /// The wall-clock time at which the rights expire, or `u64::MAX` for never.
+    /// The wall-clock time at which the rights or a permit expire, or `u64::MAX` for never.
     expires_ms: AtomicU64,
     anonymous: AnonymousSessionGuard,
 }
@@ -71,6 +73,7 @@ impl SessionStats {
             ended: Notify::new(),
             resumed: AtomicU64::new(0),
             heartbeat_ms: AtomicU64::new(millis(opening.heartbeat)),
+            next_heartbeat_ms: AtomicU64::new(u64::MAX),
             last_activity_ms: AtomicU64::new(millis(now)),
             expires_ms: AtomicU64::new(rights.expires_ms.unwrap_or(u64::MAX)),
             anonymous: AnonymousSessionGuard::new(deps.metrics.clone()),
@@ -99,6 +102,14 @@ impl SessionStats {
         if rights.subject.is_some() {
             self.anonymous.set(false);
         }
+    }
+
+    /// Updates the times at which the actor needs a tick even if the session is busy.
+    pub(crate) fn set_deadlines(&self, control: &Session) {
+        let end = control.next_expiry_ms().unwrap_or(u64::MAX);
+        self.expires_ms.store(end, Ordering::Relaxed);
+        let heartbeat = control.next_heartbeat().map_or(u64::MAX, millis);
+        self.next_heartbeat_ms.store(heartbeat, Ordering::Relaxed);
     }
 
     /// Holds a slot of the subject for the lifetime of the session.
@@ -196,6 +207,7 @@ impl SessionStats {
         };
         let due = due
             || !self.open.load(Ordering::Relaxed)
+            || millis(now) >= self.next_heartbeat_ms.load(Ordering::Relaxed)
             || wall_ms >= self.expires_ms.load(Ordering::Relaxed);
         if due {
             self.last_tick_ms.store(millis(now), Ordering::Relaxed);

@@ -104,13 +104,7 @@ pub(crate) async fn subscribe<W: Wire>(
             .await;
             opened.inspect_err(|why| {
                 let Principal { rights, client, .. } = &opening.principal;
-                if let Some(tracer) =
-                    state
-                        .trace
-                        .tracer(rights.subject.as_ref(), client, opening.transport, None)
-                {
-                    tracer.refused(why.topic.as_ref(), why);
-                }
+                state.trace_subject(rights.subject.as_ref(), client, opening.transport, why);
             })?
         }
     };

@@ -10,7 +10,7 @@ use fanfare_core::position::Position;
 use fanfare_core::rule::Html;
 
 use super::event::Event;
-use crate::relay::EdgeRun;
+use crate::relay::{EdgeRun, Filter};
 
 /// The subscription that a run or gap is delivered to.
 pub struct Target<'a> {
@@ -93,4 +93,24 @@ pub trait Wire: Send + 'static {
     /// Releases a client that has stopped reading. This is needed by transports whose task is not
     /// polled while the client is stalled.
     fn abort(&mut self) {}
+
+    /// Returns true if the protocol cannot report this gap. Its topic then ends before it, with
+    /// [`Event::Unsubscribed`] and `not_ready`.
+    fn ends_at_gap(&self, _gap: &Gap) -> bool {
+        false
+    }
+
+    /// Returns how many messages the last [`queue_run`](Self::queue_run) took but did not queue.
+    /// They are not counted as delivered.
+    fn take_omitted(&mut self) -> u32 {
+        0
+    }
+
+    /// Returns the filter for a topic that begins now.
+    fn filter(&self) -> Option<Filter> {
+        None
+    }
+
+    /// Reports that the position has moved over runs that the filter has excluded.
+    fn skipped(&mut self, _to: Position) {}
 }

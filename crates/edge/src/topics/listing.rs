@@ -28,7 +28,7 @@ pub(super) async fn list(topics: &Topics, request: ListTopics) -> Result<Vec<Top
             after,
             limit,
         };
-        topics.of_shard(shard, command)
+        super::run_at_leader(&topics.state, shard, command)
     };
     let first = shards
         .iter()

@@ -54,7 +54,7 @@ pub struct Templates {
 
 impl Templates {
     /// Returns the grants for a subject.
-    fn of(&self, subject: &str) -> Result<Grants, BadToken> {
+    pub(crate) fn of(&self, subject: &str) -> Result<Grants, BadToken> {
         let escaped = escape_segment(subject);
         let fill = |templates: &[String]| {
             let filled = templates.iter().map(|one| one.replace(SUBJECT, &escaped));
@@ -88,6 +88,10 @@ fn wrong(why: impl Into<String>) -> BadToken {
     BadToken::Claims(why.into())
 }
 
+pub(super) fn decode(raw: &str) -> Result<Map<String, Value>, BadToken> {
+    part(raw).ok_or_else(|| wrong("the claims are not a JSON object in base64url"))
+}
+
 /// Reads the claims of a token whose signature has been verified.
 pub(super) fn read(
     raw: &str,
@@ -95,8 +99,7 @@ pub(super) fn read(
     rules: &TokenRules,
     wall_ms: u64,
 ) -> Result<Rights, BadToken> {
-    let claims: Map<String, Value> =
-        part(raw).ok_or_else(|| wrong("the claims are not a JSON object in base64url"))?;
+    let claims = decode(raw)?;
     let subject = subject(&claims, &rules.subject_claim, by)?;
     let expires_ms = time(&claims, "exp")?.ok_or_else(|| wrong("`exp` is missing"))?;
     if expires_ms <= wall_ms {
@@ -109,15 +112,8 @@ pub(super) fn read(
         let why = "`exp` is later than `auth.max_lifetime` allows";
         return Err(wrong(why));
     }
-    let past = |name: &str| match time(&claims, name)? {
-        Some(at) if at > wall_ms.saturating_add(skew) => Err(wrong(format!(
-            "`{name}` is in the future, by {} s: correct the clocks, or raise `auth.clock_skew`",
-            (at - wall_ms) / 1_000
-        ))),
-        at => Ok(at),
-    };
-    past("nbf")?;
-    let issued_ms = past("iat")?;
+    past_time(&claims, "nbf", rules.clock_skew, wall_ms)?;
+    let issued_ms = past_time(&claims, "iat", rules.clock_skew, wall_ms)?;
     // Revocations are remembered only this long, so an older token might have been revoked.
     let oldest = wall_ms.saturating_sub(max_lifetime.saturating_add(skew));
     if issued_ms.is_some_and(|at| at < oldest) {
@@ -182,7 +178,7 @@ fn subject<'a>(
 }
 
 /// Reads a claim in seconds since 1970, and returns it in milliseconds.
-fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<u64>, BadToken> {
+pub(super) fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<u64>, BadToken> {
     let Some(value) = claims.get(name) else {
         return Ok(None);
     };
@@ -197,8 +193,26 @@ fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<u64>, BadToken
     Ok(Some(at))
 }
 
+/// Like [`time`], for a claim that must not be more than `skew` in the future.
+pub(super) fn past_time(
+    claims: &Map<String, Value>,
+    name: &str,
+    skew: Duration,
+    wall_ms: u64,
+) -> Result<Option<u64>, BadToken> {
+    match time(claims, name)? {
+        Some(at) if Duration::from_millis(at.saturating_sub(wall_ms)) > skew => {
+            Err(wrong(format!(
+                "`{name}` is in the future, by {} s: correct the clocks, or raise `auth.clock_skew`",
+                (at - wall_ms) / 1_000
+            )))
+        }
+        at => Ok(at),
+    }
+}
+
 /// A token that was signed with the secret may leave `iss` out.
-fn check_issuer(
+pub(super) fn check_issuer(
     claims: &Map<String, Value>,
     wanted: &[String],
     by: Signer,
@@ -223,7 +237,7 @@ fn check_issuer(
 
 /// A token that was signed with the secret may leave `aud` out. An issuer's token without `aud` names its application
 /// in `client_id` (Amazon Cognito) or in `azp` (Clerk).
-fn check_audience(
+pub(super) fn check_audience(
     claims: &Map<String, Value>,
     wanted: &[String],
     by: Signer,

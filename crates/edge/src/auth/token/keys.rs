@@ -2,6 +2,7 @@
 //!
 //! A key's algorithms are fixed when it is read, so a token cannot choose another one.
 
+mod external;
 mod public;
 
 use aws_lc_rs::digest::{SHA256, digest};

@@ -221,3 +221,20 @@ fn a_comment_among_the_secrets_is_not_a_secret() {
     assert!(read(&token, &Keys::secrets(password).unwrap(), &rules(), NOW).is_ok());
     assert!(Keys::secrets(remark).is_err(), "there is none");
 }
+
+#[test]
+fn an_adapters_public_keys_are_several_pems_or_a_set_and_never_a_secret() {
+    let pems = format!("\u{feff}{RSA}\n{P256}{ED25519}").replace('\n', "\r\n");
+    for text in [&pems, JWKS] {
+        let keys = Keys::public_keys(text).unwrap();
+        for (algorithm, key, id, _) in issuer() {
+            let signed = verify(&token(algorithm, &key, Some(id), &claims()), &keys).unwrap();
+            assert_eq!(signed.header["kid"], id);
+            assert_eq!(Value::from(signed.claims), claims());
+        }
+    }
+    for text in ["", "secret", RSA_PRIVATE, r#"{"keys":[{"kty":"oct"}]}"#] {
+        assert!(Keys::public_keys(text).is_err(), "{text}");
+    }
+    assert!(Keys::hmac(RSA.as_bytes()).is_err() && Keys::hmac(b"").is_err());
+}

@@ -120,7 +120,7 @@ impl State {
     }
 
     /// Reserves a slot for the subject of `rights`, unless the session already has one.
-    fn log_in(&self, rights: &Rights) -> Result<Option<SubjectSlot>, Refusal> {
+    pub(super) fn log_in(&self, rights: &Rights) -> Result<Option<SubjectSlot>, Refusal> {
         let known = self.stats.subject();
         let news = known.is_none() || known != rights.subject;
         let place = news.then(|| self.common.counts.of_subject(rights.subject.as_ref()));
@@ -147,7 +147,15 @@ impl State {
             // The token is for another subject, so the original user may have signed out.
             Err(refusal) => return self.end(refusal),
         };
+        self.on_rights_changed(place, lost);
+        let expires_in_ms = self.expires_in_ms();
+        self.respond(Some(id), Event::Refreshed { id, expires_in_ms });
+    }
+
+    /// Applies the session's new rights. `lost` are the topics that they no longer allow.
+    pub(super) fn on_rights_changed(&mut self, place: Option<SubjectSlot>, lost: Vec<TopicName>) {
         self.stats.set_rights(self.control.rights());
+        self.stats.set_deadlines(&self.control);
         self.logged_in(place);
         self.update_tracer();
         for topic in lost {
@@ -158,8 +166,6 @@ impl State {
         }
         self.check_patterns();
         self.check_memberships();
-        let expires_in_ms = self.expires_in_ms();
-        self.respond(Some(id), Event::Refreshed { id, expires_in_ms });
     }
 
     pub(super) fn expires_in_ms(&self) -> Option<u64> {

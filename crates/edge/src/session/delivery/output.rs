@@ -81,6 +81,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         let mut state = self.state.lock();
         // The cursor is read under the same lock, so that no item can come between it and the event.
         if let Event::Disconnect { cursor, .. } = &mut event {
+            state.skip_filtered();
             *cursor = state.cursor();
         }
         self.put(&mut state, event);
@@ -122,6 +123,11 @@ impl<W: Wire> SessionOutput for Delivery<W> {
             Source::Relay(relay) => (Some(relay.join(sub, reader)), relay.is_refused()),
             Source::UpTo(_) => (None, false),
         };
+        let filter = state.wire.filter();
+        let is_filtered = filter.is_some();
+        if let (Source::Relay(relay), Some(place), Some(filter)) = (&source, place, filter) {
+            relay.set_filter(place, filter);
+        }
         // The rules are read after joining, so that no change can fall in between.
         if let Source::Relay(relay) = &source
             && let Some(policy) = relay.policy()
@@ -140,6 +146,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
             fruitless: false,
             unreadable: None,
             deletion: resumed.into(),
+            is_filtered,
         };
         // Most sessions have one topic, but a `Vec` would allocate room for four.
         if state.subs.is_empty() {
@@ -238,6 +245,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         {
             patterns.skip_unmatched(cursor);
         }
+        state.skip_filtered();
         let late = |sub: &Sub| {
             sub.ahead_since
                 .is_some_and(|then| now.saturating_sub(then) >= AHEAD_TIMEOUT)
@@ -292,7 +300,9 @@ impl<W: Wire> SessionOutput for Delivery<W> {
     }
 
     fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus> {
-        self.state.lock().status(wanted, named)
+        let mut state = self.state.lock();
+        state.skip_filtered();
+        state.status(wanted, named)
     }
 
     fn ended_by(&self) -> Option<Code> {

@@ -12,7 +12,7 @@ impl Inner {
         command: TopicCommand,
     ) -> Result<Vec<TopicRow>, ReadError> {
         let info = |(name, rules): (&TopicName, &RuleLayer)| {
-            TopicRow::from(TopicInfo {
+            let mut row = TopicRow::from(TopicInfo {
                 name: name.clone(),
                 class: Class::Durable,
                 epoch: fanfare_core::position::Epoch(1),
@@ -20,7 +20,9 @@ impl Inner {
                 head: Position::new(1, 0),
                 bytes: 0,
                 rules: rules.over(&Rules::default()),
-            })
+            });
+            row.own = rules.clone();
+            row
         };
         Ok(match command {
             TopicCommand::Create { name, rules } => {

@@ -1,0 +1,163 @@
+//! Turns successive member lists into real joins and leaves, for protocols whose clients know
+//! neither settling nor samples.
+
+use std::collections::BTreeMap;
+
+use super::stream::{MAX_FULL_LIST, SAMPLE_SIZE};
+use super::{Counts, Member, MemberId, MemberList};
+
+/// What an observer knows about the members of a topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Snapshot {
+    members: BTreeMap<MemberId, Member>,
+    /// The first members in the leader's order.
+    sample: Vec<Member>,
+    counts: Counts,
+    /// True if the topic has too many members to read, so that `members` is not being updated.
+    is_truncated: bool,
+}
+
+impl Snapshot {
+    /// Returns what is known after `list`, which has all the pages that were read.
+    #[must_use]
+    pub fn after(&self, list: MemberList) -> Self {
+        let sample = list.members.iter().take(SAMPLE_SIZE).cloned().collect();
+        // A member that a settling leader does not list may be reconnecting.
+        let mut members = match list.more || list.counts.is_none() {
+            true => self.members.clone(),
+            false => BTreeMap::new(),
+        };
+        if !list.more || members.is_empty() {
+            members.extend(list.members.into_iter().map(|one| (one.id.clone(), one)));
+        }
+        let guests = list.counts.unwrap_or(self.counts).guests;
+        let listed = members.len() as u64 + guests;
+        let count = match list.more {
+            true => list.counts.unwrap_or(self.counts).count.max(listed),
+            false => listed,
+        };
+        Self {
+            members,
+            sample,
+            counts: Counts { count, guests },
+            is_truncated: list.more,
+        }
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.counts
+    }
+
+    /// Returns the list for a new client, and the number of members. Both include `own`, whose
+    /// join may not have reached the leader yet.
+    pub fn first_list(&self, own: Option<&Member>) -> (Vec<Member>, u64) {
+        let is_missing = own.is_some_and(|own| !self.members.contains_key(&own.id));
+        let count = self.counts.count - self.counts.guests + u64::from(is_missing);
+        let mut members = match count > MAX_FULL_LIST.0 {
+            true => self.sample.clone(),
+            false => self.members.values().cloned().collect(),
+        };
+        if let Some(own) = own {
+            members.retain(|other| other.id != own.id);
+            members.push(own.clone());
+        }
+        (members, count)
+    }
+
+    /// Returns the members that have joined since `earlier`, and those that have left.
+    pub fn changes_since(&self, earlier: &Self) -> (Vec<Member>, Vec<Member>) {
+        let joined = match earlier.is_truncated || self.is_truncated {
+            true => Vec::new(),
+            false => self.without(earlier),
+        };
+        (joined, earlier.without(self))
+    }
+
+    /// Returns true if `$members.T` may carry only a sample, and so does not signal every change.
+    pub fn may_be_sampled(&self) -> bool {
+        let size =
+            |one: &Member| super::room::listed_bytes(&one.id.clone().into(), one.data.as_ref());
+        let bytes = self.members.values().map(size).sum();
+        self.is_truncated || super::stream::stays_sampled(self.members.len() as u64, bytes)
+    }
+
+    fn without(&self, other: &Self) -> Vec<Member> {
+        let members = self.members.values();
+        members
+            .filter(|one| !other.members.contains_key(&one.id))
+            .cloned()
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use super::*;
+
+    fn members(ids: Range<u64>) -> Vec<Member> {
+        ids.map(|id| Member {
+            id: id.to_string().parse().unwrap(),
+            data: None,
+        })
+        .collect()
+    }
+
+    fn list(ids: Range<u64>) -> MemberList {
+        let counts = Some(Counts {
+            count: ids.end - ids.start,
+            guests: 0,
+        });
+        MemberList {
+            counts,
+            members: members(ids),
+            ..MemberList::default()
+        }
+    }
+
+    #[test]
+    fn a_member_leaves_only_after_a_new_leader_has_settled() {
+        let before = Snapshot::default().after(list(0..3));
+        let settling = before.after(MemberList {
+            counts: None,
+            ..list(2..4)
+        });
+        assert_eq!(settling.changes_since(&before), (members(3..4), vec![]));
+        let settled = settling.after(list(1..4));
+        assert_eq!(settled.changes_since(&settling), (vec![], members(0..1)));
+    }
+
+    #[test]
+    fn the_first_list_has_the_subscriber_exactly_once() {
+        let own = members(2..3);
+        for listed in [0..2, 0..3] {
+            let snapshot = Snapshot::default().after(list(listed));
+            assert_eq!(snapshot.first_list(own.first()), (members(0..3), 3));
+        }
+    }
+
+    #[test]
+    fn a_large_topic_has_a_sampled_list_and_exact_changes() {
+        let before = Snapshot::default().after(list(0..1_000));
+        let large = before.after(list(1..1_002));
+        assert_eq!(large.first_list(None), (members(1..101), 1_001));
+        assert_eq!(
+            large.changes_since(&before),
+            (members(1_000..1_002), members(0..1))
+        );
+        assert!(large.may_be_sampled());
+    }
+
+    #[test]
+    fn a_truncated_list_causes_no_false_changes() {
+        let before = Snapshot::default().after(list(0..3));
+        let truncated = before.after(MemberList {
+            more: true,
+            ..list(5..8)
+        });
+        assert_eq!(truncated.changes_since(&before), (vec![], vec![]));
+        let complete = truncated.after(list(1..9));
+        assert_eq!(complete.changes_since(&truncated), (vec![], members(0..1)));
+    }
+}

@@ -1,0 +1,176 @@
+//! The operations behind [`Control`](crate::session::Control), and the end of permits.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use fanfare_core::code::Code;
+use fanfare_core::grant::{Act, Rights};
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+use fanfare_core::validity::Validity;
+
+use super::{Common, Event, State};
+use crate::auth::Principal;
+use crate::limits::admission::SubjectSlot;
+use crate::session::prepare::Prepared;
+
+/// The settings of a session that depend on its protocol.
+#[derive(Clone, Debug)]
+pub struct Options {
+    pub heartbeat: Duration,
+    /// Sends heartbeats at that interval even if the session is not idle.
+    pub fixed_heartbeat: bool,
+    /// The topics that the protocol needs for itself, in addition to `edge.max_topics`.
+    pub extra_topics: usize,
+    /// The name under which operators see the session.
+    pub name: Option<String>,
+}
+
+impl State {
+    pub(crate) fn running(&mut self) -> Option<&mut Self> {
+        (!self.over).then_some(self)
+    }
+
+    pub(crate) fn open(&mut self, rights: &Rights, options: Options) -> Result<(), Refusal> {
+        let Options {
+            heartbeat,
+            fixed_heartbeat,
+            extra_topics,
+            name,
+        } = options;
+        let place = self.admit(rights)?;
+        self.control
+            .on_hello(Some(heartbeat), Some(rights.clone()))?;
+        self.control.allow_extra_topics(extra_topics);
+        if fixed_heartbeat {
+            self.control
+                .fix_heartbeat(self.common.state.deps.clock.now());
+        }
+        self.stats.set_name(name.as_deref());
+        self.stats.set_heartbeat(heartbeat);
+        self.on_rights_changed(place, Vec::new());
+        self.stats.open.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub(crate) fn replace_rights(&mut self, rights: &Rights) -> Result<(), Refusal> {
+        let place = self.admit(rights)?;
+        let lost = self.control.on_refresh(rights.clone())?;
+        self.on_rights_changed(place, lost);
+        Ok(())
+    }
+
+    /// Checks new rights, which may have been revoked since they were verified.
+    fn admit(&self, rights: &Rights) -> Result<Option<SubjectSlot>, Refusal> {
+        let (state, stats) = (&self.common.state, &self.stats);
+        let valid = state.access.check_still_valid(rights);
+        valid.and_then(|()| self.log_in(rights)).inspect_err(|why| {
+            if stats.subject() != rights.subject {
+                state.trace_subject(
+                    rights.subject.as_ref(),
+                    stats.client(),
+                    stats.transport,
+                    why,
+                );
+            }
+        })
+    }
+
+    /// Checks that a topic could be subscribed now, and returns the services for attaching it.
+    pub(crate) fn check_topic(
+        &mut self,
+        topic: &TopicName,
+        permit: Option<Validity>,
+    ) -> Result<Arc<Common>, Refusal> {
+        self.control.on_request(None)?;
+        let (access, rights) = (&self.common.state.access, self.control.rights());
+        match permit {
+            Some(permit) => self.check_permit(topic, permit)?,
+            None => access.check(rights, self.stats.client(), Act::Subscribe, topic)?,
+        }
+        self.control.check_addition(topic)?;
+        Ok(Arc::clone(&self.common))
+    }
+
+    pub(crate) fn begin(
+        &mut self,
+        prepared: Prepared,
+        reply: impl FnOnce(),
+    ) -> Result<(), Refusal> {
+        let Prepared { attached, permit } = prepared;
+        let topic = &attached.topic;
+        // Rights and permits may have ended while the topic was being attached.
+        self.common
+            .state
+            .access
+            .check_still_valid(self.control.rights())?;
+        if let Some(permit) = permit {
+            self.check_permit(topic, permit)?;
+            self.control.on_subscribe_with(topic, permit)?;
+            self.stats.set_deadlines(&self.control);
+        } else {
+            self.control.on_subscribe(topic)?;
+            self.count_if_open(topic);
+        }
+        reply();
+        self.deliver(None, *attached, false);
+        Ok(())
+    }
+
+    pub(crate) fn remove_topic(&mut self, topic: &TopicName) -> bool {
+        self.output.end(topic);
+        self.control.on_detached(topic)
+    }
+
+    pub(crate) fn is_subscribed(&self, topic: &TopicName) -> bool {
+        self.control.is_subscribed(topic)
+    }
+
+    pub(crate) fn renew(&mut self, topic: &TopicName, permit: Validity) -> Result<(), Refusal> {
+        self.check_permit(topic, permit)?;
+        self.control.set_permit(topic, permit)?;
+        self.stats.set_deadlines(&self.control);
+        Ok(())
+    }
+
+    pub(crate) fn principal(&self) -> Result<Principal, Refusal> {
+        let mut rights = self.control.rights().clone();
+        for (topic, _) in self.control.permits() {
+            Arc::make_mut(&mut rights.grants)
+                .history
+                .extend(topic.as_str().parse().ok());
+        }
+        self.common
+            .state
+            .access
+            .principal_of(rights, self.stats.who().client)
+    }
+
+    /// Ends the topics whose permits have expired or were revoked.
+    pub(super) fn check_permits(&mut self) {
+        for (topic, permit) in self.control.permits().to_vec() {
+            if let Err(why) = self.check_permit(&topic, permit) {
+                self.remove_topic(&topic);
+                let (id, why) = (None, Some(why));
+                self.output.send(Event::Unsubscribed { id, topic, why });
+            }
+        }
+    }
+
+    fn check_permit(&self, topic: &TopicName, permit: Validity) -> Result<(), Refusal> {
+        if topic.is_system() {
+            let why = "topics that begin with `$` are reserved for the system";
+            return Err(Refusal::new(Code::InvalidTopic, why).topic(topic.clone()));
+        }
+        let Rights {
+            subject, grants, ..
+        } = self.control.rights().clone();
+        let valid = self
+            .common
+            .state
+            .access
+            .check_still_valid(&permit.rights(subject, grants));
+        valid.map_err(|why| why.topic(topic.clone()))
+    }
+}
