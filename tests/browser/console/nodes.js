@@ -4,14 +4,14 @@ import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { createHmac } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { until } from "../cluster.js";
 import { reservePorts } from "../ports.js";
 
-const SECRET = "the secret that signs the tokens of the console's tests";
+export const SECRET = "the secret that signs the tokens of the console's tests";
 export const OPS_TOKEN = "the-operator-token-of-the-tests";
 
 /** Signs a token that expires in `seconds`. */
@@ -23,22 +23,26 @@ export function token(sub, grants, seconds = 3600) {
 }
 
 export const ADMIN = token("operator", { admin: true });
-const BACKEND = token("backend", { admin: true, publish: [">"], subscribe: [">"] });
+export const BACKEND = token("backend", { admin: true, publish: [">"], subscribe: [">"], presence: [">"] });
 
 class Node {
-  constructor(name, ports, dir, seeds) {
+  constructor(name, ports, dir, seeds, { env, toml }) {
     const [peer, edge, grpc, ops] = ports.map((port) => `127.0.0.1:${port}`);
     this.role = name.startsWith("e") ? "edge" : "storage";
     this.args = ["serve", "--cluster", "shop", "--name", name, "--seeds", seeds, "--edge", edge, "--grpc", grpc, "--ops", ops];
     if (this.role === "storage") this.args.push("--peer", peer, "--data", join(dir, name));
-    Object.assign(this, { name, url: `http://${edge}`, ops: `http://${ops}`, log: "" });
+    if (toml) {
+      writeFileSync(join(dir, `${name}.toml`), toml);
+      this.args.push("--config", join(dir, `${name}.toml`));
+    }
+    Object.assign(this, { name, env, host: edge, port: ports[1], url: `http://${edge}`, grpc: `http://${grpc}`, ops: `http://${ops}`, log: "" });
   }
 
   async start() {
     const env = { FANFARE_ROLE: this.role, FANFARE_AUTH__SECRET: SECRET, FANFARE_OPS__TOKEN: OPS_TOKEN };
     // A long election timeout keeps the leaders in place on a busy machine.
     if (this.role === "storage") Object.assign(env, { FANFARE_LOG__SEGMENT: "8MiB", FANFARE_RAFT__ELECTION: "2s" });
-    this.process = spawn(process.env.FANFARE_BIN, this.args, { env, stdio: ["ignore", "ignore", "pipe"] });
+    this.process = spawn(process.env.FANFARE_BIN, this.args, { env: { ...env, ...this.env }, stdio: ["ignore", "ignore", "pipe"] });
     this.process.stderr.on("data", (data) => { this.log = (this.log + data).slice(-5000); });
     this.exited = once(this.process, "exit");
     await this.passes("healthz");
@@ -51,8 +55,8 @@ class Node {
     });
   }
 
-  async kill() {
-    this.process.kill("SIGKILL");
+  async kill(signal = "SIGKILL") {
+    this.process.kill(signal);
     await this.exited;
   }
 
@@ -91,13 +95,14 @@ class Node {
   }
 }
 
-/** Starts the nodes. They form a cluster once `init` is called. */
-export async function startNodes() {
-  const dir = mkdtempSync(join(tmpdir(), "fanfare-console-"));
+/** Starts the nodes, with the variables `env` and the configuration `toml`. They form a cluster once `init` is called. */
+export async function startNodes(settings = {}) {
+  const dir = mkdtempSync(join(tmpdir(), "fanfare-nodes-"));
   const ports = await reservePorts(16);
   const seeds = [0, 4, 8].map((index) => `127.0.0.1:${ports[index]}`).join();
-  const nodes = ["n1", "n2", "n3", "e1"].map((name, index) => new Node(name, ports.slice(4 * index, 4 * index + 4), dir, seeds));
-  process.once("exit", () => nodes.forEach((node) => node.process.kill("SIGKILL")));
+  const nodes = ["n1", "n2", "n3", "e1"].map((name, index) => new Node(name, ports.slice(4 * index, 4 * index + 4), dir, seeds, settings));
+  const all = [...nodes];
+  process.once("exit", () => all.forEach((node) => node.process.kill("SIGKILL")));
   await Promise.all(nodes.map((node) => node.start()));
   return {
     nodes,
@@ -106,8 +111,17 @@ export async function startNodes() {
       await promisify(execFile)(process.env.FANFARE_BIN, args, { env: { FANFARE_OPS_TOKEN: OPS_TOKEN } });
       for (const node of nodes) await node.passes("readyz");
     },
+    /** Starts another edge node. Its `env` is added to the cluster's, and its `toml` replaces the cluster's. */
+    async addEdge({ env, toml = settings.toml } = {}) {
+      const reserved = await reservePorts(4);
+      const node = new Node(`e${all.length - 2}`, reserved, dir, seeds, { env: { ...settings.env, ...env }, toml });
+      all.push(node);
+      await node.start();
+      await node.passes("readyz");
+      return node;
+    },
     async stop() {
-      await Promise.all(nodes.map((node) => node.kill()));
+      await Promise.all(all.map((node) => node.kill()));
       rmSync(dir, { recursive: true, force: true });
     },
   };

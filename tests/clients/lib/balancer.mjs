@@ -23,7 +23,7 @@ export class Balancer {
     this.late = 0;
     /** Connections that each edge has taken. */
     this.taken = new Map(edges.map((edge) => [edge, 0]));
-    this.server = createServer((client) => this.#pass(client, 0));
+    this.server = createServer((client) => this.#pass(client.on("error", () => {}), 0));
   }
 
   get origin() {

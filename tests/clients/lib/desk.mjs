@@ -13,7 +13,8 @@ const BLOCK = 90_000;
 const CLIENTS = join(import.meta.dirname, "../../../clients");
 const PACKAGES = [
   ["fanfare-client", join(CLIENTS, "js")],
-  ["jsonwebtoken", join(import.meta.dirname, "../node_modules/jsonwebtoken")],
+  ...["cent.js", "centrifuge", "eventsource", "jsonwebtoken", "laravel-echo", "pusher", "pusher-js", "ws"]
+    .map((name) => [name, join(import.meta.dirname, "../node_modules", name)]),
 ];
 const STAND_INS = [
   ["websocat", `node ${import.meta.dirname}/websocat.mjs`],
@@ -75,7 +76,7 @@ case "$1" in dev) shift; exec ${binary} dev --port-offset ${offset} "$@" ;; *) e
   /** Text of the paper with this desk's ports. */
   here(text) {
     const ports = new Map(BASES.flatMap((base) => NODES.map((node) => [`${base + node - 1}`, base + node - 1 + this.offset])));
-    const moved = text.replace(/((?:127\.0\.0\.1|localhost):)(\d{4})\b/g, (all, host, port) => host + (ports.get(port) ?? port));
+    const moved = text.replace(/((?:127\.0\.0\.1|localhost):|port['"]? ?(?:[:=]|=>) ?['"]?)(\d{4})\b/gi, (all, host, port) => host + (ports.get(port) ?? port));
     const kept = moved.replaceAll("/etc/fanfare/", `${this.dir}/etc/`).replaceAll("/var/lib/fanfare", `${this.dir}/node`);
     return kept.replace(/\b800([0-9])\b/g, (_, last) => `${this.own + Number(last)}`);
   }

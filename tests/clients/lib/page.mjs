@@ -9,12 +9,14 @@ const PACKAGES = [
   [/^https:\/\/[^/]+\/(?:npm\/)?htmx\.org@2[^/]*\/(.+)$/, "htmx.org"],
   [/^https:\/\/[^/]+\/(?:npm\/)?htmx\.org@4[^/]*\/(.+)$/, "htmx4"],
   [/^https:\/\/[^/]+\/(?:npm\/)?htmx-ext-sse@2[^/]*\/(.+)$/, "htmx-ext-sse"],
+  [/^https:\/\/[^/]+\/(?:npm\/)?centrifuge@5[^/]*\/(.+)$/, "centrifuge"],
+  [/^https:\/\/[^/]+\/(?:npm\/)?pusher-js@8[^/]*\/(.+)$/, "pusher-js"],
 ];
 
 let browser;
 
 /** The browser, started once; throws what makes a story skipped if the machine has none. */
-async function started() {
+export async function started() {
   const executablePath = PLACES.find((place) => place && existsSync(place));
   if (!executablePath) throw Object.assign(new Error("no Chromium on this machine"), { missing: true });
   browser ??= await chromium.launch({ executablePath, args: ["--no-sandbox", "--disable-dev-shm-usage"] });

@@ -15,6 +15,8 @@ const KINDS = new Map([
   ["rust", "quote"],
   ["yaml", "data"],
   ["nginx", "file"],
+  ["dotenv", "file"],
+  ["php", "file"],
   ["page", "page"],
   ["type", "type"],
   ["act", "act"],

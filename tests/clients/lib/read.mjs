@@ -12,7 +12,7 @@ import { until } from "./until.mjs";
 const SEEN = 60_000;
 const CRATE = resolve(import.meta.dirname, "../../../crates/client/README.md");
 /** A command that not every machine has. */
-const TOOLS = /^nginx /m;
+const TOOLS = /^(nginx|php) /m;
 
 /** Proves every block of a paper, or of this text in its place; gives how many there are. */
 export async function read(path, cluster, text) {
