@@ -18,6 +18,12 @@ impl Keys {
         Ok(Self::from(vec![Key::new(None, HMAC, key)]).for_adapter())
     }
 
+    /// Returns the secrets from [`hmac`](Self::hmac), for signatures that are not in tokens.
+    pub fn hmac_secrets(&self) -> impl Iterator<Item = &[u8]> {
+        let secrets = self.all.iter().filter(|key| key.algorithms == HMAC);
+        secrets.filter_map(|key| key.key.try_get_as_bytes().ok())
+    }
+
     /// Reads one or more public keys in PEM, or a JSON Web Key Set.
     pub fn public_keys(text: &str) -> Result<Self, BadKey> {
         let text = text.trim_start_matches('\u{feff}').trim();
