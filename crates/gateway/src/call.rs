@@ -1,5 +1,6 @@
 //! The request as a handler receives it, and where credentials may appear in it.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use fanfare_core::code::Code;
@@ -11,10 +12,13 @@ use fanfare_protocol::secret::Secret;
 use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{Extensions, HeaderMap, Method, Uri};
+use percent_encoding::percent_decode_str;
 
 use crate::Gateway;
 use crate::console::ConsoleRequest;
 use crate::middleware::context::RequestContext;
+use crate::path;
+use crate::route::FailedRequest;
 
 /// A request that has passed the middleware, without its body.
 pub(crate) struct Call {
@@ -24,10 +28,17 @@ pub(crate) struct Call {
     pub(crate) headers: HeaderMap,
     pub(crate) extensions: Extensions,
     uri: Uri,
+    /// The path of the route, if that has parameters.
+    template: Option<Arc<str>>,
 }
 
 impl Call {
-    pub(crate) fn new(context: Arc<RequestContext>, client: Client, parts: Parts) -> Self {
+    pub(crate) fn new(
+        context: Arc<RequestContext>,
+        client: Client,
+        parts: Parts,
+        template: Option<Arc<str>>,
+    ) -> Self {
         Self {
             context,
             client,
@@ -35,6 +46,7 @@ impl Call {
             headers: parts.headers,
             extensions: parts.extensions,
             uri: parts.uri,
+            template,
         }
     }
 
@@ -44,6 +56,33 @@ impl Call {
 
     pub(crate) fn edge(&self) -> &Edge {
         self.gateway().edge()
+    }
+
+    /// Returns the path as it was received.
+    pub(crate) fn path(&self) -> &str {
+        self.uri.path()
+    }
+
+    /// Returns a decoded parameter of the path, or "" if the route has none of this name.
+    pub(crate) fn param(&self, name: &str) -> Cow<'_, str> {
+        percent_decode_str(self.raw_param(name)).decode_utf8_lossy()
+    }
+
+    /// Like [`param`](Self::param), without decoding.
+    pub(crate) fn raw_param(&self, name: &str) -> &str {
+        let template = self.template.as_deref().unwrap_or_default();
+        path::parameter(template, self.path(), name).unwrap_or_default()
+    }
+
+    /// Returns what is needed to render an error for this request.
+    pub(crate) fn failed(&self) -> FailedRequest<'_> {
+        FailedRequest {
+            gateway: self.gateway(),
+            id: &self.context.id,
+            method: &self.method,
+            uri: &self.uri,
+            accept: self.headers.get(header::ACCEPT),
+        }
     }
 
     pub(crate) fn query(&self) -> &str {

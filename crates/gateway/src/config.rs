@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::Refusal;
-use fanfare_host::Rng;
+use fanfare_host::{Clock, Rng, Tasks};
+
+pub use crate::secret::Hidden;
+use crate::secret::Secrets;
 
 /// The settings that concern only HTTP.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +47,9 @@ pub enum Hosts {
 /// What a node provides to its gateway.
 pub struct GatewayDeps {
     pub rng: Arc<dyn Rng>,
+    pub clock: Arc<dyn Clock>,
+    pub tasks: Tasks,
+    pub secrets: Secrets,
     /// Returns the reason why load balancers should avoid this node, if there is one.
     pub ready: Box<dyn Fn() -> Result<(), Reason> + Send + Sync>,
     /// Returns the refusal for requests that arrive before the gateway has started.

@@ -4,15 +4,24 @@
 //! the same middleware. [`GrpcApi`] implements the public gRPC services.
 
 pub mod admin_json;
+mod body;
 mod call;
+mod cluster;
 pub mod config;
 mod console;
+pub mod dialect;
+mod encoded;
 mod grpc;
 mod middleware;
+mod path;
 mod problem;
+pub mod pusher;
 mod queue;
 mod route;
 mod router;
+mod secret;
+mod socket;
+mod stream;
 mod v1;
 
 #[cfg(test)]
@@ -20,6 +29,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use cluster::Cluster;
 pub use console::ConsoleRequest;
 pub use grpc::GrpcApi;
 pub use router::HttpRouter;
@@ -31,11 +41,14 @@ use axum::Router;
 use fanfare_core::grant::Grants;
 use fanfare_edge::Edge;
 use fanfare_edge::config::EdgeConfig;
+use fanfare_edge::token::Keys;
 use fanfare_protocol::limit::Limits;
 use fanfare_rpc::inspect::SessionAdmin;
 use fanfare_rpc::public::TopicAdmin;
+use tokio::sync::Semaphore;
 
 use config::{GatewayConfig, GatewayDeps};
+use dialect::{Dialect, Secret};
 use middleware::origin::RejectedOriginLog;
 use router::Routes;
 
@@ -52,6 +65,9 @@ struct HttpState {
     /// The payload limit is a placeholder here, because the cluster decides it.
     limits: Limits,
     rejected_origins: RejectedOriginLog,
+    /// The bytes that large request bodies may take while they arrive.
+    body_budget: Semaphore,
+    cluster: Cluster,
     edge: OnceLock<Edge>,
     admin: OnceLock<AdminServices>,
 }
@@ -82,6 +98,8 @@ impl Gateway {
             deps,
             limits,
             rejected_origins: RejectedOriginLog::default(),
+            body_budget: Semaphore::new(publish.bytes as usize),
+            cluster: Cluster::default(),
             edge: OnceLock::new(),
             admin: OnceLock::new(),
         }))
@@ -89,7 +107,12 @@ impl Gateway {
 
     /// Begins to serve requests from `edge`. Later calls have no effect.
     pub fn start(&self, edge: Edge) {
-        self.0.edge.get_or_init(|| edge);
+        self.0.edge.get_or_init(|| {
+            for keys in self.deps().secrets.values() {
+                edge.track_keys(keys.clone());
+            }
+            edge
+        });
     }
 
     /// Provides the services of the admin routes. Later calls have no effect.
@@ -97,10 +120,22 @@ impl Gateway {
         self.0.admin.get_or_init(|| services);
     }
 
-    /// Returns the router for every path of the client listener.
+    /// Returns the router for fanfare's own protocol.
     pub fn router(&self) -> HttpRouter {
+        self.router_with([])
+    }
+
+    /// Returns the router for every path of the client listener. Call this once, because a dialect
+    /// creates its state with its routes.
+    pub fn router_with<'a>(
+        &self,
+        dialects: impl IntoIterator<Item = &'a dyn Dialect>,
+    ) -> HttpRouter {
         let mut routes = Routes::default();
         v1::add_routes(&mut routes);
+        for dialect in dialects {
+            dialect.add_routes(&mut routes, self);
+        }
         HttpRouter::new(self.clone(), routes)
     }
 
@@ -110,12 +145,23 @@ impl Gateway {
         middleware::pages(self, pages)
     }
 
+    /// Returns the services through which dialects reach the other nodes.
+    pub fn cluster(&self) -> &Cluster {
+        &self.0.cluster
+    }
+
     fn config(&self) -> &GatewayConfig {
         &self.0.config
     }
 
     fn deps(&self) -> &GatewayDeps {
         &self.0.deps
+    }
+
+    /// Returns the secret of a dialect by its configuration key.
+    fn secret(&self, key: &str) -> Secret {
+        let keys = self.deps().secrets.get(key).cloned();
+        keys.map_or_else(|| Keys::default().into(), Secret)
     }
 
     /// Returns the edge, or `None` while the node is starting.

@@ -6,7 +6,7 @@
 
 pub(crate) mod context;
 pub(crate) mod guard;
-mod host;
+pub(crate) mod host;
 pub(crate) mod origin;
 mod readiness;
 
@@ -19,7 +19,7 @@ use axum::response::Response;
 use fanfare_edge::auth::Client;
 
 use crate::Gateway;
-use crate::route::Route;
+use crate::route::{OriginRule, Route};
 use context::RequestContext;
 
 /// Returns the client of a request that may reach its handler, or else the response.
@@ -46,7 +46,7 @@ pub(crate) fn pages(gateway: &Gateway, pages: Router) -> Router {
 }
 
 async fn page_layer(State(gateway): State<Gateway>, request: Request, next: Next) -> Response {
-    let context = RequestContext::of(gateway, &request);
+    let context = RequestContext::of(gateway, &request, OriginRule::Edge);
     let response = match guard::check_page(&context, &request) {
         Some(response) => response,
         None => next.run(request).await,

@@ -3,6 +3,7 @@
 use axum::extract::Request;
 use axum::response::Response;
 use fanfare_core::receipt::Refusal;
+use http::header::ACCEPT;
 use http::{HeaderValue, Method, Uri};
 
 use crate::Gateway;
@@ -21,11 +22,28 @@ pub(crate) struct Route {
     /// True if requests count against `edge.per_ip.requests`.
     pub(crate) rate_limited: bool,
     /// Renders the refusals of the handler, the rate limit and the readiness check.
-    pub(crate) render_error: fn(&FailedRequest<'_>, &Refusal) -> Response,
+    pub(crate) render_error: RenderError,
+    /// True if `render_error` also renders the refusal of a host, a method or an origin.
+    pub(crate) renders_all_errors: bool,
+    /// Sends a refusal of the rate limit or the readiness check over a WebSocket. It returns `None`
+    /// if the request is not a valid handshake.
+    pub(crate) refuse_upgraded: Option<UpgradeRefuser>,
+    pub(crate) origins: OriginRule,
     /// Responds while the node is starting, in place of the usual refusal.
     pub(crate) while_starting: Option<Responder>,
 }
 
+/// The pages that may use a route.
+#[derive(Clone, Copy)]
+pub(crate) enum OriginRule {
+    /// Those that `edge.allowed_origins` allows, also with cookies.
+    Edge,
+    /// All pages, without cookies. The handler may apply a rule of its own.
+    Any,
+}
+
+pub(crate) type RenderError = fn(&FailedRequest<'_>, &Refusal) -> Response;
+type UpgradeRefuser = Box<dyn Fn(&Gateway, &Request, &Refusal) -> Option<Response> + Send + Sync>;
 type Responder = Box<dyn Fn(&Gateway, &RequestId, &Request) -> Response + Send + Sync>;
 
 impl Route {
@@ -49,6 +67,15 @@ impl Route {
         }
     }
 
+    /// Returns the policy of a dialect's route, all of whose errors have the dialect's format.
+    pub(crate) fn dialect(allow: &'static str, render_error: RenderError) -> Self {
+        Self {
+            render_error,
+            renders_all_errors: true,
+            ..Self::allowing(allow)
+        }
+    }
+
     pub(crate) fn allowing(allow: &'static str) -> Self {
         Self {
             allow,
@@ -56,8 +83,35 @@ impl Route {
             streaming: false,
             rate_limited: true,
             render_error: |request, refusal| problem(refusal, request.id),
+            renders_all_errors: false,
+            refuse_upgraded: None,
+            origins: OriginRule::Edge,
             while_starting: None,
         }
+    }
+
+    /// Refuses a request that does not reach the handler, in the format of this route.
+    pub(crate) fn refuse(
+        &self,
+        gateway: &Gateway,
+        id: &RequestId,
+        request: &Request,
+        refusal: &Refusal,
+    ) -> Response {
+        if let Some(refuse) = &self.refuse_upgraded
+            && request.method() == Method::GET
+            && let Some(response) = refuse(gateway, request, refusal)
+        {
+            return response;
+        }
+        let failed = FailedRequest {
+            gateway,
+            id,
+            method: request.method(),
+            uri: request.uri(),
+            accept: request.headers().get(ACCEPT),
+        };
+        failed.render(self.render_error, refusal)
     }
 
     pub(crate) fn allows(&self, method: &Method) -> bool {
@@ -70,11 +124,19 @@ impl Route {
 pub(crate) struct FailedRequest<'a> {
     pub(crate) gateway: &'a Gateway,
     pub(crate) id: &'a RequestId,
+    pub(crate) method: &'a Method,
     pub(crate) uri: &'a Uri,
     pub(crate) accept: Option<&'a HeaderValue>,
 }
 
 impl FailedRequest<'_> {
+    /// Renders a refusal, and marks the response so that the context layer counts it.
+    pub(crate) fn render(&self, render: RenderError, refusal: &Refusal) -> Response {
+        let mut response = render(self, refusal);
+        response.extensions_mut().get_or_insert(refusal.code);
+        response
+    }
+
     pub(crate) fn query(&self) -> &str {
         self.uri.query().unwrap_or("")
     }

@@ -1,7 +1,7 @@
 //! Finds the route of a request, and calls its handler if the middleware admits the request.
 //!
-//! Every path is a constant, so one table lookup is enough. A general router would allocate and
-//! clone for each of its layers and extractors, on every request.
+//! Most paths are constants, for which one table lookup is enough. A general router would allocate
+//! and clone for each of its layers and extractors, on every request.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -22,27 +22,32 @@ use tower::Service;
 
 use crate::Gateway;
 use crate::call::Call;
-use crate::middleware;
 use crate::middleware::context::RequestContext;
-use crate::route::{FailedRequest, Rejection, Route};
+use crate::route::{FailedRequest, OriginRule, Rejection, RenderError, Route};
+use crate::{middleware, path};
 
 type ResponseFuture = BoxFuture<'static, Result<Response, Infallible>>;
 type Handler = Box<dyn Fn(Call, Body, Reply) -> ResponseFuture + Send + Sync>;
 
 /// The routes of the client listener, by path.
 #[derive(Default)]
-pub(crate) struct Routes(HashMap<String, (Route, Handler)>);
+pub struct Routes {
+    exact: HashMap<String, (Route, Handler)>,
+    /// The paths with parameters. The first one that matches is used.
+    templates: Vec<(Arc<str>, Route, Handler)>,
+}
 
 impl Routes {
     /// Returns each path with its methods, as listed in `Allow`.
     #[cfg(test)]
     pub(crate) fn list(&self) -> impl Iterator<Item = (&str, &'static str)> {
-        self.0
+        self.exact
             .iter()
             .map(|(path, (route, _))| (path.as_str(), route.allow))
     }
 
-    /// Serves one path behind the middleware, which also decides about methods.
+    /// Serves one path behind the middleware, which also decides about methods. The path may have
+    /// [parameters](crate::path).
     pub(crate) fn add<F>(
         &mut self,
         path: &str,
@@ -59,8 +64,22 @@ impl Routes {
             };
             handler(call, body).map(respond).boxed()
         });
-        let replaced = self.0.insert(path.to_owned(), (route, handler));
+        if path.contains('{') {
+            return self.templates.push((path.into(), route, handler));
+        }
+        let replaced = self.exact.insert(path.to_owned(), (route, handler));
         assert!(replaced.is_none(), "two routes have the path {path}");
+    }
+
+    /// Returns the route of a path, with its template if it has parameters.
+    fn find(&self, path: &str) -> Option<(&Route, &Handler, Option<&Arc<str>>)> {
+        if let Some((route, handler)) = self.exact.get(path) {
+            return Some((route, handler, None));
+        }
+        let mut all = self.templates.iter();
+        let (template, route, handler) =
+            all.find(|(template, ..)| path::matches(template, path))?;
+        Some((route, handler, Some(template)))
     }
 }
 
@@ -79,17 +98,22 @@ impl HttpRouter {
 
     /// Handles a request. Unlike [`Service::call`], this needs no mutable reference.
     pub fn respond(&self, request: Request) -> ResponseFuture {
-        let reply = Reply::to(&self.gateway, &request);
-        let response = match self.routes.0.get(request.uri().path()) {
+        let found = self.routes.find(request.uri().path());
+        let origins = found.map_or(OriginRule::Edge, |(route, ..)| route.origins);
+        let reply = Reply::to(&self.gateway, &request, origins);
+        let response = match found {
             None => middleware::no_route(&reply.context, &request),
-            Some((route, handler)) => match middleware::check(&reply.context, route, &request) {
-                ControlFlow::Break(response) => response,
-                ControlFlow::Continue(client) => {
-                    let (parts, body) = request.into_parts();
-                    let call = Call::new(Arc::clone(&reply.context), client, parts);
-                    return handler(call, body, reply);
+            Some((route, handler, template)) => {
+                match middleware::check(&reply.context, route, &request) {
+                    ControlFlow::Break(response) => response,
+                    ControlFlow::Continue(client) => {
+                        let (parts, body) = request.into_parts();
+                        let call =
+                            Call::new(Arc::clone(&reply.context), client, parts, template.cloned());
+                        return handler(call, body, reply);
+                    }
                 }
-            },
+            }
         };
         ready(Ok(reply.finish(response))).boxed()
     }
@@ -114,46 +138,44 @@ struct Reply {
     context: Arc<RequestContext>,
     uri: Uri,
     accept: Option<HeaderValue>,
-    is_head: bool,
+    method: Method,
     version: Version,
 }
 
 impl Reply {
-    fn to(gateway: &Gateway, request: &Request) -> Self {
+    fn to(gateway: &Gateway, request: &Request, origins: OriginRule) -> Self {
         Self {
-            context: Arc::new(RequestContext::of(gateway.clone(), request)),
+            context: Arc::new(RequestContext::of(gateway.clone(), request, origins)),
             uri: request.uri().clone(),
             accept: request.headers().get(ACCEPT).cloned(),
-            is_head: request.method() == Method::HEAD,
+            method: request.method().clone(),
             version: request.version(),
         }
     }
 
-    fn error(
-        &self,
-        render: fn(&FailedRequest<'_>, &Refusal) -> Response,
-        refusal: &Refusal,
-    ) -> Response {
+    fn error(&self, render: RenderError, refusal: &Refusal) -> Response {
         let failed = FailedRequest {
             gateway: &self.context.gateway,
             id: &self.context.id,
+            method: &self.method,
             uri: &self.uri,
             accept: self.accept.as_ref(),
         };
-        render(&failed, refusal)
+        failed.render(render, refusal)
     }
 
     fn finish(&self, response: Response) -> Response {
         let mut response = self.context.finish(response);
+        let is_head = self.method == Method::HEAD;
         // The HTTP/1.1 servers state the length of a body that they send. HTTP/2 would omit that of
         // an empty one.
-        if (self.is_head || self.version != Version::HTTP_11)
+        if (is_head || self.version != Version::HTTP_11)
             && let Some(length) = response.body().size_hint().exact()
         {
             let header = response.headers_mut().entry(CONTENT_LENGTH);
             header.or_insert_with(|| length.into());
         }
-        if self.is_head {
+        if is_head {
             *response.body_mut() = Body::empty();
         }
         response

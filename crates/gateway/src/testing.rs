@@ -12,11 +12,13 @@ use fanfare_core::code::Code;
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::config::EdgeConfig;
-use fanfare_host::SeededRng;
+use fanfare_edge::token::Keys;
+use fanfare_host::{RealClock, SeededRng, Tasks};
 use parking_lot::Mutex;
 
 pub(crate) use self::http::{HttpResponse, NEWS, batch, call, post};
 use crate::config::{GatewayConfig, GatewayDeps, Hosts};
+use crate::dialect::{Dialect, Secret, Secrets};
 use crate::{Gateway, GrpcApi, HttpRouter};
 pub(crate) use pipe::pipe;
 pub(crate) use wait_budget::WaitBudget;
@@ -27,14 +29,38 @@ pub(crate) fn gateway(
     edge_config: &EdgeConfig,
     ready: impl Fn() -> Result<(), Reason> + Send + Sync + 'static,
 ) -> Gateway {
-    let deps = GatewayDeps {
+    Gateway::new(config, edge_config, deps(Tasks::default(), ready))
+}
+
+fn deps(
+    tasks: Tasks,
+    ready: impl Fn() -> Result<(), Reason> + Send + Sync + 'static,
+) -> GatewayDeps {
+    GatewayDeps {
+        clock: Arc::new(RealClock::new()),
+        tasks,
+        secrets: Secrets::new(),
         rng: Arc::new(SeededRng::new(7)),
         ready: Box::new(ready),
         starting: Box::new(|| {
             Refusal::new(Code::NotReady, "the node is starting").retry_after(1_000)
         }),
-    };
-    Gateway::new(config, edge_config, deps)
+    }
+}
+
+/// Returns a router with a dialect and its inline secrets, on the edge of `base` if that has one.
+pub(crate) fn dialect_router(base: &Gateway, dialect: &dyn Dialect) -> HttpRouter {
+    let mut deps = deps(base.deps().tasks.clone(), || Ok(()));
+    for source in dialect.secrets().into_iter().filter(|one| one.is_set()) {
+        let keys = Keys::hmac(source.value.0.as_bytes()).unwrap();
+        deps.secrets.insert(source.key, Secret::from(keys).0);
+    }
+    let gateway = Gateway::new(base.config().clone(), &EdgeConfig::default(), deps);
+    let router = gateway.router_with([dialect]);
+    if let Some(edge) = base.started() {
+        gateway.start(edge.clone());
+    }
+    router
 }
 
 /// The settings of a [`Fixture`].
@@ -73,8 +99,9 @@ impl Fixture {
         change(&mut config);
         let readiness = Arc::new(Mutex::new(Ok(())));
         let current = readiness.clone();
-        let gateway = gateway(config.http, &config.edge, move || *current.lock());
         let inner = fanfare_edge::testing::Fixture::open(config.edge).await;
+        let deps = deps(inner.deps.tracker.clone(), move || *current.lock());
+        let gateway = Gateway::new(config.http, inner.edge.config(), deps);
         gateway.start(inner.edge.clone());
         Self {
             router: gateway.router(),

@@ -7,6 +7,7 @@ mod client;
 mod closing;
 mod crowd;
 mod deleted;
+mod dialect;
 mod first;
 mod grpc;
 mod guards;

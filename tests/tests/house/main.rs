@@ -53,7 +53,7 @@ const WRAPPERS: &[(&str, &[&str])] = &[
     ("tonic", &["rpc"]),
     ("tonic-prost", &["rpc"]),
     ("tonic-types", &["rpc"]),
-    ("prost", &["rpc"]),
+    ("prost", &["rpc", "gateway"]),
     ("prost-types", &["rpc"]),
     ("axum", &["http", "gateway", "server"]),
     ("ractor", &["broker", "edge"]),

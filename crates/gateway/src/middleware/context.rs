@@ -9,6 +9,7 @@ use http::header::{self, HeaderName, HeaderValue};
 use super::origin::Origin;
 use crate::Gateway;
 use crate::problem::{RequestId, omitted_body};
+use crate::route::OriginRule;
 
 pub(crate) const REQUEST_ID: &str = "fanfare-request-id";
 
@@ -21,8 +22,11 @@ pub(crate) struct RequestContext {
 
 impl RequestContext {
     /// Creates the context of a request.
-    pub(crate) fn of(gateway: Gateway, request: &Request) -> Self {
-        let origin = Origin::of(request, &gateway.config().origins);
+    pub(crate) fn of(gateway: Gateway, request: &Request, rule: OriginRule) -> Self {
+        let origin = match rule {
+            OriginRule::Edge => Origin::of(request, &gateway.config().origins),
+            OriginRule::Any => Origin::Allowed(HeaderValue::from_static("*")),
+        };
         Self::new(gateway, origin)
     }
 

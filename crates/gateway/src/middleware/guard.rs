@@ -20,7 +20,7 @@ use super::context::RequestContext;
 use super::host::wrong_host;
 use super::origin::Origin;
 use crate::problem::problem;
-use crate::route::{FailedRequest, Route};
+use crate::route::Route;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
@@ -63,13 +63,7 @@ pub(super) fn run(
         && let Err(refusal) = admit(edge, Requester::New(&client))
     {
         edge.deps().metrics.requests_refused.inc();
-        let failed = FailedRequest {
-            gateway: &context.gateway,
-            id: &context.id,
-            uri: request.uri(),
-            accept: request.headers().get(header::ACCEPT),
-        };
-        return ControlFlow::Break((route.render_error)(&failed, &refusal));
+        return ControlFlow::Break(route.refuse(&context.gateway, &context.id, request, &refusal));
     }
     ControlFlow::Continue(client)
 }
@@ -80,9 +74,10 @@ pub(super) fn unknown_route() -> Route {
 }
 
 pub(super) fn not_found(context: &RequestContext, request: &Request) -> Response {
-    check_source(context, &unknown_route(), request).unwrap_or_else(|| {
+    let route = &unknown_route();
+    check_source(context, route, request).unwrap_or_else(|| {
         let refusal = Refusal::new(Code::NoRoute, "there is nothing at this path");
-        refuse(context, request, refusal)
+        refuse(context, route, request, refusal)
     })
 }
 
@@ -112,7 +107,7 @@ fn check_source(context: &RequestContext, route: &Route, request: &Request) -> O
     let gateway = &context.gateway;
     if !route.public {
         if let Some(refusal) = wrong_host(request, &gateway.config().hosts) {
-            return Some(refuse(context, request, refusal));
+            return Some(refuse(context, route, request, refusal));
         }
         if context.origin == Origin::Refused {
             let now = gateway.edge().deps().clock.now();
@@ -131,7 +126,12 @@ fn preflight(context: &RequestContext, allow: &'static str, request: &Request) -
 fn check_use(context: &RequestContext, route: &Route, request: &Request) -> Option<Response> {
     if !route.allows(request.method()) {
         let why = "this route does not support this method";
-        let mut response = refuse(context, request, Refusal::new(Code::MethodNotAllowed, why));
+        let mut response = refuse(
+            context,
+            route,
+            request,
+            Refusal::new(Code::MethodNotAllowed, why),
+        );
         let allow = HeaderValue::from_static(route.allow);
         response.headers_mut().insert(header::ALLOW, allow);
         return Some(response);
@@ -142,18 +142,31 @@ fn check_use(context: &RequestContext, route: &Route, request: &Request) -> Opti
     let has_effect = !request.method().is_safe() || route.streaming;
     (context.origin == Origin::Refused && has_effect).then(|| {
         let why = "the page's Origin is not in `edge.allowed_origins`";
-        refuse(context, request, Refusal::new(Code::OriginNotAllowed, why))
+        refuse(
+            context,
+            route,
+            request,
+            Refusal::new(Code::OriginNotAllowed, why),
+        )
     })
 }
 
-fn refuse(context: &RequestContext, request: &Request, refusal: Refusal) -> Response {
+fn refuse(
+    context: &RequestContext,
+    route: &Route,
+    request: &Request,
+    refusal: Refusal,
+) -> Response {
     context.gateway.edge().deps().metrics.requests_refused.inc();
     // A POST may be a publish, whose sender must learn that nothing was published.
     let refusal = match request.method() == Method::POST {
         true => refusal.as_publish(),
         false => refusal,
     };
-    problem(&refusal, &context.id)
+    match route.renders_all_errors {
+        true => route.refuse(&context.gateway, &context.id, request, &refusal),
+        false => problem(&refusal, &context.id),
+    }
 }
 
 fn client_of(edge: &Edge, request: &Request) -> Client {

@@ -60,7 +60,7 @@ pub(super) fn host<B>(request: &Request<B>) -> Option<Authority> {
 }
 
 /// Returns true if an origin or a host matches an entry, in which `*` matches one or more labels.
-pub(super) fn is_listed(entries: &[String], text: &str) -> bool {
+pub(crate) fn is_listed(entries: &[String], text: &str) -> bool {
     let is_labels = |part: &str| {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         !part.is_empty() && part.bytes().all(allowed)

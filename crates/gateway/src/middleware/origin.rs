@@ -60,7 +60,7 @@ impl Origin {
         let site = headers.get(const { HeaderName::from_static("sec-fetch-site") });
         match self {
             Self::Absent => site.is_none_or(|site| site != "cross-site"),
-            Self::Allowed(_) => true,
+            Self::Allowed(origin) => origin != "*",
             Self::Refused => false,
         }
     }
@@ -86,10 +86,8 @@ impl Origin {
         if let Self::Allowed(origin) = self {
             let credentials = origin != "*";
             headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
-            headers.insert(
-                header::ACCESS_CONTROL_EXPOSE_HEADERS,
-                HeaderValue::from_static(EXPOSED),
-            );
+            let exposed = headers.entry(header::ACCESS_CONTROL_EXPOSE_HEADERS);
+            exposed.or_insert(const { HeaderValue::from_static(EXPOSED) });
             if credentials {
                 headers.insert(
                     header::ACCESS_CONTROL_ALLOW_CREDENTIALS,

@@ -3,11 +3,10 @@
 
 use axum::extract::Request;
 use axum::response::Response;
-use http::header;
 
 use super::context::RequestContext;
 use super::guard::check_host_and_preflight;
-use crate::route::{FailedRequest, Route};
+use crate::route::Route;
 
 /// Returns the response for a node that is starting, or `None` once it has started.
 pub(super) fn check(
@@ -22,15 +21,8 @@ pub(super) fn check(
     if let Some(respond) = &route.while_starting {
         return Some(respond(gateway, id, request));
     }
-    check_host_and_preflight(context, route.allow, request).or_else(|| {
-        let failed = FailedRequest {
-            gateway,
-            id,
-            uri: request.uri(),
-            accept: request.headers().get(header::ACCEPT),
-        };
-        Some((route.render_error)(&failed, &(gateway.deps().starting)()))
-    })
+    check_host_and_preflight(context, route.allow, request)
+        .or_else(|| Some(route.refuse(gateway, id, request, &(gateway.deps().starting)())))
 }
 
 #[cfg(test)]

@@ -19,6 +19,8 @@ use fanfare_protocol::pattern::{self, PatternGap, PatternSubscribed, PatternUnsu
 use fanfare_protocol::run::{Carrier, EncodedRun, Format};
 use fanfare_protocol::spelling::AnswerKind;
 
+use crate::encoded;
+
 /// The optional features of the protocol, and the feature level from which all nodes have them.
 const FEATURES: [(&str, u32); 4] = [
     (IN_ORDER, level::KEEPS_ORDER),
@@ -60,12 +62,7 @@ pub(super) fn shared<'a>(
         // The rule does not affect these formats, so it must not cause a second encoding.
         Carrier::Ws | Carrier::Sse | Carrier::Tail => Html::Escape,
     };
-    let encoder = RunEncoder { format, html };
-    match run.take_sole_use() {
-        // Caching would nearly double the memory of the tail, for a topic such as a user's own.
-        true => Cow::Owned(encoder.encode(target.topic, run.run())),
-        false => Cow::Borrowed(run.encoded(encoder)),
-    }
+    encoded::shared(run, target.topic, RunEncoder { format, html })
 }
 
 /// Encodes an event for a carrier.

@@ -8,13 +8,12 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
-use fanfare_host::within;
 use http::{StatusCode, header};
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::publish::reject_encoding;
+use crate::body::{BodyError, collect};
 use crate::call::Call;
 use crate::problem::problem;
 
@@ -26,17 +25,11 @@ pub(super) async fn read(call: &Call, body: Body) -> ControlFlow<Response, Bytes
     if let Some(response) = reject_encoding(call) {
         return ControlFlow::Break(response);
     }
-    let (edge, body) = (call.edge(), Limited::new(body, MAX_BODY).collect());
-    let timeout = edge.config().publish.body_timeout;
-    ControlFlow::Break(match within(&*edge.deps().clock, timeout, body).await {
-        Some(Ok(body)) => return ControlFlow::Continue(body.to_bytes()),
-        Some(Err(why)) if why.is::<LengthLimitError>() => {
-            let why = format!("the body can have at most {MAX_BODY} bytes");
-            let refusal = Refusal::new(Code::PayloadTooLarge, why).field("body");
-            problem(&refusal, &call.context.id)
-        }
-        Some(Err(_)) => StatusCode::BAD_REQUEST.into_response(),
-        None => StatusCode::REQUEST_TIMEOUT.into_response(),
+    ControlFlow::Break(match collect(call, body, MAX_BODY).await {
+        Ok(body) => return ControlFlow::Continue(body),
+        Err(BodyError::Refused(refusal)) => problem(&refusal, &call.context.id),
+        Err(BodyError::Incomplete) => StatusCode::BAD_REQUEST.into_response(),
+        Err(BodyError::TimedOut) => StatusCode::REQUEST_TIMEOUT.into_response(),
     })
 }
 

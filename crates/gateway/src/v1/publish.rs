@@ -20,6 +20,7 @@ use fanfare_protocol::query::PublishQuery;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 
+use crate::body::check_encoding;
 use crate::call::Call;
 use crate::problem::{RequestId, problem, response, with_status};
 use crate::route::{Rejection, Route};
@@ -189,12 +190,7 @@ pub(super) fn with_outcome(refusal: Refusal) -> Refusal {
 
 /// Returns a 415 response if the request body is compressed.
 pub(super) fn reject_encoding(call: &Call) -> Option<Response> {
-    let encoding = call.headers.get(header::CONTENT_ENCODING)?;
-    if encoding.as_bytes().eq_ignore_ascii_case(b"identity") {
-        return None;
-    }
-    let why = "request bodies must be sent without Content-Encoding";
-    let refusal = Refusal::for_publish(Code::InvalidArgument, why).field("Content-Encoding");
+    let refusal = check_encoding(call).err()?;
     let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
     Some(with_status(&refusal, status, &call.context.id))
 }

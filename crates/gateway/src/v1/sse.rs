@@ -12,6 +12,7 @@ use crate::call::Call;
 use crate::problem::problem;
 use crate::route::{FailedRequest, Rejection, Route};
 use crate::router::Routes;
+use crate::stream::{response, retry_delay};
 
 pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route {
@@ -34,7 +35,7 @@ async fn subscribe(call: Call) -> Result<Response, Rejection> {
         1_000 + call.gateway().deps().rng.below(2_001),
     );
     let body = stream::subscribe(&call, principal, query, carrier, &preamble).await?;
-    Ok(stream::response(body, sse::CONTENT_TYPE))
+    Ok(response(body, sse::CONTENT_TYPE))
 }
 
 /// An `EventSource` never reconnects after a status other than 200. A temporary error is therefore
@@ -43,12 +44,11 @@ fn render_error(request: &FailedRequest<'_>, refusal: &Refusal) -> Response {
     if !refusal.is_retryable() {
         return problem(refusal, request.id);
     }
-    let jitter = request.gateway.deps().rng.below(1_000);
-    let delay = refusal.retry_after_ms.unwrap_or(1_000) + jitter;
+    let delay = retry_delay(request.gateway, refusal);
     let code = refusal.code;
     let why = refusal.clone().retry_after(delay);
     let body = encode::event(Event::Disconnect { why, cursor: None }, Carrier::Sse);
-    let mut response = stream::response(body.into(), sse::CONTENT_TYPE);
+    let mut response = response(body.into(), sse::CONTENT_TYPE);
     response.extensions_mut().insert(code);
     response
 }

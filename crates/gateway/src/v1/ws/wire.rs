@@ -1,70 +1,32 @@
-//! Queues and writes the frames of a WebSocket. Frames are queued whole, so that nothing can be
-//! written into the middle of another frame.
+//! Encodes the output of a session as WebSocket frames.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::name::TopicPattern;
 use fanfare_edge::EdgeRun;
 use fanfare_edge::session::{Event, Flush, Target, Wire};
-use fanfare_host::Socket;
 use fanfare_protocol::run::Carrier;
 
-use crate::queue::SocketQueue;
+use crate::socket::{Frames, SocketWire};
 use crate::v1::encode;
 
-/// The queued bytes at which reading stops, so that a client that does not read cannot cause more
-/// responses.
-const CONGESTED_BYTES: usize = 128 << 10;
+pub(super) struct WsWire(pub(super) Frames);
 
-pub(super) struct WsWire {
-    out: SocketQueue,
-    /// The first bytes of the connection, while they wait to share one write with what follows
-    /// `welcome`.
-    held: Option<Vec<u8>>,
-}
-
-impl WsWire {
-    /// Creates a wire that starts with `head`. It holds that and `welcome` back until anything else
-    /// is sent, or until [`release`](Self::release) is called.
-    pub(super) fn new(socket: Arc<dyn Socket>, head: Vec<u8>) -> Self {
-        let out = SocketQueue::new(socket);
-        let held = Some(head);
-        Self { out, held }
-    }
-
-    pub(super) fn is_holding(&self) -> bool {
-        self.held.is_some()
-    }
-
-    /// Queues the bytes that were held back.
-    pub(super) fn release(&mut self) {
-        if let Some(held) = self.held.take() {
-            self.out.queue.push(held.into());
-        }
-    }
-
-    /// Queues whole frames.
-    pub(super) fn push(&mut self, frames: Bytes) {
-        self.release();
-        self.out.queue.push(frames);
-    }
-
-    /// Returns true while nothing more should be read from the client.
-    pub(super) fn is_congested(&self) -> bool {
-        self.queued_bytes() > CONGESTED_BYTES
+impl SocketWire for WsWire {
+    fn frames(&mut self) -> &mut Frames {
+        &mut self.0
     }
 }
 
 impl Wire for WsWire {
     fn has_room(&self) -> bool {
-        self.out.has_room()
+        self.0.has_room()
     }
 
     fn queued_bytes(&self) -> usize {
-        self.out.queue.bytes()
+        self.0.queued_bytes()
     }
 
     fn queue_run(&mut self, target: &Target<'_>, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
@@ -75,7 +37,7 @@ impl Wire for WsWire {
         } else {
             encoded.part(part)
         };
-        self.push(frames);
+        self.0.push(frames);
         range.end - range.start
     }
 
@@ -83,7 +45,7 @@ impl Wire for WsWire {
         let cursor = target.wants_cursor.then(|| target.cursor_at(gap.to));
         let mut out = Vec::new();
         Carrier::Ws.put_gap(&mut out, target.topic, gap, cursor.as_deref());
-        self.push(out.into());
+        self.0.push(out.into());
         true
     }
 
@@ -95,22 +57,22 @@ impl Wire for WsWire {
     ) -> bool {
         let mut out = Vec::new();
         Carrier::Ws.put_pattern_gap(&mut out, &encode::pattern_gap(pattern, reason), cursor);
-        self.push(out.into());
+        self.0.push(out.into());
         true
     }
 
     fn send(&mut self, event: Event) {
-        let Some(held) = &mut self.held else {
-            return self.push(encode::event(event, Carrier::Ws));
+        let Some(held) = self.0.held() else {
+            return self.0.push(encode::event(event, Carrier::Ws));
         };
         let is_welcome = matches!(event, Event::Welcome(_));
         encode::put_event(held, event, Carrier::Ws);
         if !is_welcome {
-            self.release();
+            self.0.release();
         }
     }
 
     fn flush(&mut self) -> (bool, Flush) {
-        self.out.flush()
+        self.0.flush()
     }
 }

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use fanfare_core::grant::Grants;
 use fanfare_core::limit::LARGE_FRAME;
 use fanfare_edge::session::SessionHandle;
 use fanfare_host::Stream;
@@ -17,39 +18,54 @@ use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::filter::FrameSizeFilter;
+use super::frames::SocketWire;
 use super::pace::{Pace, PaceVerdict, too_many};
-use super::wire::WsWire;
 use crate::Gateway;
 
 /// The size of a connection's read buffer.
 const READ_BUFFER: usize = 512;
 
-type Parser = WebSocketStream<FilteredStream>;
+type Parser<W> = WebSocketStream<FilteredStream<W>>;
 
-/// The reading side of a connection. Exactly one of `unread` and `parser` is present.
-pub(super) struct Reader {
-    unread: Option<Box<FilteredStream>>,
-    parser: Option<Box<Parser>>,
-    /// The largest message that the filter may pass on for any client.
-    max_frame: usize,
+/// Returns the size limit of a client with these grants, which may be above the usual one.
+type OwnLimit = fn(&Gateway, &Grants) -> usize;
+
+/// Which messages a protocol accepts.
+#[derive(Clone, Copy)]
+pub(crate) struct MessageLimits {
+    /// The size limit of the first message.
+    pub(crate) first: usize,
+    pub(crate) usual: usize,
+    pub(crate) own: Option<OwnLimit>,
+    pub(crate) binary: bool,
 }
 
-impl Reader {
+/// The reading side of a connection. Exactly one of `unread` and `parser` is present.
+pub(super) struct Reader<W> {
+    unread: Option<Box<FilteredStream<W>>>,
+    parser: Option<Box<Parser<W>>>,
+    /// The size limits of the next message, and of those after it.
+    next_limit: usize,
+    usual_limit: usize,
+    pub(super) allows_binary: bool,
+}
+
+impl<W: SocketWire> Reader<W> {
     /// Creates a reader that starts with `early`, the bytes that arrived with the handshake.
-    /// `max_first` is the size limit of the first frame, and `max_frame` that of the others.
     pub(super) fn new(
         stream: Stream,
         early: &[u8],
-        session: SessionHandle<WsWire>,
+        session: SessionHandle<W>,
         gateway: Gateway,
-        max_first: usize,
-        max_frame: usize,
+        limits: MessageLimits,
     ) -> Self {
+        let filter = FrameSizeFilter::new(limits.usual).first(limits.first);
         let mut unread = Box::new(FilteredStream {
             stream,
             session,
             gateway,
-            filter: FrameSizeFilter::new(max_frame).first(max_first),
+            filter: filter.allow_binary(limits.binary),
+            own_limit: limits.own,
             pace: Pace::default(),
             ready: Vec::new(),
         });
@@ -57,7 +73,9 @@ impl Reader {
         Self {
             unread: Some(unread),
             parser: None,
-            max_frame: max_frame.max(LARGE_FRAME),
+            next_limit: limits.first,
+            usual_limit: limits.usual,
+            allows_binary: limits.binary,
         }
     }
 
@@ -86,19 +104,27 @@ impl Reader {
         &mut self.parser().get_mut().pace
     }
 
-    /// Returns the limit that applied to the message just read, if that exceeded the usual limit.
-    pub(super) fn take_raised_limit(&mut self) -> Option<usize> {
-        self.parser().get_mut().filter.take_raised()
+    /// Returns the limit that applied to the message just read, which has `size` bytes. The filter
+    /// may have truncated the message, so its limit counts, not the client's current one.
+    pub(super) fn take_limit(&mut self, size: usize) -> usize {
+        let limit = std::mem::replace(&mut self.next_limit, self.usual_limit);
+        if size <= self.usual_limit {
+            return limit;
+        }
+        let raised = self.parser().get_mut().filter.take_raised();
+        raised.map_or(limit, |raised| raised.max(limit))
     }
 
-    fn parser(&mut self) -> &mut Parser {
+    fn parser(&mut self) -> &mut Parser<W> {
         self.parser.get_or_insert_with(|| {
+            // This is the most that the filter passes on for any client.
+            let max_size = self.usual_limit.max(LARGE_FRAME) + 1;
             let config = WebSocketConfig::default()
                 .read_buffer_size(READ_BUFFER)
                 .write_buffer_size(0)
                 .max_write_buffer_size(4 << 10)
-                .max_message_size(Some(self.max_frame + 1))
-                .max_frame_size(Some(self.max_frame + 1));
+                .max_message_size(Some(max_size))
+                .max_frame_size(Some(max_size));
             let stream = self.unread.take().expect("there is no parser yet");
             let parser = Parser::from_raw_socket(*stream, Role::Server, Some(config));
             Box::new(
@@ -111,24 +137,26 @@ impl Reader {
 }
 
 /// The stream that tungstenite reads from, and writes its control frames to.
-struct FilteredStream {
+struct FilteredStream<W> {
     stream: Stream,
-    session: SessionHandle<WsWire>,
+    session: SessionHandle<W>,
     gateway: Gateway,
     filter: FrameSizeFilter,
+    own_limit: Option<OwnLimit>,
     pace: Pace,
     /// Filtered bytes that tungstenite has not read yet.
     ready: Vec<u8>,
 }
 
-impl FilteredStream {
+impl<W: SocketWire> FilteredStream<W> {
     fn push(&mut self, bytes: &[u8]) {
-        let own_limit = || self.gateway.limits_for(&self.session.grants()).frame;
+        let look_up = |limit: OwnLimit| limit(&self.gateway, &self.session.grants());
+        let own_limit = || self.own_limit.map_or(0, look_up);
         self.filter.push(bytes, &mut self.ready, &own_limit);
     }
 }
 
-impl AsyncRead for FilteredStream {
+impl<W: SocketWire> AsyncRead for FilteredStream<W> {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -162,7 +190,7 @@ impl AsyncRead for FilteredStream {
     }
 }
 
-impl AsyncWrite for FilteredStream {
+impl<W: SocketWire> AsyncWrite for FilteredStream<W> {
     /// Queues the bytes on the wire, which is safe because tungstenite writes whole frames.
     fn poll_write(
         self: Pin<&mut Self>,
@@ -170,7 +198,7 @@ impl AsyncWrite for FilteredStream {
         frames: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.session
-            .write(|wire| wire.push(Bytes::copy_from_slice(frames)));
+            .write(|wire| wire.frames().push(Bytes::copy_from_slice(frames)));
         Poll::Ready(Ok(frames.len()))
     }
 

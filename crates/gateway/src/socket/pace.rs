@@ -18,7 +18,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 const MAX_VIOLATIONS: u8 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PaceVerdict {
+pub(crate) enum PaceVerdict {
     Fine,
     /// The limit is exceeded. `again` is true if the client was notified recently.
     Refused {
@@ -29,7 +29,7 @@ pub(super) enum PaceVerdict {
 }
 
 /// Returns the error for a frame that exceeds the limit.
-pub(super) fn too_many() -> Refusal {
+pub(crate) fn too_many() -> Refusal {
     let why = "the session exceeds its limit of frames per second, not counting publishes";
     Refusal::new(Code::RateLimited, why).retry_after(1_000)
 }

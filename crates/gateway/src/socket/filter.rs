@@ -7,7 +7,7 @@
 //! which can both change, so it is looked up for each message that exceeds the usual limit.
 //!
 //! A truncated message may end within a character, which tungstenite would reject as invalid text.
-//! Text is therefore passed on as binary. Binary messages, which the protocol does not allow, are
+//! Text is therefore passed on as binary. If the protocol does not allow binary messages, they are
 //! passed on as empty text.
 
 use std::collections::VecDeque;
@@ -48,6 +48,7 @@ pub(super) struct FrameSizeFilter {
     raised: VecDeque<usize>,
     /// The control frames and empty fragments since the last call of `take_idle`.
     idle: u32,
+    allows_binary: bool,
 }
 
 impl FrameSizeFilter {
@@ -66,12 +67,19 @@ impl FrameSizeFilter {
             may_raise: false,
             raised: VecDeque::new(),
             idle: 0,
+            allows_binary: false,
         }
     }
 
     /// Sets a different limit for the first message.
     pub(super) fn first(mut self, limit: usize) -> Self {
         self.next = limit as u64 + 1;
+        self
+    }
+
+    /// Sets whether binary messages are passed on like text.
+    pub(super) fn allow_binary(mut self, allowed: bool) -> Self {
+        self.allows_binary = allowed;
         self
     }
 
@@ -131,14 +139,14 @@ impl FrameSizeFilter {
             return out.extend_from_slice(head);
         }
         let opcode = match opcode {
-            TEXT => {
+            BINARY if !self.allows_binary => {
+                (self.room, self.next, self.may_raise) = (0, self.max, false);
+                TEXT
+            }
+            TEXT | BINARY => {
                 self.room = std::mem::replace(&mut self.next, self.max);
                 self.may_raise = self.room == self.max;
                 BINARY
-            }
-            BINARY => {
-                (self.room, self.next, self.may_raise) = (0, self.max, false);
-                TEXT
             }
             other => other,
         };

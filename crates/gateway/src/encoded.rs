@@ -1,0 +1,95 @@
+//! Encodings of a run that all sessions of one format share.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use bytes::Bytes;
+use fanfare_core::name::TopicName;
+use fanfare_edge::{EdgeRun, Encoder};
+
+/// Returns a run in the encoder's format, and encodes it if no other session has done so.
+pub(crate) fn shared<'a, E: Encoder<Output: Clone>>(
+    run: &'a EdgeRun,
+    topic: &TopicName,
+    encoder: E,
+) -> Cow<'a, E::Output> {
+    match run.take_sole_use() {
+        // Caching would nearly double the memory of the tail, for a topic such as a user's own.
+        true => Cow::Owned(encoder.encode(topic, run.run())),
+        false => Cow::Borrowed(run.encoded(encoder)),
+    }
+}
+
+/// Encoded messages with the bounds of each, so that a session can send any of them without copying.
+#[derive(Clone, Debug)]
+pub(crate) struct Encoded {
+    bytes: Bytes,
+    ends: Box<[usize]>,
+}
+
+impl Encoded {
+    /// Encodes the items with `put`, which must append whole frames or chunks, or nothing.
+    pub(crate) fn new<T>(
+        items: impl IntoIterator<Item = T>,
+        mut put: impl FnMut(&mut Vec<u8>, T),
+    ) -> Self {
+        let mut out = Vec::with_capacity(512);
+        let end_of = |item| {
+            put(&mut out, item);
+            out.len()
+        };
+        let ends = items.into_iter().map(end_of).collect();
+        // The budget of tails does not count spare capacity.
+        let bytes = out.into_boxed_slice().into();
+        Self { bytes, ends }
+    }
+
+    /// Returns the bytes of consecutive messages.
+    pub(crate) fn part(&self, range: Range<u32>) -> Bytes {
+        let start_of = |index: u32| {
+            index
+                .checked_sub(1)
+                .map_or(0, |last| self.ends[last as usize])
+        };
+        self.bytes.slice(start_of(range.start)..start_of(range.end))
+    }
+
+    /// Passes the messages that `keep` selects to `push`, in as few parts as possible. Returns how
+    /// many were left out.
+    pub(crate) fn parts(
+        &self,
+        range: Range<u32>,
+        mut keep: impl FnMut(u32) -> bool,
+        mut push: impl FnMut(Bytes),
+    ) -> u32 {
+        let (mut start, end, mut omitted) = (range.start, range.end, 0);
+        for index in range.filter(|index| !keep(*index)) {
+            if start < index {
+                push(self.part(start..index));
+            }
+            start = index + 1;
+            omitted += 1;
+        }
+        if start < end {
+            push(self.part(start..end));
+        }
+        omitted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_can_leave_out_any_messages_of_a_run() {
+        let messages = ["a", "bb", "", "c", "dd", "e"];
+        let encoded = Encoded::new(messages, |out, text| out.extend(text.bytes()));
+        assert_eq!(encoded.part(0..6), "abbcdde");
+        let mut parts = Vec::new();
+        let omitted = encoded.parts(1..6, |index| index != 4, |part| parts.push(part));
+        assert_eq!(parts, ["bbc", "e"]);
+        assert_eq!(omitted, 1);
+        assert_eq!(encoded.parts(0..6, |_| false, |part| panic!("{part:?}")), 6);
+    }
+}
