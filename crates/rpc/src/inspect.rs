@@ -1,6 +1,9 @@
 //! Operators' requests for what only each node knows, in core types. One node authorizes such a
 //! request, passes it to all others and merges their responses.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use fanfare_core::activity::TracePage;
 use fanfare_core::id::NodeId;
 use futures_util::future::BoxFuture;
@@ -49,6 +52,39 @@ pub trait Inspected: Send + Sync + 'static {
     fn edges(&self) -> Vec<KnownNode>;
 }
 
+/// A request from a protocol adapter to the same adapter on another node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AdapterRequest {
+    pub service: String,
+    /// JSON that only the service understands.
+    pub body: Arc<str>,
+}
+
+/// The protocol adapters of this node.
+pub trait Adapters: Send + Sync + 'static {
+    fn respond(self: Arc<Self>, requests: Vec<AdapterRequest>) -> BoxFuture<'static, NodeResponse>;
+}
+
+/// The nodes of the cluster, as protocol adapters reach them. Every call has a timeout.
+pub trait Nodes: Send + Sync + 'static {
+    /// Returns this node and the storage nodes. Their responses name the edge nodes.
+    fn direct(&self) -> Vec<KnownNode>;
+
+    /// Calls `node`. `through` is that node itself, or the storage node that has named it.
+    fn call(
+        &self,
+        through: NodeId,
+        node: KnownNode,
+        requests: Vec<AdapterRequest>,
+    ) -> BoxFuture<'_, InspectResponse>;
+
+    /// Calls every node.
+    fn call_all(&self, request: AdapterRequest) -> BoxFuture<'_, Responses>;
+}
+
+/// The name and the response of each node.
+pub type Responses = BTreeMap<NodeId, (String, NodeResponse)>;
+
 /// A request to one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeRequest {
@@ -61,6 +97,8 @@ pub enum NodeRequest {
     Report,
     /// Waits until the node and its replicas use at least this version of the rules.
     AwaitRules(u64),
+    /// These run in order. The response is that of the last one.
+    Adapters(Vec<AdapterRequest>),
 }
 
 /// The response of one node.
@@ -70,6 +108,8 @@ pub enum NodeResponse {
     Disconnected(u64),
     Trace(TracePage),
     Report(NodeReport),
+    /// The JSON with which a protocol adapter has responded.
+    Adapter(String),
     Done,
     /// Why the request was not carried out, or may not have been.
     Failed(String),

@@ -4,7 +4,9 @@ use fanfare_core::activity::TracePage;
 
 use super::wire::{Required, Wire, wire, wire_oneof};
 use super::{Malformed, required};
-use crate::inspect::{InspectResponse, KnownNode, NodeReport, NodeRequest, NodeResponse};
+use crate::inspect::{
+    AdapterRequest, InspectResponse, KnownNode, NodeReport, NodeRequest, NodeResponse,
+};
 use crate::pb::peer as pb;
 use crate::pb::peer::node_request::{self, Request};
 use crate::pb::peer::node_response;
@@ -19,7 +21,7 @@ wire! {
 
 wire_oneof! {
     NodeResponse = node_response::Response {
-        values { Sessions = Sessions, Disconnected = Disconnected, Trace = Trace, Report = Report, Failed = Failed }
+        values { Sessions = Sessions, Disconnected = Disconnected, Trace = Trace, Report = Report, Adapter = Adapter, Failed = Failed }
         flags { Done }
     }
 }
@@ -34,6 +36,14 @@ impl Wire<Option<pb::NodeRequest>> for NodeRequest {
             }
             Self::AwaitRules(version) => Request::AwaitRules(version),
             Self::Report => Request::Report(true),
+            Self::Adapters(requests) => {
+                let encode = |AdapterRequest { service, body }| node_request::Adapter {
+                    service,
+                    body: body.to_string(),
+                };
+                let requests = requests.into_iter().map(encode).collect();
+                Request::Adapters(node_request::Adapters { requests })
+            }
         });
         Some(pb::NodeRequest { request })
     }
@@ -48,6 +58,13 @@ impl Wire<Option<pb::NodeRequest>> for NodeRequest {
                 }
                 Request::AwaitRules(version) => Self::AwaitRules(version),
                 Request::Report(_) => Self::Report,
+                Request::Adapters(node_request::Adapters { requests }) => {
+                    let decode = |node_request::Adapter { service, body }| AdapterRequest {
+                        service,
+                        body: body.into(),
+                    };
+                    Self::Adapters(requests.into_iter().map(decode).collect())
+                }
             },
         )
     }

@@ -1,10 +1,10 @@
-//! Sends an operator's request to every node, and responds to such requests for this one.
+//! Sends the requests of operators and protocol adapters to every node, and responds for this one.
 //!
 //! Storage nodes are called directly. Each lists its edge nodes in its response, and the first that
 //! reaches an edge node passes the request on to it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use fanfare_core::id::NodeId;
@@ -12,7 +12,8 @@ use fanfare_edge::Roster;
 use fanfare_host::{Clock, within};
 use fanfare_rpc::client::PeerClients;
 use fanfare_rpc::inspect::{
-    InspectResponse, Inspected, KnownNode, NodeReport, NodeRequest, NodeResponse,
+    AdapterRequest, Adapters, InspectResponse, Inspected, KnownNode, NodeReport, NodeRequest,
+    NodeResponse, Nodes, Responses,
 };
 use fanfare_rpc::roster::NodeCounts;
 use fanfare_rpc::server::Inspection;
@@ -28,9 +29,8 @@ use crate::metrics::Metrics;
 const SUSPECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval at which replicas are checked while a caller waits for new rules.
 const RULES_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The name and the response of each node.
-pub(super) type Responses = BTreeMap<NodeId, (String, NodeResponse)>;
+/// How long a request waits for the other nodes.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// This node's access to the sessions, traces and metrics of all nodes.
 pub(crate) struct Inspector {
@@ -39,6 +39,8 @@ pub(crate) struct Inspector {
     pub(crate) peers: PeerClients,
     pub(crate) inspection: Inspection,
     pub(crate) roster: Roster,
+    /// Set once the node serves clients. The adapters own this inspector.
+    pub(crate) adapters: OnceLock<Weak<dyn Adapters>>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) health: Health,
     pub(crate) clock: Arc<dyn Clock>,
@@ -144,6 +146,27 @@ impl Inspector {
     }
 }
 
+impl Nodes for Inspector {
+    fn direct(&self) -> Vec<KnownNode> {
+        self.direct_nodes()
+    }
+
+    fn call(
+        &self,
+        through: NodeId,
+        node: KnownNode,
+        requests: Vec<AdapterRequest>,
+    ) -> BoxFuture<'_, InspectResponse> {
+        let (request, deadline) = (NodeRequest::Adapters(requests), self.clock.now() + TIMEOUT);
+        async move { self.ask(through, request, node, deadline).await.1 }.boxed()
+    }
+
+    fn call_all(&self, request: AdapterRequest) -> BoxFuture<'_, Responses> {
+        let request = move |_| NodeRequest::Adapters(vec![request.clone()]);
+        self.ask_all(TIMEOUT, request).boxed()
+    }
+}
+
 impl Inspected for Inspector {
     fn respond(&self, request: NodeRequest) -> BoxFuture<'_, NodeResponse> {
         let roster = &self.roster;
@@ -162,6 +185,12 @@ impl Inspected for Inspector {
                         self.clock.sleep(RULES_INTERVAL).await;
                     }
                     NodeResponse::Done
+                }
+                NodeRequest::Adapters(requests) => {
+                    match self.adapters.get().and_then(Weak::upgrade) {
+                        Some(adapters) => adapters.respond(requests).await,
+                        None => NodeResponse::Failed("it is starting".to_owned()),
+                    }
                 }
                 NodeRequest::Report => NodeResponse::Report(NodeReport {
                     counts: self.counts(),

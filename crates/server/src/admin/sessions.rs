@@ -8,18 +8,16 @@ use fanfare_core::code::Code;
 use fanfare_core::id::NodeId;
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::inspect::{
-    ClusterSessions, NodeReport, NodeRequest, NodeResponse, SessionAdmin, SessionQuery,
+    ClusterSessions, NodeReport, NodeRequest, NodeResponse, Responses, SessionAdmin, SessionQuery,
 };
 use fanfare_rpc::public::{Caller, Reply};
 use fanfare_rpc::roster::{SessionsAsked, Target, Unresponsive, parse_session_id};
 use fanfare_rpc::trace::{ClusterTrace, TraceAdmin, TraceCoverage, TraceEntry, TraceQuery};
 
-use super::inspector::Responses;
+use super::inspector::TIMEOUT;
 use super::{Admin, audit};
 
-/// How long a request waits for the other nodes.
-const TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for metrics, which are requested repeatedly.
+/// The timeout for metrics, which are requested repeatedly.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 impl SessionAdmin for Admin {

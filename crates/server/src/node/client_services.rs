@@ -1,6 +1,6 @@
 //! Builds what a node of either role offers to clients: the edge, and the gRPC services.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, Result};
 use axum::Router;
@@ -78,13 +78,20 @@ impl ClientServices {
         let extra = [&mode.routes, &mode.page].into_iter().flatten().cloned();
         if let Some(pages) = extra.reduce(Router::merge) {
             let pages = gateway.pages(pages);
-            public.edge.serve(pages.fallback_service(gateway.router()));
+            public
+                .edge
+                .serve(pages.fallback_service(public.router.clone()));
         }
         gateway.start_admin(AdminServices {
             topics: Arc::clone(&self.admin.topics),
             sessions: self.admin.clone(),
         });
         public.console.start(Arc::clone(&self.admin));
+        let (edge, inspector) = (Edge::clone(&self.edge), &self.admin.inspector);
+        let adapters = gateway
+            .cluster()
+            .start(edge, inspector.clone(), crate::VERSION);
+        inspector.adapters.get_or_init(|| adapters);
         gateway.start(Edge::clone(&self.edge));
         public.grpc.serve(self.grpc.clone());
     }
@@ -104,6 +111,7 @@ fn admin(
         peers: peers.clone(),
         inspection: node.inspection.clone(),
         roster: edge.roster(),
+        adapters: OnceLock::new(),
         metrics: Arc::clone(&node.metrics),
         health: node.health.clone(),
         clock: Arc::clone(&node.clock),
