@@ -113,6 +113,8 @@ enum Value {
     ByCode(Vec<(&'static str, u64)>),
     /// A gauge with the label `port`, for the ports that have a value.
     ByPort(Vec<(&'static str, u64)>),
+    /// A gauge with the label `transport`, for the transports that have been used.
+    ByTransport(Vec<(&'static str, u64)>),
 }
 
 /// Builds rows from a kind, name and help text for each metric. The first form destructures a
@@ -139,7 +141,7 @@ impl Metrics {
                 Value::Counter(number) | Value::Gauge(number) => {
                     numbers.push((name.to_owned(), number));
                 }
-                Value::ByCode(counts) | Value::ByPort(counts) => {
+                Value::ByCode(counts) | Value::ByPort(counts) | Value::ByTransport(counts) => {
                     let named = |(code, count)| (format!("{name}_{code}"), count);
                     numbers.extend(counts.into_iter().map(named));
                 }
@@ -164,7 +166,7 @@ impl Collector for Metrics {
         for Row { name, help, value } in self.rows() {
             let kind = match value {
                 Value::Counter(_) | Value::ByCode(_) => MetricType::Counter,
-                Value::Gauge(_) | Value::ByPort(_) => MetricType::Gauge,
+                Value::Gauge(_) | Value::ByPort(_) | Value::ByTransport(_) => MetricType::Gauge,
                 Value::Times(_) => MetricType::Histogram,
             };
             let mut metric = encoder.encode_descriptor(name, help, None, kind)?;
@@ -180,6 +182,11 @@ impl Collector for Metrics {
                 Value::ByPort(values) => {
                     for (port, value) in values {
                         gauge(value).encode(metric.encode_family(&[("port", port)])?)?;
+                    }
+                }
+                Value::ByTransport(values) => {
+                    for (name, value) in values {
+                        gauge(value).encode(metric.encode_family(&[("transport", name)])?)?;
                     }
                 }
                 Value::Times(HistogramSnapshot { counts, sum }) => {

@@ -16,7 +16,7 @@ use super::ConsoleState;
 use super::problems::{self, Problem};
 use crate::config::Role;
 
-/// The metrics that the page shows, in addition to the buckets of [`HISTOGRAMS`].
+/// The metrics that the page shows, in addition to those that begin with one of [`PREFIXES`].
 const METRICS: [&str; 9] = [
     "connections",
     "delivered",
@@ -28,7 +28,7 @@ const METRICS: [&str; 9] = [
     "shards_led",
     "topics_led",
 ];
-const HISTOGRAMS: [&str; 2] = ["edge_ack_us_", "delivery_us_"];
+const PREFIXES: [&str; 3] = ["edge_ack_us_", "delivery_us_", "transport_sessions_"];
 
 #[derive(Serialize)]
 pub(super) struct Overview {
@@ -137,7 +137,7 @@ fn own_row(console: &ConsoleState) -> NodeRow {
 
 fn shown(metrics: impl IntoIterator<Item = (String, u64)>) -> BTreeMap<String, u64> {
     let is_shown = |(name, _): &(String, u64)| {
-        METRICS.contains(&name.as_str()) || HISTOGRAMS.iter().any(|start| name.starts_with(start))
+        METRICS.contains(&name.as_str()) || PREFIXES.iter().any(|start| name.starts_with(start))
     };
     metrics.into_iter().filter(is_shown).collect()
 }

@@ -89,6 +89,10 @@ fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
         sessions: Gauge "sessions", "Open sessions of this node, waiting polls included";
         patterns: Gauge "patterns", "Different patterns that the subscribers of this node follow";
         ended: Counter "sessions_ended", "Sessions that ended";
+        transports: ByTransport "transport_sessions", "Open sessions by transport, without polls";
+        transient: Counter "client_events", "Events that clients of this node sent to other clients without storing them";
+        transient_dropped: Counter "client_events_dropped",
+            "Times that such an event was dropped for a slow session, or for a node that did not take it";
         delivered: Counter "delivered", "Messages handed to the transports of sessions";
         writes: Counter "delivery_writes", "Writes to connections that contained them";
         deliveries: Times "delivery_seconds", "Time from the acknowledgement of messages until all sessions \

@@ -10,7 +10,7 @@ fn every_metric_is_documented() {
             Value::Counter(_) | Value::ByCode(_) => {
                 format!("| `fanfare_{}_total` |", row.name)
             }
-            Value::Gauge(_) | Value::ByPort(_) | Value::Times(_) => {
+            Value::Gauge(_) | Value::ByPort(_) | Value::ByTransport(_) | Value::Times(_) => {
                 format!("| `fanfare_{}` |", row.name)
             }
         };

@@ -6,6 +6,7 @@ import { bytes, count, latency, plural, short } from "./format.js";
 import { monitor } from "./monitor.js";
 import { total } from "./samples.js";
 
+const TRANSPORT_PREFIX = "transport_sessions_";
 const WHOLE_STEPS = Array.from({ length: 9 }, (_, power) => [1, 2, 5].map((step) => step * 10 ** power)).flat();
 const BYTE_STEPS = Array.from({ length: 50 }, (_, power) => 2 ** power);
 
@@ -35,6 +36,12 @@ function describe({ nodes, shards, node, open }) {
   return `${size}, as seen from ${node}.${open ? " Authentication is off." : ""}`;
 }
 
+/** Lists the transports that have sessions, with their numbers. @param {NodeRow} node */
+const transports = ({ metrics }) => Object.entries(metrics)
+  .filter(([name, sessions]) => name.startsWith(TRANSPORT_PREFIX) && sessions > 0)
+  .map(([name, sessions]) => `${count(sessions)}\u00a0${name.slice(TRANSPORT_PREFIX.length)}`)
+  .join(", ");
+
 /** @param {NodeRow[]} nodes */
 const nodeTable = (nodes) => table(nodes, {
   Node: ({ name }) => h("strong", {}, name),
@@ -42,6 +49,7 @@ const nodeTable = (nodes) => table(nodes, {
   Role: ({ role }) => role,
   "Client address": ({ address }) => code(address),
   Sessions: ({ at_ms, metrics }) => at_ms !== null && count(metrics.sessions),
+  Transports: transports,
   "Shards led": ({ at_ms, role, metrics }) => at_ms !== null && role === "storage" && count(metrics.shards_led),
   "History on disk": ({ metrics: { history_disk_bytes: used, history_disk_budget_bytes: budget } }) =>
     budget > 0 && `${bytes(used)} of ${bytes(budget)}`,
