@@ -1,0 +1,142 @@
+//! The HTTP API under `/apps/ID`: its routes, authentication and errors.
+
+mod channels;
+pub(super) mod events;
+mod publish;
+pub(super) mod signature;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use fanfare_core::code::Code;
+use fanfare_core::limit::BATCH_BYTES;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::auth::{Principal, Validity};
+use http::{StatusCode, header};
+use serde_json::{Value, json};
+
+use super::Apps;
+use super::app::App;
+use super::errors::status;
+use super::services::{AppUser, CountConnections, Terminate};
+use crate::call::Call;
+use crate::cluster::Cluster;
+use crate::problem::refusal_response;
+use crate::route::{FailedRequest, OriginRule, Route};
+use crate::router::Routes;
+use signature::Query;
+
+const GET: &str = "GET, OPTIONS";
+const POST: &str = "POST, OPTIONS";
+
+/// A request with a valid signature.
+struct Request {
+    app: Arc<App>,
+    call: Call,
+    principal: Principal,
+    query: Query,
+    body: Bytes,
+}
+
+pub(super) fn add_routes(routes: &mut Routes, apps: Apps) {
+    let mut api = Api { routes, apps };
+    api.add(POST, "/apps/{app}/events", publish::trigger);
+    api.add(POST, "/apps/{app}/batch_events", publish::trigger_batch);
+    api.add(GET, "/apps/{app}/channels", channels::list);
+    api.add(GET, "/apps/{app}/channels/{channel}", channels::show);
+    api.add(GET, "/apps/{app}/channels/{channel}/users", channels::users);
+    api.add(GET, "/apps/{app}/connections", connections);
+    api.add(
+        POST,
+        "/apps/{app}/users/{user}/terminate_connections",
+        terminate,
+    );
+}
+
+struct Api<'a> {
+    routes: &'a mut Routes,
+    apps: Apps,
+}
+
+impl Api<'_> {
+    fn add<F>(&mut self, methods: &'static str, path: &'static str, handler: fn(Request) -> F)
+    where
+        F: Future<Output = Result<Value, Refusal>> + Send + 'static,
+    {
+        let route = Route {
+            origins: OriginRule::Any,
+            ..Route::dialect(methods, render_error)
+        };
+        let apps = self.apps.clone();
+        self.routes.add(path, route, move |call, body| {
+            let apps = apps.clone();
+            async move {
+                let request = Request::authenticate(&apps, call, body).await?;
+                Ok(respond(StatusCode::OK, &handler(request).await?))
+            }
+        });
+    }
+}
+
+impl Request {
+    async fn authenticate(apps: &[Arc<App>], call: Call, body: Body) -> Result<Self, Refusal> {
+        let id = call.param("app");
+        let unknown = || Refusal::new(Code::NoRoute, "no app has this id: check `pusher.app_id`");
+        let app = apps
+            .iter()
+            .find(|app| app.id() == id)
+            .cloned()
+            .ok_or_else(unknown)?;
+        let query = Query::parse(call.query());
+        // The signature covers the body's digest, so no body is read for a stranger.
+        query.verify(&app, &call)?;
+        let body = crate::body::read(&call, body, BATCH_BYTES).await?;
+        query.verify_body(&body)?;
+        let (grants, client) = (app.backend_grants.clone(), call.client.clone());
+        let principal =
+            call.edge()
+                .access()
+                .principal(None, grants, Validity::default(), client)?;
+        Ok(Self {
+            app,
+            call,
+            principal,
+            query,
+            body,
+        })
+    }
+
+    fn cluster(&self) -> &Cluster {
+        self.call.gateway().cluster()
+    }
+}
+
+async fn connections(request: Request) -> Result<Value, Refusal> {
+    let app_id = request.app.id().to_owned();
+    let counts = request.cluster().ask::<CountConnections>(app_id).await?;
+    Ok(json!({"connections": counts.iter().sum::<usize>()}))
+}
+
+async fn terminate(request: Request) -> Result<Value, Refusal> {
+    let user = AppUser {
+        app_id: request.app.id().to_owned(),
+        user_id: request.call.param("user").into_owned(),
+    };
+    request.cluster().ask::<Terminate>(user).await?;
+    Ok(json!({}))
+}
+
+fn render_error(_: &FailedRequest<'_>, refusal: &Refusal) -> Response {
+    let body = json!({"error": refusal.detail, "code": refusal.code.as_str()});
+    refusal_response(refusal, respond(status(refusal), &body))
+}
+
+fn respond(status: StatusCode, body: &Value) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "application/json"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    (status, headers, body.to_string()).into_response()
+}

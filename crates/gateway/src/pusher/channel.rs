@@ -1,0 +1,164 @@
+//! Channel names, and their one-to-one mapping to topics.
+
+use std::borrow::Cow;
+
+use fanfare_core::code::Code;
+use fanfare_core::name::{TopicName, escape_segment};
+use fanfare_core::presence::MemberId;
+use fanfare_core::receipt::Refusal;
+use percent_encoding::percent_decode_str;
+
+const MAX_NAME: usize = 200;
+/// The longest topic that can have members.
+const MAX_TOPIC: usize = TopicName::MAX_LEN - "$members.".len();
+const USER_PREFIX: &str = "#server-to-user-";
+const CACHE_PREFIXES: [&str; 4] = [
+    "cache-",
+    "private-cache-",
+    "private-encrypted-cache-",
+    "presence-cache-",
+];
+
+/// Determines who may subscribe to a channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Public,
+    /// Includes encrypted channels, whose keys the server does not have.
+    Private,
+    Presence,
+    User,
+}
+
+/// A channel of one app. It stores only its topic, which contains the name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Channel(TopicName);
+
+pub(super) fn topic_prefix(app_id: &str) -> String {
+    format!("pusher.{app_id}.")
+}
+
+impl Channel {
+    pub(super) fn parse(app_id: &str, name: &str) -> Result<Self, Refusal> {
+        if let Some(user) = name.strip_prefix(USER_PREFIX) {
+            let why = "a user id must have 1 to 128 bytes, without control characters";
+            return Self::of_user(app_id, &user.parse().map_err(|_| invalid_name(why))?);
+        }
+        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-=@,.;".contains(&byte);
+        if !(1..=MAX_NAME).contains(&name.len()) || !name.bytes().all(allowed) {
+            return Err(invalid_name(format!(
+                "invalid channel name `{name:.64}`: use 1 to {MAX_NAME} letters, digits or any of `_-=@,.;`"
+            )));
+        }
+        let mut topic = topic_prefix(app_id);
+        for (at, letter) in name.char_indices() {
+            if letter == '.' && (topic.ends_with('.') || at + 1 == name.len()) {
+                topic.push_str("%2E");
+            } else {
+                topic.push(letter);
+            }
+        }
+        if topic.len() > MAX_TOPIC {
+            // No name contains `~`, and with an escape of one byte every name fits.
+            topic = topic_prefix(app_id) + &name.replace('.', "~");
+        }
+        Self::checked(&topic)
+    }
+
+    /// Returns the channel of the connections that have signed in as `user`.
+    pub(super) fn of_user(app_id: &str, user: &MemberId) -> Result<Self, Refusal> {
+        Self::checked(&(topic_prefix(app_id) + USER_PREFIX + &escape_segment(user.as_str())))
+    }
+
+    fn checked(topic: &str) -> Result<Self, Refusal> {
+        let parsed = topic.parse().ok().filter(|_| topic.len() <= MAX_TOPIC);
+        let why = "the name is too long once its special characters are percent-encoded";
+        parsed.map(Self).ok_or_else(|| invalid_name(why))
+    }
+
+    /// Reverses [`topic`](Self::topic).
+    pub(super) fn of_topic(topic: &TopicName) -> Self {
+        Self(topic.clone())
+    }
+
+    pub(super) fn topic(&self) -> &TopicName {
+        &self.0
+    }
+
+    pub(super) fn name(&self) -> Cow<'_, str> {
+        let escaped = self.escaped_name();
+        if escaped.contains('~') && self.kind() != Kind::User {
+            return escaped.replace('~', ".").into();
+        }
+        percent_decode_str(escaped).decode_utf8_lossy()
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        match self.escaped_name() {
+            name if name.starts_with("private-") => Kind::Private,
+            name if name.starts_with("presence-") => Kind::Presence,
+            name if name.starts_with(USER_PREFIX) => Kind::User,
+            _ => Kind::Public,
+        }
+    }
+
+    pub(super) fn is_cache(&self) -> bool {
+        let name = self.escaped_name();
+        CACHE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    }
+
+    fn escaped_name(&self) -> &str {
+        self.0.as_str().splitn(3, '.').nth(2).unwrap_or_default()
+    }
+}
+
+fn invalid_name(why: impl Into<String>) -> Refusal {
+    Refusal::new(Code::InvalidTopic, why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_a_topic_cannot_contain_is_escaped() {
+        for (name, topic) in [
+            ("private-App.User.1", "pusher.7.private-App.User.1"),
+            (".a..b.", "pusher.7.%2Ea.%2Eb%2E"),
+            (
+                "#server-to-user-a.b ~%",
+                "pusher.7.#server-to-user-a%2Eb%20~%25",
+            ),
+        ] {
+            let channel = Channel::parse("7", name).unwrap();
+            assert_eq!((&*channel.name(), channel.topic().as_str()), (name, topic));
+        }
+    }
+
+    #[test]
+    fn names_outside_the_alphabet_are_refused() {
+        let long = "a".repeat(201);
+        for name in [
+            "",
+            "a b",
+            "a:b",
+            "%2E",
+            "~",
+            ">",
+            "é",
+            "#a",
+            USER_PREFIX,
+            &long,
+        ] {
+            assert!(Channel::parse("7", name).is_err(), "{name}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn every_name_has_its_own_topic(id in "a{1,32}", name in "[.a]{1,200}") {
+            let channel = Channel::parse(&id, &name).unwrap();
+            assert_eq!(channel.name(), name);
+            assert!(channel.topic().members().is_some());
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The `[pusher]` section of the configuration.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use super::origins;
+use crate::config::Hidden;
+use crate::dialect::SecretSource;
+
+/// The first app, whose keys are those of [`AppConfig`], and any further apps.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Config {
+    pub app_id: String,
+    pub key: String,
+    pub secret: Hidden,
+    pub secret_file: PathBuf,
+    pub client_events: bool,
+    pub subscription_count: bool,
+    pub watchlists: bool,
+    pub allowed_origins: Vec<String>,
+    /// More apps, which inherit nothing from the first.
+    pub apps: Vec<AppConfig>,
+}
+
+/// The settings of one app.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AppConfig {
+    /// Identifies the app in the HTTP API and in topic names.
+    pub app_id: String,
+    /// Identifies the app to clients. It is public.
+    pub key: String,
+    /// Signs API requests, subscriptions and sign-ins.
+    pub secret: Hidden,
+    pub secret_file: PathBuf,
+    /// Lets clients send `client-…` events. Default: `true`.
+    pub client_events: bool,
+    /// Sends subscribers the number of a channel's subscriptions.
+    pub subscription_count: bool,
+    /// Tells signed-in users which users of their watchlists are online.
+    pub watchlists: bool,
+    /// The hosts or origins whose pages may connect. If empty, all may.
+    pub allowed_origins: Vec<String>,
+}
+
+impl Default for AppConfig {
+    fn default() -> Self {
+        Config::default().first_app()
+    }
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            app_id: String::new(),
+            key: String::new(),
+            secret: Hidden::default(),
+            secret_file: PathBuf::new(),
+            client_events: true,
+            subscription_count: false,
+            watchlists: false,
+            allowed_origins: Vec::new(),
+            apps: Vec::new(),
+        }
+    }
+}
+
+impl Config {
+    fn first_app(&self) -> AppConfig {
+        AppConfig {
+            app_id: self.app_id.clone(),
+            key: self.key.clone(),
+            secret: self.secret.clone(),
+            secret_file: self.secret_file.clone(),
+            client_events: self.client_events,
+            subscription_count: self.subscription_count,
+            watchlists: self.watchlists,
+            allowed_origins: self.allowed_origins.clone(),
+        }
+    }
+
+    /// Returns each section's name and settings, including those of a first app that is not set.
+    pub(super) fn sections(&self) -> impl Iterator<Item = (String, AppConfig)> {
+        let more = self.apps.iter().enumerate();
+        let more = more.map(|(at, app)| (format!("pusher.apps[{at}]"), app.clone()));
+        std::iter::once(("pusher".to_owned(), self.first_app())).chain(more)
+    }
+
+    /// Returns the sections that define an app.
+    pub(super) fn defined_apps(&self) -> impl Iterator<Item = (String, AppConfig)> {
+        let has_secret = self.first_app().secret_source("pusher").is_set();
+        let has_first = has_secret || !self.app_id.is_empty() || !self.key.is_empty();
+        self.sections().skip(usize::from(!has_first))
+    }
+
+    /// Calls `problem` with each invalid key and its explanation.
+    pub(super) fn validate(&self, problem: &mut dyn FnMut(&str, &str)) {
+        let (mut ids, mut keys) = (BTreeSet::new(), BTreeSet::new());
+        for (section, app) in self.defined_apps() {
+            let mut problem = |key: &str, why: &str| problem(&format!("{section}.{key}"), why);
+            if !app.secret_source(&section).is_set() {
+                problem("secret", "an app needs `secret` or `secret_file`");
+            }
+            let in_id = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+            if !(1..=32).contains(&app.app_id.len()) || !app.app_id.bytes().all(in_id) {
+                problem("app_id", "must have 1 to 32 letters, digits, `_` or `-`");
+            } else if !ids.insert(app.app_id) {
+                problem("app_id", "another app has the same id");
+            }
+            // Clients put the key into a URL without escaping it.
+            let in_key = |byte: u8| byte.is_ascii_graphic() && !br"/\?#%&+".contains(&byte);
+            if app.key.is_empty() || !app.key.bytes().all(in_key) {
+                problem(
+                    "key",
+                    "an app needs a key of printable ASCII, without spaces or any of `/\\?#%&+`",
+                );
+            } else if app.key == app.secret.0 {
+                problem("secret", "must differ from `key`, which is public");
+            } else if !keys.insert(app.key) {
+                problem("key", "another app has the same key");
+            }
+            for entry in &app.allowed_origins {
+                if origins::normalize(entry).is_none() {
+                    let why = format!(
+                        "`{entry}` must be a host or an origin, such as app.example, *.app.example \
+                         or https://app.example:8443"
+                    );
+                    problem("allowed_origins", &why);
+                }
+            }
+        }
+    }
+}
+
+impl AppConfig {
+    pub(super) fn secret_source(&self, section: &str) -> SecretSource {
+        SecretSource::new(secret_key(section), &self.secret, &self.secret_file)
+    }
+}
+
+/// Returns the full name of a section's secret.
+pub(super) fn secret_key(section: &str) -> String {
+    format!("{section}.secret")
+}

@@ -1,0 +1,69 @@
+//! Checks the events that a client sends to the other subscribers of a channel.
+
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::limits::Rate;
+
+use super::{Connection, Link};
+use crate::pusher::channel::{Channel, Kind};
+use crate::pusher::decode::ClientFrame;
+use crate::pusher::errors::invalid;
+use crate::pusher::event::CLIENT_PREFIX;
+use crate::pusher::services::{ClientEvent, ClientEvents};
+
+const RATE: Rate = Rate {
+    per_second: 10,
+    burst: 10,
+};
+
+impl Connection {
+    pub(super) fn send_client_event(
+        &mut self,
+        link: &Link<'_>,
+        frame: ClientFrame,
+    ) -> Result<(), Refusal> {
+        if !frame.event.starts_with(CLIENT_PREFIX) {
+            return Err(invalid(
+                "unknown event: the name of a client event must begin with `client-`",
+            ));
+        }
+        let name = frame
+            .channel
+            .ok_or_else(|| invalid("a client event needs `channel`"))?;
+        let channel = Channel::parse(self.app.id(), &name)?;
+        let refuse = |code, why| Err(Refusal::new(code, why).topic(channel.topic().clone()));
+        if !self.app.config.client_events {
+            return refuse(Code::Forbidden, "this app has `client_events = false`");
+        }
+        if !matches!(channel.kind(), Kind::Private | Kind::Presence) {
+            return refuse(
+                Code::Forbidden,
+                "client events need a private or presence channel",
+            );
+        }
+        let Some(subscription) = self.subscriptions.iter().find(|one| one.channel == channel)
+        else {
+            return refuse(
+                Code::Forbidden,
+                "subscribe to the channel before sending client events",
+            );
+        };
+        let event = ClientEvent {
+            topic: channel.topic().to_string(),
+            name: frame.event,
+            data: frame.data.0,
+            sender: self.socket,
+            user_id: subscription.member.as_ref().map(ToString::to_string),
+        };
+        event.event().check()?;
+        let now = link.edge().deps().clock.now();
+        if RATE.take(&mut self.client_events_spent, now, 1).is_err() {
+            return refuse(
+                Code::RateLimited,
+                "a connection can send at most 10 client events per second",
+            );
+        }
+        link.gateway().cluster().broadcast::<ClientEvents>(&event);
+        Ok(())
+    }
+}

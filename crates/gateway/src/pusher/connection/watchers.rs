@@ -1,0 +1,80 @@
+//! Turns changes of a topic's members into events. Each is encoded once for all connections.
+
+use bytes::Bytes;
+use fanfare_core::presence::{Member, MemberId};
+use fanfare_edge::session::SessionHandle;
+
+use super::{Link, send};
+use crate::cluster::Watch;
+use crate::pusher::channel::Channel;
+use crate::pusher::encode;
+use crate::pusher::wire::PusherWire;
+
+pub(super) fn report_members(watch: &mut Watch, link: &Link<'_>, channel: Channel, serial: u64) {
+    let session = link.handle().clone();
+    watch.start(move |changes| {
+        let encode = || encode::member_changes(&channel, &changes.joined, &changes.left);
+        offer(
+            &session,
+            Some(serial),
+            &changes.encoded("pusher.members", encode),
+        )
+    });
+}
+
+/// Sends the subscription count, and then its changes.
+pub(super) fn report_count(
+    watch: &mut Watch,
+    link: &Link<'_>,
+    channel: Channel,
+    serial: u64,
+    guests: u64,
+) {
+    // The leader may not have counted this subscriber yet.
+    let mut sent = guests.max(1);
+    send(link, encode::subscription_count(&channel, sent));
+    let session = link.handle().clone();
+    watch.start(move |changes| {
+        let count = changes.guests.unwrap_or(sent).max(1);
+        let encode = || encode::subscription_count(&channel, count);
+        if count != sent
+            && offer(
+                &session,
+                Some(serial),
+                &changes.encoded("pusher.count", encode),
+            )
+        {
+            sent = count;
+        }
+        sent == count
+    });
+}
+
+/// Reports when a user on the watchlist comes online or goes offline.
+pub(super) fn report_user(watch: &mut Watch, link: &Link<'_>, user: MemberId) {
+    let session = link.handle().clone();
+    watch.start(move |changes| {
+        let is_online = contains(&changes.joined, &user);
+        if !is_online && !contains(&changes.left, &user) {
+            return true;
+        }
+        let encode = || encode::watchlist(&[(&user, is_online)]);
+        offer(&session, None, &changes.encoded("pusher.watchlist", encode))
+    });
+}
+
+pub(super) fn contains(members: &[Member], user: &MemberId) -> bool {
+    members.iter().any(|member| member.id == *user)
+}
+
+/// Returns false if the client is too slow for the frames now. They are dropped if their
+/// subscription has ended, because a listener can run once more after that.
+fn offer(session: &SessionHandle<PusherWire>, subscription: Option<u64>, frames: &Bytes) -> bool {
+    let mut is_handled = true;
+    session.write(|wire| {
+        if subscription.is_none_or(|serial| wire.is_active(serial)) {
+            is_handled = wire.offer(frames.clone());
+        }
+    });
+    is_handled
+}

@@ -1,0 +1,111 @@
+//! The calls that run on every node, because they concern its connections.
+
+use bytes::Bytes;
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::Edge;
+use serde::{Deserialize, Serialize};
+
+use super::channel::Channel;
+use super::encode;
+use super::event::Event;
+use super::socket_id::SocketId;
+use super::wire::PusherWire;
+use crate::cluster::Service;
+
+/// Delivers client events, which bypass the topic because they must not be stored.
+pub(super) struct ClientEvents;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct ClientEvent {
+    pub(super) topic: String,
+    pub(super) name: String,
+    pub(super) data: String,
+    pub(super) sender: SocketId,
+    pub(super) user_id: Option<String>,
+}
+
+impl ClientEvent {
+    pub(super) fn event(&self) -> Event<'_> {
+        Event {
+            name: self.name.as_str().into(),
+            data: self.data.as_str().into(),
+            excluded: Some(self.sender),
+        }
+    }
+
+    fn frame(&self, channel: &Channel) -> Bytes {
+        let mut out = Vec::new();
+        encode::put_event(
+            &mut out,
+            &channel.name(),
+            &self.event(),
+            self.user_id.as_deref(),
+        );
+        out.into()
+    }
+}
+
+impl Service for ClientEvents {
+    const NAME: &'static str = "pusher.client_event";
+    type Request = ClientEvent;
+    type Response = ();
+
+    async fn respond(&self, edge: &Edge, event: ClientEvent) {
+        let Ok(topic) = event.topic.parse() else {
+            return;
+        };
+        let (channel, mut frame) = (Channel::of_topic(&topic), None);
+        edge.roster()
+            .write_to_subscribers(&topic, |wire: &mut PusherWire| {
+                if wire.socket != event.sender {
+                    wire.push(frame.get_or_insert_with(|| event.frame(&channel)).clone());
+                }
+            });
+    }
+}
+
+/// Counts the connections of the app with the given id.
+pub(super) struct CountConnections;
+
+impl Service for CountConnections {
+    const NAME: &'static str = "pusher.connections";
+    type Request = String;
+    type Response = usize;
+
+    async fn respond(&self, edge: &Edge, app_id: String) -> usize {
+        let sessions = edge.roster().sessions_of::<PusherWire>(None).await;
+        let is_of_app = |wire: &mut PusherWire| wire.app.id() == app_id;
+        sessions
+            .iter()
+            .filter(|session| session.handle().with_wire(is_of_app))
+            .count()
+    }
+}
+
+/// Closes the connections of a user.
+pub(super) struct Terminate;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct AppUser {
+    pub(super) app_id: String,
+    pub(super) user_id: String,
+}
+
+impl Service for Terminate {
+    const NAME: &'static str = "pusher.terminate";
+    type Request = AppUser;
+    type Response = ();
+
+    async fn respond(&self, edge: &Edge, AppUser { app_id, user_id }: AppUser) {
+        let is_of_user =
+            |wire: &mut PusherWire| wire.app.id() == app_id && wire.belongs_to(&user_id);
+        // A presence member that has not signed in has no subject to search by.
+        for session in edge.roster().sessions_of::<PusherWire>(None).await {
+            if session.handle().with_wire(is_of_user) {
+                let why = "the application has terminated this user's connections";
+                session.disconnect(Refusal::new(Code::Disconnected, why));
+            }
+        }
+    }
+}

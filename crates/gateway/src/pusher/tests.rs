@@ -1,0 +1,169 @@
+//! Tests of the adapter against a fake cluster. Those with real clients are in `tests/dialects`.
+
+mod client;
+
+use fanfare_core::testing::{retain, retain_age};
+use fanfare_edge::testing::NODES;
+use serde_json::json;
+
+use crate::dialect::Dialect as _;
+use client::{Client, config, sign, start, trigger};
+
+const NEWS: &str = "pusher.7.news";
+
+#[test]
+fn an_incomplete_or_repeated_app_is_reported_by_its_key() {
+    assert!(!config(json!({"watchlists": true})).is_enabled());
+    let app = json!({"app_id": "b", "key": "b", "secret": "s"});
+    let mut keys = Vec::new();
+    config(json!({"app_id": "a.b", "allowed_origins": ["a/b"], "apps": [app, app]}))
+        .check(&mut |key, _| keys.push(key.replace("pusher.", "")));
+    assert_eq!(
+        keys.join(" "),
+        "secret app_id key allowed_origins apps[1].app_id apps[1].key"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bad_handshake_is_refused_after_the_upgrade() {
+    let fixture = start().await;
+    for (path, code) in [
+        ("/app/other?protocol=7", 4001),
+        ("/app/key?protocol=4", 4007),
+        ("/app/key", 4008),
+    ] {
+        Client::dial(&fixture, path).await.expect_close(code).await;
+    }
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_signature_is_valid_for_one_connection_and_errors_leave_it_open() {
+    let fixture = start().await;
+    let (mut anna, mut ben) = (
+        Client::connect(&fixture).await,
+        Client::connect(&fixture).await,
+    );
+    let auth = format!("key:{}", sign(&format!("{}:private-a", anna.id)));
+    let request = json!({"channel": "private-a", "auth": auth});
+    anna.subscribe(request.clone()).await;
+    ben.send("pusher:subscribe", request).await;
+    assert_eq!(ben.expect("pusher:subscription_error").await["status"], 401);
+    for data in [json!(7), json!("x".repeat(300_000))] {
+        ben.send("pusher:subscribe", data).await;
+        assert!(ben.expect("pusher:error").await["code"].is_null());
+    }
+    ben.subscribe(json!({"channel": "news"})).await;
+    drop((anna, ben));
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_waits_for_a_leader_and_then_makes_the_client_reconnect() {
+    let fixture = start().await;
+    fixture.allow_waiting(20);
+    let mut client = Client::connect(&fixture).await;
+    fixture.cluster.elect(None);
+    client
+        .send("pusher:subscribe", json!({"channel": "news"}))
+        .await;
+    fixture.sleep_secs(7).await;
+    fixture.cluster.elect(Some(NODES[0]));
+    client
+        .expect("pusher_internal:subscription_succeeded")
+        .await;
+    fixture.cluster.elect(None);
+    client
+        .send("pusher:subscribe", json!({"channel": "sports"}))
+        .await;
+    client.expect_close(4100).await;
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_position_is_sent_only_where_counting_would_be_wrong() {
+    let fixture = start().await;
+    let from = fixture.cluster.publish(NEWS, "0");
+    let events = [
+        ("a", ""),
+        ("own", "1.2"),
+        ("client-b", ""),
+        ("c", "1.3"),
+        ("d", ""),
+    ];
+    let batch = events
+        .map(|(name, id)| json!({"channel": "news", "name": name, "data": "1", "socket_id": id}));
+    assert_eq!(trigger(&fixture, json!(batch)).await, 200);
+    let mut client = Client::connect(&fixture).await;
+    let resume = json!({"from": from.to_string(), "was": ["1.2"]});
+    client
+        .subscribe(json!({"channel": "news", "fanfare": resume}))
+        .await;
+    assert_eq!(client.position().await, from);
+    client.expect("a").await;
+    assert_eq!(client.position().await.offset.0, 3);
+    client.expect("client-b").await;
+    assert_eq!(client.position().await.offset.0, 4);
+    client.expect("c").await;
+    client.expect("d").await;
+    drop(client);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_position_passes_a_gap_only_after_the_gap_was_sent() {
+    let fixture = start().await;
+    fixture.cluster.set_rules(NEWS, retain(1));
+    let from = fixture.cluster.publish(NEWS, "1");
+    let head = fixture.cluster.publish_numbers(NEWS, 2..=4);
+    let mut client = Client::connect(&fixture).await;
+    client
+        .subscribe(json!({"channel": "news", "fanfare": {"from": from.to_string()}}))
+        .await;
+    assert_eq!(client.position().await, from);
+    assert_eq!(client.expect("pusher:gap").await["topic"], "news");
+    assert_eq!(client.position().await, head.before());
+    assert_eq!(client.expect("message").await, 4);
+    drop(client);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_subscribe_succeeds_without_repeating_the_cached_event() {
+    let fixture = start().await;
+    let head = fixture.cluster.publish_numbers("pusher.7.cache-a", 1..=2);
+    let mut client = Client::connect(&fixture).await;
+    let request = json!({"channel": "cache-a", "fanfare": {}});
+    client.subscribe(request.clone()).await;
+    assert_eq!(client.position().await, head.before());
+    assert_eq!(client.expect("message").await, 2);
+    client.subscribe(request).await;
+    assert_eq!(client.position().await, head);
+    fixture.cluster.publish("pusher.7.cache-a", "3");
+    assert_eq!(client.expect("message").await, 3);
+    drop(client);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cache_channel_whose_event_has_expired_reports_a_miss() {
+    let fixture = start().await;
+    fixture.cluster.set_rules(">", retain_age(60));
+    fixture.cluster.publish("pusher.7.cache-a", "1");
+    fixture.cluster.pass_an_hour();
+    let mut client = Client::connect(&fixture).await;
+    client.subscribe(json!({"channel": "cache-a"})).await;
+    client.expect("pusher:cache_miss").await;
+    drop(client);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_invalid_event_refuses_its_whole_batch() {
+    let fixture = start().await;
+    let batch =
+        ["valid", "pusher:error"].map(|name| json!({"channel": "news", "name": name, "data": ""}));
+    assert_eq!(trigger(&fixture, json!(batch)).await, 400);
+    assert_eq!(fixture.cluster.received(), 0);
+    fixture.close().await;
+}
