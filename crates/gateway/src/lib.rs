@@ -6,6 +6,7 @@
 pub mod admin_json;
 mod body;
 mod call;
+pub mod centrifugo;
 mod cluster;
 pub mod config;
 mod console;

@@ -5,7 +5,7 @@ use encoding_rs::{Encoding, UTF_8};
 use fanfare_core::message::ContentType;
 
 /// Returns the payload as text, if it is UTF-8.
-pub(crate) fn utf8<'a>(content_type: &ContentType, payload: &'a [u8]) -> Option<&'a str> {
+pub fn utf8<'a>(content_type: &ContentType, payload: &'a [u8]) -> Option<&'a str> {
     let text = std::str::from_utf8(payload).ok()?;
     // JSON is always UTF-8, whatever charset is declared (RFC 8259, 8.1).
     let declared = declared(content_type.as_str()).filter(|_| !content_type.is_json());

@@ -12,11 +12,11 @@ pub mod problem;
 pub mod server_frame;
 mod write;
 
+pub use charset::utf8;
 pub use fault::{explain_bad_ndjson, strip_bom};
 pub use item::{Malformed, Reason, Received, ReceivedGap, ReceivedMessage};
 pub use write::is_json;
 
-pub(crate) use charset::utf8;
 pub(crate) use item::{put_item, put_message};
 pub(crate) use members::{InvalidMember, Members, read_string};
 pub(crate) use write::{

@@ -1,0 +1,68 @@
+//! Centrifugo's WebSocket protocol, in JSON and Protobuf, and its server API (docs/centrifugo.md).
+//!
+//! A channel is the topic of the same name, and a stream position is that topic's position.
+
+mod api;
+mod channel;
+mod client_id;
+mod codec;
+mod command;
+mod config;
+mod connection;
+mod errors;
+#[cfg(any(test, fuzzing))]
+mod fuzzing;
+mod handshake;
+mod history;
+mod info;
+mod orders;
+mod payload;
+mod presence;
+mod publication;
+mod reply;
+#[cfg(test)]
+mod tests;
+mod token;
+mod wire;
+
+use std::sync::Arc;
+
+use crate::Gateway;
+use crate::dialect::{Dialect, SecretSource};
+use crate::router::Routes;
+pub use config::Config;
+#[cfg(any(test, fuzzing))]
+pub use fuzzing::fuzz;
+
+const TRANSPORT: &str = "centrifugo";
+
+impl Dialect for Config {
+    fn is_enabled(&self) -> bool {
+        self.enabled
+    }
+
+    fn check(&self, problem: &mut dyn FnMut(&str, &str)) {
+        self.validate(problem);
+    }
+
+    fn secrets(&self) -> Vec<SecretSource> {
+        vec![self.secret_source(), self.api_key_source()]
+    }
+
+    fn presets(&self) -> &'static [(&'static str, &'static str)] {
+        &[
+            ("centrifugo.enabled", "true"),
+            ("centrifugo.secret", "secret"),
+            ("centrifugo.api_key", "test-api-key"),
+            ("centrifugo.user_channels", "true"),
+            ("centrifugo.presence", ">"),
+        ]
+    }
+
+    fn add_routes(&self, routes: &mut Routes, gateway: &Gateway) {
+        let settings = Arc::new(config::Settings::new(self, gateway));
+        gateway.cluster().register(orders::Orders);
+        api::add_routes(routes, &settings);
+        handshake::add_routes(routes, settings);
+    }
+}

@@ -1,0 +1,150 @@
+//! Channel names: their topics, and the restrictions that they imply.
+
+use fanfare_core::code::Code;
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+
+/// Replaces a channel's first `$`, so that no channel is a system topic.
+const ESCAPED_DOLLAR: &str = "%24";
+/// Topics with this prefix use `#` for Pusher's users, which are not the users of this dialect.
+const PUSHER_PREFIX: &str = "pusher.";
+
+/// A one-to-one mapping between channels and topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Naming {
+    Dots,
+    /// Colons and dots change places.
+    Colons,
+}
+
+impl Naming {
+    pub(super) fn topic(self, channel: &str) -> Result<TopicName, Refusal> {
+        let invalid = |why: &str| Refusal::new(Code::InvalidTopic, format!("`channel` {why}"));
+        if channel.starts_with(ESCAPED_DOLLAR) {
+            return Err(invalid("must not begin with `%24`"));
+        }
+        self.escape(channel)
+            .parse()
+            .map_err(|why| invalid(&format!("must be a valid topic name: {why}")))
+    }
+
+    /// Converts a channel, or the start of one, without validating it.
+    pub(super) fn escape(self, channel: &str) -> String {
+        self.convert(channel, "$", ESCAPED_DOLLAR)
+    }
+
+    pub(super) fn channel(self, topic: &TopicName) -> String {
+        self.convert(topic.as_str(), ESCAPED_DOLLAR, "$")
+    }
+
+    fn convert(self, name: &str, prefix: &str, replacement: &str) -> String {
+        let (start, rest) = name
+            .strip_prefix(prefix)
+            .map_or(("", name), |rest| (replacement, rest));
+        let swap = |character| match (self, character) {
+            (Self::Colons, '.') => ':',
+            (Self::Colons, ':') => '.',
+            _ => character,
+        };
+        start.chars().chain(rest.chars().map(swap)).collect()
+    }
+}
+
+/// What decides whether a user without a subscription token may subscribe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    ByGrants,
+    /// The channel's name lists the user, which is enough.
+    ByName,
+}
+
+/// Refuses a user whom the channel's name excludes, whatever the grants allow.
+pub(super) fn access(
+    naming: Naming,
+    topic: &TopicName,
+    user: &str,
+    user_channels: bool,
+) -> Result<Access, Refusal> {
+    let denied = |why| Err(Refusal::new(Code::Forbidden, why).topic(topic.clone()));
+    let channel = naming.channel(topic);
+    if channel.starts_with('$') {
+        return denied("a channel that begins with `$` needs a subscription token");
+    }
+    let applies = user_channels && !topic.as_str().starts_with(PUSHER_PREFIX);
+    match channel.rsplit_once('#').filter(|_| applies) {
+        None => Ok(Access::ByGrants),
+        Some((_, users)) if !user.is_empty() && users.split(',').any(|one| one == user) => {
+            Ok(Access::ByName)
+        }
+        Some(_) => denied("this channel is only for the users that follow its `#`"),
+    }
+}
+
+/// Returns true if `channel` matches a pattern in which `*` stands for any text.
+pub(super) fn matches(pattern: &str, channel: &str) -> bool {
+    let mut parts = pattern.split('*');
+    let Some(rest) = parts.next().and_then(|first| channel.strip_prefix(first)) else {
+        return false;
+    };
+    let Some(last) = parts.next_back() else {
+        return rest.is_empty();
+    };
+    let rest = parts.try_fold(rest, |rest, part| Some(rest.split_once(part)?.1));
+    rest.is_some_and(|rest| rest.ends_with(last))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_channel_has_its_own_topic() {
+        for (naming, channel, topic) in [
+            (Naming::Dots, "chat:v1.2", "chat:v1.2"),
+            (Naming::Colons, "chat:v1.2", "chat.v1:2"),
+            (Naming::Dots, "$members.$a", "%24members.$a"),
+        ] {
+            let mapped = naming.topic(channel).unwrap();
+            assert_eq!(
+                (mapped.as_str(), &*naming.channel(&mapped)),
+                (topic, channel)
+            );
+        }
+        for channel in ["", "%24a", "a::b", "a:*", "é"] {
+            assert!(Naming::Colons.topic(channel).is_err(), "{channel}");
+        }
+    }
+
+    #[test]
+    fn a_name_admits_only_the_users_that_it_lists() {
+        for (channel, user, expected) in [
+            ("dialog#a.b,c", "a.b", Some(Access::ByName)),
+            ("dialog#a.b,c", "a:b", None),
+            ("dialog#a,c", "a,c", None),
+            ("dialog#", "", None),
+            ("$dialog#a", "a", None),
+            (
+                "pusher:7:#server-to-user-1",
+                "server-to-user-1",
+                Some(Access::ByGrants),
+            ),
+        ] {
+            let topic = Naming::Colons.topic(channel).unwrap();
+            assert_eq!(
+                access(Naming::Colons, &topic, user, true).ok(),
+                expected,
+                "{channel}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_star_matches_any_text() {
+        for pattern in ["*", "chat:a", "c*", "*:*", "c**t*a", "chat:a*"] {
+            assert!(matches(pattern, "chat:a"), "{pattern}");
+        }
+        for pattern in ["chat", "hat*", "chat:a*a", "*a*a*a*"] {
+            assert!(!matches(pattern, "chat:a"), "{pattern}");
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The two formats of WebSocket messages.
+
+use bytes::{Buf as _, Bytes};
+use fanfare_core::receipt::Refusal;
+use prost::Message;
+use serde::Serialize;
+
+use super::command::Command;
+use super::errors::{malformed, protocol_error};
+use super::reply::Reply;
+use crate::socket::{Frames, put_binary, put_text};
+
+/// The limit on the content of a reply. The Swift and Python SDKs drop the connection at 1 MiB, and
+/// the rest is reserved for the envelope.
+pub(super) const MAX_CONTENT: usize = (1 << 20) - (4 << 10);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    /// Objects that are separated by line feeds.
+    Json,
+    /// Messages that each follow their length.
+    Protobuf,
+}
+
+impl Format {
+    pub(super) const fn subprotocol(self) -> &'static str {
+        match self {
+            Self::Json => "centrifuge-json",
+            Self::Protobuf => "centrifuge-protobuf",
+        }
+    }
+
+    /// Removes the first command from a message.
+    pub(super) fn take_command(self, message: &mut Bytes) -> Result<Command, Refusal> {
+        match self {
+            _ if message.is_empty() => Ok(Command::default()),
+            Self::Json => take_json(message),
+            Self::Protobuf => Command::decode_length_delimited(message)
+                .map_err(|error| protocol_error(malformed("a command", error))),
+        }
+    }
+
+    /// Appends a WebSocket frame with one reply.
+    pub(super) fn put_frame(self, out: &mut Vec<u8>, reply: &Reply) {
+        match self {
+            Self::Json => put_text(out, |out| put_json(out, reply)),
+            Self::Protobuf => put_binary(out, |out| put_protobuf(out, reply)),
+        }
+    }
+
+    /// Queues a reply for one client.
+    pub(super) fn send(self, frames: &mut Frames, reply: &Reply) {
+        match self {
+            Self::Json => frames.text(|out| put_json(out, reply)),
+            Self::Protobuf => frames.binary(|out| put_protobuf(out, reply)),
+        }
+    }
+
+    /// Returns an upper bound of the bytes that a value adds to a reply.
+    pub(super) fn size(self, value: &(impl Message + Serialize)) -> usize {
+        const DELIMITER: usize = 4;
+        DELIMITER
+            + match self {
+                Self::Json => to_json(value).len(),
+                Self::Protobuf => value.encoded_len(),
+            }
+    }
+}
+
+fn take_json(message: &mut Bytes) -> Result<Command, Refusal> {
+    let is_object = message.trim_ascii_start().starts_with(b"{");
+    let mut commands = serde_json::Deserializer::from_slice(message).into_iter();
+    let Some(command) = commands.next().filter(|_| is_object) else {
+        return Err(protocol_error(
+            "a command must be a JSON object; Protobuf needs the subprotocol `centrifuge-protobuf`",
+        ));
+    };
+    let command = command.map_err(|error| protocol_error(malformed("a command", error)))?;
+    let rest = message[commands.byte_offset()..].trim_ascii_start().len();
+    message.advance(message.len() - rest);
+    Ok(command)
+}
+
+fn put_protobuf(out: &mut Vec<u8>, reply: &Reply) {
+    reply
+        .encode_length_delimited(out)
+        .expect("a vector grows as needed");
+}
+
+/// Returns a value as one line of JSON.
+pub(super) fn to_json(value: &impl Serialize) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_json(&mut out, value);
+    out
+}
+
+fn put_json(out: &mut Vec<u8>, value: &impl Serialize) {
+    let mut at = out.len();
+    serde_json::to_writer(&mut *out, value).expect("replies consist of plain JSON values");
+    // Clients split at line breaks, which can only be white space in an embedded payload.
+    while let Some(distance) = memchr::memchr2(b'\n', b'\r', &out[at..]) {
+        at += distance;
+        out[at] = b' ';
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::reply::{Body, Empty};
+    use super::*;
+
+    #[test]
+    fn both_formats_carry_several_commands_in_a_message() {
+        let json = b"{\"id\":1,\"connect\":{\"token\":null},\"new\":1}\r\n{}\n{\"id\":2,\"publish\":{\"channel\":\"a\",\"data\":[ 1]}}\n";
+        let protobuf = b"\x04\x08\x01\x22\0\0\x0d\x08\x02\x3a\x09\x0a\x01a\x12\x04[ 1]";
+        for (format, message) in [(Format::Json, &json[..]), (Format::Protobuf, protobuf)] {
+            let mut message = Bytes::from_static(message);
+            let mut next = || format.take_command(&mut message).unwrap();
+            assert!(next().connect.is_some());
+            assert_eq!(next(), Command::default());
+            assert_eq!(next().publish.unwrap().data, "[ 1]");
+            assert!(message.is_empty());
+        }
+    }
+
+    #[test]
+    fn a_ping_is_empty_but_an_empty_result_is_encoded() {
+        for (format, expected) in [
+            (
+                Format::Json,
+                &b"\x81\x02{}\x81\x15{\"id\":2,\"publish\":{}}"[..],
+            ),
+            (Format::Protobuf, b"\x82\x01\0\x82\x05\x04\x08\x02\x42\0"),
+        ] {
+            let mut out = Vec::new();
+            format.put_frame(&mut out, &Reply::default());
+            format.put_frame(&mut out, &Reply::new(2, Body::Publish(Empty {})));
+            assert_eq!(out, expected);
+        }
+    }
+}

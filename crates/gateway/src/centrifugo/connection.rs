@@ -1,0 +1,240 @@
+//! The state of one connection, and the order in which its commands run.
+//!
+//! Subscriptions are prepared concurrently, because a client sends all of them at once. A command
+//! for a channel that is being prepared waits for the result, and later commands wait behind it.
+
+mod login;
+mod prepare;
+mod requests;
+mod subscribe;
+mod tasks;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fanfare_core::code::Code;
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+use futures_util::FutureExt as _;
+
+use super::client_id::ClientId;
+use super::codec::Format;
+use super::command::Command;
+use super::config::Settings;
+use super::errors::{Failure, UNKNOWN_METHOD, protocol_error};
+use super::reply::{Body, ClientInfo, Empty, Reply};
+use super::token::Verifier;
+use super::wire::CentrifugoWire;
+use crate::socket::{self, Closed, Incoming, Protocol};
+use subscribe::{Pending, Subscription};
+
+type Link<'a> = socket::Link<'a, Connection>;
+/// What remains to be done once a future has completed.
+type Continuation = Box<dyn FnOnce(&mut Connection, &mut Link<'_>) + Send>;
+
+pub(super) struct Connection {
+    settings: Arc<Settings>,
+    format: Format,
+    id: ClientId,
+    phase: Phase,
+    /// Empty for an anonymous client.
+    user: Arc<str>,
+    /// The connection token's `info`.
+    info: Bytes,
+    /// False if the client does not subscribe again after an `unsubscribe` push that asks for it.
+    resubscribes: bool,
+    subscriptions: Vec<Subscription>,
+    pending: Vec<Pending>,
+    /// The number of history and presence requests in progress.
+    reads: u8,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    New,
+    /// `connect` is in progress, or has failed.
+    Connecting,
+    Connected,
+}
+
+impl Protocol for Connection {
+    type Wire = CentrifugoWire;
+    type Done = Continuation;
+
+    fn receive(&mut self, link: &mut Link<'_>, message: Incoming) {
+        let command = match message {
+            Incoming::Data(mut data) => self
+                .format
+                .take_command(&mut data)
+                .inspect(|_| link.unread(data)),
+            Incoming::TooLarge { limit, .. } => Err(Refusal::new(
+                Code::PayloadTooLarge,
+                format!("a message can have at most {limit} bytes"),
+            )),
+            Incoming::Binary => unreachable!("the endpoint passes binary messages on as data"),
+        };
+        if let Err(why) = command.and_then(|command| self.admit(link, command)) {
+            link.control().disconnect(why);
+        }
+    }
+
+    fn done(&mut self, link: &mut Link<'_>, continuation: Continuation) {
+        continuation(self, link);
+    }
+
+    fn woken(&mut self, link: &mut Link<'_>) {
+        for task in link
+            .handle()
+            .with_wire(|wire| std::mem::take(&mut wire.tasks))
+        {
+            self.run_task(link, task);
+        }
+    }
+
+    fn closed(&mut self, _: Closed) {
+        self.subscriptions.clear();
+    }
+}
+
+impl Connection {
+    pub(super) fn new(settings: Arc<Settings>, format: Format, id: ClientId) -> Self {
+        Self {
+            settings,
+            format,
+            id,
+            phase: Phase::New,
+            user: Arc::default(),
+            info: Bytes::new(),
+            resubscribes: true,
+            subscriptions: Vec::new(),
+            pending: Vec::new(),
+            reads: 0,
+        }
+    }
+
+    /// Starts a command if it is allowed in this phase. An error closes the connection.
+    fn admit(&mut self, link: &mut Link<'_>, mut command: Command) -> Result<(), Refusal> {
+        // After a failed `connect`, errors would end the client's subscriptions for good.
+        if self.phase == Phase::Connecting
+            || command.send.is_some()
+            || command == Command::default()
+        {
+            link.pace().ok();
+            return Ok(());
+        }
+        match (self.phase == Phase::New, command.connect.take()) {
+            _ if command.id == 0 => Err(protocol_error("a command needs an `id`")),
+            (true, Some(request)) => self.connect(link, command.id, request),
+            (true, None) => Err(protocol_error("the first command must be `connect`")),
+            (false, Some(_)) => Err(protocol_error("the client is already connected")),
+            (false, None) => {
+                self.run_in_turn(link, command);
+                Ok(())
+            }
+        }
+    }
+
+    fn run_in_turn(&mut self, link: &mut Link<'_>, command: Command) {
+        let topic = self
+            .settings
+            .naming
+            .topic(command.channel().unwrap_or_default());
+        if let Some(pending) = self
+            .pending
+            .iter_mut()
+            .find(|one| topic.as_ref() == Ok(&one.topic))
+        {
+            return link.spawn_exclusive(then(pending.finished(), |this, link, ()| {
+                this.run_in_turn(link, command)
+            }));
+        }
+        let id = command.id;
+        if let Err(failure) = self.run(link, command, topic) {
+            respond(link, id, Err(failure));
+        }
+    }
+
+    /// `topic` is that of [`Command::channel`].
+    fn run(
+        &mut self,
+        link: &mut Link<'_>,
+        command: Command,
+        topic: Result<TopicName, Refusal>,
+    ) -> Result<(), Failure> {
+        let id = command.id;
+        if let Some(request) = command.publish {
+            // A publish that reaches the session counts against the limits for publishing instead.
+            let submitted = self.publish(link, id, topic, request);
+            return submitted.inspect_err(|_| drop(link.pace()));
+        }
+        link.pace()?;
+        if let Some(request) = command.subscribe {
+            self.subscribe(link, id, topic?, request)?;
+        } else if command.unsubscribe.is_some() {
+            // Clients reconnect after an error here, so even an invalid channel has none.
+            if let Ok(topic) = topic {
+                self.remove(link, &topic);
+            }
+            respond(link, id, Ok(Body::Unsubscribe(Empty {})));
+        } else if command.presence.is_some() || command.presence_stats.is_some() {
+            self.presence(link, id, topic?, command.presence.is_some())?;
+        } else if let Some(request) = command.history {
+            self.history(link, id, topic?, request)?;
+        } else if let Some(request) = command.sub_refresh {
+            self.refresh_subscription(link, id, topic?, request)?;
+        } else if let Some(request) = command.refresh {
+            self.refresh(link, id, request.token)
+                .map_err(Failure::fatal)?;
+        } else if command.ping.is_some() {
+            respond(link, id, Ok(Body::Ping(Empty {})));
+        } else {
+            return Err(Failure::new(
+                UNKNOWN_METHOD,
+                "method not found: fanfare does not offer RPC",
+            ));
+        }
+        Ok(())
+    }
+
+    fn verifier(&self, link: &Link<'_>) -> Verifier {
+        Verifier {
+            edge: link.edge().clone(),
+            secret: self.settings.secret.clone(),
+        }
+    }
+
+    fn client_info(&self, chan_info: Bytes) -> ClientInfo {
+        ClientInfo {
+            user: self.user.to_string(),
+            client: self.id.to_string(),
+            conn_info: self.info.clone(),
+            chan_info,
+        }
+    }
+}
+
+/// Returns a future to spawn, after which `next` runs with the output of `work`.
+fn then<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+    next: impl FnOnce(&mut Connection, &mut Link<'_>, T) + Send + 'static,
+) -> impl Future<Output = Continuation> + Send + 'static {
+    work.map(|output| -> Continuation {
+        Box::new(|connection, link| next(connection, link, output))
+    })
+}
+
+fn respond(link: &Link<'_>, id: u32, result: Result<Body, Failure>) {
+    let body = match result {
+        Ok(body) => body,
+        Err(failure) if failure.is_fatal => return link.control().disconnect(failure.why),
+        Err(failure) => {
+            if !failure.is_recorded {
+                link.control()
+                    .refused(failure.why.topic.as_ref(), &failure.why);
+            }
+            Body::Error(failure.into())
+        }
+    };
+    link.handle()
+        .write(|wire| wire.reply(&Reply::new(id, body)));
+}

@@ -1,0 +1,175 @@
+//! The part of subscribing that waits for other nodes. The client sees nothing of it.
+
+use std::sync::Arc;
+
+use fanfare_core::bookmark::Bookmark;
+use fanfare_core::gap::Since;
+use fanfare_core::grant::Act;
+use fanfare_core::name::TopicName;
+use fanfare_core::position::Offset;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::auth::Validity;
+use fanfare_edge::session::{Control, Prepared, Start};
+
+use super::{Connection, Link};
+use crate::centrifugo::command::StreamPosition;
+use crate::centrifugo::config::Settings;
+use crate::centrifugo::errors::Failure;
+use crate::centrifugo::reply::{Expiry, Subscribed};
+use crate::centrifugo::token::{ChannelOptions, Permit};
+use crate::centrifugo::wire::CentrifugoWire;
+use crate::cluster::{Cluster, Watch};
+
+/// A subscription as a client or a backend has requested it.
+pub(super) struct Plan {
+    pub(super) topic: TopicName,
+    /// If this is `None`, the connection's grants decide.
+    pub(super) permit: Option<Permit>,
+    pub(super) since: Option<StreamPosition>,
+    pub(super) join_leave: bool,
+    pub(super) is_server_side: bool,
+}
+
+impl Plan {
+    pub(super) fn server_side(
+        link: &Link<'_>,
+        topic: TopicName,
+        options: ChannelOptions,
+        since: Option<StreamPosition>,
+    ) -> Result<Self, Refusal> {
+        Ok(Self {
+            topic,
+            permit: Some(connection_permit(link, options)?),
+            since,
+            join_leave: false,
+            is_server_side: true,
+        })
+    }
+
+    /// Sets the end of the permit.
+    pub(super) fn until(mut self, expires_ms: Option<u64>) -> Self {
+        if let Some(permit) = &mut self.permit {
+            permit.validity.expires_ms = expires_ms;
+        }
+        self
+    }
+
+    pub(super) fn options(&self) -> Option<&ChannelOptions> {
+        self.permit.as_ref().map(|permit| &permit.options)
+    }
+
+    fn setting(&self, name: &str, configured: bool) -> bool {
+        self.options()
+            .and_then(|options| options.overridden(name))
+            .unwrap_or(configured)
+    }
+}
+
+/// Returns a permit that lasts as long as the connection.
+pub(super) fn connection_permit(
+    link: &Link<'_>,
+    options: ChannelOptions,
+) -> Result<Permit, Refusal> {
+    // Without a time, an earlier revocation of the user would apply.
+    let issued_ms = link.control().principal()?.rights.issued_ms;
+    Ok(Permit {
+        validity: Validity {
+            issued_ms,
+            ..Validity::default()
+        },
+        expiry: Expiry::default(),
+        options,
+    })
+}
+
+/// A subscription that can begin without waiting.
+pub(super) struct Ready {
+    pub(super) plan: Plan,
+    pub(super) prepared: Prepared,
+    pub(super) is_member: bool,
+    pub(super) watch: Option<Watch>,
+}
+
+impl Ready {
+    pub(super) fn reply(&self) -> Subscribed {
+        let Bookmark { epoch, offset } = self.prepared.bookmark();
+        let expiry = self
+            .plan
+            .permit
+            .as_ref()
+            .map(|permit| permit.expiry.clone());
+        let Expiry { expires, ttl } = expiry.unwrap_or_default();
+        Subscribed {
+            expires,
+            ttl,
+            recoverable: true,
+            positioned: true,
+            epoch: epoch.to_string(),
+            offset: offset.0,
+            was_recovering: self.plan.since.is_some(),
+            recovered: self.prepared.recovered(),
+            data: self
+                .plan
+                .options()
+                .map(ChannelOptions::data)
+                .unwrap_or_default(),
+        }
+    }
+}
+
+pub(super) struct Preparer {
+    control: Control<CentrifugoWire>,
+    cluster: Cluster,
+    settings: Arc<Settings>,
+}
+
+impl Connection {
+    pub(super) fn preparer(&self, link: &Link<'_>) -> Preparer {
+        Preparer {
+            control: link.control(),
+            cluster: link.gateway().cluster().clone(),
+            settings: self.settings.clone(),
+        }
+    }
+}
+
+impl Preparer {
+    pub(super) async fn prepare(self, plan: Plan) -> Result<Ready, Failure> {
+        let prepared = self.find_start(&plan).await.map_err(Failure::recorded)?;
+        let topic = &plan.topic;
+        let is_member = plan.setting("presence", self.settings.presence.contains(topic));
+        let is_forced = plan.setting(
+            "force_push_join_leave",
+            self.settings.join_leave.contains(topic),
+        );
+        let watches = (plan.join_leave || is_forced)
+            && plan.setting("join_leave", true)
+            && (is_member || self.control.handle().grants().may(Act::Presence, topic));
+        let watch = match watches {
+            true => Some(self.cluster.watch(topic, None).await?.1),
+            false => None,
+        };
+        Ok(Ready {
+            plan,
+            prepared,
+            is_member,
+            watch,
+        })
+    }
+
+    async fn find_start(&self, plan: &Plan) -> Result<Prepared, Refusal> {
+        const HEAD: Start = Start::Since(Since::Latest);
+        let permit = plan.permit.as_ref().map(|permit| permit.validity);
+        let prepare = |start| self.control.prepare(plan.topic.clone(), start, permit);
+        let Some(since) = &plan.since else {
+            return prepare(HEAD).await;
+        };
+        let epoch = match since.epoch.is_empty() {
+            true => Ok(prepare(HEAD).await?.bookmark().epoch),
+            false => since.epoch.parse(),
+        };
+        // A client that has just moved from Centrifugo has an epoch in another format.
+        let offset = Offset(since.offset);
+        prepare(epoch.map_or(HEAD, |epoch| Start::Recover(Bookmark { epoch, offset }))).await
+    }
+}

@@ -1,0 +1,116 @@
+//! The commands that use a channel without changing the connection: publish, history and presence.
+
+use fanfare_core::grant::Act;
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::session::Command;
+
+use super::subscribe::Subscription;
+use super::{Connection, Link, respond, then};
+use crate::centrifugo::codec::MAX_CONTENT;
+use crate::centrifugo::command::{History, Publish};
+use crate::centrifugo::errors::Failure;
+use crate::centrifugo::presence::Room;
+use crate::centrifugo::reply::Body;
+use crate::centrifugo::{history, publication};
+
+/// Further commands wait at this many reads, because each reply may take a megabyte.
+const MAX_READS: u8 = 4;
+
+impl Connection {
+    pub(super) fn publish(
+        &self,
+        link: &mut Link<'_>,
+        id: u32,
+        topic: Result<TopicName, Refusal>,
+        request: Publish,
+    ) -> Result<(), Failure> {
+        if request.kind != 0 {
+            return Err(Failure::not_offered("map channels"));
+        }
+        let topic = topic?;
+        let info = self.check_channel(&topic)?.map(|one| one.info.clone());
+        let content =
+            publication::from_client(request.data, self.client_info(info.unwrap_or_default()))?;
+        link.submit(Command::Publish {
+            id: id.into(),
+            draft: publication::draft(topic, content, None),
+            in_order: false,
+        });
+        Ok(())
+    }
+
+    pub(super) fn history(
+        &mut self,
+        link: &mut Link<'_>,
+        id: u32,
+        topic: TopicName,
+        request: History,
+    ) -> Result<(), Failure> {
+        self.check_channel(&topic)?;
+        let principal = link.control().principal().map_err(Failure::recorded)?;
+        let (reader, format) = (
+            history::Reader::new(link.edge(), principal, topic)?,
+            self.format,
+        );
+        self.spawn_read(link, id, async move {
+            reader
+                .read(request, format, MAX_CONTENT)
+                .await
+                .map(Body::History)
+        });
+        Ok(())
+    }
+
+    /// Replies with the members if `as_list` is true, and otherwise with their numbers.
+    pub(super) fn presence(
+        &mut self,
+        link: &mut Link<'_>,
+        id: u32,
+        topic: TopicName,
+        as_list: bool,
+    ) -> Result<(), Failure> {
+        let own = self
+            .check_channel(&topic)?
+            .and_then(Subscription::member)
+            .cloned();
+        let principal = link.control().principal().map_err(Failure::recorded)?;
+        if own.is_none() {
+            principal.rights.check(Act::Presence, &topic)?;
+        }
+        let (cluster, format) = (link.gateway().cluster().clone(), self.format);
+        self.spawn_read(link, id, async move {
+            let room = Room::new(&cluster.members(&topic).await?, own.as_ref());
+            Ok(match as_list {
+                true => Body::Presence(room.list(format, MAX_CONTENT)?),
+                false => Body::PresenceStats(room.stats()),
+            })
+        });
+        Ok(())
+    }
+
+    /// Returns the channel's subscription. Without one, the channel's name must not exclude the user.
+    fn check_channel(&self, topic: &TopicName) -> Result<Option<&Subscription>, Refusal> {
+        match self.subscription(topic) {
+            None => self.access(topic).map(|_| None),
+            subscription => Ok(subscription),
+        }
+    }
+
+    fn spawn_read(
+        &mut self,
+        link: &mut Link<'_>,
+        id: u32,
+        read: impl Future<Output = Result<Body, Failure>> + Send + 'static,
+    ) {
+        self.reads += 1;
+        let work = then(read, move |this, link, result| {
+            this.reads -= 1;
+            respond(link, id, result);
+        });
+        match self.reads < MAX_READS {
+            true => link.spawn(work),
+            false => link.spawn_exclusive(work),
+        }
+    }
+}

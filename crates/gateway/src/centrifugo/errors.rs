@@ -1,0 +1,257 @@
+//! Centrifugo's error and close codes, and how refusals map to them.
+//!
+//! A client reconnects after a close code from 3000 to 3499, and stops after one from 3500 to 3999.
+
+use std::fmt::Display;
+
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+
+use super::reply;
+
+const INTERNAL: u16 = 100;
+const UNKNOWN_CHANNEL: u16 = 102;
+const DENIED: u16 = 103;
+pub(super) const UNKNOWN_METHOD: u16 = 104;
+pub(super) const ALREADY_SUBSCRIBED: u16 = 105;
+const LIMIT_EXCEEDED: u16 = 106;
+const BAD_REQUEST: u16 = 107;
+const NOT_OFFERED: u16 = 108;
+const TOKEN_EXPIRED: u16 = 109;
+const TOO_MANY_REQUESTS: u16 = 111;
+const POSITION_LOST: u16 = 112;
+
+/// The reason why a command has failed.
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) why: Refusal,
+    code: u16,
+    temporary: bool,
+    /// True if the connection is closed instead of being sent an error.
+    pub(super) is_fatal: bool,
+    /// True if the session has already traced and counted the refusal.
+    pub(super) is_recorded: bool,
+}
+
+impl From<Refusal> for Failure {
+    fn from(why: Refusal) -> Self {
+        Self {
+            code: error_code(&why),
+            temporary: why.is_retryable(),
+            is_fatal: false,
+            is_recorded: false,
+            why,
+        }
+    }
+}
+
+impl Failure {
+    /// Creates an error that has no native equivalent.
+    pub(super) fn new(code: u16, why: impl Into<String>) -> Self {
+        Self {
+            code,
+            ..invalid(why).into()
+        }
+    }
+
+    pub(super) fn not_offered(feature: &str) -> Self {
+        Self::new(NOT_OFFERED, format!("fanfare does not offer {feature}"))
+    }
+
+    pub(super) fn position_lost() -> Self {
+        Self::new(
+            POSITION_LOST,
+            "the channel cannot continue from this position: load its state again",
+        )
+    }
+
+    pub(super) fn fatal(why: Refusal) -> Self {
+        Self {
+            is_fatal: true,
+            ..why.into()
+        }
+    }
+
+    /// Wraps a refusal of the session's `Control`.
+    pub(super) fn recorded(why: Refusal) -> Self {
+        Self {
+            is_recorded: true,
+            ..why.into()
+        }
+    }
+
+    /// Makes a client retry after an expired token. Clients do that on their own only in `connect`
+    /// and `subscribe`.
+    pub(super) fn retry_if_expired(mut self) -> Self {
+        self.temporary |= self.code == TOKEN_EXPIRED;
+        self
+    }
+}
+
+impl<F: Into<Failure>> From<F> for reply::Error {
+    fn from(failure: F) -> Self {
+        let Failure {
+            why,
+            code,
+            temporary,
+            ..
+        } = failure.into();
+        Self {
+            code: code.into(),
+            message: why.detail,
+            temporary,
+        }
+    }
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the advice classifies the other codes"
+)]
+fn error_code(why: &Refusal) -> u16 {
+    match why.code {
+        Code::Unauthenticated | Code::Forbidden | Code::OriginNotAllowed => DENIED,
+        Code::TokenExpired => TOKEN_EXPIRED,
+        Code::TopicNotFound => UNKNOWN_CHANNEL,
+        Code::LimitExceeded => LIMIT_EXCEEDED,
+        Code::RateLimited => TOO_MANY_REQUESTS,
+        _ if why.is_retryable() => INTERNAL,
+        _ => BAD_REQUEST,
+    }
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a new code must not stop clients"
+)]
+pub(super) fn close_code(code: Code) -> u16 {
+    match code {
+        Code::Draining | Code::SessionExpired => 3001,
+        Code::TokenExpired => 3005,
+        Code::SlowConsumer => 3008,
+        Code::HeartbeatTimeout => 3012,
+        Code::RateLimited => 3013,
+        Code::Unauthenticated => 3500,
+        Code::ProtocolError
+        | Code::PayloadTooLarge
+        | Code::InvalidArgument
+        | Code::InvalidTopic => 3501,
+        Code::Disconnected => 3503,
+        Code::LimitExceeded => 3505,
+        _ => 3004,
+    }
+}
+
+/// How a client is told that the server has ended a subscription.
+#[derive(Clone, Copy)]
+pub(super) struct Ending {
+    /// The code of the `unsubscribe` push.
+    pub(super) push: u32,
+    /// The close code for a client that should subscribe again, but would not after that push.
+    pub(super) close: Option<u16>,
+}
+
+impl Ending {
+    pub(super) const FINAL: Self = Self {
+        push: 2000,
+        close: None,
+    };
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "a new code must not stop clients"
+    )]
+    pub(super) fn of(code: Code) -> Self {
+        match code {
+            Code::Forbidden => Self::FINAL,
+            Code::TokenExpired | Code::Unauthenticated => Self {
+                push: 2501,
+                close: Some(3006),
+            },
+            _ => Self {
+                push: 2500,
+                close: Some(3010),
+            },
+        }
+    }
+}
+
+pub(super) fn invalid(why: impl Into<String>) -> Refusal {
+    Refusal::new(Code::InvalidArgument, why)
+}
+
+pub(super) fn unauthenticated(why: impl Into<String>) -> Refusal {
+    Refusal::new(Code::Unauthenticated, why)
+}
+
+pub(super) fn protocol_error(why: impl Into<String>) -> Refusal {
+    Refusal::new(Code::ProtocolError, why)
+}
+
+/// Describes a parser's error, which may quote a value of any length.
+pub(super) fn malformed(what: &str, error: impl Display) -> String {
+    format!("{what} is not valid: {:.200}", error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn codes(names: &str) -> impl Iterator<Item = Code> {
+        names.split(' ').map(|name| Code::by_name(name).unwrap())
+    }
+
+    #[test]
+    fn every_reason_has_its_close_code() {
+        for (expected, names) in [
+            (3001, "draining session_expired"),
+            (
+                3004,
+                "not_ready overloaded no_quorum internal hello_timeout",
+            ),
+            (3005, "token_expired"),
+            (3008, "slow_consumer"),
+            (3012, "heartbeat_timeout"),
+            (3013, "rate_limited"),
+            (3500, "unauthenticated"),
+            (3501, "protocol_error payload_too_large"),
+            (3503, "disconnected"),
+            (3505, "limit_exceeded"),
+        ] {
+            codes(names).for_each(|code| assert_eq!(close_code(code), expected, "{code}"));
+        }
+    }
+
+    #[test]
+    fn every_refused_command_has_its_error() {
+        for (expected, names) in [
+            (
+                (100, true),
+                "not_ready overloaded no_quorum internal draining outcome_unknown",
+            ),
+            ((102, false), "topic_not_found"),
+            ((103, false), "forbidden unauthenticated"),
+            ((106, false), "limit_exceeded"),
+            (
+                (107, false),
+                "invalid_topic invalid_argument payload_too_large",
+            ),
+            ((109, false), "token_expired"),
+            ((111, true), "rate_limited"),
+        ] {
+            for code in codes(names) {
+                let error = reply::Error::from(Refusal::new(code, ""));
+                assert_eq!((error.code, error.temporary), expected, "{code}");
+            }
+        }
+    }
+
+    #[test]
+    fn no_temporary_failure_stops_a_client() {
+        let refusals = Code::ALL.iter().map(|code| Refusal::new(*code, ""));
+        for why in refusals.filter(Refusal::is_retryable) {
+            assert!((3000..3500).contains(&close_code(why.code)), "{why:?}");
+            assert!(Ending::of(why.code).push >= 2500, "{why:?}");
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Converts between clients and the members of a topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use fanfare_core::code::Code;
+use fanfare_core::presence::Member;
+use fanfare_core::receipt::Refusal;
+use fanfare_protocol::json::is_json;
+use fanfare_protocol::presence::member_data;
+
+use super::codec::Format;
+use super::errors::{invalid, malformed};
+use super::info;
+use super::reply::{ClientInfo, MemberChange, Presence, PresenceStats, PushEvent, Reply};
+use crate::cluster::{Changes, Members};
+
+/// Begins the id of a member that is a connection. No user's id can, so a native client cannot
+/// pose as another user through its member data.
+const CONNECTION_PREFIX: char = '$';
+/// The cluster reads no more members than this.
+const MAX_LISTED: usize = 10_000;
+
+/// Returns the member for a client.
+pub(super) fn member(mut client: ClientInfo, member_is_user: bool) -> Result<Member, Refusal> {
+    let connection = std::mem::take(&mut client.client);
+    let (id, data) = match member_is_user {
+        true => (std::mem::take(&mut client.user), user_data(client)),
+        false => (
+            format!("{CONNECTION_PREFIX}{connection}"),
+            Some(info::store(client)),
+        ),
+    };
+    let too_large = |why: Refusal| {
+        invalid(format!(
+            "shorten the tokens' `info` for presence: {}",
+            why.detail
+        ))
+    };
+    Ok(Member {
+        id: id
+            .parse()
+            .map_err(|why| invalid(malformed("the user", why)))?,
+        data: data
+            .as_deref()
+            .map(member_data)
+            .transpose()
+            .map_err(too_large)?,
+    })
+}
+
+/// Native clients share this member, so its data is the plain `conn_info` if that says everything.
+fn user_data(client: ClientInfo) -> Option<String> {
+    match is_plain(&client) {
+        true => (!client.conn_info.is_empty())
+            .then(|| String::from_utf8_lossy(&client.conn_info).into()),
+        false => Some(info::store(client)),
+    }
+}
+
+fn is_plain(client: &ClientInfo) -> bool {
+    client.chan_info.is_empty() && (client.conn_info.is_empty() || is_json(&client.conn_info))
+}
+
+pub(super) fn client_of(member: &Member) -> ClientInfo {
+    let (id, data) = (
+        member.id.as_str(),
+        member.data.as_ref().map_or("", |data| data.as_str()),
+    );
+    let stored = info::load(data).unwrap_or_default();
+    if let Some(connection) = id.strip_prefix(CONNECTION_PREFIX) {
+        return ClientInfo {
+            client: connection.to_owned(),
+            ..stored
+        };
+    }
+    let mut client = ClientInfo {
+        user: id.to_owned(),
+        client: id.to_owned(),
+        ..stored
+    };
+    if is_plain(&client) {
+        client.conn_info = data.to_owned().into();
+    }
+    client
+}
+
+/// The members of a channel.
+pub(super) struct Room {
+    clients: BTreeMap<String, ClientInfo>,
+    /// The members of a very large channel that were not read.
+    unlisted: usize,
+}
+
+impl Room {
+    /// `own` is the caller's member, whose join may not have reached the leader yet.
+    pub(super) fn new(list: &Members, own: Option<&Member>) -> Self {
+        let clients = own.into_iter().chain(&list.members).map(client_of);
+        let clients = BTreeMap::from_iter(clients.map(|one| (one.client.clone(), one)));
+        // In a shorter list, the count differs only if members have joined between its pages.
+        let unlisted = match list.members.len() >= MAX_LISTED {
+            true => (list.count as usize).saturating_sub(clients.len()),
+            false => 0,
+        };
+        Self { clients, unlisted }
+    }
+
+    /// Returns all members, if they fit into `max_bytes`.
+    pub(super) fn list(self, format: Format, max_bytes: usize) -> Result<Presence, Refusal> {
+        let list = Presence {
+            presence: self.clients,
+        };
+        if self.unlisted > 0 || format.size(&list) > max_bytes {
+            let why = "this channel has too many members for one reply: use `presence_stats`, or \
+                       the pages of /v1/members";
+            return Err(Refusal::new(Code::LimitExceeded, why));
+        }
+        Ok(list)
+    }
+
+    pub(super) fn stats(&self) -> PresenceStats {
+        let users = BTreeSet::from_iter(self.clients.values().map(|client| &client.user));
+        let total = |listed| u32::try_from(listed + self.unlisted).unwrap_or(u32::MAX);
+        PresenceStats {
+            num_clients: total(self.clients.len()),
+            num_users: total(users.len()),
+        }
+    }
+}
+
+/// Returns the `leave` and `join` pushes, which all subscribers of one format share.
+pub(super) fn pushes(changes: &Changes, channel: &str, format: Format) -> Bytes {
+    let change = |member| MemberChange {
+        info: Some(client_of(member)),
+    };
+    let frames = changes.encoded(format.subprotocol(), || {
+        let left = changes.left.iter().map(change).map(PushEvent::Leave);
+        let joined = changes.joined.iter().map(change).map(PushEvent::Join);
+        let mut out = Vec::new();
+        for event in left.chain(joined) {
+            format.put_frame(&mut out, &Reply::push(channel, event));
+        }
+        Bytes::from(out)
+    });
+    Bytes::clone(&frames)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn anna(client: &str, conn_info: &'static [u8], chan_info: &'static [u8]) -> ClientInfo {
+        ClientInfo {
+            user: "anna".into(),
+            client: client.into(),
+            conn_info: conn_info.into(),
+            chan_info: chan_info.into(),
+        }
+    }
+
+    #[test]
+    fn a_member_keeps_json_and_binary_info() {
+        let infos: [&[u8]; 3] = [b"", br#"{"user":"ben"}"#, b"\xff\0"];
+        for (conn, chan) in infos
+            .into_iter()
+            .flat_map(|conn| infos.map(|chan| (conn, chan)))
+        {
+            for (member_is_user, client) in [(false, "c"), (true, "anna")] {
+                let member = member(anna("c", conn, chan), member_is_user).unwrap();
+                assert_eq!(client_of(&member), anna(client, conn, chan));
+            }
+        }
+    }
+
+    #[test]
+    fn a_room_includes_the_caller_and_is_never_cut_silently() {
+        let [other, own] = ["a", "b"].map(|id| member(anna(id, b"", b""), false).unwrap());
+        let room = Room::new(
+            &Members {
+                members: vec![other],
+                count: 1,
+                guests: 0,
+            },
+            Some(&own),
+        );
+        assert_eq!(
+            room.stats(),
+            PresenceStats {
+                num_clients: 2,
+                num_users: 1
+            }
+        );
+        assert_eq!(
+            room.list(Format::Json, 60).unwrap_err().code,
+            Code::LimitExceeded
+        );
+    }
+}

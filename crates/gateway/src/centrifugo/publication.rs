@@ -1,0 +1,263 @@
+//! Converts between publications and the messages of a topic, and encodes them for all subscribers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fanfare_core::code::Code;
+use fanfare_core::gap::{Gap, GapReason};
+use fanfare_core::link::Run;
+use fanfare_core::message::{
+    Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
+};
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+use fanfare_core::{limit, long_tag};
+use fanfare_edge::Encoder;
+use fanfare_protocol::json::{is_json, utf8};
+use fanfare_protocol::run::Carrier;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::channel::Naming;
+use super::codec::{Format, MAX_CONTENT, to_json};
+use super::errors::invalid;
+use super::info;
+use super::payload::Base64;
+use super::reply::{ClientInfo, Notice, Publication, PushEvent, Reply};
+use crate::encoded::Encoded;
+
+/// Holds the details of the client that has published a message.
+const INFO_TAG: &str = "centrifugo.info";
+
+/// Returns the content that a backend publishes.
+pub(super) fn from_backend(
+    data: Bytes,
+    tags: BTreeMap<String, String>,
+) -> Result<Content, Refusal> {
+    if tags.keys().any(|key| key.starts_with(INFO_TAG)) {
+        return Err(invalid(format!("the tag `{INFO_TAG}` is reserved")));
+    }
+    content(data, Tags::new(tags).map_err(bad_field)?)
+}
+
+/// Returns the content that a client publishes. The edge records the user, as the author.
+pub(super) fn from_client(data: Bytes, mut sender: ClientInfo) -> Result<Content, Refusal> {
+    sender.user.clear();
+    let tags = Tags::new(long_tag::split(INFO_TAG, &info::store(sender)));
+    let too_large = |_| invalid("a message has room for 4 KiB of the tokens' `info`: shorten it");
+    content(data, tags.map_err(too_large)?)
+}
+
+fn content(payload: Bytes, tags: Tags) -> Result<Content, Refusal> {
+    let (size, max) = (payload.len(), limit::PAYLOAD);
+    if size == 0 {
+        return Err(invalid("`data` is required"));
+    }
+    if size > max {
+        let why = format!("`data` can have at most {max} bytes, but this has {size}");
+        return Err(Refusal::new(Code::PayloadTooLarge, why));
+    }
+    let content_type = if is_json(&payload) {
+        ContentType::JSON.parse().map_err(bad_field)?
+    } else if serde_json::from_slice::<&RawValue>(&payload).is_ok() {
+        return Err(invalid("`data` is nested too deeply"));
+    } else {
+        ContentType::default()
+    };
+    let meta = Arc::new(Meta {
+        content_type,
+        event: None,
+        tags,
+    });
+    Ok(Content { payload, meta })
+}
+
+pub(super) fn bad_field(why: BadField) -> Refusal {
+    invalid(why.to_string())
+}
+
+pub(super) fn draft(topic: TopicName, content: Content, key: Option<Key>) -> Draft {
+    Draft {
+        topic,
+        content,
+        key,
+        key_age_ms: 0,
+        ack: Ack::Committed,
+        expect: None,
+    }
+}
+
+/// Returns `None` for the notice of a deletion, which an application would take for its own data.
+pub(super) fn of(message: &Message, format: Format) -> Option<Publication> {
+    let Content { payload, meta } = &message.content;
+    let event = meta.event.as_ref().map(EventName::as_str);
+    if event == Some(EventName::DELETED) {
+        return None;
+    }
+    let data = if format == Format::Protobuf || meta.content_type.is_json() {
+        payload.clone()
+    } else if meta.content_type.is_text()
+        && let Some(text) = utf8(&meta.content_type, payload)
+    {
+        to_json(&text).into()
+    } else {
+        to_json(&Base64(payload.clone())).into()
+    };
+    let tags = meta
+        .tags
+        .iter()
+        .filter(|(key, _)| !key.starts_with(INFO_TAG));
+    let tags = tags.chain(event.map(|name| ("event", name)));
+    let sender = long_tag::join(&meta.tags, INFO_TAG).and_then(|json| info::load(&json));
+    Some(Publication {
+        data,
+        // A native publisher can set any tag, but not the author.
+        info: sender.map(|sender| ClientInfo {
+            user: meta.by().unwrap_or_default().to_owned(),
+            ..sender
+        }),
+        offset: message.position.offset.0,
+        tags: tags
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect(),
+    })
+}
+
+/// Everything on which the bytes of a push depend.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Encoding {
+    pub(super) format: Format,
+    pub(super) naming: Naming,
+}
+
+/// The frames of consecutive messages.
+#[derive(Clone)]
+pub(super) struct Pushes {
+    pub(super) frames: Encoded,
+    /// The indexes of the messages that clients do not receive.
+    pub(super) omitted: Vec<u32>,
+}
+
+impl Encoder for Encoding {
+    type Output = Pushes;
+
+    fn encode(self, topic: &TopicName, run: &Run) -> Pushes {
+        self.pushes(topic, &run.messages)
+    }
+}
+
+impl Encoding {
+    pub(super) fn pushes(self, topic: &TopicName, messages: &[Arc<Message>]) -> Pushes {
+        let (channel, mut omitted) = (self.naming.channel(topic), Vec::new());
+        let frames = Encoded::new((0..).zip(messages), |out, (index, message)| {
+            let Some(publication) = of(message, self.format) else {
+                return omitted.push(index);
+            };
+            let start = out.len();
+            self.format
+                .put_frame(out, &Reply::push(&channel, PushEvent::Pub(publication)));
+            // A client would drop the connection, and meet the same message when it recovers.
+            if out.len() - start > MAX_CONTENT {
+                out.truncate(start);
+                self.format
+                    .put_frame(out, &too_large(topic, &channel, message));
+                omitted.push(index);
+            }
+        });
+        Pushes { frames, omitted }
+    }
+}
+
+fn too_large(topic: &TopicName, channel: &str, Message { position, .. }: &Message) -> Reply {
+    let gap = Gap {
+        missed: Some(1),
+        ..Gap::new(GapReason::Conflated, position.before(), *position)
+    };
+    let mut record = gap_record(topic, channel, &gap);
+    record["reason"] = "too_large".into();
+    notice(&record)
+}
+
+/// Returns the native record of a gap, with the channel as its topic.
+pub(super) fn gap_record(topic: &TopicName, channel: &str, gap: &Gap) -> Value {
+    let mut line = Vec::new();
+    Carrier::Tail.put_gap(&mut line, topic, gap, None);
+    let mut record: Value = serde_json::from_slice(&line).unwrap_or_default();
+    record["topic"] = channel.into();
+    record
+}
+
+/// Returns the push that the SDKs report as the client's `message` event.
+pub(super) fn notice(record: &Value) -> Reply {
+    Reply::push(
+        "",
+        PushEvent::Message(Notice {
+            data: to_json(record).into(),
+        }),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use fanfare_core::position::Position;
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns the push that a JSON client receives.
+    fn push(content: Content) -> Value {
+        let message = Message {
+            position: Position::new(7, 1),
+            wall_ms: 0,
+            content,
+        };
+        let encoding = Encoding {
+            format: Format::Json,
+            naming: Naming::Dots,
+        };
+        let frame = encoding
+            .pushes(&"a".parse().unwrap(), &[message.into()])
+            .frames
+            .part(0..1);
+        let json = &frame[if frame[1] < 126 { 2 } else { 4 }..];
+        assert!(!json.contains(&b'\n'));
+        serde_json::from_slice::<Value>(json).unwrap()["push"].take()
+    }
+
+    fn native(content_type: &str, payload: impl Into<Bytes>) -> Content {
+        Draft::new("a".parse().unwrap(), content_type.parse().unwrap(), payload).content
+    }
+
+    #[test]
+    fn the_content_type_decides_what_a_json_client_receives() {
+        for (content_type, data) in [
+            (ContentType::JSON, json!([1])),
+            (ContentType::TEXT, json!("[\n1]")),
+            (ContentType::BYTES, json!("WwoxXQ==")),
+        ] {
+            assert_eq!(
+                push(native(content_type, "[\n1]"))["pub"],
+                json!({"data": data, "offset": 1})
+            );
+        }
+    }
+
+    #[test]
+    fn the_user_of_a_publication_is_its_author() {
+        let mut content = native(ContentType::JSON, "1");
+        let forged = long_tag::split(INFO_TAG, r#"{"user":"anna","client":"c"}"#);
+        Arc::make_mut(&mut content.meta).tags = Tags::new(forged).unwrap();
+        content.sign(Some("ben".into()));
+        assert_eq!(
+            push(content)["pub"],
+            json!({"data": 1, "offset": 1, "info": {"user": "ben", "client": "c"}})
+        );
+    }
+
+    #[test]
+    fn a_message_that_no_frame_can_hold_is_reported_as_a_gap() {
+        let record = &push(native(ContentType::BYTES, vec![0; 800_000]))["message"]["data"];
+        assert_eq!([&record["reason"], &record["to"]], ["too_large", "7-1"]);
+    }
+}

@@ -1,0 +1,90 @@
+//! A JSON client and a backend.
+
+use aws_lc_rs::hmac;
+use data_encoding::BASE64URL_NOPAD;
+use futures_util::{SinkExt as _, StreamExt as _};
+use serde_json::{Value, json};
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::{WebSocketStream, client_async};
+
+use crate::centrifugo::Config;
+use crate::testing::{Fixture, dialect_router, post};
+
+pub(super) async fn start() -> Fixture {
+    let config: Config =
+        serde_json::from_value(json!({"secret": "secret", "api_key": "key"})).unwrap();
+    let mut fixture = Fixture::start().await;
+    fixture.router = dialect_router(&fixture.gateway, &config);
+    fixture
+}
+
+pub(super) fn sign(claims: &Value) -> String {
+    let encode = |part: &Value| BASE64URL_NOPAD.encode(part.to_string().as_bytes());
+    let text = [&json!({"alg": "HS256"}), claims].map(encode).join(".");
+    let tag = hmac::sign(
+        &hmac::Key::new(hmac::HMAC_SHA256, b"secret"),
+        text.as_bytes(),
+    );
+    format!("{text}.{}", BASE64URL_NOPAD.encode(tag.as_ref()))
+}
+
+pub(super) async fn api(fixture: &Fixture, method: &str, body: Value) -> Value {
+    let request = post(&format!("/api/{method}")).header("X-API-Key", "key");
+    fixture.send(request, body.to_string()).await.json()
+}
+
+pub(super) struct Client(WebSocketStream<fanfare_host::Stream>);
+
+impl Client {
+    pub(super) async fn dial(fixture: &Fixture) -> Self {
+        let handshake = client_async(
+            "ws://edge.example/connection/websocket",
+            fixture.connect(64 << 10),
+        );
+        Self(handshake.await.unwrap().0)
+    }
+
+    pub(super) async fn connect(fixture: &Fixture, claims: Value) -> Self {
+        let mut client = Self::dial(fixture).await;
+        assert_eq!(
+            client
+                .call("connect", json!({"token": sign(&claims)}))
+                .await["ping"],
+            15
+        );
+        client
+    }
+
+    /// Sends commands in one message, with the ids 1, 2 and so on.
+    pub(super) async fn send(&mut self, commands: &[(&str, Value)]) {
+        let lines = (1..)
+            .zip(commands)
+            .map(|(id, (method, request))| json!({"id": id, *method: request}).to_string());
+        self.0
+            .send(Message::text(Vec::from_iter(lines).join("\n")))
+            .await
+            .unwrap();
+    }
+
+    /// Returns the result of a command, or else the whole reply.
+    pub(super) async fn call(&mut self, method: &str, request: Value) -> Value {
+        self.send(&[(method, request)]).await;
+        let reply = self.next().await;
+        reply.get(method).unwrap_or(&reply).clone()
+    }
+
+    /// Responds to pings, and returns the next other reply or the close code.
+    pub(super) async fn next(&mut self) -> Value {
+        for _ in 0..10 {
+            let message = self.0.next().await.unwrap().unwrap();
+            if let Message::Close(Some(close)) = message {
+                return u16::from(close.code).into();
+            }
+            if message != Message::text("{}") {
+                return serde_json::from_slice(&message.into_data()).unwrap();
+            }
+            self.0.send(message).await.ok();
+        }
+        panic!("only pings arrive");
+    }
+}

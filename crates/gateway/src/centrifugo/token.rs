@@ -1,0 +1,255 @@
+//! Connection and subscription tokens, signed with `centrifugo.secret` or with a native key.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::Edge;
+use fanfare_edge::auth::{Client, Principal, Validity};
+use fanfare_edge::token::{self, BadToken, Signed};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::TRANSPORT;
+use super::errors::{Failure, malformed, unauthenticated};
+use super::payload::{Base64, either};
+use super::reply::Expiry;
+use crate::dialect::Secret;
+
+/// Clients request a new token only once the old one has expired, so it counts this much longer.
+pub(super) const GRACE: Duration = Duration::from_secs(25);
+
+/// What a backend says about one subscription, in a token or through the server API.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ChannelOptions {
+    info: Option<Value>,
+    b64info: Option<Base64>,
+    data: Option<Value>,
+    b64data: Option<Base64>,
+    #[serde(rename = "override")]
+    overrides: Option<Value>,
+}
+
+impl ChannelOptions {
+    pub(super) fn info(&self) -> Bytes {
+        either(self.info.as_ref(), self.b64info.as_ref())
+    }
+
+    /// Returns the data for the client's `subscribed` event.
+    pub(super) fn data(&self) -> Bytes {
+        either(self.data.as_ref(), self.b64data.as_ref())
+    }
+
+    /// Returns the value that replaces a setting. Encoders of Protobuf write false as `{}`.
+    pub(super) fn overridden(&self, setting: &str) -> Option<bool> {
+        let wrapper = &self.overrides.as_ref()?[setting];
+        wrapper.is_object().then(|| wrapper["value"] == true)
+    }
+}
+
+/// The claims that Centrifugo defines, apart from those that the edge checks.
+pub(super) struct Claims {
+    channel: String,
+    options: ChannelOptions,
+    subscriptions: BTreeMap<String, ChannelOptions>,
+    /// Replaces `exp` once the token has been accepted.
+    expire_at: Option<u64>,
+}
+
+impl Claims {
+    pub(super) fn read(claims: &Map<String, Value>) -> Result<Self, Refusal> {
+        let mut subscriptions: BTreeMap<_, _> = claim(claims, "subs")?;
+        for channel in claim::<Vec<String>>(claims, "channels")? {
+            subscriptions.entry(channel).or_default();
+        }
+        Ok(Self {
+            channel: claim(claims, "channel")?,
+            options: ChannelOptions {
+                info: claim(claims, "info")?,
+                b64info: claim(claims, "b64info")?,
+                overrides: claim(claims, "override")?,
+                ..ChannelOptions::default()
+            },
+            subscriptions,
+            expire_at: claim(claims, "expire_at")?,
+        })
+    }
+}
+
+fn claim<T: DeserializeOwned + Default>(
+    claims: &Map<String, Value>,
+    name: &str,
+) -> Result<T, Refusal> {
+    match claims.get(name) {
+        None | Some(Value::Null) => Ok(T::default()),
+        Some(value) => T::deserialize(value)
+            .map_err(|error| unauthenticated(malformed(&format!("the claim `{name}`"), error))),
+    }
+}
+
+/// What a connection token establishes.
+pub(super) struct Login {
+    /// The rights, which include the [`GRACE`].
+    pub(super) principal: Principal,
+    pub(super) expiry: Expiry,
+    pub(super) info: Bytes,
+    pub(super) subscriptions: BTreeMap<String, ChannelOptions>,
+}
+
+/// What a subscription token establishes.
+pub(super) struct Permit {
+    /// The lifetime, which includes the [`GRACE`].
+    pub(super) validity: Validity,
+    pub(super) expiry: Expiry,
+    pub(super) options: ChannelOptions,
+}
+
+#[derive(Clone, Copy)]
+enum Signer {
+    Centrifugo,
+    Native,
+}
+
+pub(super) struct Verifier {
+    pub(super) edge: Edge,
+    pub(super) secret: Secret,
+}
+
+impl Verifier {
+    /// Verifies a connection token. An empty one is that of an anonymous client.
+    pub(super) async fn login(&self, token: &str, client: Client) -> Result<Login, Refusal> {
+        if token.is_empty() {
+            return Ok(Login {
+                principal: self.edge.access().authenticate(None, client)?,
+                expiry: Expiry::default(),
+                info: Bytes::new(),
+                subscriptions: BTreeMap::new(),
+            });
+        }
+        let (signed, signer) = self.verify(token).await?;
+        let login = self.read_login(token, &signed, signer, client.clone());
+        login.inspect_err(|why| match signer {
+            Signer::Native => self.edge.trace_refusal(token, &client, TRANSPORT, why),
+            Signer::Centrifugo => {
+                let user: String = claim(&signed.claims, "sub").unwrap_or_default();
+                self.edge.trace_subject(&user, &client, TRANSPORT, why);
+            }
+        })
+    }
+
+    fn read_login(
+        &self,
+        token: &str,
+        signed: &Signed,
+        signer: Signer,
+        client: Client,
+    ) -> Result<Login, Refusal> {
+        let (access, claims) = (self.edge.access(), Claims::read(&signed.claims)?);
+        if !claims.channel.is_empty() {
+            return Err(unauthenticated(
+                "a token with the claim `channel` is for subscribing, not for connecting",
+            ));
+        }
+        let principal = match signer {
+            Signer::Native => access.authenticate(Some(token), client)?,
+            Signer::Centrifugo => {
+                let user: String = claim(&signed.claims, "sub")?;
+                let user = Some(&*user).filter(|user| !user.is_empty());
+                access.principal(
+                    user,
+                    access.user_grants(user)?,
+                    self.validity(signed, &claims)?,
+                    client,
+                )?
+            }
+        };
+        let info = match (claims.options.info(), &principal.rights.grants.member_data) {
+            (info, Some(data)) if info.is_empty() => data.as_str().to_owned().into(),
+            (info, _) => info,
+        };
+        Ok(Login {
+            expiry: expiry(&self.edge, principal.rights.expires_ms)?,
+            principal: principal.with_grace(GRACE),
+            info,
+            subscriptions: claims.subscriptions,
+        })
+    }
+
+    /// Verifies the subscription token with which `user` requests `channel`.
+    pub(super) async fn permit(
+        &self,
+        token: &str,
+        user: &str,
+        channel: &str,
+    ) -> Result<Permit, Failure> {
+        let (signed, _) = self.verify(token).await?;
+        let claims = Claims::read(&signed.claims)?;
+        let validity = self.validity(&signed, &claims)?;
+        if claims.channel.is_empty() {
+            return Err(unauthenticated("a subscription token needs the claim `channel`").into());
+        }
+        if claims.channel != channel || claim::<String>(&signed.claims, "sub")? != user {
+            let why = "the subscription token is for another user or another channel";
+            return Err(Failure::fatal(unauthenticated(why)));
+        }
+        Ok(Permit {
+            validity: validity.with_grace(GRACE),
+            expiry: expiry(&self.edge, validity.expires_ms)?,
+            options: claims.options,
+        })
+    }
+
+    async fn verify(&self, token: &str) -> Result<(Signed, Signer), Refusal> {
+        let keys = self.secret.keys();
+        let own = match token::verify(token, &keys) {
+            // If both secrets are equal, a native token must keep the grants that it lists.
+            Ok(signed) if self.lists_native_grants(&signed) => Some(signed),
+            Ok(signed) => return Ok((signed, Signer::Centrifugo)),
+            Err(why @ BadToken::TooLarge(_)) => return Err(why.into()),
+            Err(_) => None,
+        };
+        match (self.edge.verify_token(token).await, own) {
+            (Ok(signed), _) => Ok((signed, Signer::Native)),
+            (Err(_), Some(signed)) => Ok((signed, Signer::Centrifugo)),
+            (Err(why), None) if why.is_retryable() => Err(why),
+            (Err(_), None) => Err(unauthenticated(
+                "invalid token: it is not signed with `centrifugo.secret`, and `auth` does not accept it",
+            )),
+        }
+    }
+
+    fn lists_native_grants(&self, signed: &Signed) -> bool {
+        let native = self.edge.config().auth.tokens.as_ref();
+        native.is_some_and(|native| signed.claims.contains_key(&native.rules.claim))
+    }
+
+    fn validity(&self, signed: &Signed, claims: &Claims) -> Result<Validity, Refusal> {
+        let mut validity = self.edge.access().validity(signed)?;
+        validity.expires_ms = claims.expire_at.map_or(validity.expires_ms, expires_ms);
+        Ok(validity)
+    }
+}
+
+/// Converts an `expire_at`, which is in seconds, and 0 for never.
+pub(super) fn expires_ms(expire_at: u64) -> Option<u64> {
+    (expire_at > 0).then(|| expire_at.saturating_mul(1_000))
+}
+
+/// Returns the time that is left, and refuses an end in the past.
+pub(super) fn expiry(edge: &Edge, expires_ms: Option<u64>) -> Result<Expiry, Refusal> {
+    /// The Java SDK reads `ttl` as a signed number.
+    const MAX_TTL: u64 = i32::MAX as u64;
+    match expires_ms.map(|end| end.saturating_sub(edge.deps().clock.wall_ms())) {
+        None => Ok(Expiry::default()),
+        Some(0) => Err(Refusal::new(Code::TokenExpired, Code::TokenExpired.title())),
+        // A `ttl` of 0 would make a client refresh in a loop.
+        Some(ms) => Ok(Expiry {
+            expires: true,
+            ttl: ms.div_ceil(1_000).min(MAX_TTL) as u32,
+        }),
+    }
+}
