@@ -145,7 +145,7 @@ fn shown(metrics: impl IntoIterator<Item = (String, u64)>) -> BTreeMap<String, u
 #[test]
 fn every_metric_of_the_page_exists() {
     let found = shown(crate::metrics::Metrics::default().numbers());
-    let last_buckets = HISTOGRAMS.map(|start| format!("{start}more"));
+    let last_buckets = PREFIXES.map(|start| format!("{start}more"));
     for name in METRICS.map(str::to_owned).iter().chain(&last_buckets) {
         assert!(found.contains_key(name), "{name}");
     }
