@@ -16,7 +16,7 @@ use super::ConsoleState;
 use super::problems::{self, Problem};
 use crate::config::Role;
 
-/// The metrics that the page shows, in addition to those that begin with one of [`PREFIXES`].
+/// The metrics that the page shows, in addition to [`HISTOGRAMS`] and [`TRANSPORTS`].
 const METRICS: [&str; 9] = [
     "connections",
     "delivered",
@@ -28,7 +28,8 @@ const METRICS: [&str; 9] = [
     "shards_led",
     "topics_led",
 ];
-const PREFIXES: [&str; 3] = ["edge_ack_us_", "delivery_us_", "transport_sessions_"];
+const HISTOGRAMS: [&str; 2] = ["edge_ack_us_", "delivery_us_"];
+const TRANSPORTS: &str = "transport_sessions_";
 
 #[derive(Serialize)]
 pub(super) struct Overview {
@@ -137,7 +138,9 @@ fn own_row(console: &ConsoleState) -> NodeRow {
 
 fn shown(metrics: impl IntoIterator<Item = (String, u64)>) -> BTreeMap<String, u64> {
     let is_shown = |(name, _): &(String, u64)| {
-        METRICS.contains(&name.as_str()) || PREFIXES.iter().any(|start| name.starts_with(start))
+        METRICS.contains(&name.as_str())
+            || name.starts_with(TRANSPORTS)
+            || HISTOGRAMS.iter().any(|start| name.starts_with(start))
     };
     metrics.into_iter().filter(is_shown).collect()
 }
@@ -145,7 +148,7 @@ fn shown(metrics: impl IntoIterator<Item = (String, u64)>) -> BTreeMap<String, u
 #[test]
 fn every_metric_of_the_page_exists() {
     let found = shown(crate::metrics::Metrics::default().numbers());
-    let last_buckets = PREFIXES.map(|start| format!("{start}more"));
+    let last_buckets = HISTOGRAMS.map(|start| format!("{start}more"));
     for name in METRICS.map(str::to_owned).iter().chain(&last_buckets) {
         assert!(found.contains_key(name), "{name}");
     }
