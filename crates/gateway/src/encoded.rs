@@ -1,11 +1,14 @@
-//! Encodings of a run that all sessions of one format share.
+//! Encodings that sessions and dialects share.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::Bytes;
+use fanfare_core::gap::Gap;
 use fanfare_core::name::TopicName;
 use fanfare_edge::{EdgeRun, Encoder};
+use fanfare_protocol::run::Carrier;
+use serde_json::Value;
 
 /// Returns a run in the encoder's format, and encodes it if no other session has done so.
 pub(crate) fn shared<'a, E: Encoder<Output: Clone>>(
@@ -18,6 +21,16 @@ pub(crate) fn shared<'a, E: Encoder<Output: Clone>>(
         true => Cow::Owned(encoder.encode(topic, run.run())),
         false => Cow::Borrowed(run.encoded(encoder)),
     }
+}
+
+/// Returns the native record of a gap, with the channel as its topic.
+pub(crate) fn gap_record(topic: &TopicName, channel: &str, gap: &Gap) -> Value {
+    let mut line = Vec::new();
+    Carrier::Tail.put_gap(&mut line, topic, gap, None);
+    // The name is replaced afterwards, because it may not be a valid topic name.
+    let mut record: Value = serde_json::from_slice(&line).unwrap_or_default();
+    record["topic"] = channel.into();
+    record
 }
 
 /// Encoded messages with the bounds of each, so that a session can send any of them without copying.

@@ -15,7 +15,6 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::{limit, long_tag};
 use fanfare_edge::Encoder;
 use fanfare_protocol::json::{is_json, utf8};
-use fanfare_protocol::run::Carrier;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -25,7 +24,7 @@ use super::errors::invalid;
 use super::info;
 use super::payload::Base64;
 use super::reply::{ClientInfo, Notice, Publication, PushEvent, Reply};
-use crate::encoded::Encoded;
+use crate::encoded::{Encoded, gap_record};
 
 /// Holds the details of the client that has published a message.
 const INFO_TAG: &str = "centrifugo.info";
@@ -177,15 +176,6 @@ fn too_large(topic: &TopicName, channel: &str, Message { position, .. }: &Messag
     let mut record = gap_record(topic, channel, &gap);
     record["reason"] = "too_large".into();
     notice(&record)
-}
-
-/// Returns the native record of a gap, with the channel as its topic.
-pub(super) fn gap_record(topic: &TopicName, channel: &str, gap: &Gap) -> Value {
-    let mut line = Vec::new();
-    Carrier::Tail.put_gap(&mut line, topic, gap, None);
-    let mut record: Value = serde_json::from_slice(&line).unwrap_or_default();
-    record["topic"] = channel.into();
-    record
 }
 
 /// Returns the push that the SDKs report as the client's `message` event.

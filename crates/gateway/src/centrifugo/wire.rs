@@ -16,10 +16,10 @@ use tokio::sync::oneshot;
 use super::client_id::ClientId;
 use super::command::StreamPosition;
 use super::errors::{Failure, close_code};
-use super::publication::{Encoding, gap_record, notice};
+use super::publication::{Encoding, notice};
 use super::reply::{Body, Empty, Reply};
 use super::token::ChannelOptions;
-use crate::encoded::shared;
+use crate::encoded::{gap_record, shared};
 use crate::socket::{Frames, SocketWire};
 
 pub(super) struct CentrifugoWire {

@@ -7,16 +7,16 @@ use fanfare_core::gap::Gap;
 use fanfare_core::position::Position;
 use fanfare_core::presence::{Member, MemberId};
 use fanfare_core::receipt::Refusal;
-use fanfare_protocol::run::Carrier;
 use serde::Serialize;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::channel::Channel;
 use super::errors::{close_code, status};
 use super::event::Event;
 use super::socket_id::SocketId;
 use crate::cluster::Members;
+use crate::encoded::gap_record;
 use crate::socket::{put_close, put_text};
 
 /// The seconds of silence after which a client sends `pusher:ping`.
@@ -166,11 +166,7 @@ pub(super) fn position(channel: &Channel, at: Position) -> Bytes {
 }
 
 pub(super) fn gap(channel: &Channel, gap: &Gap) -> Bytes {
-    let mut native = Vec::new();
-    Carrier::Tail.put_gap(&mut native, channel.topic(), gap, None);
-    // The name is replaced afterwards, because it may not be a valid topic name.
-    let mut record: Value = serde_json::from_slice(&native).unwrap_or_default();
-    record["topic"] = channel.name().into();
+    let record = gap_record(channel.topic(), &channel.name(), gap);
     notice("pusher:gap", Some(channel), record)
 }
 
