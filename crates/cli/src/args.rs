@@ -90,6 +90,9 @@ In a container:
 
 No authentication is required: anyone who can reach the nodes can publish and subscribe.
 
+Centrifugo, Mercure and Pusher clients can connect too, with the credentials that are printed at the start. \
+Variables such as FANFARE_PUSHER__SECRET override them.
+
 Node N listens at these ports plus the offset: 8079+N for clients (HTTP) and 9089+N for gRPC, on the address of \
 --listen; 7069+N for other nodes and 9099+N for administration, always on 127.0.0.1.
 

@@ -136,7 +136,8 @@ fn check(args: &ConfigCheck) -> Result<(), Failure> {
     let settings = layers.settings();
     let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
     let resolved = layers.resolve().and_then(|config| {
-        config.doubts().iter().for_each(|doubt| output::note(doubt));
+        let doubts = [config.doubts(), config.open_dialect_warnings()];
+        doubts.iter().flatten().for_each(|doubt| output::note(doubt));
         let has_data = config.role == Role::Storage;
         if has_data && RealDisk.list(&config.data).map_or(true, |found| found.is_empty()) {
             let (data, name) = (config.data.display(), &config.name);
@@ -148,7 +149,8 @@ fn check(args: &ConfigCheck) -> Result<(), Failure> {
             check_data(&config, &RealDisk).map_err(|why| Problems(vec![why]))?;
         }
         let keys = keys::read(&config.auth, &RealDisk);
-        keys.and_then(|_| tls::check(&config, &RealDisk, &clock))
+        keys.and_then(|_| keys::check_dialect_files(&config, &RealDisk))
+            .and_then(|()| tls::check(&config, &RealDisk, &clock))
             .map_err(|why| Problems(vec![why.into()]))
     });
     let resolved = resolved.map_err(|Problems(mut all)| {

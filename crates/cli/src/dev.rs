@@ -5,13 +5,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use fanfare_client::{Endpoints, Machine};
-use fanfare_server::config::{Edge, LogFormat, Logs};
+use fanfare_server::config::{self, Edge, LogFormat, Logs, Setting};
 use fanfare_server::dev::{self, Addresses, Cluster, Plan, SHARDS};
 use fanfare_server::telemetry;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::args::{ApplyOptions, Dev};
+use crate::args::{ApplyOptions, Dev, NodeFlags};
 use crate::ask::count;
 use crate::failure::Failure;
 use crate::topic::apply::{self, Source};
@@ -49,6 +49,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
     let nodes = nodes
         .ok_or_else(|| Failure::Usage("--port-offset: too large, ports end at 65535".to_owned()))?;
     let rules = args.rules.as_deref().map(Source::read).transpose()?;
+    let (base, dialects) = configure::layers(None, true, &NodeFlags::default())?.dev_dialects()?;
     runtime::raise_open_file_limit();
     dev::prepare(&args.dir, args.fresh).map_err(usage)?;
     let plan = Plan {
@@ -79,13 +80,13 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         count(args.nodes.into(), "node"),
         args.dir.display()
     ));
-    let cluster = Cluster::start(&plan).map_err(usage)?;
+    let cluster = Cluster::start_with(&plan, &base).map_err(usage)?;
     if let Some(Err(failure)) = rules.map(|rules| apply_rules(&plan, &rules)) {
         cluster.stop();
         return Err(failure);
     }
     // The cluster keeps running even if stdout is closed.
-    output::line(&welcome(&plan, in_container())).ok();
+    output::line(&welcome(&plan, &dialects, in_container())).ok();
     if !args.listen.is_loopback() {
         output::note(&format!(
             "warning: the nodes listen on {} without authentication. Anyone who can reach these \
@@ -160,7 +161,17 @@ fn access(plan: &Plan, in_container: bool) -> &'static str {
     }
 }
 
-fn welcome(plan: &Plan, in_container: bool) -> String {
+/// Lists the settings of the dialects. Unlike a preset, a secret of the user's own is hidden.
+fn dialect_lines(settings: &[Setting]) -> String {
+    let line = |setting: &Setting| match setting.secret && setting.source != config::Source::Default
+    {
+        true => format!("  {} = (hidden)\n", setting.key),
+        false => format!("  {} = {}\n", setting.key, setting.value),
+    };
+    settings.iter().map(line).collect()
+}
+
+fn welcome(plan: &Plan, dialects: &[Setting], in_container: bool) -> String {
     let nodes: Vec<_> = plan.nodes.iter().map(|node| node.reachable()).collect();
     let mut text = String::from("\nfanfare is up.\n\n");
     for (i, node) in nodes.iter().enumerate() {
@@ -202,11 +213,16 @@ Open http://{first}/ in a browser to see it at work. Or try this in another term
   curl 'http://{last}/v1/poll?topic=news'
   curl -X POST 'http://{first}/dev/nodes/{n}/kill'    # and …/start; also stop, pause, resume
 
+Centrifugo, Mercure and Pusher clients connect to the same ports, with these settings.
+Variables such as FANFARE_PUSHER__KEY override them:
+
+{dialects}
 The console is at http://{ops}/console
 {access}
 To try out permissions, use tokens: fanfare token issue --help
 Press Ctrl-C to stop. The data is kept in {dir}.
 ",
+        dialects = dialect_lines(dialects),
         first = first.edge,
         ops = first.ops,
         last = last.edge,

@@ -1,5 +1,6 @@
 //! Loads the keys that verify tokens from the sources that the configuration names.
 
+mod dialect_secrets;
 mod issuer;
 mod proxy;
 mod reload;
@@ -10,14 +11,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fanfare_edge::token::{Keys, Templates, TokenRules};
+use fanfare_gateway::dialect::SecretSource;
 use fanfare_host::{Clock, Connector, Disk};
 
-use crate::config::{Allowed, Auth, Problem, Source};
+use crate::config::{Allowed, Auth, Config, Problem, Source};
 use crate::text;
 
 use issuer::Endpoint;
 pub(crate) use issuer::check_url;
-pub(crate) use reload::load;
+pub(crate) use reload::{load, load_dialects};
 
 /// The default secret of `fanfare dev`. It is public, so `serve` refuses it.
 pub const DEV_SECRET: &str = "the-secret-of-fanfare-dev-that-everybody-knows";
@@ -33,20 +35,20 @@ const MAX_BYTES: u64 = 256 << 10;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{key}`{file}: {why}")]
 pub struct InvalidKey {
-    key: &'static str,
+    key: String,
     /// ` (PATH)` if the key is in a file, and otherwise empty.
     file: String,
     why: String,
 }
 
 impl InvalidKey {
-    fn new(key: &'static str, why: impl Into<String>) -> Self {
-        let (file, why) = (String::new(), why.into());
+    fn new(key: &str, why: impl Into<String>) -> Self {
+        let (key, file, why) = (key.to_owned(), String::new(), why.into());
         Self { key, file, why }
     }
 
-    pub(crate) fn in_file(key: &'static str, path: &Path, why: String) -> Self {
-        let file = format!(" ({})", path.display());
+    pub(crate) fn in_file(key: &str, path: &Path, why: String) -> Self {
+        let (key, file) = (key.to_owned(), format!(" ({})", path.display()));
         Self { key, file, why }
     }
 }
@@ -59,7 +61,7 @@ impl From<InvalidKey> for Problem {
             file => format!("{file}: {why}"),
         };
         Self {
-            key: key.to_owned(),
+            key,
             what,
             source: Source::Default,
         }
@@ -69,16 +71,20 @@ impl From<InvalidKey> for Problem {
 /// A key file that the configuration names.
 #[derive(Clone)]
 struct KeyFile {
-    setting: &'static str,
+    setting: String,
     path: PathBuf,
     format: Format,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 enum Format {
     Secrets,
     Pem,
     Set,
+    /// The secrets of a dialect, none of which may be one of these.
+    DialectSecrets(Vec<&'static str>),
+    /// PEM or a key set.
+    PublicKeys,
 }
 
 /// The contents of a [`KeyFile`].
@@ -101,32 +107,53 @@ impl KeyFile {
             .into_iter()
             .filter(|(_, path, _)| !path.as_os_str().is_empty());
         named.map(|(setting, path, format)| Self {
-            setting,
+            setting: setting.to_owned(),
             path: path.clone(),
             format,
         })
     }
 
+    fn of_dialect(source: &SecretSource, forbidden: &[&'static str]) -> Vec<Self> {
+        let secrets = (!source.file.as_os_str().is_empty()).then(|| Self {
+            setting: format!("{}_file", source.key),
+            path: source.file.clone(),
+            format: Format::DialectSecrets(forbidden.to_vec()),
+        });
+        let public = source.public_keys.clone().map(|(setting, path)| Self {
+            setting,
+            path,
+            format: Format::PublicKeys,
+        });
+        secrets.into_iter().chain(public).collect()
+    }
+
     fn invalid(&self, why: &dyn Display) -> InvalidKey {
-        InvalidKey::in_file(self.setting, &self.path, why.to_string())
+        InvalidKey::in_file(&self.setting, &self.path, why.to_string())
     }
 
     fn read(&self, disk: &dyn Disk) -> Result<KeyFileContents, InvalidKey> {
         let text = match self.format {
-            Format::Pem => read_pem_file(disk, &self.path),
-            Format::Secrets | Format::Set => read_text(disk, &self.path),
+            Format::Pem | Format::PublicKeys => read_pem_file(disk, &self.path),
+            Format::Secrets | Format::Set | Format::DialectSecrets(_) => {
+                read_text(disk, &self.path)
+            }
         };
         let text = text.map_err(|why| self.invalid(&why))?;
         if Keys::is_emptied(&text) {
             return Ok(KeyFileContents::Empty);
         }
-        let found = match self.format {
+        let found = match &self.format {
             Format::Secrets if text.lines().any(|line| line == DEV_SECRET) => {
                 return Err(self.invalid(&format_args!("a line {DEV_SECRET_ERROR}")));
             }
             Format::Secrets => Keys::secrets(&text).map(|keys| (keys, Vec::new())),
             Format::Pem => Keys::public(&text).map(|keys| (keys, Vec::new())),
             Format::Set => Keys::set(&text),
+            Format::PublicKeys => Keys::public_keys(&text).map(|keys| (keys, Vec::new())),
+            Format::DialectSecrets(forbidden) => {
+                let keys = dialect_secrets::file(&text, forbidden);
+                Ok((keys.map_err(|why| self.invalid(&why))?, Vec::new()))
+            }
         };
         let (keys, skipped) = found.map_err(|why| self.invalid(&why))?;
         Ok(KeyFileContents::Keys(keys, skipped))
@@ -135,11 +162,11 @@ impl KeyFile {
     /// Reads the file and requires a usable key. At startup an empty file is a mistake, whereas
     /// later it means that the keys were withdrawn.
     fn read_at_start(&self, disk: &dyn Disk) -> Result<(Keys, Vec<String>), InvalidKey> {
-        match (self.read(disk)?, self.format) {
-            (KeyFileContents::Empty, Format::Secrets) => {
+        match (self.read(disk)?, &self.format) {
+            (KeyFileContents::Empty, Format::Secrets | Format::DialectSecrets(_)) => {
                 Err(self.invalid(&"it contains no secret"))
             }
-            (KeyFileContents::Empty, Format::Pem | Format::Set) => {
+            (KeyFileContents::Empty, Format::Pem | Format::Set | Format::PublicKeys) => {
                 Err(self.invalid(&"it is empty"))
             }
             (KeyFileContents::Keys(keys, skipped), _) if keys.is_empty() => {
@@ -163,6 +190,27 @@ fn secret(auth: &Auth) -> Result<Keys, InvalidKey> {
         return Ok(Keys::default());
     }
     Keys::secrets(&auth.secret.0).map_err(|why| InvalidKey::new("auth.secret", why.to_string()))
+}
+
+/// Returns the key of a dialect's secret, if the configuration itself has the secret.
+pub(crate) fn inline_dialect_secret(
+    source: &SecretSource,
+    forbidden: &[&str],
+) -> Result<Keys, InvalidKey> {
+    if source.value.0.is_empty() {
+        return Ok(Keys::default());
+    }
+    dialect_secrets::inline(&source.value.0, forbidden)
+        .map_err(|why| InvalidKey::new(&source.key, why))
+}
+
+/// Verifies that a node could read the secret and key files of its dialects.
+pub fn check_dialect_files(config: &Config, disk: &dyn Disk) -> Result<(), InvalidKey> {
+    let forbidden = config.forbidden_secrets();
+    config
+        .dialect_secrets()
+        .flat_map(|source| KeyFile::of_dialect(&source, &forbidden))
+        .try_for_each(|file| file.read_at_start(disk).map(drop))
 }
 
 /// Reads all configured keys except those of `auth.jwks_url`. Also returns descriptions of the keys

@@ -1,10 +1,10 @@
 //! The `auth` section of the configuration.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use fanfare_edge::config::AuthConfig;
+use fanfare_gateway::config::Hidden;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The keys that verify tokens, and default permissions.
@@ -136,16 +136,5 @@ impl<'de> Deserialize<'de> for OneOrMany {
         };
         let trimmed = all.iter().map(|one| one.trim().to_owned());
         Ok(Self(trimmed.filter(|one| !one.is_empty()).collect()))
-    }
-}
-
-/// A string that `Debug` does not reveal.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Hidden(pub String);
-
-impl fmt::Debug for Hidden {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(hidden)")
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use toml::{Table, Value};
 
 use super::validate::{Problem, Problems, Source};
-use super::{Auth, Config, Logs, lines, messages, validate};
+use super::{Auth, Config, Logs, entries, lines, messages, validate};
 
 /// The effective value of one key, and its source.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,6 +23,8 @@ pub struct Setting {
 #[derive(Clone, Debug, Default)]
 pub struct Layers {
     values: BTreeMap<String, (Value, Source)>,
+    /// The sources of the members of lists of tables.
+    members: BTreeMap<String, Source>,
     problems: Vec<Problem>,
 }
 
@@ -66,13 +68,21 @@ impl Layers {
     /// Resolves the file's relative paths of keys and certificates against its directory, `dir`. A
     /// path that `exists` from the working directory is kept, because existing setups rely on that.
     pub fn locate_files(&mut self, dir: &Path, exists: impl Fn(&Path) -> bool) {
-        for (key, (value, source)) in &mut self.values {
+        let locate = |key: &str, value: &mut Value| {
             let names_file = key.ends_with("_file") || key.contains(".tls.");
-            if let (true, Value::String(path), Source::File { .. }) = (names_file, value, source)
+            if let (true, Value::String(path)) = (names_file, value)
                 && !path.is_empty()
                 && !exists(Path::new(path))
             {
                 *path = dir.join(&*path).display().to_string();
+            }
+        };
+        for (key, (value, source)) in &mut self.values {
+            if matches!(source, Source::File { .. }) {
+                locate(key, value);
+                for (key, value) in entries::members(key, value) {
+                    locate(&key, value);
+                }
             }
         }
     }
@@ -131,7 +141,52 @@ impl Layers {
                 secret,
             })
         };
-        all_keys().into_iter().filter_map(setting).collect()
+        let all = all_keys().into_iter().filter_map(setting);
+        all.flat_map(|setting| self.split_list(setting)).collect()
+    }
+
+    /// Replaces a list of tables with its members, so that their secrets can be hidden.
+    fn split_list(&self, mut setting: Setting) -> Vec<Setting> {
+        if !entries::is_list(&setting.key) || setting.value.as_array().is_some_and(Vec::is_empty) {
+            return vec![setting];
+        }
+        let member = |(key, value): (String, &mut Value)| {
+            // An unknown key may be a misspelled secret.
+            entries::section_key(&key).filter(|key| known(key) && !entries::is_list(key))?;
+            Some(Setting {
+                value: value.clone(),
+                source: self.members.get(&key)?.clone(),
+                secret: is_secret(&key),
+                key,
+            })
+        };
+        let members = entries::members(&setting.key, &mut setting.value);
+        members.into_iter().filter_map(member).collect()
+    }
+
+    /// Returns a configuration with only the sections of the dialects, as `fanfare dev` runs them,
+    /// and the settings of those that have a preset or a layer's value.
+    pub fn dev_dialects(mut self) -> Result<(Config, Vec<Setting>), Problems> {
+        let base = Config::default();
+        self.values.retain(|key, _| {
+            let section = key.split_once('.').map(|(section, _)| section);
+            base.dialect_sections()
+                .any(|(name, _)| Some(name) == section)
+        });
+        // A secret in a file replaces the preset too, which would otherwise stay valid.
+        let own = self.clone().checked(|_, _| ())?;
+        let own = Vec::from_iter(own.dialect_sections().flat_map(|(_, one)| one.secrets()));
+        for (key, value) in base.presets() {
+            if !own
+                .iter()
+                .any(|secret| secret.key == key && secret.is_set())
+            {
+                self.default_to(key, parse_scalar(key, value));
+            }
+        }
+        let mut settings = self.settings();
+        settings.retain(|setting| self.values.contains_key(&setting.key));
+        Ok((self.checked(validate::check_dialects)?, settings))
     }
 
     /// Returns the logging settings, with defaults in place of invalid values. They are needed
@@ -179,6 +234,7 @@ impl Layers {
             .values
             .iter()
             .map(|(key, (_, source))| (key.clone(), source.clone()))
+            .chain(std::mem::take(&mut self.members))
             .collect();
         for (key, (value, source)) in std::mem::take(&mut self.values) {
             if known(&key) {
@@ -186,19 +242,22 @@ impl Layers {
                 put(&mut trial, &key, value.clone());
                 match deserialize(trial.clone()) {
                     Ok(_) => root = trial,
-                    Err(why) => {
-                        let quoted = value
-                            .as_str()
-                            .filter(|_| matches!(source, Source::File { .. }));
-                        self.problems
-                            .push(Problem::new(&key, messages::value_error(&why, quoted)));
-                    }
+                    Err(error) => self
+                        .problems
+                        .push(invalid_value(&key, &value, &source, &error)),
                 }
+            } else if let Some((list, _)) = key
+                .rsplit_once('.')
+                .filter(|(list, _)| entries::is_list(list) && known(list))
+            {
+                self.problems
+                    .push(Problem::new(&key, entries::advice(list)));
             } else {
                 self.problems.push(Problem::unknown(&key, nearest(&key)));
             }
         }
-        let mut config = deserialize(root).map_err(|why| Problems(vec![Problem::new("", why)]))?;
+        let mut config = deserialize(root)
+            .map_err(|why| Problems(vec![Problem::new("", why.inner().message())]))?;
         // A value that comes from a file, such as a Kubernetes Secret, often ends with a newline.
         for text in [&mut config.ops.token.0, &mut config.auth.jwks_url] {
             *text = text.trim().to_owned();
@@ -222,11 +281,15 @@ impl Layers {
     }
 
     fn table(&mut self, prefix: &str, table: Table, source: &dyn Fn(&str) -> Source) {
-        for (name, value) in table {
+        for (name, mut value) in table {
             let key = lines::join_key(prefix, &name);
             if let Value::Table(inner) = value {
                 self.table(&key, inner, source);
             } else {
+                for (member, _) in entries::members(&key, &mut value) {
+                    let source = source(&member);
+                    self.members.insert(member, source);
+                }
                 let source = source(&key);
                 self.set(key, value, source);
             }
@@ -257,9 +320,26 @@ fn is_set_by_kubernetes(rest: &str, raw: &str) -> bool {
         || whole.split("_PORT_").skip(1).any(is_port)
 }
 
-fn deserialize(table: Table) -> Result<Config, String> {
-    let result: Result<Config, _> = serde_path_to_error::deserialize(Value::Table(table));
-    result.map_err(|e| e.into_inner().message().to_owned())
+type ValueError = serde_path_to_error::Error<toml::de::Error>;
+
+fn deserialize(table: Table) -> Result<Config, ValueError> {
+    serde_path_to_error::deserialize(Value::Table(table))
+}
+
+/// Describes a value that does not fit its key. The parser's message is not used where it could
+/// quote a secret.
+fn invalid_value(key: &str, value: &Value, source: &Source, error: &ValueError) -> Problem {
+    let (path, message) = (error.path().to_string(), error.inner().message());
+    let key = if path.contains("].") { &path } else { key };
+    let what = if entries::is_list(key) {
+        entries::advice(key)
+    } else if is_secret(key) && message.starts_with("invalid type") {
+        "expected a string: write it in quotes".to_owned()
+    } else {
+        let is_in_file = matches!(source, Source::File { .. });
+        messages::value_error(message, value.as_str().filter(|_| is_in_file))
+    };
+    Problem::new(key, what)
 }
 
 fn defaults() -> Table {

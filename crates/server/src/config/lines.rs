@@ -27,6 +27,11 @@ fn walk(prefix: &str, table: &DeTable<'_>, text: &str, out: &mut BTreeMap<String
         if let DeValue::Table(inner) = value.get_ref() {
             walk(&key, inner, text, out);
         } else {
+            for (index, entry) in value.get_ref().as_array().into_iter().flatten().enumerate() {
+                if let DeValue::Table(inner) = entry.get_ref() {
+                    walk(&format!("{key}[{index}]"), inner, text, out);
+                }
+            }
             out.insert(key, line(text, &name.span()));
         }
     }

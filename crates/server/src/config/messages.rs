@@ -68,6 +68,7 @@ pub(super) fn value_error(message: &str, quoted: Option<&str>) -> String {
         _ if wants("expected a duration") => {
             "write a number with its unit in quotes, such as `\"60s\"`"
         }
+        _ if message.ends_with("expected a string") => "write it in quotes",
         _ if wants("expected a sequence") => "write a list in brackets, such as `[\"a\", \"b\"]`",
         _ => return message,
     };

@@ -5,6 +5,8 @@
 
 mod addresses;
 mod auth;
+mod dialects;
+mod entries;
 mod layers;
 mod lines;
 mod messages;
@@ -21,9 +23,11 @@ use std::time::Duration;
 
 use fanfare_broker::BrokerOptions;
 use fanfare_edge::config::{EdgeConfig, PresenceConfig, PublishLimits, SessionLimits, TraceConfig};
+use fanfare_gateway::dialect::Dialect;
 use serde::{Deserialize, Serialize};
 
-pub use auth::{Allowed, Auth, Hidden, OneOrMany};
+pub use auth::{Allowed, Auth, OneOrMany};
+pub use fanfare_gateway::config::Hidden;
 pub use layers::{Layers, Setting};
 pub use role::Role;
 pub use size::bytes;
@@ -56,7 +60,7 @@ pub struct Config {
     /// Required unless the node forms a cluster of its own (`--single-node`).
     pub seeds: Vec<String>,
     /// Allows callers without a credential to do everything. Without it, a node that has no key in
-    /// `auth` refuses to start.
+    /// `auth` or in a dialect refuses to start.
     pub insecure_open: bool,
     /// Authentication and permissions.
     pub auth: Auth,
@@ -82,6 +86,17 @@ pub struct Config {
     pub shutdown: Shutdown,
     /// Logging to stderr.
     pub logs: Logs,
+    pub centrifugo: fanfare_gateway::centrifugo::Config,
+    pub pusher: fanfare_gateway::pusher::Config,
+}
+
+impl Config {
+    /// Returns the section of each dialect, with its name.
+    fn dialect_sections(&self) -> impl Iterator<Item = (&'static str, &dyn Dialect)> {
+        let sections: [(_, &dyn Dialect); _] =
+            [("centrifugo", &self.centrifugo), ("pusher", &self.pusher)];
+        sections.into_iter()
+    }
 }
 
 /// The settings of the gRPC listener.

@@ -1,5 +1,6 @@
 //! Tests of valid and invalid configurations.
 
+mod dialects;
 mod written;
 
 use super::*;

@@ -13,7 +13,7 @@ use fanfare_host::Disk;
 use tracing_subscriber::EnvFilter;
 
 use super::{Config, Role, origins};
-use crate::keys::{DEV_SECRET, DEV_SECRET_ERROR, check_url};
+use crate::keys::{DEV_SECRET, DEV_SECRET_ERROR, check_url, inline_dialect_secret};
 use crate::tls::{is_label, ports};
 
 /// The layer that a value came from.
@@ -192,14 +192,15 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
         "required on an edge node when `grpc.listen` is 0.0.0.0 or [::]: the address where commands such as \
          `fanfare sessions` reach this node",
     );
+    let has_key = config.auth.has_key() || config.dialect_secrets().next().is_some();
     problems.require(
-        config.insecure_open || config.auth.has_key(),
+        config.insecure_open || has_key,
         "insecure_open",
         "no client could connect: give the node a key to check tokens with, such as `auth.secret` (`openssl rand \
          -hex 32` creates one), or set `insecure_open = true` (or --insecure-open) to let anybody who can \
          reach the ports publish and subscribe",
     );
-    let closed = !is_edge && !config.insecure_open && config.auth.has_key();
+    let closed = !is_edge && !config.insecure_open && has_key;
     problems.require(
         !closed
             || config.peer.tls.is_on()
@@ -310,6 +311,19 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
         "is not a list of log filters such as `info` or `warn,fanfare::session=info`",
     );
     check_auth(config, problems);
+    check_dialects(config, problems);
+}
+
+/// Validates the sections of the dialects.
+pub(super) fn check_dialects(config: &Config, problems: &mut Problems) {
+    for (_, dialect) in config.dialect_sections() {
+        dialect.check(&mut |key, what| problems.0.push(Problem::new(key, what)));
+    }
+    let forbidden = config.forbidden_secrets();
+    for source in config.dialect_secrets() {
+        let invalid = inline_dialect_secret(&source, &forbidden).err();
+        problems.0.extend(invalid.map(Problem::from));
+    }
 }
 
 /// Validates the `auth` section.

@@ -175,6 +175,11 @@ impl Cluster {
     /// Starts the seed nodes and waits until they are ready. This blocks, so async code must not
     /// call it.
     pub fn start(plan: &Plan) -> Result<Arc<Self>> {
+        Self::start_with(plan, &Config::default())
+    }
+
+    /// Like [`start`](Self::start), with `base` for the settings that the plan does not have.
+    pub fn start_with(plan: &Plan, base: &Config) -> Result<Arc<Self>> {
         let founders = plan.nodes.len().saturating_sub(plan.spare);
         let seeds = plan.nodes.iter().take(founders);
         let seeds: Vec<String> = seeds.map(|n| n.peer.to_string()).collect();
@@ -183,7 +188,7 @@ impl Cluster {
         let callers = Callers::new(remote, &plan.edge.allowed_hosts);
         let cluster = Arc::new_cyclic(|weak: &Weak<Self>| {
             let host = |(at, addresses): (usize, &Addresses)| {
-                let config = config(at + 1, addresses, &seeds, plan);
+                let config = config(at + 1, addresses, &seeds, plan, base);
                 let init = (at == 0).then_some(plan.shards);
                 let host = Host::new(
                     config,
@@ -308,7 +313,13 @@ impl Act {
     }
 }
 
-fn config(number: usize, addresses: &Addresses, seeds: &[String], plan: &Plan) -> Config {
+fn config(
+    number: usize,
+    addresses: &Addresses,
+    seeds: &[String],
+    plan: &Plan,
+    base: &Config,
+) -> Config {
     let mut config = Config {
         cluster: "dev".to_owned(),
         name: format!("n{number}"),
@@ -317,7 +328,7 @@ fn config(number: usize, addresses: &Addresses, seeds: &[String], plan: &Plan) -
         insecure_open: !plan.closed,
         auth: plan.auth.clone(),
         edge: plan.edge.clone(),
-        ..Config::default()
+        ..base.clone()
     };
     config.edge.listen = addresses.edge;
     config.grpc.listen = addresses.grpc;

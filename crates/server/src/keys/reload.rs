@@ -7,13 +7,16 @@ use std::time::Duration;
 
 use fanfare_edge::config::Tokens;
 use fanfare_edge::token::Keys;
+use fanfare_gateway::dialect::Secrets;
 use fanfare_host::{Clock, Connector, Disk, TlsConnector, run_blocking};
 use tokio::sync::watch;
 
 use super::issuer::{self, Endpoint};
 use super::requests::FetchRequests;
-use super::{InvalidKey, KeyFile, KeyFileContents, no_usable_key, rules, secret};
-use crate::config::Auth;
+use super::{
+    InvalidKey, KeyFile, KeyFileContents, inline_dialect_secret, no_usable_key, rules, secret,
+};
+use crate::config::{Auth, Config};
 use crate::metrics::Metrics;
 
 /// Interval between rereads of the key files.
@@ -32,7 +35,7 @@ pub(crate) struct KeyReloader {
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     keys: watch::Sender<Arc<Keys>>,
-    /// `auth.secret`, which never changes.
+    /// The secret in the configuration itself, which never changes.
     secret: Keys,
     files: Vec<WatchedFile>,
     issuer: Option<IssuerKeys>,
@@ -80,16 +83,7 @@ fn begin(
         return Ok(None);
     }
     let secret = secret(auth)?;
-    let mut files = Vec::new();
-    for file in KeyFile::all(auth) {
-        let (keys, skipped) = file.read_at_start(&*disk)?;
-        log_skipped(file.setting, &skipped);
-        files.push(WatchedFile {
-            file,
-            keys,
-            was_empty: false,
-        });
-    }
+    let files = watch_files(KeyFile::all(auth), &*disk)?;
     if !auth.secret.0.is_empty() && !auth.secret_file.as_os_str().is_empty() {
         tracing::warn!(
             "both `auth.secret` (FANFARE_AUTH__SECRET) and `auth.secret_file` are set, and tokens of either \
@@ -127,6 +121,54 @@ fn begin(
     Ok(Some((tokens, reloader)))
 }
 
+/// Reads the secrets of the enabled dialects at startup, and returns a reloader for each.
+pub(crate) fn load_dialects(
+    config: &Config,
+    forbidden: &[&'static str],
+    disk: &Arc<dyn Disk>,
+    clock: &Arc<dyn Clock>,
+    metrics: &Arc<Metrics>,
+) -> Result<(Secrets, Vec<KeyReloader>), InvalidKey> {
+    let (mut secrets, mut reloaders) = (Secrets::new(), Vec::new());
+    for source in config.dialect_secrets() {
+        let reloader = KeyReloader {
+            disk: Arc::clone(disk),
+            clock: Arc::clone(clock),
+            metrics: Arc::clone(metrics),
+            keys: watch::Sender::default(),
+            secret: inline_dialect_secret(&source, forbidden)?,
+            files: watch_files(KeyFile::of_dialect(&source, forbidden), &**disk)?,
+            issuer: None,
+        };
+        if let Some(watched) = reloader.files.first()
+            && !reloader.secret.is_empty()
+        {
+            let (key, file) = (&source.key, &watched.file.setting);
+            tracing::warn!("both `{key}` and `{file}` are set, and either is accepted");
+        }
+        reloader.keys.send_replace(Arc::new(reloader.current()));
+        secrets.insert(source.key, reloader.keys.subscribe());
+        reloaders.push(reloader);
+    }
+    Ok((secrets, reloaders))
+}
+
+fn watch_files(
+    files: impl IntoIterator<Item = KeyFile>,
+    disk: &dyn Disk,
+) -> Result<Vec<WatchedFile>, InvalidKey> {
+    let watch = |file: KeyFile| {
+        let (keys, skipped) = file.read_at_start(disk)?;
+        log_skipped(&file.setting, &skipped);
+        Ok(WatchedFile {
+            file,
+            keys,
+            was_empty: false,
+        })
+    };
+    files.into_iter().map(watch).collect()
+}
+
 fn log_skipped(setting: &str, skipped: &[String]) {
     for what in skipped {
         tracing::warn!("skipped in `{setting}`: {what}");
@@ -158,7 +200,7 @@ impl KeyReloader {
     async fn reread(&mut self, requested: bool) {
         for watched in &mut self.files {
             let (file, disk) = (watched.file.clone(), Arc::clone(&self.disk));
-            let setting = file.setting;
+            let setting = &watched.file.setting;
             let found = match run_blocking(&*self.disk, move || file.read(&*disk)).await {
                 Ok(found) => found.map_err(|why| why.to_string()),
                 // The next read may succeed, and fixing the file must not require a restart.

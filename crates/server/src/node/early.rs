@@ -9,8 +9,9 @@ use axum::extract::Request;
 use axum::response::Response;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
-use fanfare_gateway::Gateway;
 use fanfare_gateway::config::GatewayDeps;
+use fanfare_gateway::dialect::Secrets;
+use fanfare_gateway::{Gateway, HttpRouter};
 use fanfare_host::Listener;
 use fanfare_http::ConnectionLimit;
 use fanfare_rpc::server::refused;
@@ -35,6 +36,8 @@ pub(crate) struct Public {
     pub(crate) edge: DeferredRouter,
     pub(crate) grpc: DeferredRouter,
     pub(crate) gateway: Gateway,
+    /// The routes of all protocols on the edge port.
+    pub(crate) router: HttpRouter,
     pub(crate) console: Console,
 }
 
@@ -44,6 +47,7 @@ impl Public {
         base: &NodeContext,
         config: &Config,
         mode: &Mode,
+        secrets: Secrets,
         edge: Box<dyn Listener>,
         grpc: Box<dyn Listener>,
     ) -> Result<Self> {
@@ -62,12 +66,17 @@ impl Public {
         });
         let deps = GatewayDeps {
             rng,
+            clock: Arc::clone(&base.clock),
+            tasks: base.tracker.clone(),
+            secrets,
             ready: Box::new(move || health.ready()),
             starting: refusal,
         };
         let gateway = Gateway::new(settings::gateway(config, mode), &settings, deps);
+        let router = gateway.router_with(config.dialects());
         let public = Self {
-            edge: DeferredRouter::new(|_| gateway.router()),
+            edge: DeferredRouter::new(|_| router.clone()),
+            router,
             grpc: DeferredRouter::new(|_| {
                 guarded(
                     Router::new().fallback(async move |request: Request| -> Response {

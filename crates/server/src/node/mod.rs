@@ -106,7 +106,12 @@ impl Node {
     async fn open(mut config: Config, deps: Deps, mode: Mode) -> Result<Self> {
         fit_descriptors(&mut config);
         config.edge.clamp_timeouts();
-        for doubt in config.doubts() {
+        // `fanfare dev` says itself that it is open to everybody, and prints its secrets.
+        let (open_dialects, forbidden_secrets) = match mode.page {
+            Some(_) => (Vec::new(), Vec::new()),
+            None => (config.open_dialect_warnings(), config.forbidden_secrets()),
+        };
+        for doubt in config.doubts().into_iter().chain(open_dialects) {
             tracing::warn!("{doubt}");
         }
         let mut addresses = shared::addresses(&config, &deps.listeners)?;
@@ -122,10 +127,17 @@ impl Node {
         let (clock, metrics) = (Arc::clone(&deps.clock), Arc::clone(&base.metrics));
         let (tokens, key_reloader) =
             keys::load(&config.auth, keys_disk, clock, keys_connector, metrics)?.unzip();
+        let (secrets, dialect_reloaders) = keys::load_dialects(
+            &config,
+            &forbidden_secrets,
+            &deps.disk,
+            &deps.clock,
+            &base.metrics,
+        )?;
         let (deps, certificates) = tls::enable(deps, &config, Arc::clone(&base.metrics))?;
         let (disk, connector, ports) = (deps.disk, deps.connector, deps.listeners);
         let listener_context = base.listener_context();
-        let public = Public::open(&base, &config, &mode, ports.edge, ports.grpc)?;
+        let public = Public::open(&base, &config, &mode, secrets, ports.edge, ports.grpc)?;
         let operators = early::operators(&base, &config, ports.ops);
         let session_limit = u64::try_from(config.edge.max_sessions).unwrap_or(u64::MAX);
         base.metrics.gauges.sessions_limit.set(session_limit);
@@ -155,7 +167,7 @@ impl Node {
         context.run(pauses::watch(context.clone()));
         context.run(memory::watch(context.clone(), settings, cluster));
         let reload = watch::Sender::new(());
-        if let Some(key_reloader) = key_reloader {
+        for key_reloader in key_reloader.into_iter().chain(dialect_reloaders) {
             context.run(key_reloader.run(reload.subscribe()));
         }
         context.run(certificates.run(reload.subscribe()));

@@ -14,6 +14,7 @@ use fanfare_gateway::config::{GatewayConfig, Hosts, Origins};
 
 use super::Mode;
 use crate::config::{Allowed, Auth, Config, Edge, OneOrMany, Role, origins};
+use crate::keys;
 
 /// Returns the settings of the HTTP API.
 pub(super) fn gateway(config: &Config, mode: &Mode) -> GatewayConfig {
@@ -44,6 +45,7 @@ pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
         open: config.insecure_open,
         anonymous: grants(&config.auth.anonymous)?,
         tokens: None,
+        user: keys::rules(&config.auth).user,
         author: config.auth.author,
         revoker: None,
     };
