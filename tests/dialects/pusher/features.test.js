@@ -1,0 +1,18 @@
+// Pusher's features on a healthy cluster. The tests that wait for a timeout start first.
+
+import { describe } from "node:test";
+import { startCluster } from "../harness.js";
+import { api } from "./api.js";
+import { toml } from "./app.js";
+import { channels } from "./channels.js";
+import { connections } from "./connections.js";
+import { credentials } from "./credentials.js";
+import { libraries } from "./libraries.js";
+import { plugin } from "./plugin.js";
+import { presence } from "./presence.js";
+
+const cluster = await startCluster({ toml });
+
+describe("Pusher", { concurrency: 8 }, () => {
+  for (const define of [connections, presence, channels, credentials, api, plugin, libraries]) define(cluster);
+});
