@@ -1,7 +1,7 @@
 //! Presence for protocol adapters that authorize their clients themselves. Nothing here checks
 //! rights.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fanfare_core::code::Code;
@@ -16,6 +16,7 @@ use crate::Edge;
 use crate::directory::no_shards;
 use crate::presence::{Presence, check_level, no_room};
 use crate::relay::{Block, Lease, LiveReader, MemberKey};
+use crate::session::{SessionHandle, SessionStats};
 
 impl Edge {
     /// Adds a connection to the members or guests of a topic.
@@ -40,6 +41,7 @@ impl Edge {
             presence,
             visit,
             grace_ms: GRACE_MS,
+            session: None,
         })
     }
 
@@ -81,19 +83,18 @@ pub struct Membership {
     presence: Arc<Presence>,
     visit: Visit,
     grace_ms: u64,
+    session: Option<Weak<SessionStats>>,
 }
 
 impl Membership {
-    pub fn who(&self) -> &Who {
-        &self.visit.who
-    }
-
-    /// Replaces the member's data.
-    pub fn update(&self, data: MemberData) -> Result<(), Refusal> {
-        let updated = self
-            .presence
-            .change(|local, now| local.update(&self.visit, data, now));
-        updated.map_err(|Full| no_room(&self.visit.topic))
+    /// Lists the topic among the joins that operators see for a session, while this exists.
+    pub fn show_in<W>(&mut self, session: &SessionHandle<W>) {
+        if self.session.is_none() {
+            session
+                .stats
+                .edit_joins(|joins| joins.push(self.visit.topic.clone()));
+            self.session = Some(Arc::downgrade(&session.stats));
+        }
     }
 
     /// Shortens the grace period. The members of a node that dies still get the full one.
@@ -112,6 +113,13 @@ impl Drop for Membership {
         self.presence
             .change(|local, now| local.part_with_grace(&self.visit, self.grace_ms, now));
         self.presence.deps.metrics.joined.dec();
+        if let Some(session) = self.session.as_ref().and_then(Weak::upgrade) {
+            session.edit_joins(|joins| {
+                if let Some(at) = joins.iter().position(|topic| *topic == self.visit.topic) {
+                    joins.remove(at);
+                }
+            });
+        }
     }
 }
 

@@ -38,6 +38,7 @@ pub use handle::{Session, SessionHandle};
 pub use local::{Census, LocalSession};
 pub use prepare::{Prepared, Start};
 pub use registry::Roster;
+pub(crate) use stats::SessionStats;
 pub(crate) use subscribe::subscribe;
 pub use subscribe::{Mode, Precedence, SubscribeRequest};
 pub use wire::{Flush, Target, Wire};

@@ -86,7 +86,7 @@ impl<W: Wire> Session<W> {
 /// Shared access to a session's wire. A handle does not keep the session open.
 pub struct SessionHandle<W> {
     pub(super) delivery: Arc<Delivery<W>>,
-    pub(super) stats: Arc<SessionStats>,
+    pub(crate) stats: Arc<SessionStats>,
 }
 
 impl<W> Clone for SessionHandle<W> {

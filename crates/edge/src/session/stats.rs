@@ -153,6 +153,13 @@ impl SessionStats {
         self.labels.lock().joins.to_vec()
     }
 
+    pub(crate) fn edit_joins(&self, edit: impl FnOnce(&mut Vec<TopicName>)) {
+        let mut labels = self.labels.lock();
+        let mut joins = std::mem::take(&mut labels.joins).into_vec();
+        edit(&mut joins);
+        labels.joins = joins.into();
+    }
+
     pub(crate) fn set_joins(&self, joins: Box<[TopicName]>) {
         self.labels.lock().joins = joins;
     }

@@ -36,6 +36,12 @@ const CAUSES = {
     advice: "Raise the topic's retention (see its Rules tab), and make the application reload its data after a gap.",
   },
 };
+/** How the clients of other protocols receive earlier messages. @type {Record<string, string>} */
+const RESUME_ADVICE = {
+  pusher: "A Pusher client starts with new messages. Add the `resume(pusher)` plugin, so that it misses none while it reconnects.",
+  centrifugo: "If the message is older, subscribe with `since`, or read the channel's history.",
+  mercure: "If the message is older, subscribe with the ID of the last event that the application has seen.",
+};
 /** A shorter trace proves nothing: it is turned off, or a node has just started. */
 const MIN_TRACE_MS = 5000;
 const OFFLINE = { title: "Offline", advice: "Nothing is lost if the client resumes within the topic's retention." };
@@ -89,7 +95,7 @@ function neverConnected({ since, unresponsive }) {
     evidence: `No node${unresponsive.length === 0 ? "" : " that responded"} has a record of this user${since ? `, and the trace begins at ${dateTime(since)}` : ""}. ` +
       "Anything earlier is unknown: a node's trace is lost when it restarts, and limited by `trace.buffer`.",
     advice: "Check that this ID is exactly the token's `sub`. Then check that the client starts, has the right URL, and " +
-      "sends a correctly signed token: without one, a node cannot tell who it is.",
+      "sends a correctly signed token: without one, a node cannot tell who it is. A Pusher client has an ID only after it signs in.",
   };
 }
 
@@ -101,8 +107,9 @@ function notSubscribed(names) {
 }
 
 /** @param {Evidence} evidence @param {string[]} names @returns {Finding[]} */
-function emptyTopics({ topics }, names) {
-  const missing = names.filter((name) => topics.get(name) === null);
+function emptyTopics({ topic, topics }, names) {
+  // Pusher clients subscribe to their user's channel at sign-in, whether or not the application uses it.
+  const missing = names.filter((name) => topics.get(name) === null && (topic || !name.includes(".#server-to-user-")));
   return missing.length === 0 ? [] : [{
     tone: "warn",
     title: "Wrong topic, or nothing published",
@@ -120,7 +127,8 @@ function lateStart(events, topic) {
   // A subscription to a pattern has no position.
   const evidence = `At ${dateTime(start.time)}, the user subscribed to the messages after ${start.position ?? "that time"}.`;
   if (start.code === "latest") {
-    const advice = "If the message is older, subscribe with a stored position or with `from`. The default is only new messages.";
+    const advice = RESUME_ADVICE[start.transport ?? ""] ??
+      "If the message is older, subscribe with a stored position or with `from`. The default is only new messages.";
     return [{ tone: "warn", title: "Subscribed without history", evidence, advice }];
   }
   // A start at `earliest` has no gap, even if older messages were trimmed.
