@@ -219,6 +219,7 @@ impl Connection {
         let mut membership =
             link.edge()
                 .join(topic, Who::Member(member.id.clone()), member.data.clone())?;
+        membership.show_in(link.handle());
         if !as_user {
             membership.set_grace(Duration::ZERO);
         }
