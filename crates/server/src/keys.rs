@@ -134,9 +134,10 @@ impl KeyFile {
     fn read(&self, disk: &dyn Disk) -> Result<KeyFileContents, InvalidKey> {
         let text = match self.format {
             Format::Pem | Format::PublicKeys => read_pem_file(disk, &self.path),
-            Format::Secrets | Format::Set | Format::DialectSecrets(_) => {
-                read_text(disk, &self.path)
-            }
+            Format::Secrets | Format::Set => read_text(disk, &self.path),
+            // If lines end with a bare CR, a first comment would otherwise hide all secrets.
+            Format::DialectSecrets(_) => read_text(disk, &self.path)
+                .map(|text| text.replace("\r\n", "\n").replace('\r', "\n")),
         };
         let text = text.map_err(|why| self.invalid(&why))?;
         if Keys::is_emptied(&text) {
