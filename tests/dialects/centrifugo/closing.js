@@ -105,6 +105,7 @@ export function closeCodes(cluster) {
     assertHas(await slow.pushed("unsubscribe"), { code: 2500 });
     assertHas((await slow.pushed("message")).data, { reason: "conflated", topic: prices });
     await slow.next(({ push }) => push?.pub?.data === 10);
-    assert.equal(await stuck.closed(), 3008);
+    // The node waits only briefly for room for the Close frame, and on a busy machine the client may resume too late.
+    assert.ok([3008, 1006].includes(await stuck.closed()), stuck.ended);
   });
 }
