@@ -1,0 +1,18 @@
+// Mercure's features on a healthy cluster. The tests that wait for a timeout start first.
+
+import { describe } from "node:test";
+import { startCluster } from "../harness.js";
+import { startBrowser } from "./browser.js";
+import { credentials } from "./credentials.js";
+import { toml } from "./hub.js";
+import { libraries } from "./libraries.js";
+import { streams } from "./streams.js";
+import { subscriptions } from "./subscriptions.js";
+import { updates } from "./updates.js";
+
+const browser = await startBrowser();
+const cluster = await startCluster({ toml, env: browser.env });
+
+describe("Mercure", { concurrency: 8 }, () => {
+  for (const define of [streams, libraries, subscriptions, updates, credentials]) define(cluster, browser);
+});
