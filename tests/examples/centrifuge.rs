@@ -1,7 +1,7 @@
 //! Drives tokio-centrifuge for tests/dialects: `centrifuge URL TOKEN CHANNEL` subscribes, publishes
 //! one message, and prints each publication as a JSON line.
 
-use std::io::{Write, stdout};
+#![expect(clippy::print_stdout, reason = "the test reads this output")]
 
 use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ async fn main() -> Result<()> {
             "data": serde_json::from_slice::<Value>(&publication.data).unwrap(),
             "user": publication.info.map(|info| info.user),
         });
-        writeln!(stdout(), "{line}").unwrap();
+        println!("{line}");
     });
     ensure!(client.connect().await.is_ok(), "cannot connect");
     ensure!(subscription.subscribe().await.is_ok(), "cannot subscribe");
