@@ -8,8 +8,8 @@ use fanfare_core::position::Position;
 use fanfare_core::presence::{Member, MemberId};
 use fanfare_core::receipt::Refusal;
 use serde::Serialize;
-use serde_json::value::RawValue;
 use serde_json::json;
+use serde_json::value::RawValue;
 
 use super::channel::Channel;
 use super::errors::{close_code, status};

@@ -142,8 +142,9 @@ impl Connection {
             return membership.into_iter().for_each(Membership::leave);
         };
         subscription.is_pending = false;
-        if membership.is_some() {
-            subscription.membership = membership;
+        if let Some(mut membership) = membership {
+            membership.show_in(link.handle());
+            subscription.membership = Some(membership);
         }
         if let Err(why) = result.and_then(|ready| subscription.begin(link, plan, ready)) {
             self.fail_subscription(link, serial, why);

@@ -30,23 +30,18 @@ pub(super) fn report_count(
     serial: u64,
     guests: u64,
 ) {
-    // The leader may not have counted this subscriber yet.
-    let mut sent = guests.max(1);
-    send(link, encode::subscription_count(&channel, sent));
+    // A count of 0 means that the leader is settling, or has not counted this subscriber yet.
+    if guests > 0 {
+        send(link, encode::subscription_count(&channel, guests));
+    }
     let session = link.handle().clone();
     watch.start(move |changes| {
-        let count = changes.guests.unwrap_or(sent).max(1);
+        let Some(count @ 1..) = changes.guests else {
+            return true;
+        };
         let encode = || encode::subscription_count(&channel, count);
-        if count != sent
-            && offer(
-                &session,
-                Some(serial),
-                &changes.encoded("pusher.count", encode),
-            )
-        {
-            sent = count;
-        }
-        sent == count
+        let frame = changes.encoded("pusher.count", encode);
+        offer(&session, Some(serial), &frame)
     });
 }
 
