@@ -13,6 +13,7 @@ mod console;
 pub mod dialect;
 mod encoded;
 mod grpc;
+pub mod mercure;
 mod middleware;
 mod path;
 mod problem;

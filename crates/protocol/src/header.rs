@@ -102,6 +102,11 @@ pub fn bearer(raw: &[u8]) -> Result<Option<Secret>, Refusal> {
 
 /// Returns the token in the `Cookie` headers, if there is one.
 pub fn cookie_token(headers: &[&[u8]]) -> Option<Secret> {
+    cookie(headers, &[HOST_TOKEN_COOKIE, TOKEN_COOKIE])
+}
+
+/// Returns the value of the first of `names` that the `Cookie` headers have, unless it is empty.
+pub fn cookie(headers: &[&[u8]], names: &[&str]) -> Option<Secret> {
     let texts = headers
         .iter()
         .filter_map(|raw| std::str::from_utf8(raw).ok());
@@ -111,7 +116,7 @@ pub fn cookie_token(headers: &[&[u8]]) -> Option<Secret> {
         let mut pairs = pairs.clone();
         pairs.find(|(name, _)| *name == wanted)
     };
-    let value = named(HOST_TOKEN_COOKIE).or_else(|| named(TOKEN_COOKIE))?.1;
+    let value = names.iter().copied().find_map(named)?.1;
     let bare = value
         .strip_prefix('"')
         .and_then(|rest| rest.strip_suffix('"'))

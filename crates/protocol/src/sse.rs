@@ -21,7 +21,7 @@ pub const CURSOR: &str = "$cursor";
 pub const DISCONNECT: &str = "$disconnect";
 
 /// Appends an event. CR and CRLF in `data` become LF.
-pub(crate) fn put_event(out: &mut Vec<u8>, id: Option<&str>, name: Option<&str>, data: &[u8]) {
+pub fn put_event(out: &mut Vec<u8>, id: Option<&str>, name: Option<&str>, data: &[u8]) {
     if let Some(id) = id {
         put_id(out, id);
     }

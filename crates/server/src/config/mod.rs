@@ -87,14 +87,18 @@ pub struct Config {
     /// Logging to stderr.
     pub logs: Logs,
     pub centrifugo: fanfare_gateway::centrifugo::Config,
+    pub mercure: fanfare_gateway::mercure::Config,
     pub pusher: fanfare_gateway::pusher::Config,
 }
 
 impl Config {
     /// Returns the section of each dialect, with its name.
     fn dialect_sections(&self) -> impl Iterator<Item = (&'static str, &dyn Dialect)> {
-        let sections: [(_, &dyn Dialect); _] =
-            [("centrifugo", &self.centrifugo), ("pusher", &self.pusher)];
+        let sections: [(_, &dyn Dialect); _] = [
+            ("centrifugo", &self.centrifugo),
+            ("mercure", &self.mercure),
+            ("pusher", &self.pusher),
+        ];
         sections.into_iter()
     }
 }

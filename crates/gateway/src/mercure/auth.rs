@@ -1,0 +1,99 @@
+//! Finds and verifies the token of a request.
+
+use fanfare_core::code::Code;
+use fanfare_core::credential::check_subject;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::auth::Principal;
+use fanfare_edge::token::{self, BadToken, Signed};
+use fanfare_protocol::header::{bearer, cookie};
+use fanfare_protocol::secret::Secret;
+use http::HeaderValue;
+use http::header::COOKIE;
+
+use super::TRANSPORT;
+use super::claims::{Action, Scope};
+use super::errors::Failure;
+use super::form::fields;
+use super::hub::Hub;
+use crate::call::Call;
+
+pub(super) fn authenticate(
+    hub: &Hub,
+    call: &Call,
+    action: Action,
+) -> Result<(Principal, Scope), Failure> {
+    let (role, name) = match action {
+        Action::Publish => (&hub.publishers, "publisher"),
+        Action::Subscribe => (&hub.subscribers, "subscriber"),
+    };
+    let token = find_token(hub, call, action)?;
+    let signed = token::verify(token.expose(), &role.secret.keys()).map_err(|bad| {
+        if !matches!(bad, BadToken::Unsigned(_) | BadToken::UnknownKey { .. }) {
+            return bad.into();
+        }
+        let why = format!("the token is not a JWT that `mercure.{name}_secret` or `mercure.{name}_key_file` verifies");
+        Refusal::new(Code::Unauthenticated, why)
+    })?;
+    let (subject, access) = (subject_of(&signed), call.edge().access());
+    let verified = access.validity(&signed).and_then(|validity| {
+        let (grants, client) = (hub.log.grants.clone(), call.client.clone());
+        let principal = access.principal(subject.as_deref(), grants, validity, client)?;
+        let scope = Scope::read(
+            &signed.header,
+            &signed.claims,
+            action,
+            &hub.config,
+            &role.patterns,
+        )?;
+        Ok((principal, scope))
+    });
+    if let (Some(subject), Err(why)) = (&subject, &verified) {
+        call.edge()
+            .trace_subject(subject, &call.client, TRANSPORT, why);
+    }
+    Ok(verified?)
+}
+
+/// No right depends on `sub`, so one that fanfare cannot use as a subject is ignored.
+fn subject_of(token: &Signed) -> Option<String> {
+    let sub = token.claims.get("sub")?;
+    let text = sub.as_str().map(str::to_owned);
+    let text = text.or_else(|| sub.as_number().map(ToString::to_string))?;
+    check_subject(&text).is_ok().then_some(text)
+}
+
+fn find_token(hub: &Hub, call: &Call, action: Action) -> Result<Secret, Failure> {
+    let header = call
+        .single_header("Authorization")
+        .map_err(Failure::SeveralTokens)?;
+    if let Some(token) = header.map(bearer).transpose()?.flatten() {
+        return Ok(token);
+    }
+    if action == Action::Publish {
+        return Err(Failure::NoToken(
+            "a publisher must send its token as `Authorization: Bearer TOKEN`",
+        ));
+    }
+    let mut parameter = None;
+    for field in fields(call.query().as_bytes()).filter(|field| field.name == "authorization") {
+        field.store(&mut parameter)?;
+    }
+    if let Some(token) = parameter {
+        return Ok(Secret::new(&*token));
+    }
+    let cookies = Vec::from_iter(
+        call.headers
+            .get_all(COOKIE)
+            .iter()
+            .map(HeaderValue::as_bytes),
+    );
+    match cookie(&cookies, &hub.config.cookie_names()) {
+        Some(token) if call.context.origin.trusted(&call.headers) => Ok(token),
+        Some(_) => Err(Failure::NoToken(
+            "a cookie counts only for pages in `edge.allowed_origins`",
+        )),
+        None => Err(Failure::NoToken(
+            "send a token in `Authorization: Bearer`, the parameter `authorization` or the cookie",
+        )),
+    }
+}

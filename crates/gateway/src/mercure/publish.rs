@@ -1,0 +1,123 @@
+//! `POST /.well-known/mercure`.
+
+use std::borrow::Cow;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use fanfare_core::code::Code;
+use fanfare_core::limit;
+use fanfare_core::receipt::Refusal;
+use percent_encoding::percent_decode_str;
+use url::Url;
+
+use super::auth::authenticate;
+use super::claims::{Action, Scope};
+use super::errors::Failure;
+use super::events::id_of;
+use super::hub::Hub;
+use super::selector::Topic;
+use super::update::Update;
+use super::{HUB_PATH, SUBSCRIPTIONS_PATH, Version};
+use crate::body;
+use crate::call::Call;
+
+/// Percent-encoding can triple the size of an update.
+const MAX_BODY: usize = 3 * limit::PAYLOAD + 1_024;
+
+pub(super) async fn publish(hub: &Hub, call: &Call, body: Body) -> Result<Response, Failure> {
+    let (principal, scope) = authenticate(hub, call, Action::Publish)?;
+    let form = body::read(call, body, MAX_BODY).await?;
+    let update = Update::from_form(&form, scope.version)?;
+    let content = update.encode()?;
+    authorize(&update, &scope, &hub.publishers.patterns.base)?;
+    // The key covers all fields, because Mercure allows different updates to have the same id.
+    let key = update
+        .id
+        .is_some()
+        .then(|| digest(&SHA256, &content.payload));
+    let key = key.as_ref().map(AsRef::as_ref);
+    let at = hub
+        .log
+        .append(call.edge(), principal.client, content, key)
+        .await?;
+    Ok(update
+        .id
+        .map_or_else(|| id_of(at), Cow::into_owned)
+        .into_response())
+}
+
+pub(super) fn authorize(update: &Update<'_>, scope: &Scope, base: &Url) -> Result<(), Failure> {
+    let topics = Vec::from_iter(update.topics.iter().map(|text| Topic::new(text)));
+    if let Some(topic) = topics
+        .iter()
+        .find(|topic| is_reserved(topic, base, scope.version))
+    {
+        let code = match scope.version {
+            Version::V0 => Code::Forbidden,
+            Version::V1 => Code::InvalidArgument,
+        };
+        let why = format!(
+            "the topic `{:.200}` resolves to {HUB_PATH}, which is reserved for the hub",
+            topic.text
+        );
+        return Err(Refusal::new(code, why).field("topic").into());
+    }
+    topics
+        .iter()
+        .find(|topic| !scope.allows(topic))
+        .map_or(Ok(()), |topic| {
+            let why = format!(
+                "the token does not allow publishing to `{:.200}`",
+                topic.text
+            );
+            Err(Failure::NotAllowed(scope.version, why))
+        })
+}
+
+fn is_reserved(topic: &Topic, base: &Url, version: Version) -> bool {
+    let Some(url) = topic.url(base).filter(|url| is_under(url, HUB_PATH)) else {
+        return false;
+    };
+    // In 0.x, names such as `#general` and `mercure` are not relative to the hub's URL.
+    let from_root = || base.join("/")?.join(&topic.text);
+    version == Version::V1
+        || is_under(url, SUBSCRIPTIONS_PATH)
+        || from_root().is_ok_and(|url| is_under(&url, HUB_PATH))
+}
+
+fn is_under(url: &Url, path: &str) -> bool {
+    let mut segments = url.path().split('/').map(percent_decode_str);
+    path.split('/').all(|wanted| {
+        segments
+            .next()
+            .is_some_and(|segment| segment.eq(wanted.bytes()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mercure::Config;
+
+    #[test]
+    fn no_spelling_of_a_topic_reaches_the_subscription_events() {
+        let base = Config::default().base_url();
+        for (topic, expected) in [
+            ("//other/a/%2e%2E/.well-known/%6Dercure", [true, true]),
+            (" \\.well-known\\mercure\\x", [true, true]),
+            ("mercure/subscriptions/a/b", [true, true]),
+            ("#general", [false, true]),
+            ("/.well-known/mercure-news", [false, false]),
+            ("/docs/.well-known/mercure", [false, false]),
+            ("https://[", [false, false]),
+        ] {
+            let reserved = |version| is_reserved(&Topic::new(topic), &base, version);
+            assert_eq!(
+                [Version::V0, Version::V1].map(reserved),
+                expected,
+                "{topic}"
+            );
+        }
+    }
+}
