@@ -4,9 +4,9 @@ use std::io::Write as _;
 
 use clap::Parser;
 use fanfare_tests::measure::{
-    self, AbusePlan, AckPlan, CapacityPlan, CatchUpPlan, EdgesPlan, FailoverPlan, HeadersPlan,
-    IdleClusterPlan, IdlePlan, InboxesPlan, MembersPlan, MovePlan, PatternsPlan, PositionsPlan,
-    ReturnsPlan, StalledPlan, TopicsPlan,
+    self, AbusePlan, AckPlan, CapacityPlan, CatchUpPlan, DialectsPlan, EdgesPlan, FailoverPlan,
+    HeadersPlan, IdleClusterPlan, IdlePlan, InboxesPlan, MembersPlan, MovePlan, PatternsPlan,
+    PositionsPlan, ReturnsPlan, StalledPlan, TopicsPlan,
 };
 
 /// Measure performance on this machine. Only a --release build gives meaningful figures.
@@ -27,6 +27,7 @@ enum Command {
     Returns(ReturnsPlan),
     Acks(AckPlan),
     Patterns(PatternsPlan),
+    Dialects(DialectsPlan),
     IdleCluster(IdleClusterPlan),
     Topics(TopicsPlan),
     Failover(FailoverPlan),
@@ -52,6 +53,7 @@ fn main() -> anyhow::Result<()> {
         Command::Returns(plan) => runtime.block_on(measure::returns(&plan))?,
         Command::Acks(plan) => runtime.block_on(measure::acks(&plan))?,
         Command::Patterns(plan) => runtime.block_on(measure::patterns(&plan))?,
+        Command::Dialects(plan) => runtime.block_on(measure::dialects(&plan))?,
         Command::IdleCluster(plan) => runtime.block_on(measure::idle_cluster(&plan))?,
         Command::Topics(plan) => runtime.block_on(measure::topics(&plan))?,
         Command::Failover(plan) => runtime.block_on(measure::failover(&plan))?,

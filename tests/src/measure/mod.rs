@@ -3,6 +3,7 @@
 
 mod abuse;
 mod acks;
+mod dialects;
 mod edges;
 mod headers;
 mod idle;
@@ -17,6 +18,7 @@ mod testbed;
 
 pub use abuse::{AbusePlan, abuse};
 pub use acks::{AckPlan, acks};
+pub use dialects::{DialectsPlan, dialects};
 pub use edges::{EdgesPlan, edges};
 pub use headers::{HeadersPlan, headers};
 pub use idle::{IdlePlan, idle};
