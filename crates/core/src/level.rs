@@ -15,13 +15,14 @@
 //! | 8 | presence, and API keys that allow it |
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
+//! | 11 | the constants below that have this value |
 
 #[cfg(test)]
 mod tests;
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
-pub const KNOWN: u32 = 10;
+pub const KNOWN: u32 = 11;
 
 /// From this level, a snapshot may replace the log. Older binaries cannot receive snapshots, so
 /// until then the logs must keep every entry that their replicas lack.
