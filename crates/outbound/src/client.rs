@@ -27,6 +27,9 @@ use pool::Pool;
 pub(crate) use response::Response;
 pub use target::Target;
 
+/// How long a connection is used. Only a new one finds a server that has moved while the old one
+/// keeps running.
+pub(crate) const MAX_AGE: Duration = Duration::from_secs(60);
 /// How often a request moves to another connection after an HTTP/2 server has declined it.
 const MAX_DECLINED: u32 = 2;
 
@@ -39,6 +42,8 @@ pub(crate) struct Options {
     pub(crate) public_names: bool,
     /// How long a body may take after its status. The status counts even if the body is cut off.
     pub(crate) body_timeout: Duration,
+    /// The age at which a connection gets no more requests. Those in flight finish.
+    pub(crate) max_age: Duration,
 }
 
 /// The reason why a request got no response. The messages never contain its URL.
@@ -122,6 +127,10 @@ impl Client {
                 }
                 head => head.inspect_err(|_| lease.note_failure())?,
             };
+            // A server may fail all requests of one connection, and serve those of a new one.
+            if head.status().is_server_error() {
+                lease.stop_sharing();
+            }
             let mut response = Response::new(&head, self.wall_ms());
             let rest = async {
                 if response.read_body(head.into_body()).await {

@@ -12,7 +12,7 @@ use fanfare_core::secret::Secret;
 use fanfare_host::Alpn;
 use serde_json::Value;
 
-use crate::client::{Client, Network, Options, Target};
+use crate::client::{Client, MAX_AGE, Network, Options, Target};
 
 /// With HTTP/1.1, a request that hangs cannot delay another through the flow control of a shared
 /// connection. The body of a response is read only so that its connection can be reused.
@@ -20,6 +20,7 @@ const OPTIONS: Options = Options {
     alpn: Alpn::Http1,
     public_names: false,
     body_timeout: Duration::from_millis(250),
+    max_age: MAX_AGE,
 };
 
 /// Checks that requests can be sent to a URL. Any address is allowed.

@@ -1,6 +1,7 @@
 //! One HTTP/1.1 or HTTP/2 connection, and the tasks that drive it.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, header};
@@ -16,6 +17,9 @@ use tokio_util::task::TaskTracker;
 use super::dialer::Dialer;
 use super::{Error, Target};
 
+/// These are shorter than the usual timeouts of load balancers and of NAT gateways, respectively.
+const HTTP1_IDLE: Duration = Duration::from_secs(30);
+const HTTP2_IDLE: Duration = Duration::from_secs(200);
 /// The number of requests that share an HTTP/2 connection. RFC 9113 recommends that servers allow
 /// at least this many.
 const MAX_STREAMS: usize = 100;
@@ -28,6 +32,8 @@ const MAX_HEADERS: usize = 512;
 pub(super) struct Connection {
     sender: Sender,
     resources: Arc<Resources>,
+    /// When it reaches its maximum age.
+    retires: Duration,
 }
 
 enum Sender {
@@ -79,7 +85,11 @@ impl Connection {
             spawner.execute(driver);
             Sender::Http1(sender)
         };
-        Ok(Self { sender, resources })
+        Ok(Self {
+            sender,
+            resources,
+            retires: network.clock.now() + dialer.options.max_age,
+        })
     }
 
     /// Returns another handle if the connection can carry concurrent requests.
@@ -89,12 +99,23 @@ impl Connection {
             Sender::Http2(sender) => Some(Self {
                 sender: Sender::Http2(sender.clone()),
                 resources: Arc::clone(&self.resources),
+                retires: self.retires,
             }),
         }
     }
 
     pub(super) fn is_http2(&self) -> bool {
         matches!(self.sender, Sender::Http2(_))
+    }
+
+    /// Returns when the connection leaves the pool, unless it is used again after `now`.
+    pub(super) fn expiry(&self, now: Duration) -> Duration {
+        let idle = if self.is_http2() {
+            HTTP2_IDLE
+        } else {
+            HTTP1_IDLE
+        };
+        self.retires.min(now + idle)
     }
 
     pub(super) fn identity(&self) -> Weak<Resources> {

@@ -1,4 +1,4 @@
-//! Keeps the connections of each origin for reuse, and closes those that stay idle.
+//! Keeps the connections of each origin for reuse, and closes those that are idle or old.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Once, Weak};
@@ -12,9 +12,6 @@ use super::connection::{Connection, Resources};
 use super::dialer::Dialer;
 use super::{Error, Network, Target};
 
-/// These are shorter than the usual timeouts of load balancers and of NAT gateways, respectively.
-const HTTP1_IDLE: Duration = Duration::from_secs(30);
-const HTTP2_IDLE: Duration = Duration::from_secs(200);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of HTTP/1.1 connections that are opened to one origin at a time.
 const HTTP1_DIALS: usize = 32;
@@ -91,7 +88,7 @@ impl Pool {
         // The handshakes have large futures, and most requests do not need them.
         let connection = Box::pin(Connection::open(&self.dialer, target)).await?;
         match connection.share() {
-            Some(shared) => origin.keep(shared, clock.now() + HTTP2_IDLE),
+            Some(shared) => origin.keep(shared, clock.now()),
             None => origin.allow_concurrent_dials(),
         }
         Ok(lease(connection, false))
@@ -141,16 +138,18 @@ impl Origin {
     /// Prefers the newest connection, so that the others expire after a burst.
     fn take(&self, now: Duration) -> Option<Connection> {
         let mut connections = self.connections.lock();
+        connections.retain(|(_, expiry)| now < *expiry);
         let at = connections.iter().rposition(|(one, _)| one.has_room())?;
         let (connection, expiry) = &mut connections[at];
         let Some(shared) = connection.share() else {
             return Some(connections.remove(at).0);
         };
-        *expiry = now + HTTP2_IDLE;
+        *expiry = shared.expiry(now);
         Some(shared)
     }
 
-    fn keep(&self, connection: Connection, expiry: Duration) {
+    fn keep(&self, connection: Connection, now: Duration) {
+        let expiry = connection.expiry(now);
         self.connections.lock().push((connection, expiry));
     }
 
@@ -173,9 +172,14 @@ impl Lease<'_> {
                 *origin.reuse.lock() = Reuse::Works;
             }
             if origin.allows_reuse(now) {
-                origin.keep(self.connection, now + HTTP1_IDLE);
+                origin.keep(self.connection, now);
             }
         }
+    }
+
+    /// Gives an HTTP/2 connection no more requests. Those in flight finish.
+    pub(super) fn stop_sharing(&self) {
+        self.eviction.evict();
     }
 
     /// Records that the request got no response.
@@ -189,6 +193,12 @@ impl Lease<'_> {
 
 impl Drop for Eviction {
     fn drop(&mut self) {
+        self.evict();
+    }
+}
+
+impl Eviction {
+    fn evict(&self) {
         if let Some(shared) = &self.shared {
             let mut connections = self.origin.connections.lock();
             connections.retain(|(one, _)| !one.identity().ptr_eq(shared));

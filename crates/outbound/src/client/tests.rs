@@ -12,6 +12,7 @@ fn options(alpn: Alpn) -> Options {
         alpn,
         public_names: true,
         body_timeout: Duration::from_secs(60),
+        max_age: MAX_AGE,
     }
 }
 
@@ -31,15 +32,46 @@ async fn post(client: &Client, url: &str) -> Result<Response, Error> {
 async fn a_connection_is_reused_until_a_request_on_it_is_abandoned() {
     for alpn in [Alpn::Http1, Alpn::Http2] {
         let (server, client) = start(alpn).await;
-        server.script(500, "try later");
+        server.script(429, "try later");
         server.script(HANG, "");
-        assert_eq!(post(&client, &server.url).await.unwrap().status, 500);
+        assert_eq!(post(&client, &server.url).await.unwrap().status, 429);
         tokio::select! {
             response = post(&client, &server.url) => panic!("{response:?}"),
             () = server.hangs.notified() => assert_eq!(server.connections.get(), 1),
         }
         assert_eq!(post(&client, &server.url).await.unwrap().status, 200);
         assert_eq!(server.connections.get(), 2);
+    }
+}
+
+#[tokio::test]
+async fn a_connection_in_constant_use_is_replaced_at_its_maximum_age() {
+    for alpn in [Alpn::Http1, Alpn::Http2] {
+        let (server, client) = start(alpn).await;
+        for connections in [1, 1, 1, 2] {
+            assert_eq!(post(&client, &server.url).await.unwrap().status, 200);
+            assert_eq!(server.connections.get(), connections);
+            tokio::time::pause();
+            tokio::time::advance(MAX_AGE / 3).await;
+            tokio::time::resume();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_server_error_ends_the_use_of_an_http2_connection_but_not_its_other_requests() {
+    let (server, client) = start(Alpn::Http2).await;
+    server.script(HANG, "");
+    server.script(500, "broken");
+    let others = async {
+        server.hangs.notified().await;
+        assert_eq!(post(&client, &server.url).await.unwrap().body, b"broken");
+        assert_eq!(server.connections.get(), 1);
+        assert_eq!(post(&client, &server.url).await.unwrap().status, 200);
+    };
+    tokio::select! {
+        response = post(&client, &server.url) => panic!("{response:?}"),
+        () = others => assert_eq!(server.connections.get(), 2),
     }
 }
 

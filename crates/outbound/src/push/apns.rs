@@ -16,6 +16,8 @@ const OPTIONS: Options = Options {
     alpn: Alpn::Http2,
     public_names: false,
     body_timeout: Duration::from_secs(5),
+    // Apple asks for connections that last for hours, and may block a sender that reconnects often.
+    max_age: Duration::from_secs(6 * 3_600),
 };
 /// Apple allows 20 to 60 minutes.
 const RENEW_AFTER_S: u64 = 50 * 60;

@@ -12,12 +12,13 @@ use tokio::sync::Mutex;
 use super::oauth::ServiceAccount;
 use super::token::Token;
 use super::{Sent, payload};
-use crate::client::{Client, Network, Options, Response, Target};
+use crate::client::{Client, MAX_AGE, Network, Options, Response, Target};
 
 const OPTIONS: Options = Options {
     alpn: Alpn::AnyHttp,
     public_names: false,
     body_timeout: Duration::from_secs(5),
+    max_age: MAX_AGE,
 };
 /// Google asks for these waits after a failure, and after a 429 without `Retry-After`.
 const MIN_WAIT: Duration = Duration::from_secs(10);

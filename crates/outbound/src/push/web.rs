@@ -12,12 +12,13 @@ use serde_json::json;
 
 use super::token::Token;
 use super::{Hosts, Sent, SigningKey, encryption, payload, rejected};
-use crate::client::{Client, Network, Options, Response, Target};
+use crate::client::{Client, MAX_AGE, Network, Options, Response, Target};
 
 const OPTIONS: Options = Options {
     alpn: Alpn::AnyHttp,
     public_names: true,
     body_timeout: Duration::from_millis(500),
+    max_age: MAX_AGE,
 };
 const TOKEN_LIFETIME_S: u64 = 12 * 3_600;
 const RENEW_AFTER_S: u64 = 11 * 3_600;
