@@ -282,7 +282,7 @@ pub struct CommonArgs {
 #[derive(Clone, Debug, Default, Group)]
 pub struct Trust {
     /// CA certificates (PEM) to trust for `https://`. Default: the system's trusted certificates.
-    #[arg(long, env = "FANFARE_CA", value_name = "FILE")]
+    #[arg(long, env = "FANFARE_CA", hide_env_values = true, value_name = "FILE")]
     pub ca: Option<PathBuf>,
 }
 
@@ -293,7 +293,12 @@ pub struct Token {
     pub trust: Trust,
     /// File that contains a token or an API key. It is reread when the token expires. Default: the
     /// token in the FANFARE_TOKEN environment variable, if set.
-    #[arg(long, env = "FANFARE_TOKEN_FILE", value_name = "FILE")]
+    #[arg(
+        long,
+        env = "FANFARE_TOKEN_FILE",
+        hide_env_values = true,
+        value_name = "FILE"
+    )]
     pub token_file: Option<PathBuf>,
 }
 

@@ -8,6 +8,7 @@ use fanfare_client::{
     Address, Admin, AdminError, Advice, Clock, Code, Endpoints, Error, FixedToken, Machine,
     ServerError, Status, Tokens, ask_ops,
 };
+use fanfare_server::config::shown_path;
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -117,7 +118,7 @@ fn trusting(trust: &Trust) -> Result<Machine, Failure> {
     };
     let text = text::file(path);
     let trusting = text.and_then(|text| machine.trusting(&text).map_err(|why| why.to_string()));
-    trusting.map_err(|why| Failure::Usage(format!("--ca {}: {why}", path.display())))
+    trusting.map_err(|why| Failure::Usage(format!("--ca {}: {why}", shown_path(path))))
 }
 
 fn none() -> Arc<dyn Tokens> {
@@ -130,7 +131,7 @@ fn tokens(token: &Token) -> Result<Option<Arc<dyn Tokens>>, Failure> {
         // Report an invalid file now, not at the first rejected request.
         let first = text::file(path)
             .and_then(|text| secret(&text))
-            .map_err(|why| Failure::Usage(format!("--token-file {}: {why}", path.display())))?;
+            .map_err(|why| Failure::Usage(format!("--token-file {}: {why}", shown_path(path))))?;
         return Ok(Some(Arc::new(TokenFile::new(path.clone(), first))));
     }
     let Some(text) = text::variable("FANFARE_TOKEN") else {

@@ -15,7 +15,7 @@ use fanfare_edge::token::{Keys, Templates, TokenRules};
 use fanfare_gateway::dialect::SecretSource;
 use fanfare_host::{Clock, Connector, Disk};
 
-use crate::config::{Allowed, Auth, Config, Problem, Source};
+use crate::config::{Allowed, Auth, Config, Problem, Source, shown_path};
 use crate::text;
 
 use issuer::Endpoint;
@@ -51,7 +51,7 @@ impl InvalidKey {
     }
 
     pub(crate) fn in_file(key: &str, path: &Path, why: String) -> Self {
-        let (key, file) = (key.to_owned(), format!(" ({})", path.display()));
+        let (key, file) = (key.to_owned(), format!(" ({})", shown_path(path)));
         Self { key, file, why }
     }
 }

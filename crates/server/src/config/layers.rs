@@ -6,6 +6,7 @@ use std::path::Path;
 
 use toml::{Table, Value};
 
+use super::file_names::{looks_like_path, may_be_secret, names_file};
 use super::validate::{Problem, Problems, Source};
 use super::{Auth, Config, Logs, entries, lines, messages, validate};
 
@@ -69,10 +70,11 @@ impl Layers {
     /// path that `exists` from the working directory is kept, because existing setups rely on that.
     pub fn locate_files(&mut self, dir: &Path, exists: impl Fn(&Path) -> bool) {
         let locate = |key: &str, value: &mut Value| {
-            let names_file = key.ends_with("_file") || key.contains(".tls.");
-            if let (true, Value::String(path)) = (names_file, value)
+            if let (true, Value::String(path)) = (names_file(key), value)
                 && !path.is_empty()
                 && !exists(Path::new(path))
+                // Behind a directory, a misplaced secret would look like a path.
+                && (looks_like_path(path) || exists(&dir.join(&*path)))
             {
                 *path = dir.join(&*path).display().to_string();
             }
@@ -133,7 +135,7 @@ impl Layers {
                 Some((value, source)) => (value.clone(), source.clone()),
                 None => (default_of(&key)?, Source::Default),
             };
-            let secret = is_secret(&key);
+            let secret = is_hidden(&key, &value);
             Some(Setting {
                 key,
                 value,
@@ -156,7 +158,7 @@ impl Layers {
             Some(Setting {
                 value: value.clone(),
                 source: self.members.get(&key)?.clone(),
-                secret: is_secret(&key),
+                secret: is_hidden(&key, value),
                 key,
             })
         };
@@ -343,7 +345,7 @@ fn invalid_value(key: &str, value: &Value, source: &Source, error: &ValueError) 
     let key = if path.contains("].") { &path } else { key };
     let what = if entries::is_list(key) {
         entries::advice(key)
-    } else if is_secret(key) && message.starts_with("invalid type") {
+    } else if (is_secret(key) || names_file(key)) && message.starts_with("invalid type") {
         "expected a string: write it in quotes".to_owned()
     } else {
         let is_in_file = matches!(source, Source::File { .. });
@@ -389,6 +391,11 @@ pub(super) fn is_secret(key: &str) -> bool {
     let is_named = |word: &str| last == word || last.ends_with(&format!("_{word}"));
     let words = ["token", "secret", "password", "api_key"];
     key == "outbox.url" || words.into_iter().any(is_named)
+}
+
+/// Returns true if a value is a secret, or may be one that was given instead of its file.
+fn is_hidden(key: &str, value: &Value) -> bool {
+    is_secret(key) || (names_file(key) && value.as_str().is_none_or(may_be_secret))
 }
 
 fn known(key: &str) -> bool {

@@ -7,6 +7,7 @@ mod addresses;
 mod auth;
 mod dialects;
 mod entries;
+mod file_names;
 mod layers;
 mod lines;
 mod messages;
@@ -30,6 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub use auth::{Allowed, Auth, OneOrMany};
 pub use fanfare_gateway::config::Hidden;
+pub use file_names::shown_path;
 pub use layers::{Layers, Setting};
 pub use outbox::Outbox;
 pub use push::{Apns, Fcm, Push, WebPush};

@@ -47,6 +47,28 @@ fn a_mistake_in_the_file_is_reported_with_its_fix() {
 }
 
 #[test]
+fn a_secret_in_place_of_its_file_is_hidden_in_every_setting_that_names_one() {
+    let secret = "0123456789abcdef0123456789abcdef";
+    let mut keys = crate::config::layers::all_keys();
+    keys.retain(|key| file_names::names_file(key));
+    assert!(keys.iter().any(|key| key == "push.fcm.account_file"));
+    let lines = keys.iter().map(|key| format!("{key} = \"{secret}\"\n"));
+    let app = format!("[[pusher.apps]]\nsecret_file = \"{secret}\"");
+    let mut all = layers(&format!("{}{app}", String::from_iter(lines)));
+    all.locate_files(Path::new("/etc/fanfare"), |_| false);
+    let mut settings = all.settings();
+    settings.retain(|one| one.value.to_string().contains(secret));
+    assert_eq!(settings.len(), keys.len() + 1);
+    assert!(settings.iter().all(|one| one.secret), "{settings:?}");
+    let unread = crate::keys::read(&all.auth().unwrap(), &fanfare_host::RealDisk);
+    let why = unread.map(drop).unwrap_err().to_string();
+    assert!(
+        why.contains("the path of a file") && !why.contains(secret),
+        "{why}"
+    );
+}
+
+#[test]
 fn key_files_are_found_next_to_the_configuration_unless_the_working_directory_has_them() {
     let text = "[auth]\nsecret_file = \"secrets\"\njwks_file = \"here.json\"\npublic_key_file = \"/keys/a.pem\"";
     let mut all = layers(text);
