@@ -28,7 +28,9 @@ export function admin(client) {
       return client._call("disconnect", undefined, {}, "closed", "POST", Object.fromEntries(ids));
     },
     trace: async (subject, query) => get("trace", "events", { ...query, subject: required(subject, "subject") }),
-    revoke: async (subject, { topics } = {}) => client._call("revoke", undefined, {}, "revoked_ms", "POST", { subject: required(subject, "subject"), topics }),
+    revoke: async (subject, { topics, duration } = {}) => client._call("revoke", undefined, {}, "revoked_ms", "POST", { subject: required(subject, "subject"), topics, duration }),
+    revocations: async (query = {}) => get("revocations", "revocations", "subject" in query ? { ...query, subject: required(query.subject, "subject") } : query),
+    liftRevocation: async (subject) => client._call("revocations", undefined, { subject: required(subject, "subject") }, "lifted", "DELETE"),
     deleteMessage: client.deleteMessage,
     deleteTopic: client.deleteTopic,
   };

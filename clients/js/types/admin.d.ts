@@ -26,8 +26,26 @@ export interface Admin extends Pick<Fanfare, "deleteMessage" | "deleteTopic"> {
   disconnect(target: Subject | { subject: Subject; topic?: string } | { session: string }): Promise<AllNodes & { closed: number }>;
   /** Lists what recently happened to a subject, the oldest event first. Pass `cursor` as `after` for the events that follow. */
   trace(subject: Subject, query?: { after?: string; limit?: number }): Promise<Trace>;
-  /** Invalidates all tokens issued so far for a subject. Its clients fetch new ones. Also removes its push registrations, or those for `topics`. */
-  revoke(subject: Subject, options?: { topics?: string[] }): Promise<{ subject: string; revoked_ms: number }>;
+  /**
+   * Invalidates all tokens issued so far for a subject. Its clients fetch new ones. Also removes its push registrations, or those for `topics`.
+   * With a `duration` such as `"10s"`, tokens without `iat` are refused only for that long.
+   */
+  revoke(subject: Subject, options?: { topics?: string[]; duration?: string }): Promise<{ subject: string; revoked_ms: number; ends_ms?: number }>;
+  /** Lists revocations by subject. While `more` is true, pass the last subject as `after`. */
+  revocations(query?: { subject?: Subject; after?: string; limit?: number }): Promise<{ revocations: Revocation[]; more: boolean }>;
+  /** Makes the revoked tokens of a subject valid again. `lifted` is false if it had no revocation. */
+  liftRevocation(subject: Subject): Promise<{ subject: string; lifted: boolean }>;
+}
+
+/** Times are in milliseconds since the Unix epoch. */
+export interface Revocation {
+  subject: string;
+  /** Tokens issued up to this second are refused. */
+  revoked_ms: number;
+  /** Tokens without `iat` are refused until this time. */
+  ends_ms: number;
+  /** Whether it has a duration. Without one, tokens with neither `iat` nor `exp` stay refused. */
+  limited: boolean;
 }
 
 /** Durations are text such as `"30d"`, and sizes are in bytes. */

@@ -100,15 +100,33 @@ class Admin(Generic[_Result]):
         params = _query(subject=subject, after=after, limit=limit)
         return self._send(AdminRequest("GET", "/v1/trace", "events", params))
 
-    def revoke(self, subject: Subject, *, topics: Iterable[str] = ()) -> _Result:
+    def revoke(
+        self, subject: Subject, *, topics: Iterable[str] = (), duration: str | timedelta | None = None
+    ) -> _Result:
         """Invalidates all tokens issued so far for a subject. Its clients fetch new ones.
 
-        Also removes its push registrations for the patterns in `topics`, or all of them.
+        Also removes its push registrations for the patterns in `topics`, or all of them. With a `duration`
+        such as `"10s"`, tokens without `iat` are refused only for that long.
         """
         body: Json = dict(_query(subject=subject))
         if topics:
             body["topics"] = [topics] if isinstance(topics, str) else list(topics)
+        if duration is not None:
+            body.update(_encode({"duration": duration}))
         return self._send(AdminRequest("POST", "/v1/revoke", "revoked_ms", body=body))
+
+    def revocations(
+        self, *, subject: Subject | EllipsisType = ..., after: str | None = None, limit: int = 100
+    ) -> _Result:
+        """Lists `revocations` by subject. While `more` is true, pass the last subject as `after`."""
+        if subject is None:
+            raise ValueError("subject: the id is None; to list all revocations, omit it")
+        params = _query(subject=None if subject is ... else subject, after=after, limit=limit)
+        return self._send(AdminRequest("GET", "/v1/revocations", "revocations", params))
+
+    def lift_revocation(self, subject: Subject) -> _Result:
+        """Makes the revoked tokens of a subject valid again. `lifted` is false if it had no revocation."""
+        return self._send(AdminRequest("DELETE", "/v1/revocations", "lifted", _query(subject=subject)))
 
 
 def _query(**values: object) -> Params:

@@ -47,6 +47,14 @@ def test_a_user_is_listed_traced_disconnected_and_revoked(guarded):
     run(story())
 
 
+def test_a_revocation_is_limited_listed_and_lifted(guarded):
+    admin = Publisher(guarded.url, token=grant(guarded.secret, "root", {"admin": True}), timeout=60).admin
+    name = fresh("anna")
+    revoked = admin.revoke(name, duration=timedelta(hours=1))
+    assert admin.revocations(subject=name)["revocations"] == [{**revoked, "limited": True}]
+    assert [admin.lift_revocation(name)["lifted"] for _ in range(2)] == [True, False]
+
+
 def test_the_error_for_a_missing_topic_names_it(guarded):
     backend = Publisher(guarded.url, token=grant(guarded.secret, "root", {"delete": [">"]}), timeout=60)
     with pytest.raises(Failure, match=r"topic_not_found: .* \(nwes\)"):

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use fanfare_client::{HookList, HookRetention, HookRow, HookSecret, HookUpdate, NewHook};
+use fanfare_client::{
+    HookList, HookRetention, HookRow, HookSecret, HookStamp, HookUpdate, NewHook,
+};
 use fanfare_core::rule;
 use fanfare_server::admin_json;
 use serde_json::json;
@@ -11,7 +13,7 @@ use crate::args::{CommonArgs, CreateHook, HookCommand, NamedHook};
 use crate::ask::{self, count};
 use crate::connection::run_admin;
 use crate::failure::Failure;
-use crate::table::{age, optional, or_dash};
+use crate::table::{age, author, optional, or_dash};
 use crate::{output, token};
 
 /// The number of retention rules that `create` prints.
@@ -138,7 +140,7 @@ fn print_list(list: &HookList, is_json: bool) -> Result<(), Failure> {
     } else {
         let rows: Vec<_> = list.hooks.iter().map(cells).collect();
         output::table(
-            "NAME|STATE|LAG|OLDEST|MISSED|BATCH|PARALLEL|RECEIVES|URL|LAST ERROR",
+            "NAME|STATE|LAG|OLDEST|MISSED|BATCH|PARALLEL|RECEIVES|URL|LAST ERROR|CREATED|CHANGED",
             &rows,
         )?;
     }
@@ -151,7 +153,7 @@ fn print_list(list: &HookList, is_json: bool) -> Result<(), Failure> {
     }
 }
 
-fn cells(hook: &HookRow) -> [String; 10] {
+fn cells(hook: &HookRow) -> [String; 12] {
     let rooms = hook.presence.iter().map(|room| format!("presence {room}"));
     let patterns = Vec::from_iter(hook.topics.iter().map(ToString::to_string).chain(rooms));
     [
@@ -165,5 +167,11 @@ fn cells(hook: &HookRow) -> [String; 10] {
         patterns.join(", "),
         optional(Some(&*hook.url).filter(|url| !url.is_empty()), 80),
         optional(hook.last_error.as_deref(), 200),
+        or_dash(hook.made.as_ref().map(describe_stamp)),
+        or_dash(hook.changed.as_ref().map(describe_stamp)),
     ]
+}
+
+fn describe_stamp(HookStamp { wall_ms, by }: &HookStamp) -> String {
+    format!("{} by {}", admin_json::time(*wall_ms), author(Some(by)))
 }

@@ -85,6 +85,14 @@ pub fn optional(text: Option<&str>, max_chars: usize) -> String {
     sanitize(text.unwrap_or("-"), max_chars)
 }
 
+/// Formats the subject that created something, which is empty for a caller without a credential.
+pub fn author(subject: Option<&str>) -> String {
+    match subject {
+        Some("") => "(no credential)".to_owned(),
+        _ => optional(subject, 128),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

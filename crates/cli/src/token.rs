@@ -1,6 +1,7 @@
 //! `fanfare token`: issues and inspects tokens.
 
 mod api_keys;
+mod revocations;
 
 use std::io::Read as _;
 use std::path::Path;
@@ -99,8 +100,14 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
         TokenCommand::Revoke {
             subject,
             topic,
+            duration,
             common,
-        } => api_keys::revoke_subject(&subject, &patterns("--topic", &topic)?, &common),
+        } => {
+            let mut request = fanfare_client::NewRevocation::new(subject);
+            (request.topics, request.duration) = (patterns("--topic", &topic)?, duration);
+            revocations::revoke(&request, &common)
+        }
+        TokenCommand::Revocation(command) => revocations::run(&command),
         TokenCommand::Key(command) => api_keys::run(command),
     }
 }

@@ -1,6 +1,7 @@
 //! The admin client, which manages topics, rules, nodes and credentials over gRPC.
 
 mod hooks;
+mod revocations;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -449,24 +450,6 @@ impl Admin {
     /// Revokes an API key. Connections that use it are closed within seconds.
     pub async fn revoke_key(&self, name: &str) -> Result<(), AdminError> {
         self.call_with_retries(async |client| client.revoke_key(name.to_owned()).await)
-            .await
-    }
-
-    /// Revokes all tokens issued to a subject so far, and closes their connections. Returns the
-    /// cutoff time in milliseconds since the Unix epoch. Tokens issued in that same second are
-    /// revoked, too. All push registrations of the subject are removed.
-    pub async fn revoke_subject(&self, subject: &str) -> Result<u64, AdminError> {
-        self.revoke_topics(subject, &[]).await
-    }
-
-    /// Like [`revoke_subject`](Self::revoke_subject), but removes only the push registrations that
-    /// match `topics`, unless that is empty.
-    pub async fn revoke_topics(
-        &self,
-        subject: &str,
-        topics: &[TopicPattern],
-    ) -> Result<u64, AdminError> {
-        self.call_with_retries(async |client| client.revoke_subject(subject.into(), topics).await)
             .await
     }
 

@@ -132,6 +132,7 @@ pub use error::Error;
 pub use everywhere::{Everywhere, NodeResult};
 pub use fanfare_core::code::{Advice, Code, Outcome};
 pub use fanfare_core::gap::{BadSince, Since, TrimmedBy};
+pub use fanfare_core::hook::Stamp as HookStamp;
 pub use fanfare_core::hook::retention::HookRetention;
 pub use fanfare_core::id::{Generation, NodeId, ReplicaId, ShardId, Term};
 pub use fanfare_core::message::{
@@ -163,7 +164,10 @@ pub use fanfare_rpc::client::Overviews;
 pub use fanfare_rpc::hooks::{
     DeviceRow, HookList, HookRow, HookSecret, HookState, HookUpdate, NewHook,
 };
-pub use fanfare_rpc::keys::{KeyRow, MadeKey, NewKey};
+pub use fanfare_rpc::keys::{
+    KeyRow, MadeKey, NewKey, NewRevocation, Revocation, RevocationPage, RevocationQuery,
+    RevocationRow,
+};
 pub use fanfare_rpc::outbox::{OutboxState, OutboxStatus};
 /// The former name of [`RepairRequest`].
 pub use fanfare_rpc::public::RepairRequest as RepairWish;

@@ -6,6 +6,7 @@ mod types;
 use std::fmt::Display;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::code::Code;
@@ -109,6 +110,30 @@ impl Management {
         self.post("revoke", &body)
     }
 
+    /// Like [`revoke_topics`](Self::revoke_topics), but refuses tokens without `iat` only for
+    /// `duration`, which must be at least a second.
+    pub fn revoke_for(
+        &self,
+        subject: impl Display,
+        topics: &[&str],
+        duration: Duration,
+    ) -> Request<Revoked> {
+        let (subject, duration) = (subject.to_string(), format!("{}ms", duration.as_millis()));
+        let body = json!({ "subject": subject, "topics": topics, "duration": duration });
+        self.post("revoke", &body)
+    }
+
+    /// Lists a page of revocations, sorted by subject.
+    pub fn revocations(&self) -> Request<Revocations> {
+        self.request(Method::GET, "revocations")
+    }
+
+    /// Makes the revoked tokens of a subject valid again. It is not an error if it has none.
+    pub fn lift_revocation(&self, subject: impl Display) -> Request<Lifted> {
+        self.request(Method::DELETE, "revocations")
+            .with("subject", subject)
+    }
+
     fn post<T>(&self, route: &str, body: &Value) -> Request<T> {
         self.request(Method::POST, route).body(body)
     }
@@ -154,9 +179,10 @@ pub trait Paged {}
 impl Paged for Topics {}
 impl Paged for Sessions {}
 impl Paged for Trace {}
+impl Paged for Revocations {}
 
 impl<T: Paged> Request<T> {
-    /// Continues after the last topic or session id of a page, or after the `cursor` of a trace.
+    /// Continues after the last topic, session id or subject of a page, or after the `cursor` of a trace.
     pub fn after(self, last: impl Display) -> Self {
         self.with("after", last)
     }
@@ -171,6 +197,13 @@ impl Request<Topics> {
     /// Lists only topics whose names begin with this text.
     pub fn prefix(self, prefix: impl Display) -> Self {
         self.with("prefix", prefix)
+    }
+}
+
+impl Request<Revocations> {
+    /// Lists only the revocation of this subject.
+    pub fn subject(self, subject: impl Display) -> Self {
+        self.with("subject", subject)
     }
 }
 

@@ -111,6 +111,7 @@ pub(crate) async fn publish_status(handle: ClusterHandle) {
             version: shared.config.version.clone(),
             access: (shared.deps.access)(),
             key_digests: shared.deps.key_digests.current(),
+            is_closed: shared.config.is_closed,
         };
         publish_if_changed(&shared.edge_status, status);
         shared

@@ -34,6 +34,9 @@ const SLOW_AFTER: Duration = Duration::from_secs(5);
 const WARN_AFTER: Duration = Duration::from_secs(2);
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 
+const IGNORES_OPEN: &str = "requires credentials although it has `insecure_open`, because a storage \
+                            node requires them: restart it without that setting";
+
 /// The configuration of an edge node's membership.
 #[derive(Clone, Debug)]
 pub struct EdgeSettings {
@@ -91,6 +94,8 @@ struct Inner {
     deps: EdgeDeps,
     state: watch::Sender<EdgeState>,
     links: watch::Sender<StorageLinks>,
+    /// Follows [`StorageLinks::requires_credentials`], which changes far less often than the links.
+    closed: watch::Sender<bool>,
     /// Cancelled once an operator asks this node to drain.
     drain: CancellationToken,
     /// How many milliseconds each storage node's wall clock is ahead of this one's.
@@ -111,6 +116,7 @@ impl EdgeMember {
             deps,
             state: watch::Sender::default(),
             links: watch::Sender::default(),
+            closed: watch::Sender::default(),
             drain: CancellationToken::new(),
             ahead: Mutex::default(),
             waiting: Mutex::new("connecting to the storage nodes".to_owned()),
@@ -174,6 +180,12 @@ impl EdgeMember {
         self.0.links.subscribe()
     }
 
+    /// If this node is open, returns a channel that says whether it must require credentials anyway.
+    #[must_use]
+    pub fn cluster_closed(&self) -> Option<watch::Receiver<bool>> {
+        self.0.settings.is_open.then(|| self.0.closed.subscribe())
+    }
+
     /// Returns this node as operators see it.
     #[must_use]
     pub fn status(&self) -> EdgeStatus {
@@ -206,6 +218,9 @@ impl EdgeMember {
         let is_wanted = |error: &LinkError| !matches!(error, LinkError::Unreachable(_));
         let view = self.0.view();
         let mut remarks = self.0.links.borrow().errors(&view, is_wanted);
+        if self.0.settings.is_open && *self.0.closed.borrow() {
+            remarks.push(IGNORES_OPEN.to_owned());
+        }
         remarks.extend(self.0.access_warning());
         remarks.extend(self.0.deps.key_digests.warnings(|own| {
             self.0

@@ -52,6 +52,8 @@ pub struct Config {
     pub admission: Admission,
     /// The maximum number of edge nodes that this node accepts.
     pub max_edges: usize,
+    /// True if clients need credentials, which this node's edge nodes then require too.
+    pub is_closed: bool,
     /// The timeouts of the metadata group. The replica id is filled in once it is known.
     pub group: GroupConfig,
     pub times: Times,
@@ -76,6 +78,7 @@ impl Config {
             history_disk: 0,
             admission: Admission::Closed,
             max_edges: Self::MAX_EDGES,
+            is_closed: false,
             group: GroupConfig::new(GroupId::Meta, ReplicaId(0)),
             times: Times::default(),
         }

@@ -11,7 +11,15 @@ use crate::grant::{Grants, Rights};
 use crate::receipt::Refusal;
 
 pub use crate::grant::KeyDigest;
-pub use revocations::{Revocations, Revoked};
+pub use revocations::{CLOCK_TOLERANCE_MS, Revocations, Revoked};
+
+/// The subject of an API key is this prefix and its name.
+const KEY_PREFIX: &str = "$key.";
+
+/// Returns true if a subject is that of an API key.
+pub fn is_api_key(subject: &str) -> bool {
+    subject.starts_with(KEY_PREFIX)
+}
 
 /// An API key, without the secret itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +30,9 @@ pub struct ApiKey {
     /// When the key was created and when it expires, in Unix milliseconds.
     pub made_ms: u64,
     pub expires_ms: Option<u64>,
+    /// The subject that created it, which is empty for a caller without a credential. It is `None`
+    /// if the key was created below feature level 11.
+    pub made_by: Option<String>,
 }
 
 impl ApiKey {
@@ -91,6 +102,34 @@ impl Credentials {
         self.revoked != before.revoked || before.keys.keys().any(is_gone)
     }
 
+    /// Describes what an operator has to do about the revocations, by a short name for each problem.
+    pub fn problems(&self, wall_ms: u64) -> Vec<(&'static str, String)> {
+        let rows = || self.revoked.rows();
+        let mut problems = Vec::new();
+        let ahead = rows().filter(|(_, row)| row.is_ahead(wall_ms)).count();
+        if ahead > 0 {
+            let remark = format!(
+                "has revocations that are dated in the future ({ahead}), so their users' new tokens are \
+                 refused too. If this node's clock is right, find them with `fanfare token revocation \
+                 list`, and revoke those users again"
+            );
+            problems.push(("ahead", remark));
+        }
+        let (count, max) = (
+            rows().filter(|(_, row)| row.expiry_ms() > wall_ms).count(),
+            Self::MAX_REVOKED,
+        );
+        if count >= max / 10 * 9 {
+            let remark = format!(
+                "has {count} revoked subjects, and at {max} further revocations fail. Lift those that are \
+                 no longer needed (`fanfare token revocation lift`), and lower `auth.max_lifetime` so that \
+                 new ones expire sooner"
+            );
+            problems.push(("full", remark));
+        }
+        problems
+    }
+
     /// Looks up a key by its name.
     pub fn named(&self, name: &str) -> Option<(&KeyDigest, &ApiKey)> {
         self.keys.iter().find(|(_, key)| key.name == name)
@@ -100,7 +139,7 @@ impl Credentials {
     pub fn rights(&self, digest: KeyDigest, wall_ms: u64) -> Option<Rights> {
         let key = self.keys.get(&digest).filter(|key| !key.is_over(wall_ms))?;
         Some(Rights {
-            subject: Some(format!("$key.{}", key.name).into()),
+            subject: Some(format!("{KEY_PREFIX}{}", key.name).into()),
             grants: Arc::clone(&key.grants),
             issued_ms: None,
             expires_ms: key.expires_ms,
@@ -130,9 +169,10 @@ impl Credentials {
     /// Returns true if a token is revoked.
     fn revokes(&self, subject: &str, rights: &Rights, wall_ms: u64) -> bool {
         let row = self.revoked.get(subject);
+        let is_timeless = rights.signed_by.is_some() && rights.expires_ms.is_none();
         row.is_some_and(|row| match rights.issued_ms {
             // A dialect's token without any time may be from before the revocation, however old that is.
-            None if rights.signed_by.is_some() && rights.expires_ms.is_none() => true,
+            None if is_timeless && row.ends_ms.is_none() => true,
             issued_ms => row.covers(issued_ms, wall_ms),
         })
     }
@@ -173,6 +213,7 @@ pub(crate) mod tests {
             grants: Arc::new(grants),
             made_ms,
             expires_ms,
+            made_by: None,
         }
     }
 
@@ -186,10 +227,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_revocation_covers_tokens_issued_up_to_its_second() {
-        let row = Revoked {
-            at_ms: NOW,
-            until_ms: NOW + DAY,
-        };
+        let row = Revoked::new(NOW, NOW + DAY);
         let known = Credentials {
             revoked: Revocations::from_iter([("anna".into(), row)]),
             ..Credentials::default()
@@ -230,5 +268,18 @@ pub(crate) mod tests {
         known.keys.clear();
         assert!(known.has_revocations_since(&before));
         assert_eq!(code(&known, NOW), Code::Unauthenticated);
+    }
+
+    #[test]
+    fn a_nearly_full_table_is_a_problem_until_its_rows_expire() {
+        let row = Revoked::new(NOW, NOW + DAY);
+        let with = |count: usize| Credentials {
+            revoked: (0..count).map(|n| (n.to_string().into(), row)).collect(),
+            ..Credentials::default()
+        };
+        assert_eq!(with(89_999).problems(NOW), []);
+        let known = with(90_000);
+        assert!(matches!(known.problems(NOW)[..], [("full", _)]));
+        assert_eq!(known.problems(NOW + DAY), []);
     }
 }

@@ -86,4 +86,6 @@ pub struct StorageStatus {
     pub access: u32,
     /// A digest of the keys in each section of its configuration, such as `push`.
     pub key_digests: Vec<(String, u32)>,
+    /// True if it runs without `insecure_open`. Earlier releases do not report that.
+    pub is_closed: bool,
 }

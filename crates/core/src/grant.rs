@@ -50,6 +50,8 @@ pub struct Grants {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Open {
     now: bool,
+    /// True if the setting `insecure_open` is the source of the grants, and no credential.
+    is_insecure: bool,
     /// The grants that remain once authentication is enforced, if known.
     closed: Option<Arc<Grants>>,
 }
@@ -86,6 +88,7 @@ impl Grants {
         Self {
             open: Open {
                 now: true,
+                is_insecure: false,
                 closed: None,
             },
             admin: true,
@@ -93,12 +96,18 @@ impl Grants {
         }
     }
 
-    /// Returns the grants of a node that is migrating to authentication. `closed` is what remains
-    /// allowed afterwards.
-    pub fn open_until(closed: Self) -> Self {
+    /// Returns the grants that `insecure_open` gives. If the node is migrating to authentication,
+    /// `closed` is what remains allowed afterwards.
+    pub fn open_until(closed: Option<Self>) -> Self {
         let mut grants = Self::open();
-        grants.open.closed = Some(Arc::new(closed));
+        grants.open.is_insecure = true;
+        grants.open.closed = closed.map(Arc::new);
         grants
+    }
+
+    /// Returns true if the grants come from `insecure_open`, and end when that no longer applies.
+    pub fn is_insecure(&self) -> bool {
+        self.open.is_insecure
     }
 
     /// Returns true if nothing is allowed.
@@ -360,7 +369,7 @@ mod tests {
         assert!(!moderator.may(Act::Read, &topic("chat.7")));
         assert!(!moderator.may(Act::Delete, &topic("news")));
         assert!(!moderator.may(Act::Delete, &topic("$sys.probe")));
-        let closing = Grants::open_until(member);
+        let closing = Grants::open_until(Some(member));
         assert!(closing.may(Act::Delete, &topic("news")));
         assert!(closing.will_deny(Act::Delete, &topic("news")));
     }
@@ -405,7 +414,7 @@ mod tests {
             subscribe: vec!["news".parse().unwrap()],
             ..Grants::default()
         };
-        let open = Grants::open_until(left);
+        let open = Grants::open_until(Some(left));
         assert!(open.may(Act::Publish, &topic("news")) && open.may(Act::Read, &topic("chat.7")));
         assert!(!open.will_deny(Act::Read, &topic("news")));
         assert!(open.will_deny(Act::Publish, &topic("news")) && open.will_deny_admin());

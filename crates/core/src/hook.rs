@@ -5,6 +5,7 @@ pub mod retention;
 
 use std::collections::BTreeMap;
 
+use crate::level::ACCESS_RECORDS;
 use crate::name::{TopicName, TopicPattern};
 use crate::secret::Secret;
 
@@ -51,6 +52,14 @@ pub struct OldSecret {
     pub until_ms: u64,
 }
 
+/// When something was done, and by whom.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    pub wall_ms: u64,
+    /// The caller's subject, which is empty for a caller without a credential.
+    pub by: String,
+}
+
 /// A webhook.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Hook {
@@ -64,7 +73,14 @@ pub struct Hook {
     pub parallel: u32,
     pub paused: bool,
     pub secret: Secret,
-    pub old_secret: Option<OldSecret>,
+    /// The replaced secrets, newest first. Below feature level 11 there is at most one.
+    pub old_secrets: Vec<OldSecret>,
+    /// The number of its changes since feature level 11.
+    pub revision: u64,
+    /// Its creation, unless that was below feature level 11 or by the nodes themselves.
+    pub made: Option<Stamp>,
+    /// The last change of its URL or its secret, which decide who gets its messages.
+    pub changed: Option<Stamp>,
 }
 
 /// Omits the URL, which may contain a token.
@@ -82,6 +98,9 @@ pub struct HookChange {
     pub parallel: Option<u32>,
     pub paused: Option<bool>,
     pub rotate: Option<Rotation>,
+    pub stamp: Option<Stamp>,
+    /// Makes the change apply only to this revision of the hook.
+    pub if_revision: Option<u64>,
 }
 
 /// A new secret, and the time at which it replaces the current one.
@@ -93,6 +112,8 @@ pub struct Rotation {
 
 /// How long a replaced secret still signs.
 const OLD_SECRET_MS: u64 = 24 * 3_600_000;
+/// The maximum number of replaced secrets that sign. It is part of the replicated format.
+const MAX_OLD_SECRETS: usize = 4;
 /// Operators cannot choose a name with this prefix.
 const PUSHER_PREFIX: &str = "$pusher.";
 
@@ -108,7 +129,10 @@ impl Hook {
             parallel: 16,
             paused: false,
             secret,
-            old_secret: None,
+            old_secrets: Vec::new(),
+            revision: 0,
+            made: None,
+            changed: None,
         }
     }
 
@@ -131,13 +155,16 @@ impl Hook {
 
     /// Iterates over the secrets that sign a request now, newest first.
     pub fn secrets(&self, wall_ms: u64) -> impl Iterator<Item = &Secret> {
-        let old = (self.old_secret.as_ref()).filter(|old| wall_ms < old.until_ms);
+        let old = (self.old_secrets.iter()).filter(move |old| wall_ms < old.until_ms);
         std::iter::once(&self.secret).chain(old.map(|old| &old.secret))
     }
 
-    /// Returns the hook after a change. Repeating a change has no further effect.
+    /// Returns the hook after a change at a feature level. Repeating it has no further effect.
     #[must_use]
-    pub fn changed(&self, change: &HookChange) -> Self {
+    pub fn changed(&self, change: &HookChange, level: u32) -> Self {
+        if change.if_revision.is_some_and(|seen| seen != self.revision) {
+            return self.clone();
+        }
         let mut hook = Self {
             url: change.url.as_ref().unwrap_or(&self.url).clone(),
             batch: change.batch.unwrap_or(self.batch),
@@ -148,10 +175,24 @@ impl Hook {
         if let Some(Rotation { secret, wall_ms }) = change.rotate
             && secret != self.secret
         {
-            hook.old_secret = Some(OldSecret {
+            let keeps_older = level >= ACCESS_RECORDS;
+            let older = &mut hook.old_secrets;
+            older.retain(|old| keeps_older && wall_ms < old.until_ms);
+            // After a series of rotations whose output was lost, the oldest secret is the deployed one.
+            if older.len() >= MAX_OLD_SECRETS {
+                older.remove(older.len() - 2);
+            }
+            let replaced = OldSecret {
                 secret: std::mem::replace(&mut hook.secret, secret),
                 until_ms: wall_ms.saturating_add(OLD_SECRET_MS),
-            });
+            };
+            older.insert(0, replaced);
+        }
+        if hook.url != self.url || hook.secret != self.secret {
+            hook.changed.clone_from(&change.stamp);
+        }
+        if level >= ACCESS_RECORDS && hook != *self {
+            hook.revision += 1;
         }
         hook
     }

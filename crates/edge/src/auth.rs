@@ -49,10 +49,14 @@ pub struct Access {
     tokens: Option<Tokens>,
     tracked: watch::Sender<TrackedKeys>,
     open: bool,
+    cluster_closed: Option<watch::Receiver<bool>>,
+    /// The rules for tokens while the node is open, and so has no topics to protect.
+    open_rules: Option<TokenRules>,
     user: Templates,
-    anonymous: Arc<Grants>,
+    /// The anonymous grants while the node is open.
+    everything: Arc<Grants>,
     /// The anonymous grants from the configuration, without those that `insecure_open` adds.
-    public: Grants,
+    public: Arc<Grants>,
     /// True if messages record the subject that published them.
     author: bool,
     /// Contains the API keys and the revoked subjects.
@@ -65,25 +69,47 @@ pub struct Access {
 
 impl Access {
     pub(crate) fn new(config: &AuthConfig, deps: &EdgeDeps) -> Self {
-        let closed = config.anonymous.clone();
-        let anonymous = match (config.open, &config.tokens) {
-            (true, Some(_)) => Grants::open_until(closed),
-            (true, None) => Grants::open(),
-            (false, _) => closed,
-        };
+        let closed = config.tokens.is_some().then(|| config.anonymous.clone());
         Self {
             tokens: config.tokens.clone(),
             tracked: watch::Sender::default(),
             open: config.open,
+            cluster_closed: config.cluster_closed.clone(),
+            open_rules: config.tokens.as_ref().map(|tokens| TokenRules {
+                topic_claims: Vec::new(),
+                ..tokens.rules.clone()
+            }),
             user: config.user.clone(),
-            anonymous: Arc::new(anonymous),
-            public: config.anonymous.clone(),
+            everything: Arc::new(Grants::open_until(closed)),
+            public: Arc::new(config.anonymous.clone()),
             author: config.author,
             view: deps.view.clone(),
             clock: deps.clock.clone(),
             metrics: deps.metrics.clone(),
             refusals: LogThrottle::every(Duration::from_secs(1)),
             callers: LogThrottle::every(Duration::from_secs(60)),
+        }
+    }
+
+    /// Returns true if clients without a credential may do everything now.
+    pub fn is_open(&self) -> bool {
+        self.open && !self.is_cluster_closed()
+    }
+
+    /// Returns true if this is an open edge node, whose cluster may be closed while it runs.
+    pub(crate) fn may_close(&self) -> bool {
+        self.cluster_closed.is_some()
+    }
+
+    fn is_cluster_closed(&self) -> bool {
+        (self.cluster_closed.as_ref()).is_some_and(|closed| *closed.borrow())
+    }
+
+    fn anonymous(&self) -> &Arc<Grants> {
+        if self.is_open() {
+            &self.everything
+        } else {
+            &self.public
         }
     }
 
@@ -99,7 +125,7 @@ impl Access {
     /// refuses every token.
     fn rights(&self, credential: Option<&str>) -> Result<Rights, Refusal> {
         let Some(credential) = credential else {
-            return Ok(Rights::anonymous(self.anonymous.clone()));
+            return Ok(Rights::anonymous(Arc::clone(self.anonymous())));
         };
         if let Some(digest) = token::key_digest(credential) {
             return self.rights_of_key(digest);
@@ -117,7 +143,7 @@ impl Access {
         read: impl FnOnce(&Keys, &TokenRules) -> Result<T, BadToken>,
     ) -> Result<T, Refusal> {
         let Some(tokens) = &self.tokens else {
-            let why = match self.open {
+            let why = match self.is_open() {
                 true => {
                     "this node is open and has no key to check credentials with: do not send any"
                 }
@@ -126,7 +152,8 @@ impl Access {
             return Err(Refusal::new(Code::Unauthenticated, why));
         };
         let keys = tokens.keys.borrow().clone();
-        read(&keys, &tokens.rules).map_err(|why| {
+        let rules = self.open_rules.as_ref().filter(|_| self.is_open());
+        read(&keys, rules.unwrap_or(&tokens.rules)).map_err(|why| {
             if let BadToken::UnknownKey { key, .. } = &why
                 && let Some(wait) = time_until_known(tokens, &keys, key)
             {
@@ -203,9 +230,20 @@ impl Access {
         self.check_still_valid(&principal.rights)
     }
 
-    /// Refuses rights that have expired, were revoked, or were signed with a key that has been
-    /// withdrawn.
+    /// Refuses rights that have expired, were revoked, were signed with a key that has been
+    /// withdrawn, or come from an `insecure_open` that no longer applies.
     pub fn check_still_valid(&self, rights: &Rights) -> Result<(), Refusal> {
+        if rights.grants.is_insecure() && self.is_cluster_closed() {
+            let why = "the cluster now requires credentials";
+            // A client that may keep some of its topics has to reconnect, as after a restart.
+            return Err(
+                if rights.subject.is_none() && self.public.allows_nothing() {
+                    Refusal::new(Code::Unauthenticated, why)
+                } else {
+                    Refusal::new(Code::Draining, why).retry_after(500)
+                },
+            );
+        }
         let wall_ms = self.clock.wall_ms();
         self.view.borrow().credentials.check(rights, wall_ms)?;
         match rights.signed_by {
@@ -224,6 +262,7 @@ impl Access {
             views: self.view.clone(),
             tracked: self.tracked.subscribe(),
             keys: self.tokens.as_ref().map(|tokens| tokens.keys.clone()),
+            cluster_closed: self.cluster_closed.clone(),
         }
     }
 
@@ -247,7 +286,7 @@ impl Access {
 
     /// Returns true if a client without a credential may poll the topic.
     pub fn is_public(&self, topic: &TopicName) -> bool {
-        self.anonymous.may(Act::Read, topic)
+        self.anonymous().may(Act::Read, topic)
     }
 
     /// Checks that `rights` allow `act` on a topic now.
@@ -305,7 +344,8 @@ impl Access {
             if let Err(over) = self.check_still_valid(rights) {
                 return over;
             }
-            match rights.subject.is_some() || Validity::from(rights) != Validity::default() {
+            let may_end = rights.subject.is_some() || self.may_close();
+            match may_end || Validity::from(rights) != Validity::default() {
                 true => self.clock.sleep(Duration::from_secs(1)).await,
                 false => std::future::pending().await,
             }
@@ -364,10 +404,12 @@ pub(crate) struct Withdrawals {
     views: watch::Receiver<Arc<View>>,
     tracked: watch::Receiver<TrackedKeys>,
     keys: Option<watch::Receiver<Arc<Keys>>>,
+    cluster_closed: Option<watch::Receiver<bool>>,
 }
 
 impl Withdrawals {
-    /// Completes once an API key or a subject was revoked, or the keys for tokens have changed.
+    /// Completes once an API key or a subject was revoked, the keys for tokens have changed, or the
+    /// cluster was closed.
     pub(crate) async fn next(&mut self) {
         loop {
             let version = self.credentials.version;
@@ -378,8 +420,10 @@ impl Withdrawals {
                 Some(Arc::clone(&view.await.ok()?.credentials))
             };
             let keys = async { self.keys.as_mut()?.changed().await.ok() };
+            let closed = async { self.cluster_closed.as_mut()?.changed().await.ok() };
             let now = tokio::select! { biased;
                 Some(()) = keys => return,
+                Some(()) = closed => return,
                 Ok(()) = self.tracked.changed() => return,
                 Some(now) = credentials => now,
                 else => std::future::pending().await,

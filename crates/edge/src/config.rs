@@ -8,10 +8,10 @@ use fanfare_core::device::{Provider, PushAddress};
 use fanfare_core::grant::Grants;
 use fanfare_core::id::NodeId;
 use fanfare_core::limit;
-use fanfare_core::name::TopicPattern;
 use fanfare_core::pause::Backlog;
 use fanfare_core::view::View;
 use fanfare_host::{Clock, Rng, Tasks};
+use fanfare_rpc::keys::{NewRevocation, Revocation};
 use fanfare_rpc::peer::Peers;
 use fanfare_rpc::public::Reply;
 use futures_util::future::BoxFuture;
@@ -74,6 +74,8 @@ pub trait PushProviders: fmt::Debug + Send + Sync + 'static {
 pub struct AuthConfig {
     /// If true, clients without a credential may do everything except use the system's topics.
     pub open: bool,
+    /// On an open edge node, whether its cluster requires credentials, which suspends `open`.
+    pub cluster_closed: Option<watch::Receiver<bool>>,
     /// The grants of clients without a credential.
     pub anonymous: Grants,
     /// The grants of users that an adapter has authenticated, which needs no `tokens`.
@@ -88,15 +90,15 @@ pub struct AuthConfig {
 
 /// Revokes tokens for the whole cluster.
 pub trait Revoker: fmt::Debug + Send + Sync + 'static {
-    /// Invalidates the tokens that a subject has now, and writes the audit line, which names `topics`. Returns the wall
-    /// clock in ms; tokens issued up to that second are refused.
-    fn revoke(&self, operator: Operator, subject: String, topics: Vec<TopicPattern>) -> Reply<u64>;
+    /// Invalidates the tokens that a subject has now, and writes the audit line, which names the topics.
+    fn revoke(&self, operator: Operator, request: NewRevocation) -> Reply<Revocation>;
 }
 
 impl Default for AuthConfig {
     fn default() -> Self {
         Self {
             open: true,
+            cluster_closed: None,
             anonymous: Grants::default(),
             user: Templates::default(),
             tokens: None,
@@ -145,6 +147,9 @@ pub struct PublishLimits {
     /// `rate_limited`. `None` means no limit.
     pub per_subject: Option<Rate>,
     pub bytes_per_subject: Option<Rate>,
+    /// The same for one API key.
+    pub per_key: Option<Rate>,
+    pub bytes_per_key: Option<Rate>,
 }
 
 impl Default for PublishLimits {
@@ -157,6 +162,8 @@ impl Default for PublishLimits {
             batch_bytes: limit::BATCH_BYTES,
             per_subject: None,
             bytes_per_subject: None,
+            per_key: None,
+            bytes_per_key: None,
         }
     }
 }
@@ -168,8 +175,9 @@ pub struct SessionLimits {
     pub sessions: usize,
     /// The sessions of one address, beyond which new ones are `rate_limited`. 0 means no limit.
     pub per_address: u32,
-    /// Like `per_address`, for one subject.
+    /// Like `per_address`, for one subject and for one API key.
     pub per_subject: u32,
+    pub per_key: u32,
     /// The topics of one session or poll, at most [`MAX_TOPICS`](Self::MAX_TOPICS).
     pub topics: usize,
     /// The different patterns that this node follows, beyond which new ones are `overloaded`.
@@ -208,6 +216,7 @@ impl Default for SessionLimits {
             sessions: 100_000,
             per_address: 10_000,
             per_subject: 0,
+            per_key: 0,
             topics: limit::TOPICS,
             patterns: 256,
             ws_frame: limit::FRAME,

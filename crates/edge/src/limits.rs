@@ -1,4 +1,4 @@
-//! Limits per address, per subject and per node.
+//! Limits per address, per subject, per API key and per node.
 //!
 //! A client's address is that of the peer, or the one that a trusted proxy reports.
 
@@ -28,7 +28,7 @@ pub use connections::{ConnectionPermit, Connections};
 pub use pressure::Pressure;
 pub(crate) use pressure::no_memory;
 pub(crate) use slots::{Full, Slot, Slots};
-pub(crate) use subjects::{Subjects, counted};
+pub(crate) use subjects::Subjects;
 
 /// Parses an entry of `X-Forwarded-For`. Some proxies add the port.
 fn parse_forwarded(text: &str) -> Option<IpAddr> {

@@ -12,6 +12,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
+use fanfare_core::credential::is_api_key;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::cursor::PatternPlace;
 use fanfare_core::gap::Gap;
@@ -32,7 +33,6 @@ use tokio_util::sync::DropGuard;
 
 use crate::auth::{Client, Principal};
 use crate::directory::no_shards;
-use crate::limits::counted;
 use crate::relay::EdgeRun;
 use crate::relay::reading::READY_TIMEOUT;
 use crate::state::EdgeState;
@@ -44,11 +44,12 @@ const POLL_TURNS: usize = 2;
 /// How often the other short polls check the tail. A busy relay would wake them far more often.
 const POLL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns the user that a client's patterns count against. As with sessions, programs and
-/// addresses that may be proxies have no limit of their own.
+/// Returns the user that a client's patterns count against. As with sessions, addresses that may be
+/// proxies have no limit of their own.
 pub(crate) fn starter(rights: &Rights, client: &Client) -> Option<Starter> {
     match &rights.subject {
-        Some(subject) => counted(Some(subject)).cloned().map(Starter::Subject),
+        Some(subject) if is_api_key(subject) => Some(Starter::Key),
+        Some(subject) => Some(Starter::Subject(Arc::clone(subject))),
         None => client.exclusive_address().map(host).map(Starter::Address),
     }
 }
@@ -350,14 +351,18 @@ impl PatternRelays {
         let mut relays = self.relays.lock();
         let running = relays.get(pattern).map(|(relay, _)| relay);
         // Joining a pattern that is in use takes nothing from other users.
-        if let Some(starter) = starter
-            && running.is_none_or(|relay| relay.idle_since().is_some())
-        {
-            let in_use = relays.values().filter_map(|(relay, _)| {
+        if running.is_none_or(|relay| relay.idle_since().is_some()) {
+            let in_use = Vec::from_iter(relays.values().filter_map(|(relay, _)| {
                 let leases = relay.leases.lock();
-                (!leases.wakers.is_empty()).then(|| leases.starter.as_ref() == Some(starter))
-            });
-            starter.check_share(config.sessions.patterns, in_use)?;
+                (!leases.wakers.is_empty()).then(|| leases.starter.clone())
+            }));
+            let max = config.sessions.patterns;
+            if let Some(starter) = starter {
+                let is_own = in_use.iter().map(|one| one.as_ref() == Some(starter));
+                starter.check_share(max, is_own)?;
+            }
+            let is_of_key = in_use.iter().map(|one| *one == Some(Starter::Key));
+            Starter::check_room(starter, max, is_of_key)?;
         }
         if let Some(relay) = running {
             return Ok(PatternLease::new(relay, starter));
@@ -366,12 +371,9 @@ impl PatternRelays {
             let idle = relays
                 .values()
                 .filter_map(|(relay, _)| Some((relay.idle_since()?, relay.pattern.clone())));
-            let Some((_, unused)) = idle.min() else {
-                let why =
-                    "this node has reached its limit of different patterns (`edge.max_patterns`)";
-                return Err(Refusal::new(Code::Overloaded, why).retry_after(2_000));
-            };
-            relays.remove(&unused);
+            if let Some((_, unused)) = idle.min() {
+                relays.remove(&unused);
+            }
         }
         let relay = Arc::new(PatternRelay {
             state: Arc::clone(&self.state),

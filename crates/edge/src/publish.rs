@@ -76,7 +76,7 @@ impl Publisher {
             deps: deps.clone(),
             directory,
             draining,
-            subjects: Subjects::new(limits.per_subject, limits.bytes_per_subject),
+            subjects: Subjects::new(&limits),
             budget: ByteBudget::new(limits.bytes),
             limits,
             inbox,

@@ -10,6 +10,7 @@ use fanfare_core::grant::Act;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
+use fanfare_rpc::keys::{NewRevocation, Revocation};
 
 use crate::auth::{Client, Principal};
 use crate::config::PushProviders;
@@ -96,14 +97,14 @@ impl Edge {
         self.leaders().seen(&subject, topic.clone(), position).await
     }
 
-    /// Invalidates a subject's current tokens, and removes the topics that match `patterns` from its
-    /// devices, or all topics if there are no patterns. Returns the cutoff in Unix milliseconds.
+    /// Invalidates a subject's current tokens, and removes the topics that match the patterns from its
+    /// devices, or all topics if there are no patterns.
     pub async fn revoke(
         &self,
         operator: Operator,
-        subject: &str,
-        patterns: Vec<TopicPattern>,
-    ) -> Result<u64, Refusal> {
+        request: NewRevocation,
+    ) -> Result<Revocation, Refusal> {
+        let (subject, patterns) = (request.subject.as_str(), request.topics.clone());
         let Some(revoker) = &self.config().auth.revoker else {
             return Err(Refusal::new(
                 Code::NoRoute,
@@ -111,14 +112,13 @@ impl Edge {
             ));
         };
         // The tokens are revoked first, so that none of them can register a device again.
-        let revoked_ms = revoker
-            .revoke(operator, subject.to_owned(), patterns.clone())
-            .await?;
+        let revocation = revoker.revoke(operator, request.clone()).await?;
+        let revoked_ms = revocation.revoked_ms;
         let is_configured = self.config().push.is_some();
         // Devices outlast the configuration, and would be notified again once it is restored.
         let has_rule = self.deps().view.borrow().rules.has_push();
         if !is_configured && !has_rule {
-            return Ok(revoked_ms);
+            return Ok(revocation);
         }
         let names: Vec<_> = patterns.iter().map(TopicPattern::as_str).collect();
         let detail = match names.is_empty() {
@@ -140,7 +140,7 @@ impl Edge {
                 );
                 Err(Refusal::new(Code::NotReady, why).retry_after(1_000))
             }
-            Ok(()) | Err(_) => Ok(revoked_ms),
+            Ok(()) | Err(_) => Ok(revocation),
         }
     }
 

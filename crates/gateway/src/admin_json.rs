@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_rpc::hooks::HookRow;
+use fanfare_rpc::keys::RevocationRow;
 use fanfare_rpc::roster::SessionInfo;
 use fanfare_rpc::trace::TraceEntry;
 use serde_json::{Value, json};
@@ -63,6 +64,20 @@ pub fn hook(row: &HookRow) -> Value {
         "oldest_ms": row.oldest_ms,
         "missed": row.missed,
         "last_error": row.last_error,
+        "made_ms": row.made.as_ref().map(|stamp| stamp.wall_ms),
+        "made_by": row.made.as_ref().map(|stamp| &stamp.by),
+        "changed_ms": row.changed.as_ref().map(|stamp| stamp.wall_ms),
+        "changed_by": row.changed.as_ref().map(|stamp| &stamp.by),
+    })
+}
+
+/// Describes the revocation of a subject.
+pub fn revocation(row: &RevocationRow) -> Value {
+    json!({
+        "subject": row.subject,
+        "revoked_ms": row.revoked_ms,
+        "ends_ms": row.ends_ms,
+        "limited": row.limited,
     })
 }
 

@@ -48,6 +48,7 @@ use fanfare_edge::token::Keys;
 use fanfare_protocol::limit::Limits;
 use fanfare_rpc::hooks::HookAdmin;
 use fanfare_rpc::inspect::SessionAdmin;
+use fanfare_rpc::keys::KeyAdmin;
 use fanfare_rpc::public::TopicAdmin;
 use tokio::sync::Semaphore;
 
@@ -83,6 +84,7 @@ pub struct AdminServices {
     pub topics: Arc<dyn TopicAdmin>,
     pub sessions: Arc<dyn SessionAdmin>,
     pub hooks: Arc<dyn HookAdmin>,
+    pub keys: Arc<dyn KeyAdmin>,
 }
 
 impl Gateway {

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use fanfare_core::delivery::call::{DeviceStatus, HookStatus};
-use fanfare_core::hook::Hook;
 use fanfare_core::hook::retention::HookRetention;
+use fanfare_core::hook::{Hook, Stamp};
 use fanfare_core::id::ShardId;
 use fanfare_core::name::{TopicName, TopicPattern};
 
@@ -155,6 +155,9 @@ pub struct HookRow {
     /// The number of messages that were reported in gaps.
     pub missed: u64,
     pub last_error: Option<String>,
+    /// Its creation, and the last change of its URL or secret. They are recorded from feature level 11.
+    pub made: Option<Stamp>,
+    pub changed: Option<Stamp>,
 }
 
 impl From<(&Hook, Option<&HookStatus>)> for HookRow {
@@ -175,6 +178,8 @@ impl From<(&Hook, Option<&HookStatus>)> for HookRow {
             oldest_ms: status.map_or(0, |status| status.oldest_ms),
             missed: status.map_or(0, |status| status.missed),
             last_error: status.and_then(|status| status.last_error.clone()),
+            made: hook.made.clone(),
+            changed: hook.changed.clone(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use fanfare_core::credential::{Revocations, Revoked};
 use fanfare_core::name::TopicPattern;
 
 use crate::caller::{Caller, Reply};
@@ -18,15 +19,122 @@ pub trait KeyAdmin: Send + Sync + 'static {
     /// Revokes an API key.
     fn revoke_key(&self, caller: Caller, name: String) -> Reply<()>;
 
-    /// Revokes all tokens issued to a subject so far. Returns the cutoff in Unix milliseconds.
-    /// Tokens issued up to and including that second are refused.
-    /// Also removes its push registrations for `topics`, or all of them if that is empty.
-    fn revoke_subject(
-        &self,
-        caller: Caller,
-        subject: String,
-        topics: Vec<TopicPattern>,
-    ) -> Reply<u64>;
+    /// Revokes all tokens issued to a subject so far, and removes its push registrations.
+    fn revoke_subject(&self, caller: Caller, request: NewRevocation) -> Reply<Revocation>;
+
+    /// Returns a page of revocations, sorted by subject.
+    fn revocations(&self, caller: Caller, query: RevocationQuery) -> Reply<RevocationPage>;
+
+    /// Makes the revoked tokens of a subject valid again. Returns false if it had no revocation.
+    fn lift_revocation(&self, caller: Caller, subject: String) -> Reply<bool>;
+}
+
+/// A request to revoke the tokens of a subject.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NewRevocation {
+    pub subject: String,
+    /// The topics whose push registrations are removed. If it is empty, all are.
+    pub topics: Vec<TopicPattern>,
+    /// For how long tokens without an issue time are refused, if that is limited.
+    pub duration: Option<Duration>,
+    /// The caller's time, which dates the revocation if the node's clock is wrong.
+    pub caller_ms: Option<u64>,
+}
+
+impl NewRevocation {
+    /// Creates a request without a duration, which removes all push registrations.
+    pub fn new(subject: impl Into<String>) -> Self {
+        Self {
+            subject: subject.into(),
+            ..Self::default()
+        }
+    }
+}
+
+/// The confirmation of a revocation. Times are in Unix milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Revocation {
+    /// Tokens issued up to and including this second are refused.
+    pub revoked_ms: u64,
+    /// When tokens without an issue time are accepted again, if a duration was applied.
+    pub ends_ms: Option<u64>,
+}
+
+impl Revocation {
+    /// Pairs the cutoff with the end.
+    pub fn new(revoked_ms: u64, ends_ms: Option<u64>) -> Self {
+        Self {
+            revoked_ms,
+            ends_ms,
+        }
+    }
+}
+
+/// Selects a page of revocations.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RevocationQuery {
+    /// Selects only this subject.
+    pub subject: Option<String>,
+    /// The last subject of the previous page.
+    pub after: Option<String>,
+    /// The size of the page, or 0 for the maximum.
+    pub limit: u32,
+}
+
+impl RevocationQuery {
+    /// The maximum size of a page.
+    pub const MAX_LIMIT: u32 = 1_000;
+
+    /// Returns the page, with the dates that apply at `wall_ms`.
+    pub fn page(&self, all: &Revocations, wall_ms: u64) -> RevocationPage {
+        let limit = match self.limit {
+            0 => Self::MAX_LIMIT,
+            limit => limit.min(Self::MAX_LIMIT),
+        };
+        let after = self.after.as_deref().unwrap_or_default();
+        let (rows, more) = match self.subject.as_deref() {
+            Some(subject) => {
+                let row = all.get(subject).filter(|_| subject > after);
+                (Vec::from_iter(row.map(|row| (subject, row))), false)
+            }
+            None => all.page(after, limit as usize),
+        };
+        let describe = |(subject, row): (&str, Revoked)| {
+            let row = row.as_of(wall_ms);
+            RevocationRow {
+                subject: subject.to_owned(),
+                revoked_ms: row.at_ms,
+                ends_ms: row.end_ms(),
+                limited: row.ends_ms.is_some(),
+            }
+        };
+        let revocations = rows.into_iter().map(describe).collect();
+        RevocationPage { revocations, more }
+    }
+}
+
+/// Some revocations, sorted by subject.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RevocationPage {
+    pub revocations: Vec<RevocationRow>,
+    pub more: bool,
+}
+
+/// The revocation of a subject. Times are in Unix milliseconds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RevocationRow {
+    pub subject: String,
+    /// Tokens issued up to and including this second are refused.
+    pub revoked_ms: u64,
+    /// Tokens without an issue time are refused until then.
+    pub ends_ms: u64,
+    /// Whether it has a duration. Without one, tokens that have no expiry either stay refused.
+    pub limited: bool,
 }
 
 /// A request to create an API key.
@@ -78,6 +186,9 @@ pub struct KeyRow {
     pub made_ms: u64,
     /// `None` if the key never expires.
     pub expires_ms: Option<u64>,
+    /// The creator's subject, which is empty for a caller without a credential. It is `None` if the key
+    /// was created below feature level 11.
+    pub made_by: Option<String>,
 }
 
 /// A newly created API key. Its secret, `text`, cannot be retrieved again, and `Debug` hides it.

@@ -28,7 +28,10 @@ export function commands(cluster) {
     assert.match(stdout, /^whsec_\S+\n$/);
     assert.match(stderr, /audited.brief.\*: 5m.*audited.typing: ephemeral.*lobby.\*: 1d.*audited.>: 3d, up to 500 messages/s);
     await barrier(cluster);
-    assert.deepEqual((await cliJson(cluster, "hook", "list")).find(({ name }) => name === "audited"),
+    const { made_ms: made, made_by: creator, changed_ms: changed, changed_by: changer, ...listed } =
+      (await cliJson(cluster, "hook", "list")).find(({ name }) => name === "audited");
+    assert.deepEqual([typeof made, creator, changed, changer], ["number", "backend", null, null]);
+    assert.deepEqual(listed,
       { name: "audited", url, topics: ["audited.>"], presence: ["lobby.*"], state: "ok", lag: 0, oldest_ms: 0, missed: 0, last_error: null });
 
     for (const args of [["set", "--batch=5"], ["pause"], ["resume"], ["rotate"], ["delete"]]) await atEdge("hook", ...args, "audited");
@@ -73,10 +76,10 @@ export function commands(cluster) {
     assert.equal((await hook.status()).url, url);
   });
 
-  test("after a rotation the new and the previous secret both sign, and no older one", async (t) => {
+  test("the replaced secrets still sign after a repeated rotation", async (t) => {
     const hook = await createHook(t, cluster, "rotated", ["--topic=rotated"]);
     const secrets = [hook.secret];
-    for (const [number, expected] of [[1, [true, true]], [2, [false, true, true]]]) {
+    for (const [number, expected] of [[1, [true, true]], [2, [true, true, true]]]) {
       const { secret, ...rest } = JSON.parse(await change(cluster, "rotate", "rotated", "--json"));
       assert.deepEqual(rest, { name: "rotated" });
       secrets.push((hook.secret = secret));

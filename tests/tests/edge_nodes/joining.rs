@@ -5,10 +5,15 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::process::{Process, Processes};
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::http;
+use serde_json::Value;
 
 use super::{unready_because, wait_for_status, with_edges};
-use crate::support::{TIMEOUT, command, contains, in_temp_dir, run_to_end, wait_for_metric};
+use crate::support::{
+    SECRET, TIMEOUT, command, contains, expect_status, hello, in_temp_dir, piped_with, run_to_end,
+    token, wait_for_metric,
+};
 
 #[test]
 fn an_edge_node_waits_for_its_cluster_and_writes_no_file() -> Result<()> {
@@ -95,6 +100,39 @@ fn an_open_edge_node_does_not_join_a_cluster_that_requires_credentials() -> Resu
         secure(&mut edge);
         edge.start()?;
         edge.ready().await
+    })
+}
+
+#[test]
+fn a_running_open_edge_node_requires_credentials_once_its_cluster_does() -> Result<()> {
+    in_temp_dir(async |dir| {
+        let with_secret = |node: &mut Process| node.env("FANFARE_AUTH__SECRET", Path::new(SECRET));
+        let mut cluster = Processes::prepared(1, dir, with_secret)?;
+        cluster.init(2).await?;
+        let mut edge = cluster.edge("e1")?;
+        with_secret(&mut edge);
+        edge.start()?;
+        edge.ready().await?;
+        let address = &edge.node.edge;
+        let mut anonymous = hello(address, None).await?;
+        expect_status(&http::get(address, "/v1/rules").await?, 200)?;
+
+        let storage = &mut cluster.nodes[0];
+        storage.kill()?;
+        storage.open_to_all(false);
+        storage.start()?;
+        let last = within("the end of the session", TIMEOUT, anonymous.frame()).await??;
+        ensure!(last["code"] == "unauthenticated", "{last}");
+        hello(address, Some(&token("anna", Value::Null))).await?;
+        // Losing the cluster does not open the node again.
+        storage.kill()?;
+        unready_because(&edge, &["although it has `insecure_open`"]).await?;
+        for path in ["/v1/rules", "/v1/poll?topic=payroll"] {
+            expect_status(&http::get(address, path).await?, 401)?;
+        }
+        let key = ["token", "key", "create", "mine", "--admin"];
+        ensure!(piped_with(&edge.node, &key, &[]).await?.code == Some(4));
+        Ok(())
     })
 }
 

@@ -119,6 +119,8 @@ fn an_open_node_without_a_key_for_tokens_takes_api_keys() -> Result<()> {
     Cluster::run_with(Setup::of(1), async |cluster| {
         let key = operate(cluster, 0, "token key create billing --publish orders.>").await?;
         wait_until_key_accepted(cluster, 0, &key, true).await?;
+        let listed = operate(cluster, 0, "token key list").await?;
+        contains(&listed, &["CREATED BY", "(no credential)"])?;
         // The key identifies the caller, who gets only the key's grants.
         let elsewhere = publish(cluster, 0, "chat.7", &key).await?;
         ensure!(code(&elsewhere)? == "forbidden");
@@ -157,12 +159,11 @@ fn an_unusable_key_is_not_created() -> Result<()> {
 }
 
 async fn revoke(cluster: &Cluster, at: usize, subject: &str) -> Result<()> {
-    let subject = subject.to_owned();
-    let topics = Vec::new();
-    let request = authorized(
-        pb::RevokeSubjectRequest { subject, topics },
-        cluster.operator(),
-    )?;
+    let request = pb::RevokeSubjectRequest {
+        subject: subject.to_owned(),
+        ..pb::RevokeSubjectRequest::default()
+    };
+    let request = authorized(request, cluster.operator())?;
     cluster.admin(at).await?.revoke_subject(request).await?;
     Ok(())
 }

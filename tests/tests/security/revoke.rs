@@ -10,7 +10,7 @@ use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 
 use super::{allowed, ask, closed, code, get, operate};
-use crate::support::{SECRET, TIMEOUT, hello, issued_at, now, send_as, token, with_node};
+use crate::support::{SECRET, TIMEOUT, contains, hello, issued_at, now, send_as, token, with_node};
 
 use ::http::Method;
 
@@ -77,6 +77,72 @@ fn a_token_that_is_issued_after_the_revoke_command_is_valid() -> Result<()> {
             allowed(cluster, INBOX, Some(&issued_now())).await?;
             ensure!(get(cluster, INBOX, Some(&before)).await?.status == 401);
         }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_revocation_is_listed_and_lifted_over_http_and_with_the_commands() -> Result<()> {
+    closed(1, async |cluster| {
+        let (anna, admin) = (issued_now(), token("me", json!({ "admin": true })));
+        let call = async |method, query: &str, token: &str| {
+            let path = format!("/v1/revocations{query}");
+            ask(cluster.node(0), method, &path, Some(token), "").await
+        };
+        for method in [Method::GET, Method::DELETE] {
+            ensure!(code(&call(method, "?subject=anna", &anna).await?)? == "forbidden");
+        }
+        ensure!(code(&call(Method::DELETE, "", &admin).await?)? == "invalid_argument");
+        operate(cluster, 0, "token revoke anna").await?;
+        let body = r#"{"subject":"ben","duration":"1h"}"#;
+        let ben = ask(cluster.node(0), Method::POST, REVOKE, Some(&admin), body).await?;
+        let mut ben = ben.json()?;
+        ben["limited"] = true.into();
+        let first = call(Method::GET, "?limit=1", &admin).await?.json()?;
+        ensure!(first["revocations"][0]["subject"] == "anna" && first["more"] == true);
+        let rest = call(Method::GET, "?after=anna", &admin).await?.json()?;
+        ensure!(
+            rest == json!({ "revocations": [ben], "more": false }),
+            "{rest}"
+        );
+        let listed = operate(cluster, 0, "token revocation list").await?;
+        contains(&listed, &["anna", "ben", "refused until"])?;
+
+        ensure!(get(cluster, INBOX, Some(&anna)).await?.status == 401);
+        contains(
+            &operate(cluster, 0, "token revocation lift anna").await?,
+            &["lifted"],
+        )?;
+        allowed(cluster, INBOX, Some(&anna)).await?;
+        for lifted in [true, false] {
+            let response = call(Method::DELETE, "?subject=ben", &admin).await?.json()?;
+            ensure!(response == json!({ "subject": "ben", "lifted": lifted }));
+        }
+        ensure!(
+            operate(cluster, 0, "token revocation list --json")
+                .await?
+                .is_empty()
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_token_without_an_issue_time_is_accepted_after_a_limited_revocation() -> Result<()> {
+    closed(1, async |cluster| {
+        let key = jsonwebtoken::EncodingKey::from_secret(SECRET.as_bytes())?;
+        let claims = json!({ "sub": "anna", "exp": now() + 3_600 });
+        let untimed = jsonwebtoken::encode(&jsonwebtoken::Header::default(), &claims, &key)?;
+        let dated = issued_now();
+        operate(cluster, 0, "token revoke anna --for 1h").await?;
+        ensure!(get(cluster, INBOX, Some(&untimed)).await?.status == 401);
+        operate(cluster, 0, "token revocation lift anna").await?;
+        operate(cluster, 0, "token revoke anna --for 1s").await?;
+        until("the end of the revocation", TIMEOUT, || {
+            allowed(cluster, INBOX, Some(&untimed))
+        })
+        .await?;
+        ensure!(get(cluster, INBOX, Some(&dated)).await?.status == 401);
         Ok(())
     })
 }

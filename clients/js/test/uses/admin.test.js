@@ -46,6 +46,13 @@ test("a user is listed, disconnected and traced, and may not do that to others",
   await eventually(kinds, ["connected", "subscribed", "disconnected"]);
 });
 
+test("a revocation is limited, listed and lifted", async () => {
+  const revoked = await api.revoke("a+b", { duration: "1h" });
+  assert.deepEqual(await api.revocations({ subject: "a+b" }), { revocations: [{ ...revoked, limited: true }], more: false });
+  await assert.rejects(api.liftRevocation(undefined), { code: "invalid_argument", field: "subject" });
+  assert.deepEqual([(await api.liftRevocation("a+b")).lifted, (await api.liftRevocation("a+b")).lifted], [true, false]);
+});
+
 test("the page of the private chat gains and loses its room without a reload", async (t) => {
   const [, html] = /```html room.html\n([^]+?)```/.exec(readFileSync(new URL("../../../../docs/private-chat.md", import.meta.url), "utf8"));
   const rooms = new Set(), browser = await launch();

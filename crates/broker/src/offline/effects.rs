@@ -6,6 +6,7 @@ use fanfare_core::delivery::{REQUEST_TIMEOUT, SendResult};
 use fanfare_core::gap::Page;
 use fanfare_core::hook::{HookChange, HookId};
 use fanfare_core::leader::deliveries::{Effect, Input, LeadId, PageQuery, Ticket};
+use fanfare_core::level::ACCESS_RECORDS;
 use fanfare_core::shard::{Advance, Command, Shard, Unreadable};
 use fanfare_core::view;
 use fanfare_host::within;
@@ -28,7 +29,7 @@ impl DeliveryActor {
             }
             Effect::Push(ticket, request) => self.send(ticket, None, sender.push(request)),
             Effect::Commit(id, steps) => self.commit(Arc::clone(&leads.0[&id.shard]), id, steps),
-            Effect::Pause(id) => self.pause(id),
+            Effect::Pause(id, revision) => self.pause(id, revision),
             Effect::Remove(device) => {
                 let removal = sender.remove(device);
                 self.spawn(async move {
@@ -135,8 +136,9 @@ impl DeliveryActor {
         });
     }
 
-    fn pause(&self, id: HookId) {
-        if let Some(hook) = self.deps.view().hooks.rows.get(&id) {
+    fn pause(&self, id: HookId, revision: u64) {
+        let view = self.deps.view();
+        if let Some(hook) = (view.hooks.rows.get(&id)).filter(|hook| hook.revision == revision) {
             tracing::warn!(
                 hook = hook.name,
                 "pausing a hook that responded with 410: `fanfare hook resume` continues it"
@@ -144,6 +146,7 @@ impl DeliveryActor {
         }
         let change = HookChange {
             paused: Some(true),
+            if_revision: (view.level >= ACCESS_RECORDS).then_some(revision),
             ..HookChange::default()
         };
         (self.deps.propose)(view::Command::ChangeHook { id, change });

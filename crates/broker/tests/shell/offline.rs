@@ -181,13 +181,7 @@ async fn a_revocation_waits_for_the_view_and_keeps_old_tokens_out() {
         world.call(revoke.clone()).await,
         Err(ReadError::Reroute(_))
     ));
-    let row = (
-        "anna".into(),
-        Revoked {
-            at_ms: 5_000,
-            until_ms: u64::MAX,
-        },
-    );
+    let row = ("anna".into(), Revoked::new(5_000, u64::MAX));
     world.change(|view| Arc::make_mut(&mut view.credentials).revoked = [row].into_iter().collect());
     world.call(revoke).await.unwrap();
     assert_eq!(

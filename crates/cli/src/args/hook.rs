@@ -47,7 +47,7 @@ The patterns cannot be changed: create another hook."
     /// Continue after `pause`, or after the endpoint responded with 410.
     #[command(after_help = "Example:\n  fanfare hook resume orders")]
     Resume(NamedHook),
-    /// Print a new secret. The previous one also signs for 24 hours.
+    /// Print a new secret. Each replaced one also signs for 24 hours.
     #[command(after_help = "Example:\n  fanfare hook rotate orders")]
     Rotate(NamedHook),
     /// Delete a hook. Its backlog is not delivered.

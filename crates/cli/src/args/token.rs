@@ -82,6 +82,7 @@ The exit code is 1 if the token is rejected.")]
 Examples:
   fanfare token revoke anna
   fanfare token revoke anna --topic chat.7
+  fanfare token revoke 17 --for 10s    # if your tokens have no `iat`
 
 Takes effect on every node within 5 s, for all of the user's tokens and topics. Clients then \
 request a new token from your application, and continue with the topics that it allows. To block \
@@ -91,6 +92,10 @@ A token's issue time is in whole seconds, so tokens issued in the same second as
 are also revoked. The command returns after that second: tokens issued later are valid, unless \
 the issuer's clock is behind.
 
+A token without an issue time (`iat`), as Centrifugo's and Mercure's libraries create them, cannot \
+be told from a new one. Without --for, new ones are therefore refused too: for `auth.max_lifetime`, \
+or without end if they have no `exp`. `fanfare token revocation lift` undoes that.
+
 For API keys, use `fanfare token key revoke`.")]
     Revoke {
         /// ID of the user: the `sub` of the tokens.
@@ -99,11 +104,46 @@ For API keys, use `fanfare token key revoke`.")]
         /// registrations are removed, instead of all. All tokens are revoked regardless.
         #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
         topic: Vec<String>,
+        /// Refuse tokens without `iat` only for this time, such as 10s. Older tokens that have one
+        /// stay revoked.
+        #[arg(long = "for", value_parser = duration, value_name = "TIME")]
+        duration: Option<Duration>,
         #[command(flatten)]
         common: CommonArgs,
     },
     #[command(subcommand)]
+    Revocation(RevocationCommand),
+    #[command(subcommand)]
     Key(KeyCommand),
+}
+
+/// List and lift the revocations of users.
+#[derive(Debug, Subcommand)]
+pub enum RevocationCommand {
+    /// List the users whose tokens were revoked.
+    #[command(after_help = "\
+Examples:
+  fanfare token revocation list
+  fanfare token revocation list anna --json")]
+    List {
+        /// List only this user.
+        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        subject: Option<String>,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
+    /// Make the revoked tokens of a user valid again, unless they have expired.
+    #[command(after_help = "\
+Example:
+  fanfare token revocation lift anna
+
+Takes effect on every node within 5 s. Push registrations that the revocation removed do not return.")]
+    Lift {
+        /// ID of the user: the `sub` of the tokens.
+        subject: String,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
 }
 
 /// The permissions of a token or an API key.
@@ -160,7 +200,7 @@ To rotate a key, create a new one, deploy it to your backends, then revoke the o
         #[arg(long)]
         json: bool,
     },
-    /// List the names and permissions of the API keys.
+    /// List the API keys, with their permissions and who created them.
     #[command(after_help = "Example:\n  fanfare token key list")]
     List {
         #[command(flatten)]

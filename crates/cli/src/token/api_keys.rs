@@ -1,16 +1,15 @@
-//! `fanfare token key` and `fanfare token revoke`: manages the API keys and revocations that the
-//! cluster stores.
+//! `fanfare token key`: manages the API keys that the cluster stores.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
-use fanfare_client::{KeyRow, MadeKey, NewKey, TopicPattern};
+use fanfare_client::{KeyRow, MadeKey, NewKey};
 use fanfare_host::{Clock as _, RealClock};
 use serde_json::{Value, json};
 
 use super::{format_duration, lists, read_grants};
-use crate::args::{CommonArgs, KeyCommand};
+use crate::args::KeyCommand;
 use crate::failure::Failure;
-use crate::table::{age, sanitize};
+use crate::table::{age, author};
 use crate::{ask, connection, output};
 
 pub fn run(command: KeyCommand) -> Result<(), Failure> {
@@ -63,7 +62,7 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
                 }
                 let now = RealClock::new().wall_ms();
                 let rows: Vec<_> = keys.iter().map(|key| cells(key, now)).collect();
-                output::table("NAME|CREATED|EXPIRES|ALLOWS", &rows)
+                output::table("NAME|CREATED|EXPIRES|ALLOWS|CREATED BY", &rows)
             })
         }
         KeyCommand::Revoke { name, yes, common } => {
@@ -86,41 +85,6 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
     }
 }
 
-/// Runs `fanfare token revoke`.
-pub fn revoke_subject(
-    subject: &str,
-    topics: &[TopicPattern],
-    common: &CommonArgs,
-) -> Result<(), Failure> {
-    connection::run_admin(&common.connection, async |_, admin| {
-        let revoked_ms = admin.revoke_topics(subject, topics).await?;
-        let clock = RealClock::new();
-        clock
-            .sleep(until_valid_again(revoked_ms, clock.wall_ms()))
-            .await;
-        output::line(&match common.json {
-            true => json!({ "subject": subject, "revoked_ms": revoked_ms }).to_string(),
-            false => {
-                let until = UNIX_EPOCH + Duration::from_millis(revoked_ms);
-                format!(
-                    "revoked: tokens of {} issued until {}",
-                    sanitize(subject, 128),
-                    humantime::format_rfc3339_seconds(until)
-                )
-            }
-        })
-    })
-}
-
-/// Returns the time until the second of a revocation is over, both on the node and on this machine,
-/// either of which may issue the next token. The wait is capped in case the local clock is far
-/// behind.
-fn until_valid_again(revoked_ms: u64, local_ms: u64) -> Duration {
-    const MAX_WAIT: Duration = Duration::from_secs(11);
-    let next_second_ms = (revoked_ms / 1_000 + 1) * 1_000;
-    Duration::from_millis(next_second_ms - revoked_ms.min(local_ms)).min(MAX_WAIT)
-}
-
 fn granted(key: &KeyRow) -> [(&'static str, Vec<&str>); 5] {
     lists([
         &key.subscribe,
@@ -136,6 +100,7 @@ fn shown_json(key: &KeyRow) -> Value {
         "name": key.name,
         "admin": key.admin,
         "made_ms": key.made_ms,
+        "made_by": key.made_by,
         "expires_ms": key.expires_ms,
     });
     for (name, patterns) in granted(key) {
@@ -144,7 +109,7 @@ fn shown_json(key: &KeyRow) -> Value {
     object
 }
 
-fn cells(key: &KeyRow, now: u64) -> [String; 4] {
+fn cells(key: &KeyRow, now: u64) -> [String; 5] {
     let lists = granted(key).into_iter();
     let described = lists.filter(|(_, patterns)| !patterns.is_empty());
     let described = described.map(|(name, patterns)| format!("{name} {}", patterns.join(" ")));
@@ -161,19 +126,6 @@ fn cells(key: &KeyRow, now: u64) -> [String; 4] {
         format!("{} ago", age(made)),
         ends,
         allows.join(", "),
+        author(key.made_by.as_deref()),
     ]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn revoke_waits_for_the_next_second_of_the_slower_clock() {
-        let wait = |local_ms| until_valid_again(60_300, local_ms).as_millis();
-        assert_eq!(
-            [65_000, 60_300, 58_000, 0].map(wait),
-            [700, 700, 3_000, 11_000]
-        );
-    }
 }

@@ -25,7 +25,7 @@ impl Admin {
         call.await.map_err(explain_older_node)
     }
 
-    /// Replaces a webhook's secret. The previous one also signs for 24 hours.
+    /// Replaces a webhook's secret. Each replaced one also signs for 24 hours.
     pub async fn rotate_hook(&self, name: &str) -> Result<HookSecret, AdminError> {
         let call = self.call_with_retries(async |client| client.rotate_hook(name.to_owned()).await);
         call.await.map_err(explain_older_node)

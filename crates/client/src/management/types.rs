@@ -180,4 +180,36 @@ pub struct Revoked {
     pub subject: String,
     /// Tokens issued up to this time, in milliseconds since the Unix epoch, are invalid.
     pub revoked_ms: u64,
+    /// When tokens without `iat` are accepted again, if the request had a duration.
+    pub ends_ms: Option<u64>,
+}
+
+/// A page of revocations.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Revocations {
+    pub revocations: Vec<RevokedSubject>,
+    pub more: bool,
+}
+
+/// The revocation of a subject. Times are in milliseconds since the Unix epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct RevokedSubject {
+    pub subject: String,
+    /// Tokens issued up to this time are invalid.
+    pub revoked_ms: u64,
+    /// Tokens without `iat` are refused until this time.
+    pub ends_ms: u64,
+    /// Whether it has a duration. Without one, tokens with neither `iat` nor `exp` stay refused.
+    pub limited: bool,
+}
+
+/// The confirmation that a subject has no revocation any more.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Lifted {
+    pub subject: String,
+    /// False if it had none.
+    pub lifted: bool,
 }

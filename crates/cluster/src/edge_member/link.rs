@@ -11,6 +11,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc;
 
 use super::Inner;
+use crate::shared::publish_if_changed;
 
 /// The initial and maximum delay before a link is reopened.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
@@ -58,11 +59,18 @@ impl Inner {
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
         self.links.send_modify(|links| links.remove(node));
+        self.update_closed();
         node
     }
 
     fn set_link(&self, node: NodeId, state: Result<StorageStatus, LinkError>) {
         self.links.send_if_modified(|links| links.set(node, state));
+        self.update_closed();
+    }
+
+    fn update_closed(&self) {
+        let is_closed = self.links.borrow().requires_credentials();
+        publish_if_changed(&self.closed, is_closed);
     }
 
     /// Runs one link until it ends.

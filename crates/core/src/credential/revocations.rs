@@ -8,24 +8,110 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The revocation of one subject's tokens. Both times are wall-clock times.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Clocks that differ by more than this disagree.
+pub const CLOCK_TOLERANCE_MS: u64 = 10_000;
+
+/// The revocation of one subject's tokens. All times are wall-clock times.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Revoked {
     /// Tokens that were issued up to this second are refused.
     pub at_ms: u64,
     /// The time by which all of those tokens have expired, except for those of dialects.
     pub until_ms: u64,
+    /// When tokens without an issue time are accepted again, if the operator has limited that.
+    pub ends_ms: Option<u64>,
+    /// What `at_ms` is according to another clock, if one disagreed.
+    pub other_ms: Option<u64>,
 }
 
 impl Revoked {
+    /// Creates a revocation without a limit on its duration.
+    pub fn new(at_ms: u64, until_ms: u64) -> Self {
+        Self {
+            at_ms,
+            until_ms,
+            ..Self::default()
+        }
+    }
+
     /// Returns true if this revokes a token. `iat` has whole seconds, so a token from the same second
     /// as the revocation counts as issued before it.
     pub fn covers(self, issued_ms: Option<u64>, wall_ms: u64) -> bool {
+        let row = self.as_of(wall_ms);
         match issued_ms {
-            Some(issued) => issued / 1_000 <= self.at_ms / 1_000,
-            None => wall_ms < self.until_ms,
+            Some(issued) => issued / 1_000 <= row.at_ms / 1_000,
+            None => wall_ms < row.end_ms(),
         }
     }
+
+    /// Returns the time from which tokens that expire, but have no issue time, are accepted again.
+    pub fn end_ms(self) -> u64 {
+        self.ends_ms.unwrap_or(self.until_ms)
+    }
+
+    /// Returns the revocation with the date that applies now. Nobody knows which of two clocks was
+    /// right, but no revocation was made in the future. So the later date applies only once it has
+    /// come, which neither locks a user out nor spares a token, whichever clock was wrong.
+    #[must_use]
+    pub fn as_of(self, wall_ms: u64) -> Self {
+        let (early, late) = self.dates();
+        self.moved_to(if is_future(late, wall_ms) {
+            early
+        } else {
+            late
+        })
+    }
+
+    /// Returns true if the revocation is dated in the future, so that it refuses new tokens too.
+    pub fn is_ahead(self, wall_ms: u64) -> bool {
+        is_future(self.dates().0, wall_ms)
+    }
+
+    /// Returns the time after which the row may make room for another.
+    pub fn expiry_ms(self) -> u64 {
+        self.moved_to(self.dates().1).until_ms
+    }
+
+    /// Returns the row after a further revocation of its subject. That does not shorten this one,
+    /// but postpones it if it is dated in the future.
+    #[must_use]
+    pub(crate) fn renewed(self, new: Self) -> Self {
+        let future = Some(self.dates().1).filter(|late| is_future(*late, new.at_ms));
+        let other_ms = new.other_ms.max(future);
+        if self.is_ahead(new.at_ms) {
+            return Self { other_ms, ..new };
+        }
+        let old = self.as_of(new.at_ms);
+        Self {
+            at_ms: old.at_ms.max(new.at_ms),
+            until_ms: old.until_ms.max(new.until_ms),
+            ends_ms: new.ends_ms.map(|end| end.max(old.end_ms())),
+            other_ms,
+        }
+    }
+
+    /// Returns the earlier and the later date, which are equal unless clocks disagreed.
+    fn dates(self) -> (u64, u64) {
+        let other = self.other_ms.unwrap_or(self.at_ms);
+        (other.min(self.at_ms), other.max(self.at_ms))
+    }
+
+    fn moved_to(self, at_ms: u64) -> Self {
+        let moved = |time: u64| time.saturating_add(at_ms).saturating_sub(self.at_ms);
+        if self.other_ms.is_none() {
+            return self;
+        }
+        Self {
+            at_ms,
+            until_ms: moved(self.until_ms),
+            ends_ms: self.ends_ms.map(moved),
+            other_ms: None,
+        }
+    }
+}
+
+fn is_future(time_ms: u64, wall_ms: u64) -> bool {
+    time_ms > wall_ms.saturating_add(CLOCK_TOLERANCE_MS)
 }
 
 /// Revocations by subject. Empty buckets are removed, so tables with the same rows are equal.
@@ -37,13 +123,13 @@ pub struct Revocations {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Bucket {
     rows: BTreeMap<Arc<str>, Revoked>,
-    /// The smallest `until_ms` of the rows, so that a search for expired rows can skip the bucket.
+    /// The earliest expiry of the rows, so that a search for expired rows can skip the bucket.
     first_expiry_ms: u64,
 }
 
 impl Bucket {
     fn update_first_expiry(&mut self) {
-        let expiries = self.rows.values().map(|row| row.until_ms);
+        let expiries = self.rows.values().map(|row| row.expiry_ms());
         self.first_expiry_ms = expiries.min().unwrap_or(u64::MAX);
     }
 }
@@ -64,6 +150,24 @@ impl Revocations {
         self.buckets.values().map(|bucket| bucket.rows.len()).sum()
     }
 
+    /// Iterates over all rows, in no particular order.
+    pub fn rows(&self) -> impl Iterator<Item = (&str, Revoked)> {
+        let rows = self.buckets.values().flat_map(|bucket| &bucket.rows);
+        rows.map(|(subject, row)| (&**subject, *row))
+    }
+
+    /// Returns the first `limit` rows whose subjects follow `after`, and whether there are more.
+    pub fn page(&self, after: &str, limit: usize) -> (Vec<(&str, Revoked)>, bool) {
+        let mut rows = Vec::from_iter(self.rows().filter(|(subject, _)| *subject > after));
+        let more = rows.len() > limit;
+        if more {
+            rows.select_nth_unstable_by_key(limit, |(subject, _)| *subject);
+            rows.truncate(limit);
+        }
+        rows.sort_unstable_by_key(|(subject, _)| *subject);
+        (rows, more)
+    }
+
     /// Returns all rows sorted by subject, which is the order in which they are stored.
     pub fn sorted(&self) -> Vec<(Arc<str>, Revoked)> {
         let rows = self.buckets.values().flat_map(|bucket| &bucket.rows);
@@ -81,6 +185,19 @@ impl Revocations {
         bucket.update_first_expiry();
     }
 
+    /// Removes the row of a subject.
+    pub(crate) fn remove(&mut self, subject: &str) {
+        let number = bucket_of(subject);
+        let Some(bucket) = self.buckets.get_mut(&number).map(Arc::make_mut) else {
+            return;
+        };
+        bucket.rows.remove(subject);
+        bucket.update_first_expiry();
+        if bucket.rows.is_empty() {
+            self.buckets.remove(&number);
+        }
+    }
+
     /// Returns true if any row has expired by `wall_ms`.
     pub(crate) fn has_expired(&self, wall_ms: u64) -> bool {
         let mut buckets = self.buckets.values();
@@ -92,7 +209,7 @@ impl Revocations {
         self.buckets.retain(|_, bucket| {
             if bucket.first_expiry_ms <= wall_ms {
                 let bucket = Arc::make_mut(bucket);
-                bucket.rows.retain(|_, row| row.until_ms > wall_ms);
+                bucket.rows.retain(|_, row| row.expiry_ms() > wall_ms);
                 bucket.update_first_expiry();
             }
             !bucket.rows.is_empty()
@@ -124,7 +241,21 @@ mod tests {
     use super::*;
 
     fn until(until_ms: u64) -> Revoked {
-        Revoked { at_ms: 0, until_ms }
+        Revoked::new(0, until_ms)
+    }
+
+    #[test]
+    fn pages_list_every_subject_once_and_in_order() {
+        let names = Vec::from_iter((100..125).map(|n| n.to_string()));
+        let rows = names.iter().map(|name| (name.as_str().into(), until(1)));
+        let table: Revocations = rows.collect();
+        let mut listed: Vec<&str> = Vec::new();
+        for is_last in [false, false, true] {
+            let (page, more) = table.page(listed.last().copied().unwrap_or(""), 10);
+            assert_eq!(more, !is_last);
+            listed.extend(page.into_iter().map(|(subject, _)| subject));
+        }
+        assert_eq!(listed, names);
     }
 
     #[test]

@@ -33,30 +33,45 @@ pub enum Admission {
 
 /// The state of the link to each storage node. A node without an entry has not been tried yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StorageLinks(BTreeMap<NodeId, Result<StorageStatus, LinkError>>);
+pub struct StorageLinks {
+    links: BTreeMap<NodeId, Result<StorageStatus, LinkError>>,
+    /// The nodes that required credentials when they last reported. Losing a link opens nothing.
+    closed: BTreeSet<NodeId>,
+}
 
 impl StorageLinks {
     /// Records the latest status of a node, or why its link is closed. Returns true if that changed.
     pub fn set(&mut self, node: NodeId, state: Result<StorageStatus, LinkError>) -> bool {
-        let changed = self.0.get(&node) != Some(&state);
-        self.0.insert(node, state);
+        let changed = self.links.get(&node) != Some(&state);
+        match &state {
+            Ok(status) if status.is_closed => self.closed.extend([node]),
+            Ok(_) => self.closed.retain(|other| *other != node),
+            Err(_) => {}
+        }
+        self.links.insert(node, state);
         changed
     }
 
     /// Forgets a node that has left the cluster.
     pub fn remove(&mut self, node: NodeId) {
-        self.0.remove(&node);
+        self.links.remove(&node);
+        self.closed.remove(&node);
+    }
+
+    /// Returns true if a storage node requires credentials, so that the edge node must too.
+    pub fn requires_credentials(&self) -> bool {
+        !self.closed.is_empty()
     }
 
     /// Iterates over the nodes whose links are open.
     pub fn open(&self) -> impl Iterator<Item = (NodeId, &StorageStatus)> {
-        let links = self.0.iter();
+        let links = self.links.iter();
         links.filter_map(|(node, state)| Some((*node, state.as_ref().ok()?)))
     }
 
     /// Returns true if the link to `node` is open.
     pub fn is_open(&self, node: NodeId) -> bool {
-        self.0.get(&node).is_some_and(Result::is_ok)
+        self.links.get(&node).is_some_and(Result::is_ok)
     }
 
     /// Returns true if a link leads to a node that reaches the metadata leader.
@@ -92,7 +107,7 @@ impl StorageLinks {
     /// Describes each closed link whose error satisfies `wanted`.
     pub fn errors(&self, view: &View, wanted: impl Fn(&LinkError) -> bool) -> Vec<String> {
         let describe = |node: &crate::view::Node| {
-            let error = self.0.get(&node.id)?.as_ref().err()?;
+            let error = self.links.get(&node.id)?.as_ref().err()?;
             wanted(error).then(|| format!("{} at {} {error}", node.name, node.addresses.peer))
         };
         view.member_nodes().filter_map(describe).collect()
@@ -109,7 +124,7 @@ impl StorageLinks {
         }
         if view
             .member_nodes()
-            .any(|node| !self.0.contains_key(&node.id))
+            .any(|node| !self.links.contains_key(&node.id))
         {
             return Admission::Connecting;
         }

@@ -208,6 +208,25 @@ fn a_node_is_admitted_with_a_current_view_once_no_storage_node_refuses_it() {
 }
 
 #[test]
+fn credentials_are_required_until_every_closed_node_has_opened_or_left() {
+    let (mut links, open) = (StorageLinks::default(), status(1, None, &[]));
+    let closed = StorageStatus {
+        is_closed: true,
+        ..open.clone()
+    };
+    links.set(NodeId(1), Ok(open.clone()));
+    assert!(!links.requires_credentials());
+    for node in [NodeId(2), NodeId(3)] {
+        links.set(node, Ok(closed.clone()));
+        links.set(node, Err(LinkError::Unreachable(String::new())));
+    }
+    links.set(NodeId(2), Ok(open));
+    assert!(links.requires_credentials());
+    links.remove(NodeId(3));
+    assert!(!links.requires_credentials());
+}
+
+#[test]
 fn only_reachable_leaders_count_and_the_highest_term_wins() {
     let view = cluster(3, 4);
     let mut links = StorageLinks::default();
@@ -227,10 +246,7 @@ fn a_view_is_updated_with_commands_unless_some_are_missing() {
     view.level = crate::level::KNOWN;
     let (first, mut changes) = (view.clone(), RecentChanges::default());
     let revoke = |view: &mut View, changes: &mut RecentChanges, subject: &str| {
-        let row = Revoked {
-            at_ms: 1,
-            until_ms: 2,
-        };
+        let row = Revoked::new(1, 2);
         let (before, subject) = (view.version, subject.into());
         let command = Command::Revoke { subject, row };
         view.apply(&command);

@@ -64,8 +64,8 @@ pub enum Effect {
     Push(Ticket, PushRequest),
     /// Commit these steps in order, and retry for as long as the leadership lasts.
     Commit(LeadId, Vec<Advance>),
-    /// Propose to pause a hook. This is repeated until its settings change.
-    Pause(HookId),
+    /// Propose to pause a hook if it still has this revision. This is repeated until its settings change.
+    Pause(HookId, u64),
     /// Remove a device from all shards of the cluster.
     Remove(DeviceId),
     Report(PushEvent),

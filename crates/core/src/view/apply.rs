@@ -86,6 +86,7 @@ impl View {
             Command::PutKey { digest, key } => self.put_key(*digest, key),
             Command::DeleteKey { name } => self.delete_key(name),
             Command::Revoke { subject, row } => self.revoke(subject, *row),
+            Command::LiftRevocation { subject } => Ok(self.lift_revocation(subject)),
             Command::CreateHook { hook } => self.create_hook(hook),
             Command::ChangeHook { id, change } => self.change_hook(*id, change),
             Command::DeleteHook { id } => self.delete_hook(*id),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::credential::{ApiKey, KeyDigest, Revoked};
 use crate::hook::{Hook, HookChange, HookId};
 use crate::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId};
+use crate::level::ACCESS_RECORDS;
 use crate::name::TopicPattern;
 use crate::rule::{BadRule, CreatePolicy, PatternRules, RuleLayer};
 use crate::view::{Addresses, Replica};
@@ -151,6 +152,10 @@ pub enum Command {
     Revoke {
         subject: Arc<str>,
         row: Revoked,
+    },
+    /// Removes the revocation of a subject, if it has one. It requires feature level 11.
+    LiftRevocation {
+        subject: Arc<str>,
     },
     /// Adds a webhook. This and the next two commands require feature level 10.
     CreateHook {
@@ -334,6 +339,15 @@ impl Command {
             Self::SetDiskBudget { .. } => crate::level::ON_DISK,
             Self::PutPattern { rules, .. } => rules.level().max(5),
             Self::SetDefaults { .. } => crate::level::ON_DISK,
+            Self::LiftRevocation { .. } => ACCESS_RECORDS,
+            Self::Revoke { row, .. } if row.ends_ms.or(row.other_ms).is_some() => ACCESS_RECORDS,
+            Self::PutKey { key, .. } if key.made_by.is_some() => ACCESS_RECORDS,
+            Self::CreateHook { hook } if hook.made.is_some() => ACCESS_RECORDS,
+            Self::ChangeHook { change, .. }
+                if change.stamp.is_some() || change.if_revision.is_some() =>
+            {
+                ACCESS_RECORDS
+            }
             Self::PutKey { key, .. } if !key.grants.delete.is_empty() => crate::level::ON_DISK,
             Self::PutKey { key, .. } if !key.grants.presence.is_empty() => crate::level::PRESENCE,
             Self::PutKey { .. } | Self::DeleteKey { .. } | Self::Revoke { .. } => 7,

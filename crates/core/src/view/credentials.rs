@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Refusal, View};
 use crate::credential::{ApiKey, Credentials, KeyDigest, Revoked, check_subject};
-use crate::level::OFFLINE;
+use crate::level::{ACCESS_RECORDS, OFFLINE};
 
 impl View {
     /// Adds an API key. Repeating the command changes nothing.
@@ -43,7 +43,13 @@ impl View {
         check_subject(subject).map_err(|_| Refusal::BadSubject)?;
         let known = &self.credentials.revoked;
         let old = known.get(subject);
-        if old.is_some_and(|old| old.at_ms >= new.at_ms && old.until_ms >= new.until_ms) {
+        let renewed = old.filter(|_| self.level >= ACCESS_RECORDS);
+        let renewed = renewed.map(|old| old.renewed(new));
+        let is_in_effect = |old: Revoked| match renewed {
+            Some(row) => row == old,
+            None => old.at_ms >= new.at_ms && old.until_ms >= new.until_ms,
+        };
+        if old.is_some_and(is_in_effect) {
             return Ok(self.version);
         }
         let full = old.is_none() && known.count() >= Credentials::MAX_REVOKED;
@@ -56,12 +62,22 @@ impl View {
             revoked.remove_expired(new.at_ms);
         }
         let old = revoked.get(subject).unwrap_or(new);
-        let row = Revoked {
+        let row = renewed.unwrap_or(Revoked {
             at_ms: old.at_ms.max(new.at_ms),
             until_ms: old.until_ms.max(new.until_ms),
-        };
+            ..new
+        });
         revoked.insert(subject, row);
         Ok(self.credentials_changed())
+    }
+
+    /// Removes the revocation of a subject, if it has one.
+    pub(super) fn lift_revocation(&mut self, subject: &str) -> u64 {
+        if self.credentials.revoked.get(subject).is_none() {
+            return self.version;
+        }
+        Arc::make_mut(&mut self.credentials).revoked.remove(subject);
+        self.credentials_changed()
     }
 
     fn credentials_changed(&mut self) -> u64 {
@@ -75,10 +91,13 @@ impl View {
 mod tests {
     use super::*;
     use crate::credential::tests::key;
+    use crate::grant::{Rights, SigningKeyId};
     use crate::testing::{cluster, cluster_at, done, refused};
     use crate::view::Command;
 
     const DAY: u64 = 86_400_000;
+    const NOW: u64 = 1_000 * DAY;
+    const MINUTE: u64 = 60_000;
 
     fn put(n: u64, key: ApiKey) -> Command {
         let mut digest = [0; 32];
@@ -88,11 +107,31 @@ mod tests {
     }
 
     fn revoke(subject: &str, at_ms: u64) -> Command {
-        let until_ms = at_ms + DAY;
         Command::Revoke {
             subject: subject.into(),
-            row: Revoked { at_ms, until_ms },
+            row: Revoked::new(at_ms, at_ms + DAY),
         }
+    }
+
+    fn revoke_anna(at_ms: u64, ends_ms: Option<u64>, other_ms: Option<u64>) -> Command {
+        let row = Revoked {
+            ends_ms,
+            other_ms,
+            ..Revoked::new(at_ms, at_ms + DAY)
+        };
+        let subject = "anna".into();
+        Command::Revoke { subject, row }
+    }
+
+    /// Returns true if a token of a dialect, which never expires, is accepted for Anna.
+    fn accepts(view: &View, issued_ms: Option<u64>, wall_ms: u64) -> bool {
+        let rights = Rights {
+            subject: Some("anna".into()),
+            issued_ms,
+            signed_by: Some(SigningKeyId(1)),
+            ..Rights::default()
+        };
+        view.credentials.check(&rights, wall_ms).is_ok()
     }
 
     #[test]
@@ -158,5 +197,62 @@ mod tests {
         done(&mut view, &revoke("anna", 6_000));
         done(&mut view, &revoke("ben", 5_000 + DAY));
         assert_eq!(view.credentials.revoked.count(), 2);
+    }
+
+    #[test]
+    fn a_lifted_revocation_refuses_nothing() {
+        let mut view = cluster_at(ACCESS_RECORDS, 1, 4);
+        done(&mut view, &revoke("anna", NOW));
+        assert!(!accepts(&view, None, NOW + 2 * DAY));
+        let subject = "anna".into();
+        let lift = Command::LiftRevocation { subject };
+        assert_eq!(done(&mut view, &lift), done(&mut view, &lift));
+        assert!(accepts(&view, None, NOW));
+        assert_eq!(view.credentials.revoked, Default::default());
+        for command in [lift, revoke_anna(NOW, Some(NOW + 1), None)] {
+            let early = refused(&mut cluster_at(OFFLINE, 1, 4), &command);
+            assert!(matches!(early, Refusal::LevelBelow { needs: 11, .. }));
+        }
+    }
+
+    #[test]
+    fn a_limited_revocation_ends_for_tokens_without_a_time_but_shortens_no_other() {
+        let mut view = cluster_at(ACCESS_RECORDS, 1, 4);
+        let limited = |at_ms| revoke_anna(at_ms, Some(at_ms + MINUTE), None);
+        done(&mut view, &limited(NOW));
+        assert!(!accepts(&view, None, NOW + MINUTE - 1) && accepts(&view, None, NOW + MINUTE));
+        assert!(!accepts(&view, Some(NOW - MINUTE), NOW + MINUTE));
+        done(&mut view, &revoke("anna", NOW + DAY));
+        done(&mut view, &limited(NOW + DAY + MINUTE));
+        assert!(!accepts(&view, None, NOW + 2 * DAY - 1) && accepts(&view, None, NOW + 2 * DAY));
+    }
+
+    #[test]
+    fn a_revocation_with_one_wrong_and_one_right_date_acts_as_the_right_one() {
+        for wrong in [NOW - 400 * DAY, NOW + 400 * DAY] {
+            for (at_ms, other_ms) in [(wrong, NOW), (NOW, wrong)] {
+                let mut view = cluster_at(ACCESS_RECORDS, 1, 4);
+                let revoke = revoke_anna(at_ms, Some(at_ms + MINUTE), Some(other_ms));
+                assert_eq!(done(&mut view, &revoke), done(&mut view, &revoke));
+                let later = NOW + 2 * MINUTE;
+                assert!(!accepts(&view, Some(NOW - MINUTE), later));
+                assert!(accepts(&view, Some(later), later));
+                assert!(!accepts(&view, None, NOW) && accepts(&view, None, later));
+                assert_eq!(view.credentials.problems(later), []);
+            }
+        }
+    }
+
+    #[test]
+    fn a_revocation_from_the_future_is_a_problem_until_it_is_repeated() {
+        let (mut view, future) = (cluster_at(ACCESS_RECORDS, 1, 4), NOW + 400 * DAY);
+        done(&mut view, &revoke("anna", future));
+        assert!(matches!(view.credentials.problems(NOW)[..], [("ahead", _)]));
+        done(&mut view, &revoke("anna", NOW));
+        assert_eq!(view.credentials.problems(NOW), []);
+        assert!(accepts(&view, Some(NOW + MINUTE), NOW + MINUTE));
+        assert!(!accepts(&view, Some(NOW - MINUTE), NOW + MINUTE));
+        // The second clock may have been the wrong one.
+        assert!(!accepts(&view, Some(future - MINUTE), future));
     }
 }

@@ -29,7 +29,7 @@ impl View {
 
     pub(super) fn change_hook(&mut self, id: HookId, change: &HookChange) -> Result<u64, Refusal> {
         let old = self.hooks.rows.get(&id).ok_or(Refusal::NoSuchHook)?;
-        let new = old.changed(change);
+        let new = old.changed(change, self.level);
         new.check().map_err(|_| Refusal::BadHook)?;
         if new == *old {
             return Ok(self.version);
@@ -56,7 +56,8 @@ impl View {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hook::Rotation;
+    use crate::hook::{Rotation, Stamp};
+    use crate::level::{ACCESS_RECORDS, OFFLINE};
     use crate::secret::Secret;
     use crate::testing::{cluster, cluster_at, done, hook, refused};
     use crate::view::Command;
@@ -127,5 +128,64 @@ mod tests {
             mistake(&mut bad);
             assert_eq!(refused(&mut cluster(1, 4), &create(bad)), Refusal::BadHook);
         }
+    }
+
+    #[test]
+    fn the_deployed_secret_still_signs_after_many_rotations() {
+        for (level, kept) in [(OFFLINE, &[9, 8][..]), (ACCESS_RECORDS, &[9, 8, 7, 6, 1])] {
+            let (mut view, mut first) = (cluster_at(level, 1, 4), hook("orders", &[">"], &[]));
+            first.secret = Secret([1; 32]);
+            let id = HookId(done(&mut view, &create(first)));
+            let mut rotate = |byte, wall_ms| {
+                let secret = Secret([byte; 32]);
+                let change = HookChange {
+                    rotate: Some(Rotation { secret, wall_ms }),
+                    ..HookChange::default()
+                };
+                done(&mut view, &Command::ChangeHook { id, change });
+                Vec::from_iter(view.hooks.rows[&id].secrets(wall_ms).map(|one| one.0[0]))
+            };
+            for byte in 2..9 {
+                rotate(byte, 0);
+            }
+            assert_eq!(rotate(9, 0), kept);
+            assert_eq!(rotate(10, 86_400_000), [10, 9]);
+        }
+    }
+
+    #[test]
+    fn a_late_pause_after_a_410_does_not_undo_a_resume() {
+        let mut view = cluster_at(ACCESS_RECORDS, 1, 4);
+        let id = HookId(done(&mut view, &create(hook("orders", &[">"], &[]))));
+        let mut set_paused = |paused, if_revision| {
+            let change = HookChange {
+                paused: Some(paused),
+                if_revision,
+                ..HookChange::default()
+            };
+            done(&mut view, &Command::ChangeHook { id, change });
+            view.hooks.rows[&id].paused
+        };
+        assert!(set_paused(true, Some(0)));
+        assert!(!set_paused(false, None));
+        assert!(!set_paused(true, Some(0)), "from a node that was frozen");
+        assert!(set_paused(true, Some(2)));
+    }
+
+    #[test]
+    fn a_hook_remembers_who_last_changed_its_url() {
+        let mut view = cluster_at(ACCESS_RECORDS, 1, 4);
+        let id = HookId(done(&mut view, &create(hook("orders", &[">"], &[]))));
+        for (by, batch) in [("mallory", 2), ("anna", 3)] {
+            let by = by.to_owned();
+            let change = HookChange {
+                url: Some("http://127.0.0.1:2/".to_owned()),
+                batch: Some(batch),
+                stamp: Some(Stamp { wall_ms: 7, by }),
+                ..HookChange::default()
+            };
+            done(&mut view, &Command::ChangeHook { id, change });
+        }
+        assert_eq!(view.hooks.rows[&id].changed.as_ref().unwrap().by, "mallory");
     }
 }

@@ -77,11 +77,11 @@ impl Access {
         let grants = Rights::anonymous(Arc::new(own.unwrap_or_default()))
             .and(&self.public)
             .grants;
-        let mut open = match (self.open, &self.tokens) {
-            (false, _) => return Ok(grants),
-            (true, Some(_)) => Grants::open_until(Arc::unwrap_or_clone(grants)),
-            (true, None) => Grants::open(),
-        };
+        if !self.is_open() {
+            return Ok(grants);
+        }
+        let closed = self.tokens.is_some().then(|| Arc::unwrap_or_clone(grants));
+        let mut open = Grants::open_until(closed);
         open.admin = false;
         Ok(Arc::new(open))
     }

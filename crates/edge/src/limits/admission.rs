@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fanfare_core::code::Code;
+use fanfare_core::credential::is_api_key;
 use fanfare_core::network::host;
 use fanfare_core::receipt::Refusal;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Full, Slot, Slots, counted};
+use super::{Full, Slot, Slots};
 use crate::auth::client::Client;
 use crate::metrics::Metrics;
 
@@ -55,17 +56,19 @@ impl Drop for Admission {
 pub(crate) struct SessionCounts {
     addresses: Arc<Slots<u128>>,
     subjects: Arc<Slots<Arc<str>>>,
+    keys: Arc<Slots<Arc<str>>>,
     /// Each limit is logged once, because the operator may not know that an address or a subject is
     /// shared.
-    warned: [AtomicBool; 2],
+    warned: [AtomicBool; 3],
 }
 
 impl SessionCounts {
     /// Creates counters with the given limits. 0 means no limit.
-    pub(crate) fn new(address: u32, subject: u32) -> Self {
+    pub(crate) fn new(address: u32, subject: u32, key: u32) -> Self {
         Self {
             addresses: Slots::new(address),
             subjects: Slots::new(subject),
+            keys: Slots::new(key),
             warned: Default::default(),
         }
     }
@@ -89,21 +92,26 @@ impl SessionCounts {
         })
     }
 
-    /// Reserves a session for a subject, unless it belongs to a program.
+    /// Reserves a session for the subject of a token or an API key.
     pub(crate) fn of_subject(&self, subject: Option<&Arc<str>>) -> Result<SubjectSlot, Refusal> {
-        let Some(subject) = counted(subject) else {
+        let Some(subject) = subject else {
             return Ok(None);
         };
-        self.subjects.take(subject).map_err(|Full(count)| {
-            if !self.warned[1].swap(true, Ordering::Relaxed) {
+        let (slots, warned, who, section) = if is_api_key(subject) {
+            (&self.keys, &self.warned[2], "API key", "per_key")
+        } else {
+            (&self.subjects, &self.warned[1], "subject", "per_subject")
+        };
+        slots.take(subject).map_err(|Full(count)| {
+            if !warned.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     %subject,
                     most = count,
                     "a subject has reached its session limit, and new ones are refused: see \
-                     `edge.per_subject.sessions`"
+                     `edge.{section}.sessions`"
                 );
             }
-            too_many("subject", count)
+            too_many(who, count)
         })
     }
 }
@@ -119,7 +127,7 @@ mod tests {
 
     #[test]
     fn sessions_per_address_are_limited_except_for_shared_addresses() {
-        let counts = SessionCounts::new(2, 1);
+        let counts = SessionCounts::new(2, 1, 0);
         let client =
             |address: &str, shared| Client::new(Some(address.parse().unwrap()), shared, None);
         let one = client("192.0.2.1", false);
@@ -135,13 +143,22 @@ mod tests {
     }
 
     #[test]
-    fn sessions_per_subject_are_limited_except_for_programs() {
-        let counts = SessionCounts::new(0, 1);
+    fn sessions_per_subject_are_limited_except_for_api_keys() {
+        let counts = SessionCounts::new(0, 1, 0);
         let of = |name: &str| counts.of_subject(Some(&Arc::from(name)));
         let _anna = of("anna").unwrap();
         assert_eq!(of("anna").map(drop).unwrap_err().code, Code::RateLimited);
         assert!(of("bert").is_ok());
         assert!(of("$key.billing").unwrap().is_none() && of("$key.billing").is_ok());
         assert!(counts.of_subject(None).unwrap().is_none());
+    }
+
+    #[test]
+    fn sessions_per_api_key_have_their_own_limit() {
+        let counts = SessionCounts::new(0, 0, 1);
+        let of = |name: &str| counts.of_subject(Some(&Arc::from(name)));
+        let _held = ["$key.billing", "$key.shop", "anna", "anna"].map(|name| of(name).unwrap());
+        let refusal = of("$key.billing").map(drop).unwrap_err();
+        assert_eq!(refusal.code, Code::RateLimited);
     }
 }

@@ -1,27 +1,25 @@
 //! Limits how much each subject may publish per second.
 //!
-//! Anonymous clients have no subject. Programs (`$…`) are exempt, because they publish for many
-//! users.
+//! Anonymous clients have no subject. API keys have limits of their own, because they publish for
+//! many users.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
+use fanfare_core::credential::is_api_key;
 use fanfare_core::receipt::Refusal;
 use parking_lot::Mutex;
 
 use super::buckets::{Buckets, Rate};
-
-/// Returns the subject if limits apply to it.
-pub(crate) fn counted(subject: Option<&Arc<str>>) -> Option<&Arc<str>> {
-    subject.filter(|subject| !subject.starts_with('$'))
-}
+use crate::config::PublishLimits;
 
 /// The publish rates of all subjects.
 #[derive(Debug)]
 pub(crate) struct Subjects {
-    messages: Limit,
-    bytes: Limit,
+    /// The limits on messages and on bytes.
+    of_tokens: [Limit; 2],
+    of_keys: [Limit; 2],
 }
 
 #[derive(Debug)]
@@ -52,10 +50,11 @@ impl Limit {
 }
 
 impl Subjects {
-    /// Creates the limits. `None` means no limit.
-    pub(crate) fn new(messages: Option<Rate>, bytes: Option<Rate>) -> Self {
-        let (messages, bytes) = (Limit::new(messages), Limit::new(bytes));
-        Self { messages, bytes }
+    pub(crate) fn new(limits: &PublishLimits) -> Self {
+        Self {
+            of_tokens: [limits.per_subject, limits.bytes_per_subject].map(Limit::new),
+            of_keys: [limits.per_key, limits.bytes_per_key].map(Limit::new),
+        }
     }
 
     /// Counts a message of this size, or refuses it with `rate_limited`.
@@ -65,17 +64,22 @@ impl Subjects {
         subject: Option<&Arc<str>>,
         bytes: u64,
     ) -> Result<(), Refusal> {
-        let Some(subject) = counted(subject) else {
+        let Some(subject) = subject else {
             return Ok(());
         };
+        let ([messages, sizes], who) = if is_api_key(subject) {
+            (&self.of_keys, "API key")
+        } else {
+            (&self.of_tokens, "subject")
+        };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let taken = self.messages.take(now, subject, 1).and_then(|()| {
-            let bytes = self.bytes.take(now, subject, bytes);
-            bytes.inspect_err(|_| self.messages.refund(subject))
+        let taken = messages.take(now, subject, 1).and_then(|()| {
+            let bytes = sizes.take(now, subject, bytes);
+            bytes.inspect_err(|_| messages.refund(subject))
         });
         taken.map_err(|wait| {
             let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);
-            let why = "this subject exceeds its limit of messages per second";
+            let why = format!("this {who} exceeds its limit of messages per second");
             Refusal::for_publish(Code::RateLimited, why).retry_after(ms)
         })
     }
@@ -83,7 +87,11 @@ impl Subjects {
 
 #[test]
 fn a_message_refused_for_its_bytes_does_not_count() {
-    let subjects = Subjects::new(Rate::of(1), Rate::of(10));
+    let subjects = Subjects::new(&PublishLimits {
+        per_subject: Rate::of(1),
+        bytes_per_subject: Rate::of(10),
+        ..PublishLimits::default()
+    });
     let anna: Arc<str> = "anna".into();
     let publish = |bytes| subjects.publish(Duration::ZERO, Some(&anna), bytes).is_ok();
     assert!(publish(20), "after a rest");
@@ -92,4 +100,27 @@ fn a_message_refused_for_its_bytes_does_not_count() {
     }
     assert!(publish(0), "two messages may come at once");
     assert!(!publish(0));
+}
+
+#[test]
+fn each_api_key_has_only_the_limits_for_keys() {
+    let accepted = |per_key, bytes_per_key| {
+        let subjects = Subjects::new(&PublishLimits {
+            per_subject: Rate::of(1),
+            per_key: Rate::of(per_key),
+            bytes_per_key: Rate::of(bytes_per_key),
+            ..PublishLimits::default()
+        });
+        ["anna", "$key.shop", "$key.mail"].map(|name| {
+            let publish = |_: &u32| {
+                subjects
+                    .publish(Duration::ZERO, Some(&name.into()), 10)
+                    .is_ok()
+            };
+            (0..20).filter(publish).count()
+        })
+    };
+    assert_eq!(accepted(0, 0), [2, 20, 20]);
+    assert_eq!(accepted(3, 0), [2, 6, 6]);
+    assert_eq!(accepted(0, 20), [2, 4, 4]);
 }

@@ -105,6 +105,27 @@ async fn a_user_who_takes_all_patterns_that_it_can_leaves_some_for_others() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn api_keys_have_a_reserve_of_patterns_that_users_cannot_take() {
+    let mut config = EdgeConfig::default();
+    config.sessions.patterns = 4;
+    let fixture = Fixture::open(config).await;
+    let open = async |name: &str, pattern: &str| subscribe_as(&fixture, name, pattern).await;
+    let mut held = Vec::new();
+    for name in ["anna", "ben", "carl", "dora"] {
+        held.push(open(name, &format!("user.{name}.>")).await.unwrap());
+    }
+    assert_eq!(open("eve", "a.>").await.err(), Some(Code::Overloaded));
+    let backend = open("$key.shop", "a.>").await.unwrap();
+    assert_eq!(open("$key.shop", "b.>").await.err(), Some(Code::Overloaded));
+    drop(backend);
+    for pattern in ["a.>", "b.>"] {
+        assert_eq!(open("eve", pattern).await.err(), Some(Code::Overloaded));
+    }
+    drop(held);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_message_that_exceeds_the_budget_of_the_tail_needs_no_search() {
     let mut config = EdgeConfig::default();
     config.sessions.tail_bytes = 100;

@@ -72,6 +72,8 @@ pub(crate) struct State {
     closing: Option<oneshot::Sender<()>>,
     /// The joined topics. Most sessions have none.
     memberships: Option<Box<Memberships>>,
+    /// The users that an adapter has named, apart from the subject of the rights.
+    named: Box<[calls::Named]>,
     over: bool,
 }
 
@@ -173,6 +175,7 @@ impl State {
             drafts: VecDeque::new(),
             closing: None,
             memberships: opening.memberships,
+            named: Box::default(),
             over: false,
         };
         if opening.cursors {
@@ -337,7 +340,8 @@ impl State {
             Due::Nothing => {}
         }
         let access = &self.common.state.access;
-        if let Err(over) = access.check_still_valid(self.control.rights()) {
+        let valid = access.check_still_valid(self.control.rights());
+        if let Err(over) = valid.and_then(|()| self.check_named()) {
             return self.end(over);
         }
         self.check_permits();

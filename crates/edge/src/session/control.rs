@@ -58,8 +58,9 @@ impl<W: Wire> Control<W> {
         self.call(|state| state.replace_rights(&principal.rights))
     }
 
-    /// Lets operators list, trace and disconnect a session without a subject under this one. Its
-    /// rights and limits do not change, and a [`refresh`](Self::refresh) may still name another.
+    /// Lets operators list, trace and disconnect a session without a subject under this one, and ends
+    /// any session at this subject's next revocation. Its rights and limits do not change, and a
+    /// [`refresh`](Self::refresh) may still name another.
     pub fn attribute_to(&self, subject: &str) {
         self.actor
             .with(|state| state.running().map(|state| state.attribute_to(subject)));

@@ -86,7 +86,11 @@ impl Sessions {
             relays,
             patterns: PatternRelays::new(Arc::clone(&state)),
             reading,
-            counts: Arc::new(SessionCounts::new(limits.per_address, limits.per_subject)),
+            counts: Arc::new(SessionCounts::new(
+                limits.per_address,
+                limits.per_subject,
+                limits.per_key,
+            )),
         };
         let shared = Shared {
             common: Arc::new(common),
@@ -201,8 +205,8 @@ impl Sessions {
         if self.state.is_draining() {
             row.actor.send(Msg::End(leaving().retry_after(500)));
         }
-        // Likewise, its credential may have been revoked just before it was registered.
-        if row.stats.subject().is_some() {
+        // Likewise, its credential may have been revoked, or the cluster closed, just before.
+        if row.stats.subject().is_some() || self.state.access.may_close() {
             row.actor.send(Msg::Tick);
         }
         let registration = Registration {
@@ -248,7 +252,7 @@ impl Sessions {
     }
 
     /// Makes every session check its rights, spread over a second, whenever an API key or a subject
-    /// may have been revoked, or a signing key withdrawn.
+    /// may have been revoked, a signing key withdrawn, or the cluster closed.
     async fn recheck_rights(self) {
         let deps = self.state.deps.clone();
         let mut withdrawals = self.state.access.withdrawals();

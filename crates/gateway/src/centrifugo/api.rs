@@ -88,7 +88,7 @@ async fn authenticate(settings: &Settings, call: &Call) -> Result<Principal, Ref
                 false => why,
             }
         }),
-        (None, None) if edge.config().auth.open => edge.access().authenticate(None, client),
+        (None, None) if edge.access().is_open() => edge.access().authenticate(None, client),
         (None, _) => Err(unauthenticated("send the key in the header `X-API-Key`")),
     }
 }

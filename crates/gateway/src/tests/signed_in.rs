@@ -82,10 +82,7 @@ impl SignedIn {
     }
 
     pub(super) fn revoke(&self) {
-        let revoked = Revoked {
-            at_ms: self.fixture.deps.clock.wall_ms(),
-            until_ms: u64::MAX,
-        };
+        let revoked = Revoked::new(self.fixture.deps.clock.wall_ms(), u64::MAX);
         self.fixture.view.send_modify(|view| {
             let credentials = Arc::make_mut(&mut Arc::make_mut(view).credentials);
             credentials.version += 1;

@@ -1,6 +1,7 @@
 //! The admin routes. They translate between JSON and the services that gRPC uses too.
 
 mod hooks;
+mod revocations;
 mod rules;
 mod sessions;
 mod topics;
@@ -43,6 +44,14 @@ pub(super) fn add_routes(routes: &mut Routes) {
             Method::PUT => handle(call, body, rules::put).await,
             Method::DELETE => handle(call, body, rules::delete).await,
             _ => handle(call, body, rules::list).await,
+        },
+    );
+    routes.add(
+        "/v1/revocations",
+        Route::allowing("GET, HEAD, DELETE, OPTIONS"),
+        async |call: Call, body| match call.method {
+            Method::DELETE => handle(call, body, revocations::lift).await,
+            _ => handle(call, body, revocations::list).await,
         },
     );
     routes.add("/v1/sessions", Route::get(), |call, body| {

@@ -6,9 +6,9 @@ use std::ops::ControlFlow;
 use axum::body::Body;
 use axum::response::Response;
 use fanfare_core::code::Code;
-use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::{Operator, token};
+use fanfare_rpc::keys::NewRevocation;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -33,15 +33,18 @@ async fn revoke(call: Call, body: Body) -> Result<Response, Rejection> {
         ControlFlow::Continue(body) => body,
         ControlFlow::Break(response) => return Ok(response),
     };
-    let (subject, topics) = parse(&body)?;
+    let request = parse(&body)?;
     // The credential may have expired or been revoked while the body was arriving.
     edge.access().check_still_valid(&principal.rights)?;
     let request_id = call.context.id.text.clone();
     let operator = Operator::from_client(&principal.client, principal.rights, request_id);
-    let revoked_ms = edge.revoke(operator, &subject, topics).await?;
-    Ok(json_body::respond(
-        &json!({ "subject": subject, "revoked_ms": revoked_ms }),
-    ))
+    let mut response = json!({ "subject": request.subject });
+    let revocation = edge.revoke(operator, request).await?;
+    response["revoked_ms"] = revocation.revoked_ms.into();
+    if let Some(ends_ms) = revocation.ends_ms {
+        response["ends_ms"] = ends_ms.into();
+    }
+    Ok(json_body::respond(&response))
 }
 
 /// The members stay untyped, so that an error can name the one that is wrong.
@@ -52,10 +55,16 @@ struct Members {
     subject: Value,
     #[serde(default)]
     topics: Value,
+    #[serde(default)]
+    duration: Value,
 }
 
-fn parse(body: &[u8]) -> Result<(String, Vec<TopicPattern>), Refusal> {
-    let Members { subject, topics } = json_body::parse(body, r#"{"subject":"anna"}"#)?;
+fn parse(body: &[u8]) -> Result<NewRevocation, Refusal> {
+    let Members {
+        subject,
+        topics,
+        duration,
+    } = json_body::parse(body, r#"{"subject":"anna"}"#)?;
     let Value::String(subject) = subject else {
         let why = r#"`subject` is required and must be a string, even for a number: "17""#;
         return Err(invalid("subject", why));
@@ -65,7 +74,16 @@ fn parse(body: &[u8]) -> Result<(String, Vec<TopicPattern>), Refusal> {
         false => token::patterns(&topics),
     };
     let topics = topics.map_err(|why| invalid("topics", format!("`topics` {why}")))?;
-    Ok((subject, topics))
+    let mut request = NewRevocation::new(subject);
+    request.topics = topics;
+    if !duration.is_null() {
+        let parsed = duration
+            .as_str()
+            .and_then(|text| humantime::parse_duration(text).ok());
+        let why = r#"`duration` must be a number with its unit, such as "10s""#;
+        request.duration = Some(parsed.ok_or_else(|| invalid("duration", why))?);
+    }
+    Ok(request)
 }
 
 #[cfg(test)]
@@ -75,9 +93,11 @@ mod tests {
     #[test]
     fn a_body_names_a_subject_and_optionally_topics() {
         let plain = parse(br#"{"subject":"anna"}"#).unwrap();
-        assert_eq!(plain, ("anna".to_owned(), Vec::new()));
+        assert_eq!(plain, NewRevocation::new("anna"));
+        let limited = parse(br#"{"subject":"anna","duration":"2m"}"#).unwrap();
+        assert_eq!(limited.duration.map(|time| time.as_secs()), Some(120));
         let saved = "\u{feff}{\r\n\"subject\": \"anna\",\r\n\"topics\": [\"chat.*\"]}\r\n";
-        let (_, topics) = parse(saved.as_bytes()).unwrap();
+        let topics = parse(saved.as_bytes()).unwrap().topics;
         assert_eq!(topics, ["chat.*".parse().unwrap()]);
     }
 
@@ -94,6 +114,7 @@ mod tests {
             (br#"{"subject":"a","topic":"t"}"#, "unknown field `topic`"),
             (br#"{"subject":"a","topics":"t"}"#, "must be a list"),
             (br#"{"subject":"a","topics":["a..b"]}"#, "\"a..b\""),
+            (br#"{"subject":"a","duration":10}"#, "with its unit"),
             (many.as_bytes(), "has 101 patterns; the limit is 100"),
         ] {
             let refusal = parse(body).unwrap_err();

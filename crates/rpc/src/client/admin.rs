@@ -1,6 +1,7 @@
 //! Client methods for the admin services: topics, rules, the cluster, credentials and sessions.
 
 mod hooks;
+mod revocations;
 
 use std::time::Duration;
 
@@ -408,17 +409,6 @@ impl PublicClient {
         self.response(self.cluster().revoke_key(call))
             .await
             .map(drop)
-    }
-
-    /// Revokes all tokens issued to a subject so far. Returns the cutoff in Unix milliseconds.
-    pub async fn revoke_subject(
-        &self,
-        subject: String,
-        topics: &[TopicPattern],
-    ) -> Result<u64, CallError> {
-        let topics = topics.iter().map(ToString::to_string).collect();
-        let call = self.admin_request(pb::RevokeSubjectRequest { subject, topics });
-        self.decoded(self.cluster().revoke_subject(call)).await
     }
 
     /// Returns a page of the node's sessions.

@@ -22,7 +22,7 @@ wire! {
     (Option<EdgeNode>, EdgeReport) as (node, EdgeReport { state, clock_ahead_ms })
         = pb::EdgeReport { node, state, clock_ahead_ms }
     StorageReport as report = pb::StorageReport { report in Required }
-    StorageStatus = pb::StorageStatus { view, metadata_leader, leads, reach, version, access, key_digests }
+    StorageStatus = pb::StorageStatus { view, metadata_leader, leads, reach, version, access, key_digests, is_closed }
     (ShardId, Term) as (shard, term) = pb::storage_status::Lead { shard, term }
 }
 

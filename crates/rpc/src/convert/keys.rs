@@ -1,28 +1,34 @@
-//! Conversions for API keys in the admin API.
+//! Conversions for API keys and revocations in the admin API.
 
 use std::time::Duration;
 
 use fanfare_core::credential::ApiKey;
 use fanfare_core::grant::Grants;
-use fanfare_core::name::TopicPattern;
 
 use super::Malformed;
 use super::wire::{Millis, Required, Unindexed, Wire, wire};
-use crate::keys::{KeyRow, MadeKey, NewKey};
+use crate::keys::{
+    KeyRow, MadeKey, NewKey, NewRevocation, Revocation, RevocationPage, RevocationQuery,
+    RevocationRow,
+};
 use crate::pb::v1 as pb;
 
 wire! {
     KeyRow = pb::ApiKey {
-        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, delete in Unindexed, admin, made_ms, expires_ms
+        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, delete in Unindexed, admin, made_ms, expires_ms, made_by
     }
     Vec<KeyRow> as keys = pb::ListKeysResponse { keys }
     NewKey as { name, subscribe, publish, history, presence, delete, admin, lifetime: lifetime_ms } = pb::CreateKeyRequest {
         name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, delete in Unindexed, admin, lifetime_ms in Lifetime
     }
     MadeKey as { text: key, row: made } = pb::CreateKeyResponse { key, made in Required }
-    // The cutoff for revoked tokens, in Unix milliseconds.
-    (String, Vec<TopicPattern>) as (subject, topics) = pb::RevokeSubjectRequest { subject, topics in Unindexed }
-    u64 as revoked_ms = pb::RevokeSubjectResponse { revoked_ms }
+    NewRevocation as { subject, topics, duration: duration_ms, caller_ms } = pb::RevokeSubjectRequest {
+        subject, topics in Unindexed, duration_ms in Millis, caller_ms
+    }
+    Revocation = pb::RevokeSubjectResponse { revoked_ms, ends_ms }
+    RevocationQuery = pb::ListRevocationsRequest { subject, after, limit }
+    RevocationPage = pb::ListRevocationsResponse { revocations, more }
+    RevocationRow = pb::Revocation { subject, revoked_ms, ends_ms, limited }
 }
 
 /// The wire form of a lifetime in milliseconds, where 0 means unlimited.
@@ -47,6 +53,7 @@ impl From<&ApiKey> for KeyRow {
             grants,
             made_ms,
             expires_ms,
+            made_by,
         } = key;
         let Grants {
             subscribe,
@@ -68,6 +75,7 @@ impl From<&ApiKey> for KeyRow {
             admin: *admin,
             made_ms: *made_ms,
             expires_ms: *expires_ms,
+            made_by: made_by.clone(),
         }
     }
 }

@@ -276,9 +276,27 @@ impl Service for Handler<dyn ClusterAdmin> {
         &self,
         request: Request<pb::RevokeSubjectRequest>,
     ) -> Rpc<pb::RevokeSubjectResponse> {
-        let revoke =
-            |caller, (subject, topics)| self.service.revoke_subject(caller, subject, topics);
+        let revoke = |caller, wanted| self.service.revoke_subject(caller, wanted);
         self.calls.respond(request, Wire::from_wire, revoke).await
+    }
+
+    async fn list_revocations(
+        &self,
+        request: Request<pb::ListRevocationsRequest>,
+    ) -> Rpc<pb::ListRevocationsResponse> {
+        let list = |caller, query| self.service.revocations(caller, query);
+        self.calls.respond(request, Wire::from_wire, list).await
+    }
+
+    async fn lift_revocation(
+        &self,
+        request: Request<pb::LiftRevocationRequest>,
+    ) -> Rpc<pb::LiftRevocationResponse> {
+        let lift = |caller, pb::LiftRevocationRequest { subject }| {
+            self.service.lift_revocation(caller, subject)
+        };
+        let lifted = self.calls.decode_and_handle(request, Ok, lift).await?;
+        Ok(Response::new(pb::LiftRevocationResponse { lifted }))
     }
 
     type DumpShardStream = BoxStream<'static, Result<pb::TopicDump, Status>>;

@@ -160,6 +160,7 @@ fn the_view_keeps_hooks_and_push_after() {
             secret: Secret([9; 32]),
             wall_ms: WALL_MS,
         }),
+        ..HookChange::default()
     };
     let (pattern, rules) = ("inbox".parse().unwrap(), push_after("0s"));
     let commands = vec![

@@ -27,6 +27,7 @@ pub(crate) fn key(first: u8, name: &str, grants: Grants, expires_ms: Option<u64>
             grants: Arc::new(grants),
             made_ms: MADE,
             expires_ms,
+            made_by: None,
         },
     }
 }
@@ -43,10 +44,7 @@ fn commands() -> Vec<(&'static str, Command)> {
         admin: true,
         ..Grants::default()
     };
-    let row = Revoked {
-        at_ms: MADE + 500,
-        until_ms: MADE + 86_400_500,
-    };
+    let row = Revoked::new(MADE + 500, MADE + 86_400_500);
     let subject = "anna".into();
     let name = "billing".to_owned();
     vec![

@@ -342,8 +342,12 @@ fn refused(view: &View, why: &view::Refusal) -> Refusal {
         let text = format!("{why}: `fanfare token key list` shows the existing keys");
         return Refusal::new(Code::InvalidArgument, text).field("name");
     }
-    if matches!(why, view::Refusal::KeysFull | view::Refusal::RevokedFull) {
+    if let view::Refusal::KeysFull = why {
         return Refusal::new(Code::LimitExceeded, why.to_string());
+    }
+    if let view::Refusal::RevokedFull = why {
+        let text = format!("{why}: make room with `fanfare token revocation lift`");
+        return Refusal::new(Code::LimitExceeded, text);
     }
     if let view::Refusal::HookExists = why {
         let text = format!("{why}: change it with `fanfare hook set`, or delete it first");

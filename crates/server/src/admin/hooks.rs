@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::hook::{Hook, HookChange, HookFilter, HookId, Rotation};
+use fanfare_core::hook::{Hook, HookChange, HookFilter, HookId, Rotation, Stamp};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::secret::Secret;
 use fanfare_core::view::{Command, View};
@@ -33,6 +33,7 @@ impl HookAdmin for Admin {
             let mut hook = Hook::new(request.name, request.url, filter, secret);
             hook.batch = request.batch.unwrap_or(hook.batch);
             hook.parallel = request.parallel.unwrap_or(hook.parallel);
+            hook.made = admin.stamp(&operator);
             check(&hook)?;
             let created = admin.add_hook(&hook).await;
             operator.log_action("hook created", &hook.name, &describe(&hook), &created);
@@ -67,7 +68,7 @@ impl HookAdmin for Admin {
                 batch: update.batch,
                 parallel: update.parallel,
                 paused: update.paused,
-                rotate: None,
+                ..HookChange::default()
             };
             let changed = admin.change_hook(&operator, act, &update.name, change);
             changed.await.map(drop)
@@ -77,10 +78,12 @@ impl HookAdmin for Admin {
     fn rotate_hook(&self, caller: Caller, name: String) -> Reply<HookSecret> {
         self.as_operator_to_completion(&caller, |admin, operator| async move {
             let view = admin.view_with_hooks()?;
+            let wall_ms = checked_wall_ms(&*admin.handle, &*admin.clock)?;
             let change = HookChange {
                 rotate: Some(Rotation {
                     secret: admin.new_secret(),
-                    wall_ms: checked_wall_ms(&*admin.handle, &*admin.clock)?,
+                    // If the clocks were set back, the deployed secret must outlast their correction.
+                    wall_ms: wall_ms.max(admin.steady.wall_ms(&*admin.clock)),
                 }),
                 ..HookChange::default()
             };
@@ -112,6 +115,11 @@ impl Admin {
     fn view_with_hooks(&self) -> Result<Arc<View>, Refusal> {
         self.edge.leaders().check_level()?;
         Ok(Arc::clone(&self.handle.view().borrow()))
+    }
+
+    fn stamp(&self, operator: &Operator) -> Option<Stamp> {
+        let wall_ms = self.clock.wall_ms();
+        self.author(operator).map(|by| Stamp { wall_ms, by })
     }
 
     fn new_secret(&self) -> Secret {
@@ -149,11 +157,12 @@ impl Admin {
         operator: &Operator,
         act: &str,
         name: &str,
-        change: HookChange,
+        mut change: HookChange,
     ) -> Result<Hook, Refusal> {
         let view = self.view_with_hooks()?;
         let (id, hook) = find_editable(&view, name)?;
-        let hook = hook.changed(&change);
+        change.stamp = self.stamp(operator);
+        let hook = hook.changed(&change, view.level);
         check(&hook)?;
         let changed = record(&*self.handle, Command::ChangeHook { id, change }).await;
         operator.log_action(act, &name, &describe(&hook), &changed);

@@ -5,20 +5,30 @@ use std::sync::Arc;
 use fanfare_core::code::Code;
 use fanfare_core::credential::ApiKey;
 use fanfare_core::grant::Grants;
+use fanfare_core::level::ACCESS_RECORDS;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::Command;
-use fanfare_edge::token;
-use fanfare_rpc::keys::{KeyAdmin, KeyRow, MadeKey, NewKey};
+use fanfare_edge::{Operator, token};
+use fanfare_rpc::keys::{
+    KeyAdmin, KeyRow, MadeKey, NewKey, NewRevocation, Revocation, RevocationPage, RevocationQuery,
+};
 use fanfare_rpc::public::{Caller, Reply};
 use futures_util::future::FutureExt as _;
 
 use super::changes::record;
 use super::millis;
+use super::revoke::check_argument;
 use super::{Admin, checked_wall_ms};
 
 impl Admin {
-    async fn make_key(&self, request: NewKey) -> Result<MadeKey, Refusal> {
+    /// Returns the subject of a caller, if the cluster's feature level allows recording it.
+    pub(super) fn author(&self, operator: &Operator) -> Option<String> {
+        let subject = operator.rights.subject.as_deref().unwrap_or_default();
+        (self.handle.view().borrow().level >= ACCESS_RECORDS).then(|| subject.to_owned())
+    }
+
+    async fn make_key(&self, operator: &Operator, request: NewKey) -> Result<MadeKey, Refusal> {
         let made_ms = checked_wall_ms(&*self.handle, &*self.clock)?;
         let grants = Grants {
             subscribe: request.subscribe,
@@ -36,6 +46,7 @@ impl Admin {
             expires_ms: request
                 .lifetime
                 .map(|time| made_ms.saturating_add(millis(time))),
+            made_by: self.author(operator),
         };
         let invalid = |why| Refusal::new(Code::InvalidArgument, why);
         key.check().map_err(invalid)?;
@@ -72,7 +83,7 @@ impl KeyAdmin for Admin {
     fn create_key(&self, caller: Caller, request: NewKey) -> Reply<MadeKey> {
         self.as_operator(&caller, |admin, operator| async move {
             let name = request.name.clone();
-            let made = admin.make_key(request).await;
+            let made = admin.make_key(&operator, request).await;
             let allows = made
                 .as_ref()
                 .map_or_else(|_| "-".to_owned(), |made| allowed(&made.row));
@@ -99,13 +110,36 @@ impl KeyAdmin for Admin {
         })
     }
 
-    fn revoke_subject(
-        &self,
-        caller: Caller,
-        subject: String,
-        topics: Vec<TopicPattern>,
-    ) -> Reply<u64> {
+    fn revoke_subject(&self, caller: Caller, request: NewRevocation) -> Reply<Revocation> {
         let (edge, allowed) = (self.edge.clone(), (self.gate)(&caller));
-        async move { edge.revoke(allowed?, &subject, topics).await }.boxed()
+        async move { edge.revoke(allowed?, request).await }.boxed()
+    }
+
+    fn revocations(&self, caller: Caller, query: RevocationQuery) -> Reply<RevocationPage> {
+        self.as_operator(&caller, |admin, _| async move {
+            let known = Arc::clone(&admin.handle.view().borrow().credentials);
+            Ok(query.page(&known.revoked, admin.clock.wall_ms()))
+        })
+    }
+
+    fn lift_revocation(&self, caller: Caller, subject: String) -> Reply<bool> {
+        self.as_operator_to_completion(&caller, |admin, operator| async move {
+            check_argument(&subject)?;
+            let before = admin
+                .handle
+                .view()
+                .borrow()
+                .credentials
+                .revoked
+                .get(&subject);
+            // This node may not have seen the revocation yet, so the command is proposed in any case.
+            let lift = Command::LiftRevocation {
+                subject: subject.as_str().into(),
+            };
+            let lifted = record(&*admin.handle, lift).await;
+            let touched = before.map_or("it had none", |_| "its tokens are valid again");
+            operator.log_action("revocation lifted", &subject, &touched, &lifted);
+            lifted.map(|_| before.is_some())
+        })
     }
 }

@@ -46,7 +46,7 @@ pub(crate) use changes::leaderless_after_stop;
 pub(crate) use damage::report_damage;
 pub(crate) use inspector::Inspector;
 pub(crate) use metadata::MetadataAccess;
-pub(crate) use revoke::SubjectRevoker;
+pub(crate) use revoke::{SteadyTime, SubjectRevoker, report_revocations};
 pub(crate) use scrub_state::Scrubs;
 pub(crate) use storage::{StorageAdmin, alive, leaders};
 
@@ -192,6 +192,7 @@ pub(crate) struct Admin {
     pub(crate) roster: Roster,
     pub(crate) inspector: Arc<Inspector>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) steady: SteadyTime,
     pub(crate) health: Health,
     /// Generates API keys and the secrets of hooks.
     pub(crate) rng: Arc<dyn Rng>,
@@ -298,14 +299,7 @@ impl ClusterAdmin for Admin {
             let mut views = admin.handle.view();
             let mut last = None;
             let over = loop {
-                let known = Arc::clone(&admin.handle.view().borrow().credentials);
-                if let Err(over) = known.check(&rights, admin.clock.wall_ms()) {
-                    break over;
-                }
-                // Only the gate knows whether the key that signed a token was withdrawn.
-                if rights.signed_by.is_some()
-                    && let Err(over) = (admin.gate)(&caller)
-                {
+                if let Err(over) = admin.edge.access().check_still_valid(&rights) {
                     break over;
                 }
                 let status = admin.status().await;

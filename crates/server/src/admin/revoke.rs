@@ -1,32 +1,62 @@
-//! Revokes the tokens of a subject, for `POST /v1/revoke` and for gRPC.
+//! Revokes the tokens of a subject, for `POST /v1/revoke` and for gRPC, and reports the problems of
+//! the revocations as remarks.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::credential::{Revoked, check_subject};
+use fanfare_core::credential::{CLOCK_TOLERANCE_MS, Revoked, check_subject};
+use fanfare_core::level::ACCESS_RECORDS;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::view::Command;
+use fanfare_core::view::{Command, View};
 use fanfare_edge::Operator;
 use fanfare_edge::config::Revoker;
 use fanfare_edge::token::MAX_PATTERNS;
 use fanfare_host::Clock;
+use fanfare_rpc::keys::{NewRevocation, Revocation};
 use fanfare_rpc::public::Reply;
 use futures_util::future::FutureExt as _;
+use tokio::sync::watch;
 
 use super::changes::record;
 use super::metadata::MetadataAccess;
 use super::millis;
 use super::{MAX_CLOCK_OFFSET_MS, checked_wall_ms, require_cluster};
 use crate::config::Auth;
+use crate::remarks::Remarks;
+
+/// The interval at which the revocations are checked for problems.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Sessions need this long to notice a revocation.
+const MIN_DURATION: Duration = Duration::from_secs(1);
+
+/// Tells the time as if the wall clock had not been set since this node started.
+#[derive(Clone, Copy)]
+pub(crate) struct SteadyTime {
+    wall_ms: u64,
+    at: Duration,
+}
+
+impl SteadyTime {
+    pub(crate) fn start(clock: &dyn Clock) -> Self {
+        let (wall_ms, at) = (clock.wall_ms(), clock.now());
+        Self { wall_ms, at }
+    }
+
+    pub(super) fn wall_ms(self, clock: &dyn Clock) -> u64 {
+        let elapsed = clock.now().saturating_sub(self.at);
+        self.wall_ms.saturating_add(millis(elapsed))
+    }
+}
 
 /// Records revocations in the metadata group.
 #[derive(Clone)]
 pub(crate) struct SubjectRevoker {
     handle: Arc<dyn MetadataAccess>,
     clock: Arc<dyn Clock>,
+    steady: SteadyTime,
     /// How long a node accepts a token after the time at which it was issued.
     token_age: Duration,
 }
@@ -38,40 +68,68 @@ impl SubjectRevoker {
             .max(Duration::from_millis(MAX_CLOCK_OFFSET_MS));
         Self {
             handle,
+            steady: SteadyTime::start(&*clock),
             clock,
             token_age: auth.max_lifetime.saturating_add(skew),
         }
     }
 
-    async fn record(&self, subject: &str, topics: &[TopicPattern]) -> Result<u64, Refusal> {
+    async fn record(&self, request: &NewRevocation) -> Result<Revocation, Refusal> {
+        let invalid = |field, why: String| Refusal::new(Code::InvalidArgument, why).field(field);
         require_cluster(&*self.handle)?;
-        check_subject(subject).map_err(|why| {
-            Refusal::new(Code::InvalidArgument, format!("the subject {why}")).field("subject")
-        })?;
-        if topics.len() > MAX_PATTERNS {
+        check_argument(&request.subject)?;
+        if request.topics.len() > MAX_PATTERNS {
             let why = format!("`topics` can have at most {MAX_PATTERNS} patterns");
-            return Err(Refusal::new(Code::InvalidArgument, why).field("topics"));
+            return Err(invalid("topics", why));
         }
+        if request.duration.is_some_and(|time| time < MIN_DURATION) {
+            let why = "the duration of a revocation must be at least 1s";
+            return Err(invalid("duration", why.to_owned()));
+        }
+        let views = self.handle.view();
         let at_ms = checked_wall_ms(&*self.handle, &*self.clock)?;
-        let until_ms = at_ms.saturating_add(millis(self.token_age));
-        let row = Revoked { at_ms, until_ms };
-        let subject = subject.into();
+        let after = |time: Duration| at_ms.saturating_add(millis(time));
+        // The clocks of all nodes may be wrong together, which comparing them does not show.
+        let others = [request.caller_ms, Some(self.steady.wall_ms(&*self.clock))];
+        let mut others = others.into_iter().flatten();
+        let other_ms = others.find(|other| other.abs_diff(at_ms) > CLOCK_TOLERANCE_MS);
+        let row = Revoked {
+            at_ms,
+            until_ms: after(self.token_age.max(request.duration.unwrap_or_default())),
+            ends_ms: request.duration.map(after),
+            other_ms: other_ms.filter(|_| views.borrow().level >= ACCESS_RECORDS),
+        };
+        let subject = request.subject.as_str().into();
         record(&*self.handle, Command::Revoke { subject, row }).await?;
-        Ok(at_ms)
+        // An earlier revocation may last longer.
+        let stored = views.borrow().credentials.revoked.get(&request.subject);
+        let stored_end = stored.map_or(0, |stored| stored.as_of(at_ms).end_ms());
+        let ends_ms = row.ends_ms.map(|end| end.max(stored_end));
+        Ok(Revocation::new(at_ms, ends_ms))
     }
 }
 
+/// Refuses a subject that no token can have.
+pub(super) fn check_argument(subject: &str) -> Result<(), Refusal> {
+    check_subject(subject).map_err(|why| {
+        Refusal::new(Code::InvalidArgument, format!("the subject {why}")).field("subject")
+    })
+}
+
 impl Revoker for SubjectRevoker {
-    fn revoke(&self, operator: Operator, subject: String, topics: Vec<TopicPattern>) -> Reply<u64> {
+    fn revoke(&self, operator: Operator, request: NewRevocation) -> Reply<Revocation> {
         let revoker = self.clone();
         async move {
-            let revoked = revoker.record(&subject, &topics).await;
+            let revoked = revoker.record(&request).await;
             let mut touched = "tokens issued until now are no longer valid".to_owned();
-            if !topics.is_empty() {
-                let topics: Vec<_> = topics.iter().map(TopicPattern::as_str).collect();
+            if !request.topics.is_empty() {
+                let topics: Vec<_> = request.topics.iter().map(TopicPattern::as_str).collect();
                 touched.push_str(&format!("; topics: {}", topics.join(" ")));
             }
-            operator.log_action("tokens revoked", &subject, &touched, &revoked);
+            if let Some(duration) = request.duration {
+                touched.push_str(&format!("; duration: {} s", duration.as_secs()));
+            }
+            operator.log_action("tokens revoked", &request.subject, &touched, &revoked);
             revoked
         }
         .boxed()
@@ -83,3 +141,23 @@ impl fmt::Debug for SubjectRevoker {
         f.write_str("SubjectRevoker")
     }
 }
+
+/// Keeps a remark for each problem of the revocations.
+pub(crate) async fn report_revocations(
+    views: watch::Receiver<Arc<View>>,
+    clock: Arc<dyn Clock>,
+    remarks: Remarks,
+) {
+    loop {
+        let credentials = Arc::clone(&views.borrow().credentials);
+        let problems = credentials.problems(clock.wall_ms()).into_iter();
+        let problems = problems.map(|(name, remark)| (name.to_owned(), remark));
+        for remark in remarks.replace_all("revocations ", problems.collect()) {
+            tracing::warn!("this node {remark}");
+        }
+        clock.sleep(CHECK_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -18,10 +18,9 @@ impl Config {
         all.filter(SecretSource::is_set)
     }
 
-    /// Returns the claims that limit a token to one topic. An open node has no topics to protect.
+    /// Returns the claims that limit a token to one topic.
     pub(crate) fn topic_claims(&self) -> Vec<&'static str> {
-        let all = self.dialects().filter_map(Dialect::topic_claim);
-        all.filter(|_| !self.insecure_open).collect()
+        self.dialects().filter_map(Dialect::topic_claim).collect()
     }
 
     /// Returns the keys that `fanfare dev` sets for dialects, with their values.

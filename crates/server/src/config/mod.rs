@@ -255,6 +255,8 @@ pub struct Edge {
     pub per_ip: PerIp,
     /// Limits per subject, which is the `sub` claim of a token.
     pub per_subject: PerSubject,
+    /// Limits per API key, to which `per_subject` does not apply.
+    pub per_key: PerSubject,
 }
 
 /// Limits per client address. Behind a trusted proxy, that is the address which the proxy forwards.
@@ -283,8 +285,8 @@ impl Default for PerIp {
     }
 }
 
-/// Limits on all tokens of one subject together, per node. They are off by default, because only
-/// the operator knows whether a subject is one person or all visitors of a page.
+/// Limits on all tokens of one subject together, or on one API key, per node. They are off by default,
+/// because only the operator knows whether a subject is one person or all visitors of a page.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PerSubject {
@@ -435,6 +437,7 @@ impl Default for Edge {
             trusted_proxies: Vec::new(),
             per_ip: PerIp::default(),
             per_subject: PerSubject::default(),
+            per_key: PerSubject::default(),
         }
     }
 }

@@ -76,7 +76,9 @@ pub(super) async fn get(State(console): State<Arc<ConsoleState>>) -> Json<Overvi
     Json(Overview {
         cluster: console.config.cluster.clone(),
         node: console.config.name.clone(),
-        open: console.config.insecure_open,
+        open: (console.admin.get()).map_or(console.config.insecure_open, |admin| {
+            admin.edge.access().is_open()
+        }),
         shards,
         problems,
         nodes,

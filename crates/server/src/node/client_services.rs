@@ -15,7 +15,9 @@ use fanfare_rpc::server::{self, PublicServices, public_routes};
 use super::base::NodeContext;
 use super::early::Public;
 use super::{Mode, listeners, settings};
-use crate::admin::{Admin, Inspector, RoleAdmin, Rules, SubjectRevoker};
+use crate::admin::{
+    Admin, Inspector, RoleAdmin, Rules, SteadyTime, SubjectRevoker, report_revocations,
+};
 use crate::config::Config;
 
 /// Maximum size of a gRPC message: the largest payload plus its envelope.
@@ -45,6 +47,13 @@ impl ClientServices {
         settings.auth.tokens = tokens;
         settings.push = node.outbound.push_providers();
         settings.auth.revoker = Some(Arc::new(revoker));
+        match &role {
+            RoleAdmin::Storage(_) => {
+                let (clock, remarks) = (Arc::clone(&node.clock), node.metrics.remarks.clone());
+                node.run(report_revocations(metadata.view(), clock, remarks));
+            }
+            RoleAdmin::Edge(member) => settings.auth.cluster_closed = member.cluster_closed(),
+        }
         // The earlier run of an edge node has another ID, under which leaders wait for its members.
         settings.presence.restarted = match &role {
             RoleAdmin::Storage(storage) => storage.handle.identity().generation.0 > 1,
@@ -89,6 +98,7 @@ impl ClientServices {
             topics: Arc::clone(&self.admin.topics),
             sessions: self.admin.clone(),
             hooks: self.admin.clone(),
+            keys: self.admin.clone(),
         });
         public.console.start(Arc::clone(&self.admin));
         let (edge, inspector) = (Edge::clone(&self.edge), &self.admin.inspector);
@@ -132,6 +142,7 @@ fn admin(node: &NodeContext, edge: &Edge, peers: &PeerClients, role: RoleAdmin) 
         roster: edge.roster(),
         inspector,
         clock: Arc::clone(&node.clock),
+        steady: SteadyTime::start(&*node.clock),
         health: node.health.clone(),
         rng: Arc::clone(&node.rng),
         edge: edge.clone(),

@@ -43,6 +43,7 @@ pub(super) fn gateway(config: &Config, mode: &Mode) -> GatewayConfig {
 pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
     let auth = AuthConfig {
         open: config.insecure_open,
+        cluster_closed: None,
         anonymous: grants(&config.auth.anonymous)?,
         tokens: None,
         user: keys::rules(&config.auth).user,
@@ -72,6 +73,8 @@ pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
             body_timeout: config.body_timeout,
             per_subject: Rate::of(config.per_subject.publishes),
             bytes_per_subject: Rate::of(config.per_subject.publish_bytes),
+            per_key: Rate::of(config.per_key.publishes),
+            bytes_per_key: Rate::of(config.per_key.publish_bytes),
             ..PublishLimits::default()
         },
         sessions: SessionLimits {
@@ -80,6 +83,7 @@ pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
             patterns: config.max_patterns,
             per_address: config.per_ip.sessions,
             per_subject: config.per_subject.sessions,
+            per_key: config.per_key.sessions,
             hello_timeout: config.hello_timeout,
             write_stall: config.write_timeout,
             tail_bytes: config.tail_bytes as u64,

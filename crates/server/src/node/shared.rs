@@ -153,6 +153,7 @@ impl Shared {
         membership.history_budget = config.history.budget;
         membership.history_disk = config.history.disk;
         membership.max_edges = config.peer.max_edges;
+        membership.is_closed = !config.insecure_open;
         membership.version = crate::VERSION.to_owned();
         membership.group = membership.group.with_election_timeout(config.raft.election);
         membership.times = mode.times.unwrap_or_default();

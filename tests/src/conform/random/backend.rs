@@ -92,7 +92,7 @@ impl Backend {
         self.request_with_retries("a revocation", |node| async move {
             let request = pb::RevokeSubjectRequest {
                 subject: user.to_owned(),
-                topics: Vec::new(),
+                ..pb::RevokeSubjectRequest::default()
             };
             let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
             admin.revoke_subject(self.authorized(request)?).await?;

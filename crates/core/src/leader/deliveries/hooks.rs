@@ -296,7 +296,8 @@ impl Endpoint {
     fn poll(&mut self, hook: HookId, leads: &mut Leads, cx: &mut Context<'_>) -> Option<Duration> {
         if self.pause_at.is_some_and(|at| at <= cx.now) {
             self.pause_at = Some(cx.now + PAUSE_INTERVAL);
-            cx.effects.push(Effect::Pause(hook));
+            let revision = self.settings.as_ref().map_or(0, |seen| seen.revision);
+            cx.effects.push(Effect::Pause(hook, revision));
         }
         let Some(settings) = self.running() else {
             return self.pause_at;

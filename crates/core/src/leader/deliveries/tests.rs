@@ -147,7 +147,7 @@ impl Node {
                 Effect::Push(ticket, request) => self.pushes.push((ticket, request)),
                 Effect::Commit(id, steps) => self.commits.push((id, steps)),
                 Effect::Report(event) => self.events.push(event),
-                Effect::Pause(_) | Effect::Remove(_) | Effect::Drained(_) => {
+                Effect::Pause(..) | Effect::Remove(_) | Effect::Drained(_) => {
                     self.others.push(effect)
                 }
             }

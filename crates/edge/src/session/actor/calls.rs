@@ -28,6 +28,14 @@ pub struct Options {
     pub name: Option<String>,
 }
 
+/// A user that a session was attributed to.
+pub(super) struct Named {
+    subject: Box<str>,
+    /// The date of the user's revocation at that time. Only a later revocation ends the session,
+    /// because the adapter has verified a credential that has no date.
+    revoked_ms: Option<u64>,
+}
+
 impl State {
     pub(crate) fn running(&mut self) -> Option<&mut Self> {
         (!self.over).then_some(self)
@@ -62,11 +70,43 @@ impl State {
         Ok(())
     }
 
-    pub(crate) fn attribute_to(&self, subject: &str) {
-        if self.stats.subject().is_none() && check_subject(subject).is_ok() {
+    pub(crate) fn attribute_to(&mut self, subject: &str) {
+        if check_subject(subject).is_err() || self.named.iter().any(|one| &*one.subject == subject)
+        {
+            return;
+        }
+        if self.stats.subject().is_none() {
             self.stats.set_subject(subject.into());
             self.update_tracer();
         }
+        let mut named = std::mem::take(&mut self.named).into_vec();
+        // A connection has one name in each topic at most. Operators see it under the first.
+        if named.len() > self.common.state.config.sessions.topics {
+            named.remove(1);
+        }
+        named.push(Named {
+            subject: subject.into(),
+            revoked_ms: self.revoked_ms(subject),
+        });
+        self.named = named.into();
+    }
+
+    /// Refuses a session if one of the users that it was attributed to has been revoked since.
+    pub(super) fn check_named(&self) -> Result<(), Refusal> {
+        let is_revoked = |one: &Named| {
+            let now = self.revoked_ms(&one.subject);
+            now.is_some() && now != one.revoked_ms
+        };
+        if self.named.iter().any(is_revoked) {
+            let why = "the user of this connection was revoked";
+            return Err(Refusal::new(Code::Unauthenticated, why));
+        }
+        Ok(())
+    }
+
+    fn revoked_ms(&self, subject: &str) -> Option<u64> {
+        let view = self.common.state.deps.view.borrow();
+        view.credentials.revoked.get(subject).map(|row| row.at_ms)
     }
 
     /// Checks new rights, which may have been revoked since they were verified.

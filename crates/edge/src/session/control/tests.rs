@@ -200,6 +200,15 @@ fn user(fixture: &Fixture, subject: Option<&str>) -> Principal {
         .unwrap()
 }
 
+fn revoke_anna(fixture: &Fixture, at_ms: u64) {
+    fixture.view.send_modify(|view| {
+        let credentials = Arc::make_mut(&mut Arc::make_mut(view).credentials);
+        let row = Revoked::new(at_ms, u64::MAX);
+        credentials.revoked = [("anna".into(), row)].into_iter().collect();
+        credentials.version += 1;
+    });
+}
+
 fn valid_for(fixture: &Fixture, seconds: u64) -> Validity {
     let now = Validity {
         expires_ms: Some(fixture.deps.clock.wall_ms()),
@@ -261,20 +270,53 @@ async fn a_user_that_signs_in_later_is_limited_traced_and_revoked() {
         Code::Unauthenticated
     );
     first.subscribe("news", LATEST, None).await.unwrap();
-    fixture.view.send_modify(|view| {
-        let credentials = Arc::make_mut(&mut Arc::make_mut(view).credentials);
-        let row = Revoked {
-            at_ms: 0,
-            until_ms: u64::MAX,
-        };
-        credentials.revoked = [("anna".into(), row)].into_iter().collect();
-        credentials.version += 1;
-    });
+    revoke_anna(&fixture, 0);
     first.expect(&["ok", "disconnect unauthenticated"]).await;
     assert_eq!(
         first.subscribe("news", LATEST, None).await,
         Err(Code::SessionExpired)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_ends_at_the_next_revocation_of_any_user_that_it_was_attributed_to() {
+    let fixture = closed_edge().await;
+    revoke_anna(&fixture, 1);
+    let mut client = Connection::open(&fixture, &user(&fixture, None)).await;
+    client.control.attribute_to("ben");
+    client.control.attribute_to("anna");
+    fixture.sleep_secs(3).await;
+    client.expect(&[]).await;
+    revoke_anna(&fixture, 2);
+    client.expect(&["disconnect unauthenticated"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_an_open_edge_node_allowed_ends_when_its_cluster_is_closed() {
+    let (close, closed) = watch::channel(false);
+    let mut config = EdgeConfig::default();
+    config.auth.cluster_closed = Some(closed);
+    let fixture = Fixture::open(config).await;
+    let access = fixture.edge.access();
+    let anonymous = || access.authenticate(None, Client::default()).unwrap();
+    let before = anonymous();
+    let mut visitor = Connection::open(&fixture, &before).await;
+    let mut anna = Connection::open(&fixture, &user(&fixture, Some("anna"))).await;
+    let grants = Arc::new(Grants::open());
+    let backend = access.principal(None, grants, Validity::default(), Client::default());
+    let backend = backend.unwrap();
+    let (ended, ()) = tokio::join!(access.ended(&before.rights), async {
+        fixture.sleep_secs(3).await;
+        close.send_replace(true);
+    });
+    assert_eq!(ended.code, Code::Unauthenticated);
+    visitor.expect(&["disconnect unauthenticated"]).await;
+    anna.expect(&["disconnect draining"]).await;
+    assert!(access.check_reusable(&before).is_err() && access.check_admin(&anonymous()).is_err());
+    assert!(user(&fixture, Some("anna")).rights.grants.allows_nothing());
+    assert!(!access.is_public(&topic("news")) && access.check_reusable(&backend).is_ok());
+    close.send_replace(false);
+    assert!(access.check_admin(&anonymous()).is_ok());
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,9 +10,10 @@ use crate::convert::wire::{Unindexed, Wire, wire};
 use crate::pb::stored as pb;
 
 wire! {
-    (KeyDigest, ApiKey) as (digest, ApiKey { name, grants, made_ms, expires_ms })
-        = pb::ApiKey { digest, name, grants, made_ms, expires_ms }
-    (Arc<str>, Revoked) as (subject, Revoked { at_ms, until_ms }) = pb::Revoked { subject, at_ms, until_ms }
+    (KeyDigest, ApiKey) as (digest, ApiKey { name, grants, made_ms, expires_ms, made_by })
+        = pb::ApiKey { digest, name, grants, made_ms, expires_ms, made_by }
+    (Arc<str>, Revoked) as (subject, Revoked { at_ms, until_ms, ends_ms, other_ms })
+        = pb::Revoked { subject, at_ms, until_ms, ends_ms, other_ms }
 }
 
 impl Wire<Option<pb::Credentials>> for Arc<Credentials> {

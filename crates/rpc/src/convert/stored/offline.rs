@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fanfare_core::device::{Device, DeviceChange, DeviceId, PushAddress, WebAddress};
 use fanfare_core::fence::Fence;
 use fanfare_core::hook::{
-    Hook, HookChange, HookFilter, HookFormat, HookId, HookTable, Hooks, OldSecret, Rotation,
+    Hook, HookChange, HookFilter, HookFormat, HookId, HookTable, Hooks, OldSecret, Rotation, Stamp,
 };
 use fanfare_core::presence::Member;
 use fanfare_core::shard::{
@@ -22,10 +22,13 @@ use crate::pb::stored::{
 wire! {
     Hooks = pb::Hooks { version, rows }
     (HookId, Hook) as (id, hook) = pb::hooks::Row { id, hook in Required }
-    Hook = pb::Hook { name, url, filter in Required, format in Required, batch, parallel, paused, secret, old_secret }
+    Hook = pb::Hook {
+        name, url, filter in Required, format in Required, batch, parallel, paused, secret, old_secrets, revision, made, changed
+    }
+    Stamp = pb::HookStamp { wall_ms, by }
     HookFilter = pb::HookFilter { topics, presence }
     OldSecret = hook::OldSecret { secret, until_ms }
-    HookChange = pb::HookChange { url, batch, parallel, paused, rotate }
+    HookChange = pb::HookChange { url, batch, parallel, paused, rotate, stamp, if_revision }
     Rotation = pb::hook_change::Rotation { secret, wall_ms }
     HookTable = pb::HookTable { version, rows }
     (HookId, HookFilter) as (id, filter) = pb::hook_table::Row { id, filter in Required }

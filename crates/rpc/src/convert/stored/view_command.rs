@@ -85,6 +85,7 @@ commands! {
         SetBudget { node, generation, history }
         SetDiskBudget { node, generation, bytes }
         DeleteKey { name }
+        LiftRevocation { subject }
         CreateHook { hook }
         ChangeHook { id, change }
         DeleteHook { id }

@@ -306,6 +306,7 @@ fn key() -> impl Strategy<Value = ApiKey> {
         grants: grants.prop_map(Arc::new),
         made_ms: number(),
         expires_ms: option::of(number()),
+        made_by: option::of("[a-z]{0,8}"),
     })
 }
 
@@ -316,7 +317,9 @@ fn subject() -> impl Strategy<Value = Arc<str>> {
 fn revoked() -> impl Strategy<Value = Revoked> {
     made!(Revoked {
         at_ms: number(),
-        until_ms: number()
+        until_ms: number(),
+        ends_ms: option::of(number()),
+        other_ms: option::of(number()),
     })
 }
 
@@ -435,6 +438,7 @@ pub(crate) fn view_command() -> impl Strategy<Value = view::Command> {
             key: key()
         }),
         made!(C::DeleteKey { name: "[a-z]{1,8}" }),
+        made!(C::LiftRevocation { subject: subject() }),
         made!(C::Revoke {
             subject: subject(),
             row: revoked()

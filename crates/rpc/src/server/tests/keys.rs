@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use fanfare_core::credential::ApiKey;
+use fanfare_core::credential::{ApiKey, Revoked};
 use fanfare_core::grant::Grants;
 
 use super::*;
-use crate::keys::{KeyAdmin, KeyRow, MadeKey, NewKey};
+use crate::keys::{
+    KeyAdmin, KeyRow, MadeKey, NewKey, NewRevocation, Revocation, RevocationPage, RevocationQuery,
+};
 use crate::received::CallError;
 
 const MADE: u64 = 1_767_300_000_000;
@@ -25,6 +27,7 @@ fn row(request: NewKey) -> KeyRow {
         grants: Arc::new(grants),
         made_ms: MADE,
         expires_ms: request.lifetime.map(|time| MADE + time.as_secs() * 1_000),
+        made_by: Some(String::new()),
     })
 }
 
@@ -52,13 +55,19 @@ impl KeyAdmin for Arc<Script> {
         std::future::ready(known.then_some(()).ok_or_else(unknown)).boxed()
     }
 
-    fn revoke_subject(
-        &self,
-        _caller: Caller,
-        subject: String,
-        topics: Vec<fanfare_core::name::TopicPattern>,
-    ) -> Reply<u64> {
-        std::future::ready(Ok(MADE + (subject.len() + topics.len()) as u64)).boxed()
+    fn revoke_subject(&self, _caller: Caller, request: NewRevocation) -> Reply<Revocation> {
+        let revoked_ms = MADE + (request.subject.len() + request.topics.len()) as u64;
+        let ends_ms = request.duration.map(|time| MADE + time.as_secs() * 1_000);
+        std::future::ready(Ok(Revocation::new(revoked_ms, ends_ms))).boxed()
+    }
+
+    fn revocations(&self, _caller: Caller, query: RevocationQuery) -> Reply<RevocationPage> {
+        let rows = ["anna", "ben", "carl"].map(|name| (name.into(), Revoked::new(MADE, MADE + 1)));
+        std::future::ready(Ok(query.page(&rows.into_iter().collect(), MADE))).boxed()
+    }
+
+    fn lift_revocation(&self, _caller: Caller, subject: String) -> Reply<bool> {
+        std::future::ready(Ok(subject == "anna")).boxed()
     }
 }
 
@@ -73,7 +82,24 @@ async fn a_key_is_created_listed_and_revoked() {
     client.revoke_key("billing".to_owned()).await.unwrap();
     let unknown = client.revoke_key("shipping".to_owned()).await;
     assert!(matches!(unknown, Err(CallError::Refused(_))), "{unknown:?}");
-    let topics = ["chat.*".parse().unwrap()];
-    let revoked = client.revoke_subject("anna".to_owned(), &topics).await;
-    assert_eq!(revoked, Ok(MADE + 5));
+}
+
+#[tokio::test]
+async fn a_revocation_is_made_listed_and_lifted() {
+    let public = public().await;
+    let client = public.client();
+    let mut request = NewRevocation::new("anna");
+    request.topics = vec!["chat.*".parse().unwrap()];
+    request.duration = Some(Duration::from_secs(2));
+    let revoked = client.revoke_subject(request).await;
+    assert_eq!(revoked, Ok(Revocation::new(MADE + 5, Some(MADE + 2_000))));
+    let query = RevocationQuery {
+        subject: None,
+        after: Some("anna".to_owned()),
+        limit: 1,
+    };
+    let page = client.revocations(query).await.unwrap();
+    assert!(matches!(&page.revocations[..], [row] if row.subject == "ben") && page.more);
+    assert_eq!(client.lift_revocation("anna".to_owned()).await, Ok(true));
+    assert_eq!(client.lift_revocation("eve".to_owned()).await, Ok(false));
 }

@@ -12,6 +12,10 @@ const TONES = { failing: "bad", paused: "warn", ok: "good" };
 /** @param {string} label @param {string[]} patterns */
 const patternRow = (label, patterns) => patterns.length > 0 && row(hint(label), ...patterns.map(topicLink));
 
+/** @param {string} label @param {number | null} time @param {string | null} subject */
+const stampRow = (label, time, subject) =>
+  time !== null && hint(`${label} at ${new Date(time).toISOString()} by ${subject || "a caller without a credential"}.`);
+
 /** @param {Hook} hook */
 function hookCard(hook) {
   return card(hook.name,
@@ -24,6 +28,8 @@ function hookCard(hook) {
     hook.last_error && notice(TONES[hook.state], "Last error", h("p", {}, code(hook.last_error))),
     hook.state === "paused" && hint(...prose(`Nothing is sent until you run \`fanfare hook resume ${hook.name}\`.`)),
     hook.url ? row(hint("URL"), code(hook.url)) : hint("Its URL is in the configuration of the Pusher app."),
+    stampRow("Created", hook.made_ms, hook.made_by),
+    stampRow("URL or secret changed", hook.changed_ms, hook.changed_by),
     patternRow("Topics", hook.topics),
     patternRow("Presence", hook.presence));
 }

@@ -92,6 +92,10 @@ interface Hook {
   lag: number;
   oldest_ms: number;
   missed: number;
+  made_ms: number | null;
+  made_by: string | null;
+  changed_ms: number | null;
+  changed_by: string | null;
   last_error: string | null;
 }
 

@@ -118,6 +118,13 @@ fn the_admin_api_manages_rules_topics_and_users() -> Result<()> {
         assert_eq!(admin.disconnect_from("backend", "sport").await?.closed, 0);
         assert_eq!(admin.disconnect_session(id).await?.closed, 1);
         assert_eq!(next(&mut news).await?, "disconnected");
+
+        let hour = std::time::Duration::from_secs(3_600);
+        let revoked = admin.revoke_for("a+b", &[], hour).await?;
+        let listed = admin.revocations().subject("a+b").await?.revocations;
+        assert_eq!(Some(listed[0].ends_ms), revoked.ends_ms);
+        assert!(admin.lift_revocation("a+b").await?.lifted);
+        assert_eq!(admin.revocations().await?.revocations, []);
         Ok(())
     })
 }

@@ -122,13 +122,14 @@ fn a_new_topic_goes_ahead_of_untried_ones_although_another_arrives_after_it() {
 #[test]
 fn a_410_stops_the_node_at_once_and_its_message_is_sent_after_a_resume() {
     let mut node = Node::with_hook();
+    node.edit_hook(|hook| hook.revision = 7);
     node.publish("a", "hi");
     node.run_hook(0, |_| Some(SendResult::Gone("410".to_owned())));
     node.publish("b", "hi");
     assert!(node.accept_posts(3_000).is_empty());
     assert!(matches!(
         node.others[..],
-        [Effect::Pause(HOOK), Effect::Pause(HOOK)]
+        [Effect::Pause(HOOK, 7), Effect::Pause(HOOK, 7)]
     ));
     node.edit_hook(|hook| hook.paused = true);
     assert_eq!(node.settle(), None);

@@ -1,0 +1,151 @@
+//! `fanfare token revoke` and `fanfare token revocation`: manages the revocations that the cluster
+//! stores.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use fanfare_client::{NewRevocation, RevocationQuery, RevocationRow};
+use fanfare_core::credential::CLOCK_TOLERANCE_MS;
+use fanfare_host::{Clock as _, RealClock};
+use fanfare_server::admin_json;
+use serde_json::json;
+
+use crate::args::{CommonArgs, RevocationCommand};
+use crate::connection::run_admin;
+use crate::failure::Failure;
+use crate::output;
+use crate::table::{age, millis, sanitize};
+
+/// Runs `fanfare token revoke`.
+pub fn revoke(request: &NewRevocation, common: &CommonArgs) -> Result<(), Failure> {
+    if request.duration.is_some_and(|time| time.as_secs() == 0) {
+        return Err(Failure::Usage("--for: must be at least 1s".to_owned()));
+    }
+    run_admin(&common.connection, async |_, admin| {
+        let revocation = admin.revoke(request).await?;
+        let (revoked_ms, clock) = (revocation.revoked_ms, RealClock::new());
+        let local_ms = clock.wall_ms();
+        clock.sleep(until_valid_again(revoked_ms, local_ms)).await;
+        let mut json = json!({ "subject": request.subject, "revoked_ms": revoked_ms });
+        let (subject, until) = (sanitize(&request.subject, 128), time(revoked_ms));
+        let mut text = format!("revoked: tokens of {subject} issued until {until}");
+        if let Some(ends_ms) = revocation.ends_ms {
+            json["ends_ms"] = ends_ms.into();
+            text.push_str(&format!(
+                "; those without `iat` are accepted from {}",
+                time(ends_ms)
+            ));
+        }
+        output::result(common.json, json, text)?;
+        let offset = revoked_ms.abs_diff(local_ms);
+        if offset > CLOCK_TOLERANCE_MS {
+            output::note(&format!(
+                "the node's clock differs from this machine's by {}: once both are right, check the date \
+                 with `fanfare token revocation list`",
+                age(Duration::from_millis(offset))
+            ));
+        }
+        match (request.duration, revocation.ends_ms) {
+            (Some(_), None) => {
+                let why = "--for: this node does not support it, so the revocation is not limited. Upgrade \
+                           all nodes, run `fanfare cluster upgrade`, then `fanfare token revocation lift`";
+                return Err(Failure::Unsuccessful(why.to_owned()));
+            }
+            (Some(asked), Some(end)) if end > revoked_ms.saturating_add(millis(asked)) => {
+                output::note(
+                    "an earlier revocation lasts longer than --for: `fanfare token revocation lift` ends it",
+                )
+            }
+            _ => {}
+        }
+        Ok(())
+    })
+}
+
+pub fn run(command: &RevocationCommand) -> Result<(), Failure> {
+    match command {
+        RevocationCommand::List { subject, common } => list(subject.as_deref(), common),
+        RevocationCommand::Lift { subject, common } => {
+            run_admin(&common.connection, async |_, admin| {
+                let lifted = admin.lift_revocation(subject).await?;
+                let shown = sanitize(subject, 128);
+                let text = if lifted {
+                    format!("lifted: tokens of {shown} are valid again")
+                } else {
+                    format!("{shown} has no revocation")
+                };
+                let json = json!({ "subject": subject, "lifted": lifted });
+                output::result(common.json, json, text)
+            })
+        }
+    }
+}
+
+fn list(subject: Option<&str>, common: &CommonArgs) -> Result<(), Failure> {
+    run_admin(&common.connection, async |_, admin| {
+        let (mut query, mut all) = (RevocationQuery::default(), Vec::new());
+        query.subject = subject.map(str::to_owned);
+        loop {
+            let page = admin.revocations(&query).await?;
+            query.after = page.revocations.last().map(|row| row.subject.clone());
+            all.extend(page.revocations);
+            if !page.more {
+                break;
+            }
+        }
+        if common.json {
+            return output::lines(all.iter().map(admin_json::revocation));
+        }
+        if all.is_empty() {
+            output::note("there are no such revocations");
+            return Ok(());
+        }
+        let now = RealClock::new().wall_ms();
+        let rows = Vec::from_iter(all.iter().map(|row| cells(row, now)));
+        output::table("SUBJECT|REVOKED|TOKENS WITHOUT IAT", &rows)
+    })
+}
+
+fn cells(row: &RevocationRow, now: u64) -> [String; 3] {
+    let mut revoked = time(row.revoked_ms);
+    if row.revoked_ms > now.saturating_add(CLOCK_TOLERANCE_MS) {
+        revoked.push_str(" (in the future)");
+    }
+    let mut untimed = if row.ends_ms > now {
+        format!("refused until {}", time(row.ends_ms))
+    } else {
+        "accepted".to_owned()
+    };
+    if !row.limited {
+        untimed.push_str("; always refused without exp");
+    }
+    [sanitize(&row.subject, 128), revoked, untimed]
+}
+
+fn time(wall_ms: u64) -> String {
+    const END_OF_9999: u64 = 253_402_300_799_999;
+    let time = UNIX_EPOCH + Duration::from_millis(wall_ms.min(END_OF_9999));
+    humantime::format_rfc3339_seconds(time).to_string()
+}
+
+/// Returns the time until the second of a revocation is over, both on the node and on this machine,
+/// either of which may issue the next token. The wait is capped in case the local clock is far
+/// behind.
+fn until_valid_again(revoked_ms: u64, local_ms: u64) -> Duration {
+    const MAX_WAIT: Duration = Duration::from_secs(11);
+    let next_second_ms = (revoked_ms / 1_000 + 1) * 1_000;
+    Duration::from_millis(next_second_ms - revoked_ms.min(local_ms)).min(MAX_WAIT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revoke_waits_for_the_next_second_of_the_slower_clock() {
+        let wait = |local_ms| until_valid_again(60_300, local_ms).as_millis();
+        assert_eq!(
+            [65_000, 60_300, 58_000, 0].map(wait),
+            [700, 700, 3_000, 11_000]
+        );
+    }
+}
