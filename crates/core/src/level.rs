@@ -79,3 +79,6 @@ pub const OFFLINE: u32 = 10;
 /// From this level, revocations can be lifted and limited, and are dated by two clocks. Hooks keep
 /// several replaced secrets and count their changes. Hooks and API keys record who created them.
 pub const ACCESS_RECORDS: u32 = 11;
+
+/// From this level, a topic's history can be trimmed through a position, which keeps its epoch.
+pub const TRIMS_ON_REQUEST: u32 = 11;

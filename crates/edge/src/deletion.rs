@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::level::ON_DISK;
+use fanfare_core::level::{ON_DISK, TRIMS_ON_REQUEST};
 use fanfare_core::link::{ReadError, Redirect};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Epoch;
 use fanfare_core::receipt::Refusal;
+use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_host::within;
 use fanfare_rpc::peer::Peer;
 use fanfare_rpc::topics::{Deletion, TopicCommand};
@@ -49,6 +50,45 @@ pub(crate) async fn delete_topic(
     let delete = |peer: Arc<dyn Peer>| peer.topics(shard, command.clone());
     let deleted = at_leader(state, shard, delete, outcome_unknown).await;
     entry.result = deleted.map(drop).map_err(|why| why.topic(name.clone()));
+    entry.result.clone()
+}
+
+/// Removes the messages that a topic has now. A durable topic keeps its epoch and its subscribers.
+/// An ephemeral one cannot be trimmed, nor can any below feature level 11, so those are deleted.
+pub(crate) async fn clear_topic(
+    state: &EdgeState,
+    operator: &Operator,
+    name: TopicName,
+) -> Result<(), Refusal> {
+    let shard = state.directory.shard_of(&name).ok_or_else(no_shards)?;
+    let get = |peer: Arc<dyn Peer>| peer.topics(shard, TopicCommand::Get { name: name.clone() });
+    let row = match at_leader(state, shard, get, no_leader).await {
+        Ok(mut rows) => rows.pop(),
+        Err(why) if why.code == Code::TopicNotFound => None,
+        Err(why) => return Err(why),
+    };
+    let (level, class) = {
+        let view = state.deps.view.borrow();
+        let by_rules = || view.rules.resolve(&name, &RuleLayer::default()).class;
+        let class = row.as_ref().map_or_else(by_rules, |row| row.info.class);
+        (view.level, class)
+    };
+    if level < TRIMS_ON_REQUEST || class == Class::Ephemeral {
+        return delete_topic(state, operator, name, None).await;
+    }
+    let Some(row) = row else { return Ok(()) };
+    let touched = format!("{} messages, up to {}", row.retained(), row.head);
+    let mut entry = AuditEntry::new(operator, "topic trimmed", &name, touched);
+    let command = TopicCommand::Trim {
+        name: name.clone(),
+        through: row.head,
+    };
+    let trim = |peer: Arc<dyn Peer>| peer.topics(shard, command.clone());
+    entry.result = match at_leader(state, shard, trim, outcome_unknown).await {
+        // The topic was deleted meanwhile.
+        Err(why) if why.code == Code::TopicNotFound => Ok(()),
+        trimmed => trimmed.map(drop).map_err(|why| why.topic(name.clone())),
+    };
     entry.result.clone()
 }
 

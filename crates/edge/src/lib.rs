@@ -296,6 +296,17 @@ impl Edge {
         deletion::delete_topic(self.state(), &operator, topic, epoch).await
     }
 
+    /// Removes the messages that a topic has now, and keeps its subscribers where that is possible.
+    pub async fn clear_topic(
+        &self,
+        principal: &Principal,
+        request_id: &str,
+        topic: TopicName,
+    ) -> Result<(), Refusal> {
+        let operator = self.deleter(principal, request_id, &topic)?;
+        deletion::clear_topic(self.state(), &operator, topic).await
+    }
+
     /// Identifies a principal for the audit log, if it may delete in `topic`.
     fn deleter(
         &self,

@@ -190,9 +190,10 @@ async fn run_at_leader(
 /// Returns the refusal for a command that timed out. A change may still be committed.
 fn no_response(command: &TopicCommand) -> Refusal {
     match command {
-        TopicCommand::Create { .. } | TopicCommand::SetOwn { .. } | TopicCommand::Delete { .. } => {
-            outcome_unknown()
-        }
+        TopicCommand::Create { .. }
+        | TopicCommand::SetOwn { .. }
+        | TopicCommand::Trim { .. }
+        | TopicCommand::Delete { .. } => outcome_unknown(),
         TopicCommand::Get { .. } | TopicCommand::List { .. } => no_leader(),
     }
 }

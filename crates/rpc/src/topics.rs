@@ -31,6 +31,11 @@ pub enum TopicCommand {
         name: TopicName,
         epoch: Option<Epoch>,
     },
+    /// Trims a durable topic up to and including a position. Repeating it has no further effect.
+    Trim {
+        name: TopicName,
+        through: Position,
+    },
     /// Changes a topic's own rules. With `whole`, replaces all of them, and otherwise only those
     /// that are set in `rules`.
     SetOwn {

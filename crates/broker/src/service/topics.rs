@@ -44,6 +44,10 @@ pub(super) async fn execute(
             let topic = name.clone();
             (name, Command::Delete { topic, epoch })
         }
+        TopicCommand::Trim { name, through } => {
+            let topic = name.clone();
+            (name, Command::TrimThrough { topic, through })
+        }
         TopicCommand::Get { name } => {
             confirm(leader).await?;
             let info = get(&leader.lead, &name).await?;

@@ -199,6 +199,9 @@ impl Shard {
                 let deleted = self.delete_messages(topic, (*epoch, offsets), announce_at, step);
                 return Outcome::MessagesDeleted(deleted);
             }
+            Command::TrimThrough { topic, through } => {
+                return Outcome::Deleted(self.trim_through(topic, *through, step));
+            }
             Command::SetHooks(table) => self.set_hooks(table, step),
             Command::Advance(all) => self.advance_cursors(all, step),
             Command::SetDevices(changes) => self.set_devices(changes, step),

@@ -114,6 +114,9 @@ pub enum Command {
         wall_ms: u64,
         rooms: Vec<Announcement>,
     },
+    /// Trims a durable topic up to and including a position, whatever its rules retain. Requires
+    /// feature level 11.
+    TrimThrough { topic: TopicName, through: Position },
 }
 
 impl Command {
@@ -125,6 +128,7 @@ impl Command {
             Self::Create { topic, .. }
             | Self::SetOwn { topic, .. }
             | Self::Delete { topic, .. }
+            | Self::TrimThrough { topic, .. }
             | Self::DeleteMessages { topic, .. } => (std::slice::from_ref(topic), &[]),
             Self::Sweep { topics, .. } | Self::Shrink { topics, .. } => (topics, &[]),
             Self::Announce { rooms, .. } => {
@@ -172,7 +176,8 @@ pub enum Outcome {
     Placed(Vec<DraftOutcome>),
     /// The topic after it was created, found with equal rules, or changed by `SetOwn`.
     Created(Result<Box<TopicInfo>, Refused>),
-    /// The value of the epoch counter that marks the topic's end.
+    /// The value of the epoch counter that marks the topic's end, or the epoch that `TrimThrough`
+    /// has trimmed.
     Deleted(Result<Epoch, Refused>),
     /// The number of messages that were not deleted before.
     MessagesDeleted(Result<u64, Refused>),

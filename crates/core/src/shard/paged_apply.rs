@@ -10,7 +10,7 @@ use super::paging::{EarlierRules, Paging};
 use crate::code::Code;
 use crate::extent::Retention;
 use crate::history::Limits;
-use crate::level::ON_DISK;
+use crate::level::{ON_DISK, TRIMS_ON_REQUEST};
 use crate::message::{Content, EventName, Message};
 use crate::millis;
 use crate::name::TopicName;
@@ -198,6 +198,40 @@ impl Shard {
         for topic in self.topics.values_mut() {
             self.row.adopt_repair(Arc::make_mut(topic));
         }
+    }
+
+    /// Applies [`Command::TrimThrough`](super::Command::TrimThrough). Edges drop their copies of
+    /// the messages, as after a deletion.
+    pub(super) fn trim_through(
+        &mut self,
+        name: &TopicName,
+        through: Position,
+        step: &mut Step,
+    ) -> Result<Epoch, Refused> {
+        if self.row.level < TRIMS_ON_REQUEST || !self.is_paged() {
+            return Err(Code::NotReady.into());
+        }
+        if self.class_of(name) == Class::Ephemeral {
+            return Err(Code::InvalidArgument.into());
+        }
+        self.restore_forgotten(name, step);
+        let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
+        let head = topic.history().head();
+        if through.epoch != head.epoch || through > head {
+            return Err(expectation_failed(head));
+        }
+        let entry = step.index;
+        self.edit(name, step, |topic, _| {
+            if let Some(paged) = &mut topic.paged {
+                let cuts = &mut paged.extent.cuts;
+                if through.offset > cuts.offset {
+                    (cuts.offset, cuts.offset_by) = (through.offset, None);
+                }
+                paged.extent.last_deletion = entry;
+            }
+        });
+        step.effects.erased.push(name.clone());
+        Ok(head.epoch)
     }
 
     /// Applies [`Command::DeleteMessages`](super::Command::DeleteMessages). `announce_at` is the

@@ -238,6 +238,7 @@ impl Peer for Remote {
         let changes = match command {
             TopicCommand::Create { .. }
             | TopicCommand::SetOwn { .. }
+            | TopicCommand::Trim { .. }
             | TopicCommand::Delete { .. } => true,
             TopicCommand::Get { .. } | TopicCommand::List { .. } => false,
         };

@@ -40,6 +40,7 @@ wire_oneof! {
             set_own: SetOwn { rules, name, whole }
             create: Create { name, rules }
             delete: Delete { name, epoch }
+            trim: Trim { name, through }
             get: Get { name }
             list: List { pattern, after, limit }
         }

@@ -13,6 +13,7 @@ mod random;
 mod readers;
 mod retention;
 mod snapshots;
+mod trimming;
 
 use std::sync::Arc;
 use std::time::Duration;

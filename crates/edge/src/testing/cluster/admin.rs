@@ -49,6 +49,7 @@ impl Inner {
                 self.topics.remove(&name);
                 Vec::new()
             }
+            TopicCommand::Trim { .. } => Vec::new(),
             TopicCommand::Get { name } => self
                 .topics
                 .get_key_value(&name)

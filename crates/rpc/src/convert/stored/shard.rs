@@ -16,6 +16,7 @@ wire_oneof! {
             delete: Delete { topic, epoch }
             set_own: SetOwn { topic, own, whole }
             trim: Trim { topic, epoch, through }
+            trim_through: TrimThrough { topic, through }
             tick: Tick {}
             repair: Repair {}
             sweep: Sweep { topics, settled }
