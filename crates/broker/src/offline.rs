@@ -75,7 +75,8 @@ impl DeliveryActor {
         let state = State {
             deliveries: Deliveries::new(|payload| {
                 fanfare_rpc::notification::parse(payload).ok()?
-            }),
+            })
+            .with_max_posts(deps.sender.max_posts()),
             leads: Arc::default(),
             leaders_changed: directory.leaders_changed(),
             hooks: Arc::default(),

@@ -9,6 +9,11 @@ pub trait Sender: Send + Sync + 'static {
     /// Sends items to a hook.
     fn post(&self, request: HookRequest) -> BoxFuture<'static, SendResult>;
 
+    /// Returns how many requests to hooks can be in flight together, if there is a limit.
+    fn max_posts(&self) -> Option<u32> {
+        None
+    }
+
     /// Hands a notification to the provider of a device.
     fn push(&self, request: PushRequest) -> BoxFuture<'static, SendResult>;
 

@@ -140,7 +140,7 @@ fn print_list(list: &HookList, is_json: bool) -> Result<(), Failure> {
     } else {
         let rows: Vec<_> = list.hooks.iter().map(cells).collect();
         output::table(
-            "NAME|STATE|LAG|OLDEST|MISSED|BATCH|PARALLEL|RECEIVES|URL|LAST ERROR|CREATED|CHANGED",
+            "NAME|STATE|LAG|OLDEST|MISSED|BATCH|PARALLEL|RECEIVES|URL|LAST ERROR|BLOCKED AT|CREATED|CHANGED",
             &rows,
         )?;
     }
@@ -153,7 +153,9 @@ fn print_list(list: &HookList, is_json: bool) -> Result<(), Failure> {
     }
 }
 
-fn cells(hook: &HookRow) -> [String; 12] {
+fn cells(hook: &HookRow) -> [String; 13] {
+    let blocked = hook.blocked.iter();
+    let blocked = Vec::from_iter(blocked.map(|one| format!("{} {}", one.topic, one.position)));
     let rooms = hook.presence.iter().map(|room| format!("presence {room}"));
     let patterns = Vec::from_iter(hook.topics.iter().map(ToString::to_string).chain(rooms));
     [
@@ -167,6 +169,7 @@ fn cells(hook: &HookRow) -> [String; 12] {
         patterns.join(", "),
         optional(Some(&*hook.url).filter(|url| !url.is_empty()), 80),
         optional(hook.last_error.as_deref(), 200),
+        or_dash((!blocked.is_empty()).then(|| blocked.join(", "))),
         or_dash(hook.made.as_ref().map(describe_stamp)),
         or_dash(hook.changed.as_ref().map(describe_stamp)),
     ]

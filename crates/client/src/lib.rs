@@ -131,6 +131,7 @@ pub use endpoint::{Address, BadEndpoint, Endpoints};
 pub use error::Error;
 pub use everywhere::{Everywhere, NodeResult};
 pub use fanfare_core::code::{Advice, Code, Outcome};
+pub use fanfare_core::delivery::call::BlockedTopic;
 pub use fanfare_core::gap::{BadSince, Since, TrimmedBy};
 pub use fanfare_core::hook::Stamp as HookStamp;
 pub use fanfare_core::hook::retention::HookRetention;

@@ -1,5 +1,6 @@
 //! The requests that a shard's leader sends to webhooks and push providers, and their results.
 
+pub mod batch;
 pub mod call;
 pub mod stamps;
 
@@ -104,7 +105,8 @@ pub enum SendResult {
     },
     /// The receiver no longer exists. This pauses a hook, and removes a device.
     Gone(String),
-    /// The notification is dropped for this device. A hook retries instead.
+    /// The request has failed for a reason that may lie in its content. A notification is dropped
+    /// for this device. A hook retries with fewer items.
     Rejected(String),
 }
 

@@ -54,7 +54,7 @@ pub fn session(node: &str, info: &SessionInfo) -> Value {
 
 /// Describes a webhook and its backlog.
 pub fn hook(row: &HookRow) -> Value {
-    json!({
+    let mut hook = json!({
         "name": row.name,
         "url": row.url,
         "topics": row.topics.iter().map(TopicPattern::as_str).collect::<Value>(),
@@ -68,7 +68,18 @@ pub fn hook(row: &HookRow) -> Value {
         "made_by": row.made.as_ref().map(|stamp| &stamp.by),
         "changed_ms": row.changed.as_ref().map(|stamp| stamp.wall_ms),
         "changed_by": row.changed.as_ref().map(|stamp| &stamp.by),
-    })
+    });
+    if !row.blocked.is_empty() {
+        hook["blocked"] = Value::from_iter(row.blocked.iter().map(|one| {
+            json!({
+                "topic": one.topic.as_str(),
+                "position": one.position.to_string(),
+                "failing_ms": one.failing_ms,
+                "error": one.error,
+            })
+        }));
+    }
+    hook
 }
 
 /// Describes the revocation of a subject.

@@ -12,7 +12,7 @@ use fanfare_core::secret::Secret;
 use fanfare_host::Alpn;
 use serde_json::Value;
 
-use crate::client::{Client, MAX_AGE, Network, Options, Target};
+use crate::client::{Client, Error, MAX_AGE, Network, Options, Response, Target};
 
 /// With HTTP/1.1, a request that hangs cannot delay another through the flow control of a shared
 /// connection. The body of a response is read only so that its connection can be reused.
@@ -35,16 +35,28 @@ pub fn secret_text(secret: &Secret) -> String {
 
 /// The client for the URLs that administrators have chosen. Clones share their connections.
 #[derive(Clone)]
-pub struct Webhooks(Client);
+pub struct Webhooks {
+    client: Client,
+    connections: usize,
+}
 
 impl Webhooks {
     pub fn new(network: &Arc<Network>) -> Self {
-        Self(Client::new(network, OPTIONS))
+        Self {
+            client: Client::new(network, OPTIONS),
+            connections: network.descriptors.per_client(),
+        }
+    }
+
+    /// Returns how many requests the hooks may have in flight. Some connections are left for those
+    /// that are being closed, and for Pusher's events that are not stored.
+    pub fn max_requests(&self) -> u32 {
+        u32::try_from(self.connections - self.connections / 8).unwrap_or(u32::MAX)
     }
 
     /// Signs the encoded body of a request with each valid secret, and sends it.
     pub async fn send(&self, request: &HookRequest, body: Bytes) -> SendResult {
-        let (id, wall_ms) = (request.webhook_id(), self.0.wall_ms());
+        let (id, wall_ms) = (request.webhook_id(), self.client.wall_ms());
         let timestamp = (wall_ms / 1_000).to_string();
         let sign = |secret| signature(secret, &id, &timestamp, &body);
         let signatures = Vec::from_iter(request.hook.secrets(wall_ms).map(sign)).join(" ");
@@ -68,14 +80,26 @@ impl Webhooks {
             Ok(target) => target,
             Err(why) => return SendResult::Rejected(why.to_owned()),
         };
-        match self.0.post(&target, headers, body).await {
-            Ok(response) => match response.status.as_u16() {
-                200..=299 => SendResult::Accepted,
-                410 => SendResult::Gone(response.describe(&Value::Null)),
-                _ => response.retry(response.describe(&Value::Null), None),
-            },
+        match self.client.post(&target, headers, body).await {
+            Ok(response) => classify(&response),
+            // Many servers close the connection instead of reading a body that is too large.
+            Err(why @ Error::Http(_)) => SendResult::Rejected(why.to_string()),
             Err(why) => why.into(),
         }
+    }
+}
+
+fn classify(response: &Response) -> SendResult {
+    let error = || response.describe(&Value::Null);
+    match response.status.as_u16() {
+        200..=299 => SendResult::Accepted,
+        410 => SendResult::Gone(error()),
+        413 => SendResult::Rejected(error()),
+        // These come from one bad item, or from a body that takes too long or too much memory.
+        400 | 408 | 422 | 500 | 504 | 524 if response.retry_after.is_none() => {
+            SendResult::Rejected(error())
+        }
+        _ => response.retry(error(), None),
     }
 }
 
@@ -85,4 +109,27 @@ fn signature(secret: &Secret, id: &str, timestamp: &str, body: &[u8]) -> String 
         mac.update(part);
     }
     format!("v1,{}", STANDARD.encode(mac.sign()))
+}
+
+#[test]
+fn a_status_that_the_body_may_have_caused_asks_for_a_smaller_request() {
+    let is_rejected = |status: u16, seconds: Option<u64>| {
+        let response = Response {
+            status: status.try_into().unwrap(),
+            retry_after: seconds.map(Duration::from_secs),
+            body: Vec::new(),
+        };
+        matches!(classify(&response), SendResult::Rejected(_))
+    };
+    assert!(
+        [400, 413, 500, 504]
+            .iter()
+            .all(|status| is_rejected(*status, None))
+    );
+    assert!(
+        ![204, 401, 410, 429, 503]
+            .iter()
+            .any(|status| is_rejected(*status, None))
+    );
+    assert!(is_rejected(413, Some(9)) && !is_rejected(500, Some(9)));
 }

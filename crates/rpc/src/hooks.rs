@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use fanfare_core::delivery::call::{DeviceStatus, HookStatus};
+use fanfare_core::delivery::call::{BlockedTopic, DeviceStatus, HookStatus};
 use fanfare_core::hook::retention::HookRetention;
 use fanfare_core::hook::{Hook, Stamp};
 use fanfare_core::id::ShardId;
@@ -155,6 +155,8 @@ pub struct HookRow {
     /// The number of messages that were reported in gaps.
     pub missed: u64,
     pub last_error: Option<String>,
+    /// Up to three topics whose last request failed, the longest failure first.
+    pub blocked: Vec<BlockedTopic>,
     /// Its creation, and the last change of its URL or secret. They are recorded from feature level 11.
     pub made: Option<Stamp>,
     pub changed: Option<Stamp>,
@@ -178,6 +180,7 @@ impl From<(&Hook, Option<&HookStatus>)> for HookRow {
             oldest_ms: status.map_or(0, |status| status.oldest_ms),
             missed: status.map_or(0, |status| status.missed),
             last_error: status.and_then(|status| status.last_error.clone()),
+            blocked: status.map_or_else(Vec::new, |status| status.blocked.clone()),
             made: hook.made.clone(),
             changed: hook.changed.clone(),
         }

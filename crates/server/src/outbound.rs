@@ -61,6 +61,10 @@ impl Sender for Outbound {
         })
     }
 
+    fn max_posts(&self) -> Option<u32> {
+        Some(self.webhooks.max_requests())
+    }
+
     fn push(&self, request: PushRequest) -> BoxFuture<'static, SendResult> {
         let providers = Arc::clone(&self.providers);
         Box::pin(async move { providers.send(&request).await })

@@ -80,6 +80,14 @@ export function requests(cluster) {
     await until("all messages", () => hook.items().length === 30);
   });
 
+  test("a batch shrinks until the endpoint no longer responds with 413", async (t) => {
+    const hook = await createHook(t, cluster, "narrow", ["--topic=narrow", "--batch=40"], ({ body }) => (body.items.length > 10 ? 413 : 204));
+    await change(cluster, "pause", "narrow");
+    await publish(cluster, "narrow", 1, 40);
+    await cluster.cli("hook", "resume", "narrow");
+    await receives(hook, "narrow", 1, 40);
+  });
+
   test("a message that is trimmed between attempts becomes a gap", async (t) => {
     await setRules(cluster, "trimmed", { retain_count: 2 });
     const hook = await createHook(t, cluster, "trimmed", ["--topic=trimmed"], ({ body }) => (body.items[0].data === 1 ? 500 : 204));
@@ -100,6 +108,9 @@ export function requests(cluster) {
   test("deleting a message that the endpoint rejects lets its topic continue", async (t) => {
     const hook = await createHook(t, cluster, "poison", ["--topic=poison"], ({ body }) => (body.items[0].data === 1 ? 400 : 204));
     const [position] = await publish(cluster, "poison", 1, 2);
+    const { blocked } = await reaches(hook, { state: "failing" });
+    assert.deepEqual(blocked.map((one) => [one.topic, one.position, one.error]), [["poison", position, "400 Bad Request"]]);
+    await until("the position in the list", async () => (await cluster.cli("hook", "list")).includes(`poison ${position}`));
     await edge.call("messages", { topic: "poison", position }, { method: "DELETE" });
     await reaches(hook, { lag: 0 });
     assert.deepEqual(hook.items().map(({ reason, data }) => reason ?? data), ["deleted", 2]);

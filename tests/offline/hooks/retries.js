@@ -19,7 +19,7 @@ export function retries(cluster) {
     assert.match((await reaches(hook, { state: "failing", lag: 3 })).last_error, /503/);
     const remark = async () => (await remarks(cluster)).find((text) => text.includes("hook down"));
     // The minute starts again if the cluster moves the leader.
-    assert.match(await until("a remark", async () => (await remark()) ?? sleep(3000), 240_000), /failing for \d min, with a lag of 3 .*503/);
+    assert.match(await until("a remark", async () => (await remark()) ?? sleep(3000), 240_000), /failing for \d min, with a lag of 3 .*blocked at down \d+-1\..*503/);
 
     assert.ok((await hook.status()).oldest_ms >= 60_000);
     assert.match(await cluster.cli("hook", "list"), /^down +failing +3 .*503/m);
@@ -27,7 +27,7 @@ export function retries(cluster) {
     assert.ok((await total("fanfare_hook_oldest_seconds", '{hook="down"}')) >= 60);
     assert.ok((await total("fanfare_hook_requests_total", '{hook="down",result="failed"}')) > 1);
     assert.match((await Promise.all(cluster.nodes.map(metrics))).join(), /^fanfare_hook_last_error\{hook="down",error=".*503.*"\} 1$/m);
-    await until("a warning", () => /WARN.*hook down.*503/.test(log));
+    await until("a warning", () => /WARN.*hook down.*blocked at down \d+-1\..*503/.test(log));
     await cluster.cli("hook", "delete", "down");
     await until("the remark to end", async () => !(await remark()) || sleep(500));
     await until("the lag to end", async () => (await total("fanfare_hook_lag", '{hook="down"}')) === 0);

@@ -109,12 +109,14 @@ impl DeliveryActor {
         let deps = Arc::clone(&self.deps);
         self.spawn(async move {
             let result = within(&*deps.groups.clock, REQUEST_TIMEOUT, request).await;
-            let result = result.unwrap_or_else(|| SendResult::Retry {
-                error: format!(
-                    "timeout: no response within {} s",
-                    REQUEST_TIMEOUT.as_secs()
-                ),
-                after: None,
+            let result = result.unwrap_or_else(|| {
+                let seconds = REQUEST_TIMEOUT.as_secs();
+                let error = format!("timeout: no response within {seconds} s");
+                // A hook may need too long for this many items.
+                match hook {
+                    Some(_) => SendResult::Rejected(error),
+                    None => SendResult::Retry { error, after: None },
+                }
             });
             if let Some(hook) = hook {
                 deps.metrics

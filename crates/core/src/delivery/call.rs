@@ -95,6 +95,33 @@ pub struct HookStatus {
     /// For how long there have been lanes whose last attempt failed.
     pub failing_ms: Option<u64>,
     pub last_error: Option<String>,
+    /// The topics that have been failing for the longest time, at most [`BlockedTopic::SHOWN`].
+    pub blocked: Vec<BlockedTopic>,
+    pub loss: Option<HookLoss>,
+}
+
+/// A topic whose last request to a hook has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BlockedTopic {
+    pub topic: TopicName,
+    /// The first message of that request, or the end of its gap if it had none.
+    pub position: Position,
+    pub failing_ms: u64,
+    pub error: String,
+}
+
+impl BlockedTopic {
+    /// The most that a status lists for one hook.
+    pub const SHOWN: usize = 3;
+}
+
+/// The messages that were trimmed before one node could send them to a hook. The node reports
+/// them until an hour has passed without another.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HookLoss {
+    pub missed: u64,
+    /// The topic of the latest, unless that was in a gap without a topic.
+    pub topic: Option<TopicName>,
 }
 
 /// A provider with a host at which all recent requests have failed.
@@ -122,6 +149,13 @@ impl DeliveryStatus {
             if row.failing_ms > all.failing_ms {
                 (all.failing_ms, all.last_error) = (row.failing_ms, row.last_error);
             }
+            all.blocked.extend(row.blocked);
+            all.blocked
+                .sort_by_key(|one| std::cmp::Reverse(one.failing_ms));
+            all.blocked.truncate(BlockedTopic::SHOWN);
+            // All shards of a node report the same loss, so a sum would be too high.
+            let losses = all.loss.take().into_iter().chain(row.loss);
+            all.loss = losses.max_by_key(|loss| loss.missed);
         };
         Self {
             hooks_version: (parts.iter().map(|part| part.hooks_version).min()).unwrap_or(0),

@@ -203,6 +203,13 @@ impl Deliveries {
         }
     }
 
+    /// Limits the requests that all hooks together have in flight.
+    #[must_use]
+    pub fn with_max_posts(mut self, max: Option<u32>) -> Self {
+        self.hooks.max_requests = max;
+        self
+    }
+
     /// Begins a leadership, which continues from the committed cursors.
     pub fn start(&mut self, cx: &mut Context<'_>, shard: ShardId) {
         self.last_serial += 1;

@@ -1,15 +1,26 @@
 //! The webhook events of one app that are not stored, until this node sends them.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
+use fanfare_core::delivery::SendResult;
+use fanfare_core::delivery::batch::BatchLimit;
+use fanfare_host::Clock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 const MAX_EVENTS: usize = 10_000;
 const MAX_BYTES: usize = 4 << 20;
-const BATCH_EVENTS: usize = 100;
+const BATCH_EVENTS: u32 = 100;
 /// Only a single event can make a request larger. Web frameworks often limit a body to 100 kB.
 const BATCH_BYTES: usize = 64 << 10;
+/// The waits between the attempts to send the same events. After the last, the events are dropped.
+const RETRY_SECS: [u64; 5] = [1, 2, 4, 8, 16];
+/// Older events are dropped. Erasure does not reach this queue, so it must not keep them for long.
+const MAX_AGE_MS: u64 = 600_000;
+
+/// The wall-clock time and the JSON of an event.
+type Queued = (u64, String);
 
 #[derive(Default)]
 pub(super) struct WebhookQueue {
@@ -19,8 +30,7 @@ pub(super) struct WebhookQueue {
 
 #[derive(Default)]
 struct State {
-    /// The wall-clock time and the JSON of each event.
-    events: VecDeque<(u64, String)>,
+    events: VecDeque<Queued>,
     bytes: usize,
 }
 
@@ -39,8 +49,8 @@ impl WebhookQueue {
         dropped
     }
 
-    /// Waits for the events of the next request, and returns them with the time of the first.
-    pub(super) async fn next_batch(&self) -> (u64, Vec<String>) {
+    /// Waits for events, and takes as many as one request can have.
+    pub(super) async fn next_batch(&self) -> Vec<Queued> {
         loop {
             if let Some(batch) = self.take_batch() {
                 return batch;
@@ -49,25 +59,91 @@ impl WebhookQueue {
         }
     }
 
-    fn take_batch(&self) -> Option<(u64, Vec<String>)> {
+    fn take_batch(&self) -> Option<Vec<Queued>> {
         let mut state = self.state.lock();
-        let (wall_ms, first) = state.pop()?;
-        let (mut bytes, mut batch) = (first.len(), vec![first]);
-        while batch.len() < BATCH_EVENTS
+        let first = state.pop()?;
+        let (mut bytes, mut batch) = (first.1.len(), vec![first]);
+        while batch.len() < BATCH_EVENTS as usize
             && let Some((_, next)) = state.events.front()
             && bytes + next.len() <= BATCH_BYTES
         {
             bytes += next.len();
-            batch.extend(state.pop().map(|(_, json)| json));
+            batch.extend(state.pop());
         }
-        Some((wall_ms, batch))
+        Some(batch)
     }
 }
 
 impl State {
-    fn pop(&mut self) -> Option<(u64, String)> {
+    fn pop(&mut self) -> Option<Queued> {
         self.events
             .pop_front()
             .inspect(|(_, json)| self.bytes -= json.len())
+    }
+}
+
+/// Sends a batch in as many requests as `limit` needs, and returns how many events were dropped.
+/// `post` takes the time of a request's first event, and its events.
+pub(super) async fn send_batch<F: Future<Output = SendResult>>(
+    clock: &dyn Clock,
+    mut batch: &[Queued],
+    limit: &mut BatchLimit,
+    post: impl Fn(u64, Vec<String>) -> F,
+) -> u64 {
+    let (mut dropped, mut failures) = (0, 0);
+    while let Some(&(time_ms, _)) = batch.first() {
+        if clock.wall_ms().saturating_sub(time_ms) > MAX_AGE_MS {
+            (batch, dropped) = (&batch[1..], dropped + 1);
+            continue;
+        }
+        let count = limit.items(BATCH_EVENTS).min(batch.len() as u32);
+        let (events, rest) = batch.split_at(count as usize);
+        let result = post(
+            time_ms,
+            events.iter().map(|(_, json)| json.clone()).collect(),
+        )
+        .await;
+        if result == SendResult::Accepted {
+            limit.on_accepted(count, BATCH_EVENTS);
+        } else if let Some(&seconds) = RETRY_SECS.get(failures) {
+            let is_smaller = matches!(result, SendResult::Rejected(_)) && limit.on_rejected(count);
+            failures += usize::from(!is_smaller);
+            clock.sleep(Duration::from_secs(seconds)).await;
+            continue;
+        } else {
+            dropped += u64::from(count);
+        }
+        (batch, failures) = (rest, 0);
+    }
+    dropped
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use fanfare_host::RealClock;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rejected_batch_is_split_and_only_a_bad_or_old_event_is_dropped() {
+        let clock = RealClock::new();
+        let start = clock.wall_ms();
+        let mut batch = vec![(start - MAX_AGE_MS - 1, "old".to_owned())];
+        batch.extend((0..100).map(|n| (start + n, n.to_string())));
+        let accepted = Mutex::new(Vec::new());
+        let post = |time_ms: u64, events: Vec<String>| {
+            assert_eq!((time_ms - start).to_string(), events[0]);
+            if events.len() > 10 || events.iter().any(|json| json == "42") {
+                return ready(SendResult::Rejected("413".to_owned()));
+            }
+            accepted.lock().extend(events);
+            ready(SendResult::Accepted)
+        };
+        let mut limit = BatchLimit::default();
+        assert_eq!(send_batch(&clock, &batch, &mut limit, post).await, 2);
+        let others = (0..100).filter(|n| *n != 42).map(|n| n.to_string());
+        assert_eq!(accepted.into_inner(), Vec::from_iter(others));
     }
 }

@@ -8,6 +8,7 @@ mod registration;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::delivery::batch::BatchLimit;
 use fanfare_core::delivery::{HookBody, REQUEST_TIMEOUT, SendResult};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::view::Command;
@@ -20,10 +21,9 @@ use super::Apps;
 use super::app::App;
 use super::channel::Channel;
 use super::webhook_event::{self, Name, WebhookEvent};
+use super::webhook_queue::send_batch;
 use crate::Gateway;
 
-/// The waits between the attempts to send queued events. After the last, the events are dropped.
-const RETRY_SECS: [u64; 5] = [1, 2, 4, 8, 16];
 const COUNT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What webhooks need from the rest of their node.
@@ -115,7 +115,7 @@ impl Webhooks {
         self.apps.iter().find(|app| app.id() == id)
     }
 
-    /// Returns either `Accepted` or `Retry`, because nobody could resume a hook that a 410 has paused.
+    /// Never returns `Gone`, because nobody could resume a hook that a 410 has paused.
     async fn post(&self, app: &App, time_ms: u64, events: &[String]) -> SendResult {
         let body = webhook_event::body(time_ms, events);
         let Some(signature) = app.sign(&body) else {
@@ -128,33 +128,33 @@ impl Webhooks {
         ];
         let url = &app.config.webhook_url;
         match self.client.post(url, &headers, body.into()).await {
-            SendResult::Gone(error) | SendResult::Rejected(error) => failure(error),
-            result @ (SendResult::Accepted | SendResult::Retry { .. }) => result,
+            SendResult::Gone(error) => failure(error),
+            result
+            @ (SendResult::Accepted | SendResult::Retry { .. } | SendResult::Rejected(_)) => result,
         }
     }
 
     /// Sends one request at a time, which keeps the order of this node's events.
     async fn send_queued(self, app: Arc<App>, deps: EdgeDeps) {
         let log = LogThrottle::every(Duration::from_secs(60));
-        loop {
-            let (time_ms, events) = app.webhook_queue.next_batch().await;
-            let mut waits = RETRY_SECS.map(Duration::from_secs).into_iter();
-            loop {
-                let attempt = self.post(&app, time_ms, &events);
-                let error = match within(&*deps.clock, REQUEST_TIMEOUT, attempt).await {
-                    Some(SendResult::Retry { error, .. }) => error,
-                    Some(_) => break,
-                    None => "the request timed out".to_owned(),
-                };
-                if log.is_due(deps.clock.now()) {
-                    tracing::warn!(app = app.id(), error, "a Pusher webhook failed");
-                }
-                let Some(wait) = waits.next() else {
-                    deps.metrics.webhook_events_dropped.add(events.len() as u64);
-                    break;
-                };
-                deps.clock.sleep(wait).await;
+        let (this, app, deps, log) = (&self, &*app, &deps, &log);
+        let post = move |time_ms, events: Vec<String>| async move {
+            let attempt = this.post(app, time_ms, &events);
+            let result = within(&*deps.clock, REQUEST_TIMEOUT, attempt).await;
+            let result =
+                result.unwrap_or_else(|| SendResult::Rejected("the request timed out".to_owned()));
+            if let SendResult::Retry { error, .. } | SendResult::Rejected(error) = &result
+                && log.is_due(deps.clock.now())
+            {
+                tracing::warn!(app = app.id(), error, "a Pusher webhook failed");
             }
+            result
+        };
+        let mut limit = BatchLimit::default();
+        loop {
+            let batch = app.webhook_queue.next_batch().await;
+            let dropped = send_batch(&*deps.clock, &batch, &mut limit, post).await;
+            deps.metrics.webhook_events_dropped.add(dropped);
         }
     }
 

@@ -41,8 +41,12 @@ impl Descriptors {
     }
 
     /// Returns the limit of one client, so that a provider that hangs leaves some for the others.
+    pub(crate) fn per_client(&self) -> usize {
+        self.total - self.total / 4
+    }
+
     pub(super) fn quota(&self) -> Arc<Semaphore> {
-        Arc::new(Semaphore::new(self.total - self.total / 4))
+        Arc::new(Semaphore::new(self.per_client()))
     }
 
     /// Returns the permits to hold while one connection is open.

@@ -1,7 +1,7 @@
 //! Conversions for the calls about hooks and devices between nodes.
 
 use fanfare_core::delivery::call::{
-    Call, DeliveryStatus, DeviceStatus, HookStatus, ProviderFailure, Reply,
+    BlockedTopic, Call, DeliveryStatus, DeviceStatus, HookLoss, HookStatus, ProviderFailure, Reply,
 };
 use fanfare_core::device::Provider;
 use fanfare_core::id::ShardId;
@@ -16,7 +16,9 @@ wire! {
     Reply = pb::DeliveryReply { devices, status, superseded_by, previous_owner }
     DeviceStatus = delivery_reply::Device { id, provider, topics, last_error }
     DeliveryStatus = delivery_reply::Status { hooks_version, hooks, providers }
-    HookStatus = delivery_reply::Hook { id, lag, missed, oldest_ms, failing_ms, last_error }
+    HookStatus = delivery_reply::Hook { id, lag, missed, oldest_ms, failing_ms, last_error, blocked, loss }
+    BlockedTopic = delivery_reply::BlockedTopic { topic, position, failing_ms, error }
+    HookLoss = delivery_reply::HookLoss { missed, topic }
     ProviderFailure = delivery_reply::ProviderFailure { provider, failing_ms, last_error }
 }
 

@@ -1,5 +1,6 @@
 //! Conversions for webhooks and devices in the admin API.
 
+use fanfare_core::delivery::call::BlockedTopic;
 use fanfare_core::hook::Stamp;
 use fanfare_core::hook::retention::HookRetention;
 
@@ -15,8 +16,9 @@ wire! {
         pattern, presence, ephemeral, age_ms in Millis, count, bytes
     }
     HookList = pb::ListHooksResponse { hooks, missing_shards }
-    HookRow = pb::Hook { name, url, topics, presence, batch, parallel, state, lag, oldest_ms, missed, last_error, made, changed }
+    HookRow = pb::Hook { name, url, topics, presence, batch, parallel, state, lag, oldest_ms, missed, last_error, blocked, made, changed }
     Stamp = pb::HookStamp { wall_ms, by }
+    BlockedTopic = pb::BlockedTopic { topic, position, failing_ms, error }
     DeviceRow = pb::PushDevice { id, kind, topics, last_error }
     Vec<DeviceRow> as devices = pb::ListDevicesResponse { devices }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_core::delivery::call::{DeliveryStatus, HookStatus};
+use fanfare_core::delivery::call::{DeliveryStatus, HookLoss, HookStatus};
 use fanfare_core::hook::{Hook, Hooks};
 use fanfare_host::Gauge;
 use parking_lot::Mutex;
@@ -29,6 +29,9 @@ impl DeliveryGauges {
             rows.push((hook.name.clone(), status.cloned()));
             if let Some(remark) = status.and_then(|status| hook_remark(hook, status)) {
                 failures.insert(format!("hook {}", hook.name), remark);
+            }
+            if let Some(loss) = status.and_then(|status| status.loss.as_ref()) {
+                failures.insert(format!("hook {} lost", hook.name), loss_remark(hook, loss));
             }
         }
         for failure in &status.providers {
@@ -91,26 +94,128 @@ fn series<const N: usize>(labels: [(&'static str, &str); N], value: u64) -> Seri
     (labels.into(), value)
 }
 
+/// Returns the remark on a hook that has not kept up for a minute, whether or not it has errors.
 fn hook_remark(hook: &Hook, status: &HookStatus) -> Option<String> {
-    let (name, lag, error) = (&hook.name, status.lag, status.last_error.as_ref()?);
-    let minutes = status.failing_ms.unwrap_or_default() / MINUTE_MS;
-    // Only the node that got a 410 has the error, so its share of the lag would look like all of it.
-    let what = if hook.paused && status.oldest_ms >= MINUTE_MS {
-        format!("is paused until `fanfare hook resume {name}`")
-    } else if minutes > 0 {
-        format!("has been failing for {minutes} min, with a lag of {lag} on this node")
+    let (name, lag, waited) = (&hook.name, status.lag, status.oldest_ms / MINUTE_MS);
+    let failing = status.failing_ms.unwrap_or_default() / MINUTE_MS;
+    let (state, advice) = if hook.paused && waited > 0 {
+        let state = format!("is paused until `fanfare hook resume {name}`");
+        (
+            state,
+            "Its messages wait only as long as their topics retain them",
+        )
+    } else if failing > 0 {
+        let state = format!("has been failing for {failing} min, with a lag of {lag} on this node");
+        (
+            state,
+            "Fix the endpoint. If it rejects only one message, accept that with a 2xx, or remove it with `fanfare message delete TOPIC POSITION`",
+        )
+    } else if waited > 0 {
+        let state = format!(
+            "is behind: a message has waited for {waited} min, and the lag is {lag} on this node"
+        );
+        (
+            state,
+            "If the lag does not fall, make the endpoint faster, or raise `--batch` or `--parallel` with `fanfare hook set`",
+        )
     } else {
         return None;
     };
-    Some(format!("the hook {name} {what}. Last error: {error}"))
+    let mut sentences = vec![format!("the hook {name} {state}")];
+    let blocked = status.blocked.iter();
+    let blocked = Vec::from_iter(blocked.map(|one| format!("{} {}", one.topic, one.position)));
+    if !blocked.is_empty() {
+        sentences.push(format!("It is blocked at {}", blocked.join(", ")));
+    }
+    sentences.extend(
+        status
+            .last_error
+            .iter()
+            .map(|error| format!("Last error: {error}")),
+    );
+    sentences.push(advice.to_owned());
+    Some(sentences.join(". "))
+}
+
+fn loss_remark(hook: &Hook, HookLoss { missed, topic }: &HookLoss) -> String {
+    let (cause, advice) = match topic {
+        Some(topic) => (
+            format!("that were trimmed before they were sent, most recently in {topic}"),
+            "Raise `retain_count`, `retain_bytes` or `retain_age` with `fanfare topic set`, or the hook's `--batch`",
+        ),
+        None => (
+            "because too many topics had a backlog".to_owned(),
+            "Make the endpoint faster, or raise the hook's `--parallel`",
+        ),
+    };
+    format!(
+        "the hook {} has missed {missed} messages on this node {cause}. Reload that state in the \
+         application. {advice}. This remark ends an hour after the last loss",
+        hook.name
+    )
 }
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::delivery::call::ProviderFailure;
+    use fanfare_core::delivery::call::{BlockedTopic, ProviderFailure};
     use fanfare_core::device::Provider;
+    use fanfare_core::hook::{HookFilter, HookId};
+    use fanfare_core::position::Position;
+    use fanfare_core::secret::Secret;
 
     use super::*;
+
+    /// Returns the remarks on the hook `h`, which has a lag of 7.
+    fn hook_remarks(change: impl FnOnce(&mut Hook, &mut HookStatus)) -> String {
+        let (id, filter) = (HookId(1), HookFilter::default());
+        let mut hook = Hook::new("h".to_owned(), String::new(), filter, Secret::default());
+        let mut row = HookStatus {
+            id,
+            lag: 7,
+            missed: 0,
+            oldest_ms: MINUTE_MS,
+            failing_ms: None,
+            last_error: None,
+            blocked: Vec::new(),
+            loss: None,
+        };
+        change(&mut hook, &mut row);
+        let (mut hooks, mut status) = (Hooks::default(), DeliveryStatus::default());
+        hooks.rows.insert(id, hook);
+        status.hooks.push(row);
+        let remarks = Remarks::default();
+        DeliveryGauges::default().update(&hooks, &status, &remarks);
+        remarks.get(|_| true).concat()
+    }
+
+    #[test]
+    fn a_hook_with_an_old_backlog_has_a_remark_even_without_an_error() {
+        assert_eq!(hook_remarks(|_, status| status.oldest_ms -= 1), "");
+        assert!(hook_remarks(|_, _| ()).contains("is behind: a message has waited for 1 min"));
+        assert!(hook_remarks(|hook, _| hook.paused = true).contains("`fanfare hook resume h`"));
+    }
+
+    #[test]
+    fn the_remarks_name_the_message_that_blocks_a_hook_and_the_topic_of_a_loss() {
+        let remarks = hook_remarks(|_, status| {
+            (status.failing_ms, status.last_error) = (Some(MINUTE_MS), Some("400".to_owned()));
+            status.blocked.push(BlockedTopic {
+                topic: "orders.7".parse().unwrap(),
+                position: Position::new(9, 42),
+                failing_ms: MINUTE_MS,
+                error: "400".to_owned(),
+            });
+            let topic = "rows".parse().ok();
+            status.loss = Some(HookLoss { missed: 5, topic });
+        });
+        for part in [
+            "blocked at orders.7 9-42. Last error: 400",
+            "missed 5 messages",
+            "in rows",
+        ] {
+            assert!(remarks.contains(part), "{remarks}");
+        }
+    }
 
     #[test]
     fn a_provider_has_a_remark_only_while_it_has_failed_for_a_minute() {

@@ -29,6 +29,10 @@ impl Sender for PusherRouter {
         }
     }
 
+    fn max_posts(&self) -> Option<u32> {
+        self.others.max_posts()
+    }
+
     fn push(&self, request: PushRequest) -> BoxFuture<'static, SendResult> {
         self.others.push(request)
     }

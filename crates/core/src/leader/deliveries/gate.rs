@@ -184,16 +184,10 @@ impl<L> Gate<L> {
         self.fresh.make_contiguous().sort_by_cached_key(key);
     }
 
-    pub(super) fn retain(&mut self, keep: impl Fn(&L) -> bool) {
-        self.retain_with_failures(|lane, _| keep(lane));
-    }
-
-    pub(super) fn retain_with_failures(&mut self, mut keep: impl FnMut(&L, u32) -> bool) {
-        self.fresh.retain(|lane| keep(lane, 0));
-        self.retries
-            .retain(|(failures, _), lane| keep(lane, *failures));
-        self.sleeping
-            .retain(|_, (lane, failures)| keep(lane, *failures));
+    pub(super) fn retain(&mut self, mut keep: impl FnMut(&L) -> bool) {
+        self.fresh.retain(&mut keep);
+        self.retries.retain(|_, lane| keep(lane));
+        self.sleeping.retain(|_, (lane, _)| keep(lane));
     }
 
     /// Returns the number of waiting lanes that have not failed.

@@ -1,25 +1,31 @@
 //! The lanes of webhooks (H1 to H3). A waiting lane is only a topic's name, so a dead hook is cheap.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod lanes;
+mod sent;
+mod share;
+mod size;
+mod status;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::gate::{Gate, backoff};
 use super::{Context, Effect, Job, Leads, POLL_BUDGET, POSTPONE, Scope, page_end};
-use crate::delivery::call::HookStatus;
+use crate::delivery::call::HookLoss;
 use crate::delivery::{HookBody, HookRequest, SendResult};
 use crate::gap::{GapReason, Page, TrimmedBy};
 use crate::hook::{Hook, HookId, Hooks};
 use crate::id::ShardId;
 use crate::injected::bug;
-use crate::message::Message;
-use crate::millis;
 use crate::name::TopicName;
 use crate::position::Position;
-use crate::shard::{Advance, HookBacklog, Losses};
+use crate::shard::{Advance, Losses};
+use lanes::{Failure, ShardLanes};
+pub(super) use sent::Sent;
+use share::fair_share;
+use size::{MAX_BATCH_BYTES, batch_len};
 
-/// The limit of a body with several messages, less the room for its envelope and a gap.
-const MAX_BATCH_BYTES: usize = (1 << 20) - 2_048;
 /// The interval at which the pause after a 410 is proposed.
 const PAUSE_INTERVAL: Duration = Duration::from_secs(2);
 /// A shard's lanes are pruned once they exceed twice its cursors by this many. It is above the
@@ -44,18 +50,13 @@ pub(super) struct Range {
     head: Position,
 }
 
-/// The settings of a request, and the step that its success allows.
-#[derive(Debug)]
-pub(super) struct Sent {
-    settings: Arc<Hook>,
-    step: Advance,
-}
-
 #[derive(Default)]
 pub(super) struct HookLanes {
     /// The version of the hooks in this node's view, which may be behind or ahead of a shard.
     version: u64,
     endpoints: BTreeMap<HookId, Endpoint>,
+    /// The most requests that all hooks together may have in flight, if there is a limit.
+    pub(super) max_requests: Option<u32>,
 }
 
 #[derive(Default)]
@@ -67,15 +68,10 @@ struct Endpoint {
     /// After a 410, the time at which to propose the pause.
     pause_at: Option<Duration>,
     last_error: String,
-}
-
-#[derive(Default)]
-struct ShardLanes {
-    /// The lanes that wait at the gate or have an attempt.
-    lanes: BTreeSet<Lane>,
-    /// The number of lanes whose last attempt failed, and since when there have been any.
-    failing: usize,
-    failing_since: Duration,
+    /// The hook's `parallel`, or its share of the node's requests if that is less.
+    parallel: u32,
+    /// The recent losses, and the time of the latest.
+    loss: Option<(Duration, HookLoss)>,
 }
 
 impl HookLanes {
@@ -87,13 +83,20 @@ impl HookLanes {
         self.version = hooks.version;
         self.endpoints
             .retain(|id, _| id.0 > hooks.version || hooks.rows.contains_key(id));
+        let wanted = hooks.rows.values().map(|hook| hook.parallel);
+        let share = fair_share(self.max_requests.unwrap_or(u32::MAX), wanted);
         for (id, hook) in &hooks.rows {
             let endpoint = self.endpoints.entry(*id).or_default();
+            endpoint.parallel = hook.parallel.min(share);
             if endpoint.settings.as_deref() != Some(hook) {
                 endpoint.settings = Some(Arc::new(hook.clone()));
                 endpoint.pause_at = None;
                 // The change may have fixed the cause of the failures.
                 endpoint.gate.reset();
+                endpoint
+                    .shards
+                    .values_mut()
+                    .for_each(ShardLanes::forget_limits);
             }
         }
     }
@@ -184,8 +187,10 @@ impl HookLanes {
         match page {
             Ok(page) => endpoint.send_page(scope, attempt, range, page),
             Err(error) => {
-                let wait = backoff(attempt.failures.saturating_add(1), None, 0);
-                endpoint.fail(scope, attempt, error, wait);
+                let failures = attempt.failures.saturating_add(1);
+                let position = Some(range.after.next());
+                let (failure, wait) = (Failure { position, error }, backoff(failures, None, 0));
+                endpoint.fail(scope, attempt.lane, failure, failures, wait);
             }
         }
     }
@@ -213,49 +218,39 @@ impl HookLanes {
         let Some(endpoint) = self.endpoints.get_mut(&attempt.hook) else {
             return;
         };
-        let (error, after) = match result {
+        let is_current = endpoint.is_current(&sent);
+        let shard = endpoint.shards.entry(scope.id()).or_default();
+        let mut limit = shard.limit(&attempt.lane);
+        let (error, after, is_smaller) = match result {
             SendResult::Accepted => {
+                limit.on_accepted(sent.items, sent.settings.batch);
+                shard.set_limit(&attempt.lane, limit);
+                endpoint.note_loss(&attempt.lane, sent.trimmed, scope.now);
                 scope.lead.progress.record(sent.step);
                 return endpoint.proceed(scope, attempt);
             }
-            SendResult::Retry { error, after } => (error, after),
-            SendResult::Gone(error) | SendResult::Rejected(error) => (error, None),
+            SendResult::Rejected(error) => {
+                (error, None, is_current && limit.on_rejected(sent.items))
+            }
+            SendResult::Retry { error, after } => (error, after, false),
+            SendResult::Gone(error) => (error, None, false),
         };
-        let wait = match endpoint.is_current(&sent) {
-            true => backoff(attempt.failures.saturating_add(1), after, random),
-            false => Duration::ZERO,
+        shard.set_limit(&attempt.lane, limit);
+        // A smaller request is a new one, so the backoff does not grow while the batch shrinks.
+        let failures = (attempt.failures.saturating_add(u32::from(!is_smaller))).max(1);
+        let wait = if is_current {
+            backoff(failures, after, random)
+        } else {
+            Duration::ZERO
         };
-        endpoint.fail(scope, attempt, error, wait);
-    }
-
-    pub(super) fn status(
-        &self,
-        cx: &Context<'_>,
-        shard: ShardId,
-        id: HookId,
-        backlog: HookBacklog,
-    ) -> HookStatus {
-        let failure = self.endpoints.get(&id).and_then(|endpoint| {
-            let lanes = endpoint
-                .shards
-                .get(&shard)
-                .filter(|lanes| lanes.failing > 0)?;
-            Some((
-                millis(cx.now.saturating_sub(lanes.failing_since)),
-                endpoint.last_error.clone(),
-            ))
-        });
-        let (failing_ms, last_error) = failure.filter(|_| backlog.lag > 0).unzip();
-        HookStatus {
-            id,
-            lag: backlog.lag,
-            missed: backlog.missed,
-            oldest_ms: backlog
-                .oldest_wall_ms
-                .map_or(0, |time| cx.wall_ms.saturating_sub(time)),
-            failing_ms,
-            last_error,
-        }
+        let position = sent.first;
+        endpoint.fail(
+            scope,
+            attempt.lane,
+            Failure { position, error },
+            failures,
+            wait,
+        );
     }
 }
 
@@ -283,11 +278,10 @@ impl Endpoint {
             return;
         }
         let has_ended = |topic: &TopicName| scope.shard.hook_cursor(hook, topic).is_none();
-        self.gate.retain_with_failures(|(id, lane), failures| {
+        self.gate.retain(|(id, lane)| {
             let is_stale = *id == scope.id() && lane.as_ref().is_some_and(has_ended);
             if is_stale {
-                shard.lanes.remove(lane);
-                shard.failing -= usize::from(failures > 0);
+                shard.remove(lane);
             }
             !is_stale
         });
@@ -303,7 +297,7 @@ impl Endpoint {
             return self.pause_at;
         };
         for _ in 0..POLL_BUDGET {
-            let Some(((shard, lane), failures)) = self.gate.pop(cx.now, settings.parallel) else {
+            let Some(((shard, lane), failures)) = self.gate.pop(cx.now, self.parallel) else {
                 break;
             };
             let attempt = Attempt {
@@ -313,7 +307,7 @@ impl Endpoint {
             };
             leads.enter(cx, shard, |scope| self.begin(scope, attempt, &settings));
         }
-        self.gate.next_due(settings.parallel)
+        self.gate.next_due(self.parallel)
     }
 
     fn begin(&mut self, scope: &mut Scope<'_>, attempt: Attempt, settings: &Arc<Hook>) {
@@ -327,15 +321,15 @@ impl Endpoint {
         if let Some((topic, range)) = attempt.backlog(scope) {
             self.gate.begin_read(attempt.failures);
             // The message after the batch gives the age of the remaining backlog.
-            let size = (settings.batch + 1, MAX_BATCH_BYTES as u64);
+            let batch = self.batch(scope.id(), &attempt.lane, settings);
+            let size = (batch + 1, MAX_BATCH_BYTES as u64);
             scope.read(Job::HookRead(attempt, range), &topic, range.after, size);
         } else if let Some((body, losses)) = attempt.loss(scope) {
             let step = Advance::Reported {
                 hook: attempt.hook,
                 losses,
             };
-            let settings = Arc::clone(settings);
-            self.send(scope, attempt, body, Sent { settings, step });
+            self.send(scope, attempt, body, Arc::clone(settings), step);
         } else {
             self.proceed(scope, attempt);
         }
@@ -349,7 +343,11 @@ impl Endpoint {
         let (Some((topic, _)), Some(settings)) = (backlog, self.running()) else {
             return self.gate.add((scope.id(), attempt.lane), attempt.failures);
         };
-        let count = batch_len(&topic, &page, settings.batch);
+        let count = batch_len(
+            &topic,
+            &page,
+            self.batch(scope.id(), &attempt.lane, &settings),
+        );
         let oldest = page.messages.get(count).or(page.messages.last());
         let wall_ms = oldest.map_or(0, |message| message.wall_ms);
         page.messages.truncate(count);
@@ -365,19 +363,23 @@ impl Endpoint {
             return self.proceed(scope, attempt);
         }
         let Page { gap, messages, .. } = page;
-        self.send(
-            scope,
-            attempt,
-            HookBody::Items {
-                topic,
-                gap,
-                messages,
-            },
-            Sent { settings, step },
-        );
+        let body = HookBody::Items {
+            topic,
+            gap,
+            messages,
+        };
+        self.send(scope, attempt, body, settings, step);
     }
 
-    fn send(&mut self, scope: &mut Scope<'_>, attempt: Attempt, body: HookBody, sent: Sent) {
+    fn send(
+        &mut self,
+        scope: &mut Scope<'_>,
+        attempt: Attempt,
+        body: HookBody,
+        settings: Arc<Hook>,
+        step: Advance,
+    ) {
+        let sent = Sent::new(&body, settings, step);
         // Injected bug: the cursor advances before the 2xx.
         if bug("B30") {
             scope.lead.progress.record(sent.step.clone());
@@ -396,24 +398,33 @@ impl Endpoint {
     /// Queues a lane that has not failed behind all others, or ends it if it has no backlog.
     fn proceed(&mut self, scope: &Scope<'_>, attempt: Attempt) {
         let shard = self.shards.entry(scope.id()).or_default();
-        shard.failing -= usize::from(attempt.failures > 0);
         if attempt.backlog(scope).is_some() || attempt.loss(scope).is_some() {
+            shard.forget_failure(&attempt.lane);
             self.gate.add((scope.id(), attempt.lane), 0);
         } else {
-            shard.lanes.remove(&attempt.lane);
+            shard.remove(&attempt.lane);
         }
     }
 
-    fn fail(&mut self, scope: &Scope<'_>, attempt: Attempt, error: String, wait: Duration) {
+    fn fail(
+        &mut self,
+        scope: &Scope<'_>,
+        lane: Lane,
+        failure: Failure,
+        failures: u32,
+        wait: Duration,
+    ) {
+        self.last_error.clone_from(&failure.error);
         let shard = self.shards.entry(scope.id()).or_default();
-        if shard.failing == 0 {
-            shard.failing_since = scope.now;
-        }
-        shard.failing += usize::from(attempt.failures == 0);
-        self.last_error = error;
-        let failures = attempt.failures.saturating_add(1);
+        shard.fail(&lane, failure, scope.now);
         self.gate
-            .add_at(scope.now + wait, (scope.id(), attempt.lane), failures);
+            .add_at(scope.now + wait, (scope.id(), lane), failures);
+    }
+
+    /// Returns the most items of a lane's next request.
+    fn batch(&self, shard: ShardId, lane: &Lane, settings: &Hook) -> u32 {
+        let limit = self.shards.get(&shard).map(|shard| shard.limit(lane));
+        limit.unwrap_or_default().items(settings.batch)
     }
 }
 
@@ -458,44 +469,4 @@ impl Attempt {
             known,
         ))
     }
-}
-
-/// Returns how many messages of a page fit into one request. Its gap counts as an item.
-fn batch_len(topic: &TopicName, page: &Page, batch: u32) -> usize {
-    let count = page
-        .messages
-        .len()
-        .min(batch as usize - usize::from(page.gap.is_some()));
-    if count <= 1 {
-        return count;
-    }
-    let mut bytes = 0;
-    let fitting = page.messages[..count].iter().take_while(|message| {
-        bytes += max_json_len(topic, message);
-        bytes <= MAX_BATCH_BYTES
-    });
-    fitting.count().max(1)
-}
-
-/// Returns an upper bound for a message's size in a body. Many servers refuse a body above 1 MiB,
-/// and would refuse every retry too.
-fn max_json_len(topic: &TopicName, message: &Message) -> usize {
-    /// Covers the member names, position, time, content type and event.
-    const FIXED: usize = 600;
-    let quoted = |text: &[u8]| {
-        let lengths = text.iter().map(|byte| match byte {
-            b'"' | b'\\' | b'\n' => 2,
-            0..0x20 => 6,
-            _ => 1,
-        });
-        lengths.sum::<usize>() + 3
-    };
-    let (payload, meta) = (&message.content.payload, &message.content.meta);
-    let data = match meta.content_type.is_json() {
-        true => payload.len(),
-        false => quoted(payload).max(payload.len().div_ceil(3) * 4),
-    };
-    let tags = meta.tags.iter().flat_map(|(key, value)| [key, value]);
-    let texts = tags.chain(meta.by()).chain([topic.as_str()]);
-    FIXED + data + texts.map(|text| quoted(text.as_bytes())).sum::<usize>()
 }

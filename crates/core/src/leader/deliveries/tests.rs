@@ -1,6 +1,7 @@
 //! The fixture of the delivery tests: a node that leads two shards, and whose effects wait until the
 //! test completes them.
 
+mod batches;
 mod hooks;
 mod push;
 mod random;

@@ -26,6 +26,8 @@ function hookCard(hook) {
       ["Missed", count(hook.missed)],
     ]),
     hook.last_error && notice(TONES[hook.state], "Last error", h("p", {}, code(hook.last_error))),
+    ...(hook.blocked ?? []).map(({ topic, position, failing_ms, error }) =>
+      row(hint("Blocked at"), topicLink(topic), code(position), hint(`for ${age(failing_ms)}: ${error}`))),
     hook.state === "paused" && hint(...prose(`Nothing is sent until you run \`fanfare hook resume ${hook.name}\`.`)),
     hook.url ? row(hint("URL"), code(hook.url)) : hint("Its URL is in the configuration of the Pusher app."),
     stampRow("Created", hook.made_ms, hook.made_by),

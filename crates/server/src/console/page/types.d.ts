@@ -97,6 +97,7 @@ interface Hook {
   changed_ms: number | null;
   changed_by: string | null;
   last_error: string | null;
+  blocked?: { topic: string; position: string; failing_ms: number; error: string }[];
 }
 
 interface Trace {

@@ -1,0 +1,18 @@
+//! Divides a node's connections among its hooks, so that slow ones cannot take them all (H3).
+
+/// Returns the most requests that one hook may have in flight, given each hook's `parallel`. Those
+/// that want less than an equal share leave the rest to the others.
+///
+/// The shares are fixed, because a hook's connections stay open for a while after its requests.
+pub(super) fn fair_share(total: u32, wanted: impl Iterator<Item = u32>) -> u32 {
+    let mut wanted = Vec::from_iter(wanted);
+    wanted.sort_unstable();
+    let (mut left, mut hooks) = (total, wanted.len() as u32);
+    for parallel in wanted {
+        if parallel > left / hooks {
+            return (left / hooks).max(1);
+        }
+        (left, hooks) = (left - parallel, hooks - 1);
+    }
+    u32::MAX
+}
