@@ -17,6 +17,7 @@ use percent_encoding::percent_decode_str;
 use crate::Gateway;
 use crate::console::ConsoleRequest;
 use crate::middleware::context::RequestContext;
+use crate::middleware::guard;
 use crate::path;
 use crate::route::FailedRequest;
 
@@ -82,11 +83,28 @@ impl Call {
             method: &self.method,
             uri: &self.uri,
             accept: self.headers.get(header::ACCEPT),
+            headers: Some(&self.headers),
         }
     }
 
     pub(crate) fn query(&self) -> &str {
         self.uri.query().unwrap_or("")
+    }
+
+    /// Counts the request against `edge.per_ip.requests`, on a route that leaves this to its handler.
+    pub(crate) fn count(&self) -> Result<(), Refusal> {
+        guard::count(self.edge(), &self.client)
+    }
+
+    /// Counts the request if its credential was refused. Over the limit, that refusal replaces this.
+    pub(crate) fn count_if_refused<T, E: From<Refusal>>(
+        &self,
+        result: Result<T, E>,
+    ) -> Result<T, E> {
+        if result.is_err() {
+            self.count()?;
+        }
+        result
     }
 
     /// Authenticates the request. `token` is the query's token, on routes that accept one.

@@ -41,7 +41,10 @@ pub use v1::PollShortcut;
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
+use fanfare_core::code::Code;
 use fanfare_core::grant::Grants;
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
 use fanfare_edge::config::EdgeConfig;
 use fanfare_edge::token::Keys;
@@ -192,6 +195,25 @@ impl Gateway {
             limits.payload = usize::try_from(payload).unwrap_or(usize::MAX);
         }
         limits
+    }
+
+    /// Returns the size limit of a topic's payloads.
+    fn max_payload(&self, topic: &TopicName) -> usize {
+        let limit = self.edge().publisher().payload_limit_for(topic, u64::MAX);
+        usize::try_from(limit).unwrap_or(usize::MAX)
+    }
+
+    /// Refuses the `data` of a dialect's message if it is too large for its topic.
+    fn check_data_size(&self, topic: &TopicName, size: usize) -> Result<(), Refusal> {
+        let size = size as u64;
+        let max = self.edge().publisher().payload_limit_for(topic, size);
+        if size <= max {
+            return Ok(());
+        }
+        let why = format!(
+            "`data` can have at most {max} bytes, but this has {size}: see the rule `max_payload` of {topic}"
+        );
+        Err(Refusal::new(Code::PayloadTooLarge, why))
     }
 
     /// Like [`limits`](Self::limits), raised for a client that may publish to a pattern with

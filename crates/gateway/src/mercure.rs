@@ -94,14 +94,16 @@ impl Dialect for Config {
         }
         let route = Route {
             streaming: true,
-            ..Route::dialect("GET, POST, OPTIONS", errors::render)
+            ..Route::backend("GET, POST, OPTIONS", errors::render)
         };
         routes.add(HUB_PATH, route, move |call, body| {
             let hub = hub.clone();
             async move {
-                let result = match call.method == Method::POST {
-                    true => publish::publish(&hub, &call, body).await,
-                    false => subscribe::subscribe(&hub, &call).await,
+                let result = if call.method == Method::POST {
+                    publish::publish(&hub, &call, body).await
+                } else {
+                    call.count()?;
+                    subscribe::subscribe(&hub, &call).await
                 };
                 Ok(errors::respond(&hub.config, &call, result))
             }

@@ -4,7 +4,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use fanfare_core::receipt::Refusal;
 use http::header::ACCEPT;
-use http::{HeaderValue, Method, Uri};
+use http::{HeaderMap, HeaderValue, Method, Uri};
 
 use crate::Gateway;
 use crate::problem::{RequestId, problem};
@@ -76,6 +76,15 @@ impl Route {
         }
     }
 
+    /// Returns the policy of a dialect's route for backends, whose own servers do not limit them.
+    /// The handler must pass every other request to [`Call::count`](crate::call::Call::count).
+    pub(crate) fn backend(allow: &'static str, render_error: RenderError) -> Self {
+        Self {
+            rate_limited: false,
+            ..Self::dialect(allow, render_error)
+        }
+    }
+
     pub(crate) fn allowing(allow: &'static str) -> Self {
         Self {
             allow,
@@ -110,6 +119,7 @@ impl Route {
             method: request.method(),
             uri: request.uri(),
             accept: request.headers().get(ACCEPT),
+            headers: Some(request.headers()),
         };
         failed.render(self.render_error, refusal)
     }
@@ -127,6 +137,8 @@ pub(crate) struct FailedRequest<'a> {
     pub(crate) method: &'a Method,
     pub(crate) uri: &'a Uri,
     pub(crate) accept: Option<&'a HeaderValue>,
+    /// `None` for a [`Rejection`], because the handler has consumed them.
+    pub(crate) headers: Option<&'a HeaderMap>,
 }
 
 impl FailedRequest<'_> {

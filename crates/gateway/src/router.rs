@@ -160,6 +160,7 @@ impl Reply {
             method: &self.method,
             uri: &self.uri,
             accept: self.accept.as_ref(),
+            headers: None,
         };
         failed.render(render, refusal)
     }

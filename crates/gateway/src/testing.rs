@@ -8,16 +8,21 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
+use data_encoding::BASE64URL_NOPAD;
 use fanfare_core::code::Code;
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::Refusal;
+use fanfare_core::rule::PatternRules;
 use fanfare_edge::config::EdgeConfig;
+use fanfare_edge::limits::Rate;
 use fanfare_edge::session::Wire;
 use fanfare_edge::token::Keys;
 use fanfare_host::{RealClock, SeededRng, Tasks};
 use parking_lot::Mutex;
+use serde_json::{Value, json};
 
-pub(crate) use self::http::{HttpResponse, NEWS, batch, call, post};
+pub(crate) use self::http::{HttpResponse, NEWS, batch, call, post, remote_post};
 use crate::config::{GatewayConfig, GatewayDeps, Hosts};
 use crate::dialect::{Dialect, Secret, Secrets};
 use crate::{Gateway, GrpcApi, HttpRouter};
@@ -119,6 +124,21 @@ impl Fixture {
         self.wait_budget.extend(Duration::from_secs(seconds));
     }
 
+    /// Starts a gateway that allows [`remote_post`] two requests, and then one a second.
+    pub(crate) async fn with_low_rate() -> Self {
+        Self::with(|config| config.edge.requests = Rate::of(1)).await
+    }
+
+    /// Lets the edge accept payloads of 1 MiB for a pattern.
+    pub(crate) fn allow_large_payloads(&self, pattern: &str) {
+        let mut rules = PatternRules::default();
+        rules.max_payload = Some(1 << 20);
+        self.view.send_modify(|view| {
+            let table = &mut Arc::make_mut(view).rules;
+            assert!(table.put(pattern.parse().unwrap(), rules));
+        });
+    }
+
     /// Ends the sessions of one protocol, for a reason that no client can cause.
     pub(crate) async fn disconnect_all<W: Wire>(&self, code: Code) {
         for session in self.edge.roster().sessions_of::<W>(None).await {
@@ -158,6 +178,17 @@ impl Deref for Fixture {
     fn deref(&self) -> &Self::Target {
         &self.inner
     }
+}
+
+/// Returns a JWT whose HMAC key is the word `secret`.
+pub(crate) fn sign_jwt(claims: &Value) -> String {
+    let encode = |part: &Value| BASE64URL_NOPAD.encode(part.to_string().as_bytes());
+    let text = [&json!({"alg": "HS256"}), claims].map(encode).join(".");
+    let tag = hmac::sign(
+        &hmac::Key::new(hmac::HMAC_SHA256, b"secret"),
+        text.as_bytes(),
+    );
+    format!("{text}.{}", BASE64URL_NOPAD.encode(tag.as_ref()))
 }
 
 #[track_caller]

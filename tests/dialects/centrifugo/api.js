@@ -15,7 +15,7 @@ export function serverApi(cluster) {
 
   it("publish stores JSON or bytes with tags, once for each idempotency key", async () => {
     const channel = unique();
-    const request = { channel, data: { n: 1 }, tags: { lang: "en" }, idempotency_key: "order 7/ü", skip_history: true, delta: true };
+    const request = { channel, data: { n: 1 }, tags: { lang: "en" }, idempotency_key: "order 7/ü", delta: true };
     const position = await cent.publish(request);
     assert.deepEqual((await call(n2, "publish", request)).result, position);
     assertHas(await cent.publish({ channel, b64data: "/wAK" }), { offset: 2, epoch: position.epoch });
@@ -39,7 +39,7 @@ export function serverApi(cluster) {
   it("a batch runs in order, and continues after an error", async () => {
     const channel = unique();
     const publishes = (count) => range(1, count).map((data) => ({ publish: { channel, data } }));
-    assertHas((await call(n1, "batch", { commands: publishes(1001) })).error, { code: 107 });
+    assert.equal((await post(n1, "batch", { commands: publishes(1001) })).status, 400);
     const { replies } = await call(n1, "batch", { commands: [{ publish: { data: 1 } }, ...publishes(30), { history: { channel, limit: -1 } }] });
     assertHas(replies.shift().error, { code: 107 });
     assert.deepEqual(replies.pop().history.publications.map(({ data }) => data), range(1, 30));
@@ -54,9 +54,11 @@ export function serverApi(cluster) {
 
   it("a bad or oversized request gets an error, and stores nothing", async () => {
     const channel = unique();
+    for (const body of ["{", "[".repeat(50_000)]) {
+      const response = await post(n2, "publish", body);
+      assert.deepEqual([response.status, (await response.json()).error.code], [400, 107]);
+    }
     for (const [params, code] of [
-      ["{", 107],
-      ["[".repeat(50_000), 107],
       [{ channel }, 107],
       [{ channel: 7, data: 1 }, 107],
       [{ channel, b64data: "?" }, 107],

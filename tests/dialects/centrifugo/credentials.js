@@ -220,6 +220,11 @@ export function expiry(cluster) {
   for (const [format, secret, kind] of [["json", undefined, "Centrifugo"], ["protobuf", SECRET, "native"]]) {
     const issue = (seconds, claims) => sign({ sub, iat: inSeconds(-120), exp: inSeconds(seconds), ...claims }, secret);
 
+    it(`expire_at shortens the life of a ${kind} token`, async (t) => {
+      const { reply } = await login(t, n1, issue(3600, { expire_at: inSeconds(600) }));
+      assert.ok(reply.expires && reply.ttl <= 600, JSON.stringify(reply));
+    });
+
     it(`an expired ${kind} token is 109, and the client fetches a new one`, async (t) => {
       const channel = unique("secret.");
       const client = connect(t, n1, { format, token: issue(-60), getToken: async () => issue(3600) });

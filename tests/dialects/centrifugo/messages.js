@@ -5,7 +5,7 @@ import { it } from "node:test";
 import { metrics, range, rawSocket, until } from "../harness.js";
 import { createTopic, findSession } from "../operator.js";
 import { assertHas } from "../outcomes.js";
-import { api, connect, endpoint, login, open, plain, post, publish, sign, stored, unique } from "./client.js";
+import { api, call, connect, endpoint, login, open, plain, post, publish, sign, stored, unique } from "./client.js";
 
 export function messages(cluster, format) {
   const [n1, n2, n3, edge] = cluster.nodes;
@@ -74,6 +74,17 @@ export function messages(cluster, format) {
     await client.publish(channel, largest);
     await reader.receives([largest]);
     assert.equal(client.named("connected").length, 1);
+  });
+
+  it("the rule max_payload allows larger payloads from backends and clients", async (t) => {
+    const channel = unique();
+    await cluster.cli("topic", "set", channel, "--max-payload", "1MiB", "--retain-bytes", "4MiB");
+    const client = connect(t, n3, { format });
+    const reader = await client.subscribe(channel);
+    const large = ["a", "b"].map((letter) => letter.repeat(1_000_000));
+    await until("the rule", async () => (await call(n3, "publish", { channel, data: large[0], idempotency_key: "a" })).result);
+    await client.publish(channel, large[1]);
+    await reader.receives(large);
   });
 
   it("RPC, tag filters and maps are refused, and delta compression is declined", async (t) => {

@@ -9,6 +9,7 @@ import { api, connect, publish, sign, unique } from "./client.js";
 
 export function recovery(cluster, format) {
   const [n1, n2, n3, edge] = cluster.nodes;
+  const deleteTopic = (topic) => n3.call("topics", { topic }, { method: "DELETE" });
 
   for (const seen of [0, 2]) {
     it(`a client that subscribed to an empty channel recovers after ${seen} messages`, async (t) => {
@@ -38,7 +39,7 @@ export function recovery(cluster, format) {
     const reader = await connect(t, n2, { format }).subscribe(channel, { since });
     assertHas(reader.reply, { recovered: true });
     await reader.receives([5, 6]);
-    await api(n1, "history_remove", { channel });
+    await deleteTopic(channel);
     await publish(n1, channel, ...range(11, 16));
     assertHas((await connect(t, n3, { format }).subscribe(channel, { since })).reply, { recovered: false });
   });
@@ -66,7 +67,26 @@ export function recovery(cluster, format) {
     await reader.receives([4, 5]);
   });
 
-  it("after history_remove, subscribers return and learn of the loss", async (t) => {
+  it("history_remove keeps the subscribers and the epoch, and no node serves the old messages", async (t) => {
+    const channel = unique();
+    const readers = await Promise.all([edge, n2].map((node) => connect(t, node, { format }).subscribe(channel)));
+    const { epoch } = await publish(n1, channel, 1);
+    for (const number of range(2, 10)) {
+      await api(n3, "history_remove", { channel });
+      assert.deepEqual(await publish(n1, channel, number), { epoch, offset: number });
+      for (const reader of readers) await reader.receives(range(1, number));
+    }
+    for (const reader of readers) assert.equal(reader.named("subscribed").length, 1);
+    for (const node of cluster.nodes) {
+      const { publications } = await api(node, "history", { channel, limit: -1, since: { epoch, offset: 0 } });
+      assert.deepEqual(publications.map(({ data }) => data), [10]);
+    }
+    for (const [offset, recovered] of [[8, false], [9, true]]) {
+      assertHas((await connect(t, edge, { format }).subscribe(channel, { since: { epoch, offset } })).reply, { recovered });
+    }
+  });
+
+  it("after the deletion of a topic, subscribers return and learn of the loss", async (t) => {
     const channel = unique();
     const reader = await connect(t, edge, { format }).subscribe(channel);
     const serverSide = connect(t, n2, { format, token: sign({ sub: "anna", channels: [channel] }) });
@@ -74,7 +94,7 @@ export function recovery(cluster, format) {
     const both = [reader, serverSide];
     await publish(n1, channel, 1);
     for (const each of both) await each.receives([1]);
-    await api(n3, "history_remove", { channel });
+    await deleteTopic(channel);
     await reader.event("subscribing", ({ code }) => code === 2500);
     for (const each of both) assertHas(await each.event("subscribed"), { wasRecovering: true, recovered: false });
     await publish(n1, channel, 2);
@@ -86,7 +106,7 @@ export function recovery(cluster, format) {
     await publish(n1, channel, 1);
     const client = connect(t, n2, { format, name: "dart" });
     const reader = await client.subscribe(channel);
-    await api(n3, "history_remove", { channel });
+    await deleteTopic(channel);
     assertHas(await reader.event("subscribed"), { recovered: false });
     assert.equal(client.named("connected").length, 2);
   });

@@ -6,7 +6,7 @@ import { balance, range, startCluster, traffic, until } from "../harness.js";
 import { flood, SHORT_WRITE_TIMEOUT } from "../operator.js";
 import { assertExact, assertHas } from "../outcomes.js";
 import { startBrowser } from "./browser.js";
-import { assertRetryLater, bearer, hubUrl, post, publish, stream, subscribe, toml, typed, V0 } from "./hub.js";
+import { assertRetryLater, bearer, hubUrl, post, publish, PUBLISHER, stream, subscribe, toml, typed, V0 } from "./hub.js";
 import { assertResumedAt } from "./streams.js";
 import { ROOT } from "./subscriptions.js";
 
@@ -35,7 +35,7 @@ for (const [signal, fault] of [["SIGKILL", "kill -9 of each node"], ["SIGTERM", 
     const acked = await gate.offline(async () => {
       const moving = (await Promise.all(nodes.map(async (node) => start(await balance(t, [node, stable]))))).flat();
       const plain = await stream(t, edge, { topic });
-      const load = traffic(t, nodes, (data, node) => publish(node, { topic, data, id: `urn:${signal}:${data}`, private: "on" }));
+      const load = traffic(t, nodes, (data, node) => publish(node, { topic, data, id: `urn:${signal}:${data}`, private: "on" }, PUBLISHER, `${signal}:${data}`));
       await load.more();
       await restartEach(signal, () => load.more());
       await plain.ends();

@@ -54,8 +54,8 @@ export async function post(node, fields, headers = bearer(PUBLISHER), params = {
 }
 
 /** Publishes an update, and returns its id. */
-export async function publish(node, fields, token = PUBLISHER) {
-  const { status, text } = await post(node, fields, bearer(token));
+export async function publish(node, fields, token = PUBLISHER, key = undefined) {
+  const { status, text } = await post(node, fields, { ...bearer(token), ...(key && { "Idempotency-Key": key }) });
   assert.equal(status, 200, text);
   return text;
 }

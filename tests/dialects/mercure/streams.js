@@ -92,7 +92,8 @@ export function streams({ nodes: [n1, n2], edge, addEdge, cli }) {
   it("limits the rate of publishes with 429, but never gives a subscriber that status", async (t) => {
     const node = await addEdge({ env: operator.ONE_REQUEST_PER_SECOND });
     const statuses = (request) => Promise.all(range(1, 6).map(async () => (await request()).status));
-    await until("429", async () => (await statuses(() => post(node, { topic: "limited" }))).includes(429));
+    await until("429", async () => (await statuses(() => post(node, { topic: "limited" }, bearer("wrong")))).includes(429));
+    assert.deepEqual(await statuses(() => post(node, { topic: "limited" })), Array(6).fill(200));
     assert.deepEqual(await statuses(() => stream(t, node, { topic: "limited" })), Array(6).fill(200));
   });
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { it } from "node:test";
 import { range } from "../harness.js";
 import { assertHas } from "../outcomes.js";
-import { bearer, PATH, post, publish, SECRETS, stream, subscribe, typed, V0, V1 } from "./hub.js";
+import { bearer, PATH, post, publish, PUBLISHER, SECRETS, stream, subscribe, typed, V0, V1 } from "./hub.js";
 
 /** A parameter, its selector, topics that match, and topics that do not. */
 const SELECTORS = [
@@ -91,15 +91,16 @@ export function updates({ nodes, edge }) {
     assert.equal(reader.retry, 1234);
   });
 
-  it("stores a repeated request once if it has an id", async (t) => {
+  it("stores a repeated request once if it has an Idempotency-Key, and otherwise each time", async (t) => {
     const topic = "repeated";
     const reader = await subscribe(t, n2, { topic });
-    for (const fields of [{ id: "same", data: "a" }, { id: "same", data: "b" }, { data: "c" }]) {
+    for (const node of [n1, edge]) await publish(node, { topic, id: "same", data: "a" }, PUBLISHER, "first");
+    for (const fields of [{ id: "same", data: "b" }, { data: "c" }]) {
       for (const node of [n1, edge]) await publish(node, { topic, ...fields });
     }
     await publish(n1, { topic, data: "end" });
-    assert.deepEqual(await reader.through("end"), ["a", "b", "c", "c", "end"]);
-    assert.deepEqual(await (await subscribe(t, edge, { topic, lastEventID: "same" })).through("end"), ["b", "c", "c", "end"]);
+    assert.deepEqual(await reader.through("end"), ["a", "b", "b", "c", "c", "end"]);
+    assert.deepEqual(await (await subscribe(t, edge, { topic, lastEventID: "same" })).through("end"), ["b", "b", "c", "c", "end"]);
   });
 
   it("refuses a malformed update with 400, and an oversized one with 413", async () => {

@@ -121,6 +121,17 @@ export function channels({ nodes, edge }) {
     });
   }
 
+  it("passes on events of backends and clients that are as large as max_payload allows", async (t) => {
+    const channel = "private-large";
+    await n1.call("rules", { pattern: `pusher.shop.${channel}` }, { method: "PUT", body: JSON.stringify({ max_payload: "1MiB" }) });
+    const [sender, reader] = await Promise.all([edge, n1].map((node) => connect(t, node).subscribe(channel)));
+    const large = "x".repeat(1_000_000);
+    await until("the rule", () => backend(edge).trigger(channel, "n", large).catch(() => false));
+    assert.equal(await reader.take("n"), large);
+    sender.source.trigger("client-n", large);
+    assert.equal(await reader.take("client-n"), large);
+  });
+
   it("refuses other client events with 4301", async (t) => {
     const channel = "private-guarded";
     const reader = await connect(t, n1).subscribe(channel);

@@ -98,7 +98,8 @@ export function connections({ nodes: [n1, n2], edge, addEdge, cli }) {
     const node = await addEdge({ env: operator.ONE_REQUEST_PER_SECOND });
     const burst = (request) => Promise.all(range(1, 6).map(request));
     await until("4100", async () => (await burst(async () => (await (await dial(t, node)).next()).data.code)).includes(4100));
-    await until("429", async () => (await burst(() => backend(node).trigger("limited", "n", 1).catch(({ status }) => status))).includes(429));
+    await until("429", async () => (await burst(async () => (await fetch(`${node.url}/apps/shop/channels`)).status)).includes(429));
+    await burst(() => backend(node).trigger("limited", "n", 1));
   });
 
   it("closes a client that does not read", async (t) => {

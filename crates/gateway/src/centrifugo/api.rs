@@ -9,24 +9,26 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
 use fanfare_core::code::Code;
 use fanfare_core::grant::Grants;
 use fanfare_core::limit::BATCH_BYTES;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::auth::{Principal, Validity};
 use fanfare_protocol::json::strip_bom;
+use futures_util::FutureExt as _;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE};
-use http::{HeaderName, StatusCode};
+use http::{HeaderMap, HeaderName, StatusCode};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::codec::to_json;
 use super::config::Settings;
-use super::errors::unauthenticated;
+use super::errors::{TOO_MANY_REQUESTS, transport_status, unauthenticated};
 use super::reply;
 use crate::call::Call;
 use crate::problem::{refusal_response, status_of};
-use crate::route::{FailedRequest, Rejection, Route};
+use crate::route::{FailedRequest, Route};
 use crate::router::Routes;
 
 /// The result of one command, as JSON.
@@ -42,37 +44,69 @@ struct Backend {
 pub(super) fn add_routes(routes: &mut Routes, settings: &Arc<Settings>) {
     for path in ["/api", "/api/{method}"] {
         let (route, settings) = (
-            Route::dialect("POST, OPTIONS", render_error),
+            Route::backend("POST, OPTIONS", render_error),
             settings.clone(),
         );
         routes.add(path, route, move |call, body| {
-            handle(settings.clone(), call, body)
+            handle(settings.clone(), call, body).map(Ok)
         });
     }
 }
 
-async fn handle(settings: Arc<Settings>, call: Call, body: Body) -> Result<Response, Rejection> {
-    let principal = authenticate(&settings, &call).await?;
-    let body = crate::body::read(&call, body, BATCH_BYTES).await?;
+async fn handle(settings: Arc<Settings>, call: Call, body: Body) -> Response {
+    let (principal, body) = match read(&settings, &call, body).await {
+        Ok(both) => both,
+        Err(why) => return call.failed().render(render_error, &why),
+    };
     let backend = Backend {
         settings,
         call,
         principal,
     };
-    let method = backend.call.raw_param("method");
-    let commands = params::commands(method, strip_bom(&body))?;
-    let outcomes = sequence::run(&backend, &commands).await.into_iter();
-    let body = if method == params::BATCH {
-        let replies = commands.iter().zip(outcomes);
-        let replies = replies.map(|(command, outcome)| envelope(&command.method, outcome));
-        to_json(&member("replies", &Vec::from_iter(replies)))
-    } else {
-        // Clients parse every line, so the last one has no line feed.
-        Vec::from_iter(outcomes.map(|outcome| to_json(&envelope("result", outcome)))).join(&b'\n')
-    };
-    Ok(respond(StatusCode::OK, body))
+    let result = backend.run(strip_bom(&body)).await;
+    result.unwrap_or_else(|why| backend.call.failed().render(render_error, &why))
 }
 
+async fn read(settings: &Settings, call: &Call, body: Body) -> Result<(Principal, Bytes), Refusal> {
+    let principal = authenticate(settings, call).await?;
+    Ok((principal, crate::body::read(call, body, BATCH_BYTES).await?))
+}
+
+impl Backend {
+    /// Returns true if the failure of the request's command gets an error status.
+    fn reports_by_status(&self) -> bool {
+        wants_status(&self.call.headers) && self.call.raw_param("method") != params::BATCH
+    }
+
+    async fn run(&self, body: &[u8]) -> Result<Response, Refusal> {
+        let method = self.call.raw_param("method");
+        let commands = params::commands(method, body)?;
+        let outcomes = sequence::run(self, &commands).await;
+        let body = if method == params::BATCH {
+            let replies = commands.iter().zip(outcomes);
+            let replies = replies.map(|(command, outcome)| envelope(&command.method, outcome));
+            to_json(&member("replies", &Vec::from_iter(replies)))
+        } else if let [Err(error)] = &outcomes[..]
+            && self.reports_by_status()
+        {
+            return Ok(respond(transport_status(error), to_json(error)));
+        } else if let [Err(error)] = &outcomes[..]
+            && error.code == u32::from(TOO_MANY_REQUESTS)
+        {
+            // Centrifugo has no such limit, so backends do not look for its error.
+            let body = to_json(&member("error", error));
+            return Ok(respond(StatusCode::TOO_MANY_REQUESTS, body));
+        } else {
+            let lines = outcomes.into_iter();
+            let lines = lines.map(|outcome| to_json(&envelope("result", outcome)));
+            // Clients parse every line, so the last one has no line feed.
+            Vec::from_iter(lines).join(&b'\n')
+        };
+        Ok(respond(StatusCode::OK, body))
+    }
+}
+
+/// Authenticates a request, and counts it against its address unless it is a backend's.
 async fn authenticate(settings: &Settings, call: &Call) -> Result<Principal, Refusal> {
     let (edge, client) = (call.edge(), call.client.clone());
     match (presented_key(call), &settings.api_key) {
@@ -80,16 +114,29 @@ async fn authenticate(settings: &Settings, call: &Call) -> Result<Principal, Ref
             edge.access()
                 .principal(None, Grants::open().into(), Validity::default(), client)
         }
-        (Some(key), _) => edge.authenticate(Some(key), client).await.map_err(|why| {
-            match why.code == Code::Unauthenticated {
-                true => unauthenticated(
-                    "the key is not `centrifugo.api_key`, or a valid native key or token",
-                ),
-                false => why,
+        (Some(key), _) => {
+            let native = edge.authenticate(Some(key), client).await;
+            let is_backend = |one: &Principal| one.rights.key.is_some() || one.rights.grants.admin;
+            if !native.as_ref().is_ok_and(is_backend) {
+                call.count()?;
             }
-        }),
-        (None, None) if edge.access().is_open() => edge.access().authenticate(None, client),
-        (None, _) => Err(unauthenticated("send the key in the header `X-API-Key`")),
+            native.map_err(|why| {
+                if why.code != Code::Unauthenticated {
+                    return why;
+                }
+                unauthenticated(
+                    "the key is not `centrifugo.api_key`, or a valid native key or token",
+                )
+            })
+        }
+        (None, None) if edge.access().is_open() => {
+            call.count()?;
+            edge.access().authenticate(None, client)
+        }
+        (None, _) => {
+            call.count()?;
+            Err(unauthenticated("send the key in the header `X-API-Key`"))
+        }
     }
 }
 
@@ -121,22 +168,21 @@ fn envelope(name: &str, outcome: Outcome) -> Box<RawValue> {
     }
 }
 
-/// The SDKs read an error's code only if the status is 200.
-fn render_error(_: &FailedRequest<'_>, why: &Refusal) -> Response {
-    let has_status = matches!(
-        why.code,
-        Code::Unauthenticated
-            | Code::TokenExpired
-            | Code::MethodNotAllowed
-            | Code::OriginNotAllowed
-    );
-    let status = if has_status {
-        status_of(why)
+/// Returns true if the backend wants a failed command to have an error status, and no envelope.
+fn wants_status(headers: &HeaderMap) -> bool {
+    let mode = headers.get("x-centrifugo-error-mode");
+    mode.is_some_and(|mode| mode.as_bytes().eq_ignore_ascii_case(b"transport"))
+}
+
+/// Renders the refusal of a whole request. Many backends take the status 200 for a success.
+fn render_error(request: &FailedRequest<'_>, why: &Refusal) -> Response {
+    let error = reply::Error::from(why.clone());
+    let body = if request.headers.is_some_and(wants_status) {
+        to_json(&error)
     } else {
-        StatusCode::OK
+        to_json(&member("error", &error))
     };
-    let body = member("error", &reply::Error::from(why.clone()));
-    refusal_response(why, respond(status, to_json(&body)))
+    refusal_response(why, respond(status_of(why), body))
 }
 
 fn respond(status: StatusCode, body: Vec<u8>) -> Response {

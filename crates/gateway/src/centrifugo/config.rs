@@ -18,6 +18,9 @@ pub struct Config {
     /// The HMAC secret of tokens that follow Centrifugo's rules.
     pub secret: Hidden,
     pub secret_file: PathBuf,
+    /// The `iss` and `aud` that these tokens must have, unless the setting is empty.
+    pub issuer: String,
+    pub audience: String,
     /// A key that may do everything in the server API.
     pub api_key: Hidden,
     pub api_key_file: PathBuf,
@@ -25,6 +28,8 @@ pub struct Config {
     pub separator: String,
     /// Reserves the channel `NAME#A,B` for the users A and B.
     pub user_channels: bool,
+    /// Does so in the topics of these patterns and in no others, whatever `user_channels` is.
+    pub user_channel_patterns: Vec<String>,
     /// The patterns of topics whose subscribers are members.
     pub presence: Vec<String>,
     /// The patterns of topics whose subscribers receive joins and leaves without requesting them.
@@ -39,10 +44,13 @@ impl Default for Config {
             enabled: false,
             secret: Hidden::default(),
             secret_file: PathBuf::new(),
+            issuer: String::new(),
+            audience: String::new(),
             api_key: Hidden::default(),
             api_key_file: PathBuf::new(),
             separator: ".".to_owned(),
             user_channels: false,
+            user_channel_patterns: Vec::new(),
             presence: Vec::new(),
             join_leave: Vec::new(),
             member: "connection".to_owned(),
@@ -67,7 +75,19 @@ impl Config {
         if !matches!(&*self.member, "connection" | "user") {
             problem("centrifugo.member", "must be \"connection\" or \"user\"");
         }
+        for (key, value) in [
+            ("centrifugo.issuer", &self.issuer),
+            ("centrifugo.audience", &self.audience),
+        ] {
+            if value.trim() != value {
+                problem(key, "must not begin or end with white space");
+            }
+        }
         for (key, patterns) in [
+            (
+                "centrifugo.user_channel_patterns",
+                &self.user_channel_patterns,
+            ),
             ("centrifugo.presence", &self.presence),
             ("centrifugo.join_leave", &self.join_leave),
         ] {
@@ -88,9 +108,11 @@ impl Config {
 /// What all connections and API requests of a node share.
 pub(super) struct Settings {
     pub(super) secret: Secret,
+    pub(super) issuer: String,
+    pub(super) audience: String,
     pub(super) api_key: Option<Secret>,
     pub(super) naming: Naming,
-    pub(super) user_channels: bool,
+    pub(super) user_channels: Patterns,
     pub(super) presence: Patterns,
     pub(super) join_leave: Patterns,
     pub(super) member_is_user: bool,
@@ -101,13 +123,18 @@ impl Settings {
         let api_key = config.api_key_source();
         Self {
             secret: gateway.secret(&config.secret_source().key),
+            issuer: config.issuer.clone(),
+            audience: config.audience.clone(),
             api_key: api_key.is_set().then(|| gateway.secret(&api_key.key)),
             naming: if config.separator == ":" {
                 Naming::Colons
             } else {
                 Naming::Dots
             },
-            user_channels: config.user_channels,
+            user_channels: match &config.user_channel_patterns[..] {
+                [] if config.user_channels => Patterns::new(&[">".to_owned()]),
+                listed => Patterns::new(listed),
+            },
             presence: Patterns::new(&config.presence),
             join_leave: Patterns::new(&config.join_leave),
             member_is_user: config.member == "user",

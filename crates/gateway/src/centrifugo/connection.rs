@@ -199,7 +199,7 @@ impl Connection {
     fn verifier(&self, link: &Link<'_>) -> Verifier {
         Verifier {
             edge: link.edge().clone(),
-            secret: self.settings.secret.clone(),
+            settings: Arc::clone(&self.settings),
         }
     }
 

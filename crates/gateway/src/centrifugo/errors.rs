@@ -6,6 +6,7 @@ use std::fmt::Display;
 
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
+use http::StatusCode;
 
 use super::reply;
 
@@ -18,7 +19,7 @@ const LIMIT_EXCEEDED: u16 = 106;
 const BAD_REQUEST: u16 = 107;
 const NOT_OFFERED: u16 = 108;
 const TOKEN_EXPIRED: u16 = 109;
-const TOO_MANY_REQUESTS: u16 = 111;
+pub(super) const TOO_MANY_REQUESTS: u16 = 111;
 const POSITION_LOST: u16 = 112;
 
 /// The reason why a command has failed.
@@ -125,6 +126,17 @@ fn error_code(why: &Refusal) -> u16 {
         Code::RateLimited => TOO_MANY_REQUESTS,
         _ if why.is_retryable() => INTERNAL,
         _ => BAD_REQUEST,
+    }
+}
+
+/// Returns the status of a failed command under `X-Centrifugo-Error-Mode: transport`.
+pub(super) fn transport_status(error: &reply::Error) -> StatusCode {
+    match u16::try_from(error.code) {
+        Ok(BAD_REQUEST | NOT_OFFERED) => StatusCode::BAD_REQUEST,
+        Ok(UNKNOWN_CHANNEL | UNKNOWN_METHOD) => StatusCode::NOT_FOUND,
+        Ok(TOO_MANY_REQUESTS) => StatusCode::TOO_MANY_REQUESTS,
+        Ok(POSITION_LOST) => StatusCode::RANGE_NOT_SATISFIABLE,
+        Ok(_) | Err(_) => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 

@@ -188,7 +188,7 @@ struct Page {
 
 impl Page {
     fn add(&mut self, message: &Message) {
-        if self.wanted == 0 || message.position > self.head {
+        if self.wanted == 0 || message.position > self.head || publication::skips_history(message) {
             return;
         }
         let Some(publication) = publication::of(message, self.format) else {

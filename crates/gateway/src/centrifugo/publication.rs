@@ -7,12 +7,12 @@ use bytes::Bytes;
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::link::Run;
+use fanfare_core::long_tag;
 use fanfare_core::message::{
     Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
 };
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::{limit, long_tag};
 use fanfare_edge::Encoder;
 use fanfare_protocol::json::{is_json, utf8};
 use serde_json::Value;
@@ -28,16 +28,34 @@ use crate::encoded::{Encoded, gap_record};
 
 /// Holds the details of the client that has published a message.
 const INFO_TAG: &str = "centrifugo.info";
+/// Marks a publication that is only for the clients that are subscribed when it is published.
+const SKIP_HISTORY_TAG: &str = "centrifugo.skip_history";
+/// The most that a push can hold, next to its channel, tags and sender.
+const MAX_DATA: usize = 1_000 << 10;
 
 /// Returns the content that a backend publishes.
 pub(super) fn from_backend(
     data: Bytes,
-    tags: BTreeMap<String, String>,
+    mut tags: BTreeMap<String, String>,
+    skips_history: bool,
 ) -> Result<Content, Refusal> {
-    if tags.keys().any(|key| key.starts_with(INFO_TAG)) {
-        return Err(invalid(format!("the tag `{INFO_TAG}` is reserved")));
+    if let Some(key) = tags.keys().find(|key| is_reserved(key)) {
+        return Err(invalid(format!("the tag `{key:.64}` is reserved")));
+    }
+    if skips_history {
+        tags.insert(SKIP_HISTORY_TAG.to_owned(), "true".to_owned());
     }
     content(data, Tags::new(tags).map_err(bad_field)?)
+}
+
+fn is_reserved(tag: &str) -> bool {
+    tag.starts_with(INFO_TAG) || tag == SKIP_HISTORY_TAG
+}
+
+/// Returns true if neither `history` nor a recovery may return the message.
+pub(super) fn skips_history(message: &Message) -> bool {
+    let tags = &message.content.meta.tags;
+    tags.iter().any(|(key, _)| key == SKIP_HISTORY_TAG)
 }
 
 /// Returns the content that a client publishes. The edge records the user, as the author.
@@ -49,12 +67,14 @@ pub(super) fn from_client(data: Bytes, mut sender: ClientInfo) -> Result<Content
 }
 
 fn content(payload: Bytes, tags: Tags) -> Result<Content, Refusal> {
-    let (size, max) = (payload.len(), limit::PAYLOAD);
+    let size = payload.len();
     if size == 0 {
         return Err(invalid("`data` is required"));
     }
-    if size > max {
-        let why = format!("`data` can have at most {max} bytes, but this has {size}");
+    if size > MAX_DATA {
+        let why = format!(
+            "Centrifugo's clients can receive at most {MAX_DATA} bytes of `data`, but this has {size}"
+        );
         return Err(Refusal::new(Code::PayloadTooLarge, why));
     }
     let content_type = if is_json(&payload) {
@@ -103,10 +123,7 @@ pub(super) fn of(message: &Message, format: Format) -> Option<Publication> {
     } else {
         to_json(&Base64(payload.clone())).into()
     };
-    let tags = meta
-        .tags
-        .iter()
-        .filter(|(key, _)| !key.starts_with(INFO_TAG));
+    let tags = meta.tags.iter().filter(|(key, _)| !is_reserved(key));
     let tags = tags.chain(event.map(|name| ("event", name)));
     let sender = long_tag::join(&meta.tags, INFO_TAG).and_then(|json| info::load(&json));
     Some(Publication {

@@ -1,6 +1,8 @@
 //! Tests of the adapter against a fake cluster. Those with real clients are in `tests/dialects`.
 
+mod backend;
 mod client;
+mod restrictions;
 
 use fanfare_core::code::Code;
 use fanfare_core::testing::retain;

@@ -1,6 +1,7 @@
 //! Connection and subscription tokens, signed with `centrifugo.secret` or with a native key.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,13 +15,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::TRANSPORT;
+use super::client_id::ClientId;
+use super::config::Settings;
 use super::errors::{Failure, malformed, unauthenticated};
 use super::payload::{Base64, either};
 use super::reply::Expiry;
-use crate::dialect::Secret;
 
 /// Clients request a new token only once the old one has expired, so it counts this much longer.
 pub(super) const GRACE: Duration = Duration::from_secs(25);
+
+/// An option of a subscription that is refused, because ignoring it would reveal publications.
+pub(super) const FILTER: &str = "server_tags_filter";
 
 /// What a backend says about one subscription, in a token or through the server API.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -62,6 +67,14 @@ pub(super) struct Claims {
 
 impl Claims {
     pub(super) fn read(claims: &Map<String, Value>) -> Result<Self, Refusal> {
+        let has_filter = |options: &Map<String, Value>| options.get(FILTER).is_some_and(is_filter);
+        let subs = claims.get("subs").and_then(Value::as_object);
+        let subs = subs.into_iter().flat_map(Map::values);
+        if has_filter(claims) || subs.filter_map(Value::as_object).any(has_filter) {
+            return Err(unauthenticated(format!(
+                "fanfare does not offer `{FILTER}`: give these publications a channel of their own"
+            )));
+        }
         let mut subscriptions: BTreeMap<_, _> = claim(claims, "subs")?;
         for channel in claim::<Vec<String>>(claims, "channels")? {
             subscriptions.entry(channel).or_default();
@@ -78,6 +91,11 @@ impl Claims {
             expire_at: claim(claims, "expire_at")?,
         })
     }
+}
+
+/// Returns true if the value of [`FILTER`] would hide publications from a subscriber.
+pub(super) fn is_filter(value: &Value) -> bool {
+    value.as_object().is_some_and(|filter| !filter.is_empty())
 }
 
 fn claim<T: DeserializeOwned + Default>(
@@ -116,7 +134,7 @@ enum Signer {
 
 pub(super) struct Verifier {
     pub(super) edge: Edge,
-    pub(super) secret: Secret,
+    pub(super) settings: Arc<Settings>,
 }
 
 impl Verifier {
@@ -155,7 +173,16 @@ impl Verifier {
             ));
         }
         let principal = match signer {
-            Signer::Native => access.authenticate(Some(token), client)?,
+            Signer::Native => {
+                // `expire_at` can shorten a native token's life, but not extend it.
+                let mut principal = access.authenticate(Some(token), client)?;
+                let ends = [
+                    principal.rights.expires_ms,
+                    claims.expire_at.and_then(expires_ms),
+                ];
+                principal.rights.expires_ms = ends.into_iter().flatten().min();
+                principal
+            }
             Signer::Centrifugo => {
                 let user: String = claim(&signed.claims, "sub")?;
                 let user = Some(&*user).filter(|user| !user.is_empty());
@@ -179,11 +206,12 @@ impl Verifier {
         })
     }
 
-    /// Verifies the subscription token with which `user` requests `channel`.
+    /// Verifies the subscription token with which a `client` of `user` requests `channel`.
     pub(super) async fn permit(
         &self,
         token: &str,
         user: &str,
+        client: ClientId,
         channel: &str,
     ) -> Result<Permit, Failure> {
         let (signed, _) = self.verify(token).await?;
@@ -194,6 +222,11 @@ impl Verifier {
         }
         if claims.channel != channel || claim::<String>(&signed.claims, "sub")? != user {
             let why = "the subscription token is for another user or another channel";
+            return Err(Failure::fatal(unauthenticated(why)));
+        }
+        let only: String = claim(&signed.claims, "client")?;
+        if !only.is_empty() && !client.is(&only) {
+            let why = "the subscription token's claim `client` names another connection";
             return Err(Failure::fatal(unauthenticated(why)));
         }
         let subject = (!user.is_empty()).then(|| user.into());
@@ -210,22 +243,42 @@ impl Verifier {
     }
 
     async fn verify(&self, token: &str) -> Result<(Signed, Signer), Refusal> {
-        let keys = self.secret.keys();
+        let keys = self.settings.secret.keys();
         let own = match token::verify(token, &keys) {
             // If both secrets are equal, a native token must keep the grants that it lists.
             Ok(signed) if self.lists_native_grants(&signed) => Some(signed),
-            Ok(signed) => return Ok((signed, Signer::Centrifugo)),
+            Ok(signed) => return self.check_origin(signed),
             Err(why @ BadToken::TooLarge(_)) => return Err(why.into()),
             Err(_) => None,
         };
         match (self.edge.verify_token(token).await, own) {
             (Ok(signed), _) => Ok((signed, Signer::Native)),
-            (Err(_), Some(signed)) => Ok((signed, Signer::Centrifugo)),
+            (Err(_), Some(signed)) => self.check_origin(signed),
             (Err(why), None) if why.is_retryable() => Err(why),
             (Err(_), None) => Err(unauthenticated(
                 "invalid token: it is not signed with `centrifugo.secret`, and `auth` does not accept it",
             )),
         }
+    }
+
+    /// Refuses a token that was signed with `centrifugo.secret` for another purpose.
+    fn check_origin(&self, signed: Signed) -> Result<(Signed, Signer), Refusal> {
+        let Settings {
+            issuer, audience, ..
+        } = &*self.settings;
+        for (name, key, wanted) in [("iss", "issuer", issuer), ("aud", "audience", audience)] {
+            let is_wanted = |found: &Value| found == wanted;
+            let matches = signed.claims.get(name).is_some_and(|found| {
+                let list = found.as_array().filter(|_| name == "aud");
+                is_wanted(found) || list.is_some_and(|all| all.iter().any(is_wanted))
+            });
+            if !wanted.is_empty() && !matches {
+                return Err(unauthenticated(format!(
+                    "invalid token: its claim `{name}` must be the value of `centrifugo.{key}`"
+                )));
+            }
+        }
+        Ok((signed, Signer::Centrifugo))
     }
 
     fn lists_native_grants(&self, signed: &Signed) -> bool {

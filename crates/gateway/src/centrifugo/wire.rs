@@ -6,6 +6,7 @@ use std::sync::Arc;
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::EdgeRun;
 use fanfare_edge::session::{Event, Flush, Target, Wire};
@@ -16,7 +17,7 @@ use tokio::sync::oneshot;
 use super::client_id::ClientId;
 use super::command::StreamPosition;
 use super::errors::{Failure, close_code};
-use super::publication::{Encoding, notice};
+use super::publication::{Encoding, notice, skips_history};
 use super::reply::{Body, Empty, Reply};
 use super::token::ChannelOptions;
 use crate::encoded::{gap_record, shared};
@@ -33,6 +34,8 @@ pub(super) struct CentrifugoWire {
     pub(super) tasks: Vec<Task>,
     /// Replaces the usual close code if the session ends for this reason.
     pub(super) close_as: Option<(Code, u16)>,
+    /// The subscriptions that are recovering, each with the head at its beginning.
+    recovering: Vec<(TopicName, Position)>,
     omitted: u32,
 }
 
@@ -73,8 +76,15 @@ impl CentrifugoWire {
             has_ended: false,
             tasks: Vec::new(),
             close_as: None,
+            recovering: Vec::new(),
             omitted: 0,
         }
+    }
+
+    /// Sets the position up to which a topic's messages are older than its subscription.
+    pub(super) fn set_recovery_end(&mut self, topic: &TopicName, end: Option<Position>) {
+        self.recovering.retain(|(other, _)| other != topic);
+        self.recovering.extend(end.map(|end| (topic.clone(), end)));
     }
 
     pub(super) fn reply(&mut self, reply: &Reply) {
@@ -91,12 +101,27 @@ impl SocketWire for CentrifugoWire {
 impl Wire for CentrifugoWire {
     fn queue_run(&mut self, target: &Target<'_>, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
         let pushes = shared(run, target.topic, self.encoding);
-        self.frames.push(pushes.frames.part(range.clone()));
         self.omitted = pushes
             .omitted
             .iter()
             .map(|index| u32::from(range.contains(index)))
             .sum();
+        let mut recovering = self.recovering.iter();
+        let Some(&(_, end)) = recovering.find(|(topic, _)| topic == target.topic) else {
+            self.frames.push(pushes.frames.part(range.clone()));
+            return range.end - range.start;
+        };
+        let messages = &run.run().messages;
+        let is_due = |index: u32| {
+            let message = &messages[index as usize];
+            message.position > end || !skips_history(message) || pushes.omitted.contains(&index)
+        };
+        let frames = &mut self.frames;
+        self.omitted += (pushes.frames).parts(range.clone(), is_due, |part| frames.push(part));
+        let sent = &messages[..range.end as usize];
+        if sent.last().is_some_and(|last| last.position >= end) {
+            self.set_recovery_end(target.topic, None);
+        }
         range.end - range.start
     }
 
@@ -138,7 +163,10 @@ impl Wire for CentrifugoWire {
                 topic,
                 why: Some(why),
                 ..
-            } => self.tasks.push(Task::Lost(topic, why)),
+            } => {
+                self.set_recovery_end(&topic, None);
+                self.tasks.push(Task::Lost(topic, why));
+            }
             Event::Disconnect { why, .. } => {
                 let chosen = self.close_as.filter(|(reason, _)| *reason == why.code);
                 let code = chosen.map_or(close_code(why.code), |(_, code)| code);

@@ -42,6 +42,7 @@ pub(super) struct Scope {
 
 struct Grant {
     topics: Selection,
+    is_empty: bool,
     payload: Option<Value>,
 }
 
@@ -81,6 +82,11 @@ impl Scope {
         })
     }
 
+    /// Returns true if the token has no selector for the action.
+    pub(super) fn is_empty(&self) -> bool {
+        self.grants.iter().all(|grant| grant.is_empty)
+    }
+
     pub(super) fn allows(&self, topic: &Topic) -> bool {
         self.grants.iter().any(|grant| grant.topics.matches(topic))
     }
@@ -114,7 +120,12 @@ fn compile(entries: Vec<Entry<'_>>, registry: &Arc<Registry>) -> Result<Vec<Gran
         let topics = Selection::compile(&entry.selectors, registry, &mut budget)?;
         if entry.has_action {
             let payload = (!entry.payload.is_null()).then(|| entry.payload.clone());
-            grants.push(Grant { topics, payload });
+            let is_empty = entry.selectors.is_empty();
+            grants.push(Grant {
+                topics,
+                is_empty,
+                payload,
+            });
         }
     }
     Ok(grants)

@@ -35,6 +35,8 @@ pub struct Config {
     pub cookie_name: String,
     /// Sends `$cursor` events. Default: `true`.
     pub cursor_events: bool,
+    /// Takes an update with an `id` for a retry if an equal one was stored within `dedup_age`.
+    pub deduplicate: bool,
 }
 
 impl Default for Config {
@@ -52,6 +54,7 @@ impl Default for Config {
             audience: String::new(),
             cookie_name: String::new(),
             cursor_events: true,
+            deduplicate: false,
         }
     }
 }

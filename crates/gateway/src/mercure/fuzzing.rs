@@ -73,7 +73,7 @@ fn check_selectors(selectors: &[Selector], topics: &[Topic], registry: &Arc<Regi
 
 /// An update must survive storage, and be exactly one event with one id.
 fn check_update(update: &Update<'_>) {
-    if let Ok(content) = update.encode() {
+    if let Ok(content) = update.encode(fanfare_core::limit::PAYLOAD) {
         assert_eq!(Update::decode(&content).as_ref(), Some(update));
     }
     let mut event = Vec::new();

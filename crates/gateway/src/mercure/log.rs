@@ -25,7 +25,7 @@ const PAGE_SIZE: usize = 1_000;
 
 /// Nothing here checks a client's rights, which the caller must have verified.
 pub(super) struct Log {
-    topic: TopicName,
+    pub(super) topic: TopicName,
     pub(super) rules: DefaultRules,
     /// Allows reading and writing this topic, and no other.
     pub(super) grants: Arc<Grants>,

@@ -6,8 +6,9 @@ use aws_lc_rs::digest::{SHA256, digest};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use fanfare_core::code::Code;
-use fanfare_core::limit;
 use fanfare_core::receipt::Refusal;
+use fanfare_edge::auth::Principal;
+use fanfare_protocol::header::idempotency_key;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
@@ -22,21 +23,21 @@ use super::{HUB_PATH, SUBSCRIPTIONS_PATH, Version};
 use crate::body;
 use crate::call::Call;
 
-/// Percent-encoding can triple the size of an update.
-const MAX_BODY: usize = 3 * limit::PAYLOAD + 1_024;
-
 pub(super) async fn publish(hub: &Hub, call: &Call, body: Body) -> Result<Response, Failure> {
-    let (principal, scope) = authenticate(hub, call, Action::Publish)?;
-    let form = body::read(call, body, MAX_BODY).await?;
+    let (principal, scope) = call.count_if_refused(authenticate_publisher(hub, call))?;
+    let max = call.gateway().max_payload(&hub.log.topic);
+    // Percent-encoding can triple the size of an update.
+    let form = body::read(call, body, 3 * max + 1_024).await?;
     let update = Update::from_form(&form, scope.version)?;
-    let content = update.encode()?;
-    authorize(&update, &scope, &hub.publishers.patterns.base)?;
-    // The key covers all fields, because Mercure allows different updates to have the same id.
-    let key = update
-        .id
-        .is_some()
-        .then(|| digest(&SHA256, &content.payload));
-    let key = key.as_ref().map(AsRef::as_ref);
+    let content = update.encode(max)?;
+    call.count_if_refused(authorize(&update, &scope, &hub.publishers.patterns.base))?;
+    let given = call.single_header("Idempotency-Key")?;
+    let given = given.map(idempotency_key).transpose()?;
+    // A derived key covers all fields, because Mercure allows different updates to have the same id.
+    let derives = hub.config.deduplicate && update.id.is_some();
+    let derived = derives.then(|| digest(&SHA256, &content.payload));
+    let key = given.as_ref().map(|key| &key.as_bytes()[..]);
+    let key = key.or(derived.as_ref().map(AsRef::as_ref));
     let at = hub
         .log
         .append(call.edge(), principal.client, content, key)
@@ -45,6 +46,16 @@ pub(super) async fn publish(hub: &Hub, call: &Call, body: Body) -> Result<Respon
         .id
         .map_or_else(|| id_of(at), Cow::into_owned)
         .into_response())
+}
+
+/// Subscribers' tokens are often signed with the same secret, and must not pass for a backend's.
+fn authenticate_publisher(hub: &Hub, call: &Call) -> Result<(Principal, Scope), Failure> {
+    let (principal, scope) = authenticate(hub, call, Action::Publish)?;
+    if scope.is_empty() {
+        let why = "the token does not allow publishing to any topic".to_owned();
+        return Err(Failure::NotAllowed(scope.version, why));
+    }
+    Ok((principal, scope))
 }
 
 pub(super) fn authorize(update: &Update<'_>, scope: &Scope, base: &Url) -> Result<(), Failure> {

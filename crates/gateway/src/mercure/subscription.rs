@@ -140,7 +140,7 @@ impl Announcer for Events {
                 .append(
                     edge,
                     Client::default(),
-                    update.encode()?,
+                    update.encode(fanfare_core::limit::PAYLOAD)?,
                     Some(key.as_bytes()),
                 )
                 .await?;

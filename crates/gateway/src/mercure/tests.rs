@@ -8,12 +8,14 @@ use fanfare_core::position::Position;
 use fanfare_host::within;
 use http::Request;
 use http_body_util::BodyExt as _;
+use serde_json::json;
 
 use super::log::TOPIC;
 use super::update::META;
 use super::wire::MercureWire;
 use super::{Config, HUB_PATH};
-use crate::testing::{Fixture, assert_contains, call, dialect_router};
+use crate::config::Hidden;
+use crate::testing::{Fixture, assert_contains, call, dialect_router, remote_post, sign_jwt};
 
 async fn start() -> Fixture {
     let mut fixture = Fixture::start().await;
@@ -23,6 +25,23 @@ async fn start() -> Fixture {
     };
     fixture.router = dialect_router(&fixture.gateway, &config);
     fixture
+}
+
+/// Gives a fixture a hub that accepts publishers.
+fn with_publishers(mut fixture: Fixture, deduplicate: bool) -> Fixture {
+    let config = Config {
+        publisher_secret: Hidden("secret".to_owned()),
+        deduplicate,
+        ..Config::default()
+    };
+    fixture.router = dialect_router(&fixture.gateway, &config);
+    fixture
+}
+
+/// Returns a POST whose token allows `action` on all topics.
+fn signed(action: &str) -> http::request::Builder {
+    let token = sign_jwt(&json!({"mercure": {action: ["*"]}}));
+    remote_post(HUB_PATH).header("Authorization", format!("Bearer {token}"))
 }
 
 /// Publishes stored updates as one run.
@@ -129,5 +148,50 @@ async fn a_stream_ends_with_a_delay_only_after_a_failure() {
         let rest = stream.collect().await.unwrap().to_bytes();
         assert_eq!(str::from_utf8(&rest).unwrap().contains("retry:"), has_delay);
     }
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_equal_update_is_a_retry_only_by_its_key_or_by_the_setting() {
+    for (deduplicate, key, stored) in [(false, None, 2), (false, Some("k"), 1), (true, None, 1)] {
+        let fixture = with_publishers(Fixture::start().await, deduplicate);
+        for _ in 0..2 {
+            let mut request = signed("publish");
+            if let Some(key) = key {
+                request = request.header("Idempotency-Key", key);
+            }
+            assert_eq!(
+                fixture.send(request, "topic=a&id=lamp&data=on").await.body,
+                "lamp"
+            );
+        }
+        assert_eq!(fixture.cluster.placed(TOPIC).len(), stored);
+        fixture.close().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_requests_but_those_of_publishers_count_against_their_address() {
+    let fixture = with_publishers(Fixture::with_low_rate().await, false);
+    for status in [401, 401, 429] {
+        assert_eq!(fixture.send(signed("publish"), "topic=a").await.status, 200);
+        assert_eq!(fixture.send(signed("subscribe"), "").await.status, status);
+    }
+    assert_eq!(fixture.send(remote_post(HUB_PATH), "").await.status, 429);
+    let subscriber = fixture.send(signed("publish").method("GET"), "").await;
+    assert_contains(&subscriber.body, "rate_limited");
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_update_may_be_as_large_as_max_payload_allows() {
+    let fixture = with_publishers(Fixture::start().await, false);
+    let send = async |bytes| {
+        let form = format!("topic=a&data={}", "%22".repeat(bytes));
+        fixture.send(signed("publish"), form).await.status
+    };
+    assert_eq!(send(70_000).await, 413);
+    fixture.allow_large_payloads(TOPIC);
+    assert_eq!([send(1_000_000).await, send(1 << 20).await], [200, 413]);
     fixture.close().await;
 }

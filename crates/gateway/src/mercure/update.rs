@@ -7,12 +7,12 @@ use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
 use fanfare_core::code::Code;
-use fanfare_core::limit;
 use fanfare_core::message::{Content, Meta};
 use fanfare_core::receipt::Refusal;
 
 use super::errors::invalid;
 use super::form::{check_identifier, fields};
+use super::log::TOPIC;
 use super::{EARLIEST, Version};
 
 /// The type of subscription events in version 1.0.
@@ -85,15 +85,17 @@ impl<'a> Update<'a> {
         update.check(Version::V0).is_ok().then_some(update)
     }
 
-    pub(super) fn encode(&self) -> Result<Content, Refusal> {
+    /// Returns the stored form, which may have `max` bytes.
+    pub(super) fn encode(&self, max: usize) -> Result<Content, Refusal> {
         let lines = self
             .head()
             .flat_map(|(name, value)| [name, ": ", value, "\n"]);
         let payload = Vec::from_iter(lines.chain(["\n", &self.data])).concat();
-        let (size, max) = (payload.len(), limit::PAYLOAD);
+        let size = payload.len();
         if size > max {
             let why = format!(
-                "an update can have at most {max} bytes with all its fields, but this has {size}"
+                "an update can have at most {max} bytes with all its fields, but this has {size}: \
+                 see the rule `max_payload` of {TOPIC}"
             );
             return Err(Refusal::new(Code::PayloadTooLarge, why));
         }
@@ -154,7 +156,7 @@ mod tests {
     fn the_stored_format_does_not_change() {
         let form = b"data=a%0A%0Ab&retry=5&type=t&id=i&private&topic=x+y&topic=z&other=%FF";
         let update = Update::from_form(form, Version::V1).unwrap();
-        let mut content = update.encode().unwrap();
+        let mut content = update.encode(100).unwrap();
         assert_eq!(
             content.payload,
             "topic: x y\ntopic: z\nprivate: on\nid: i\ntype: t\nretry: 5\n\na\n\nb"

@@ -47,6 +47,11 @@ pub(crate) fn admit(edge: &Edge, requester: Requester<'_>) -> Result<(), Refusal
     edge.limiter().admit(edge.deps().clock.now(), client)
 }
 
+/// Admits a new request, and counts its refusal in the metrics.
+pub(crate) fn count(edge: &Edge, client: &Client) -> Result<(), Refusal> {
+    admit(edge, Requester::New(client)).inspect_err(|_| edge.deps().metrics.requests_refused.inc())
+}
+
 /// Returns the client of a request that passes every check, or else the response.
 pub(super) fn run(
     context: &RequestContext,
@@ -60,9 +65,8 @@ pub(super) fn run(
     let edge = context.gateway.edge();
     let client = client_of(edge, request);
     if route.rate_limited
-        && let Err(refusal) = admit(edge, Requester::New(&client))
+        && let Err(refusal) = count(edge, &client)
     {
-        edge.deps().metrics.requests_refused.inc();
         return ControlFlow::Break(route.refuse(&context.gateway, &context.id, request, &refusal));
     }
     ControlFlow::Continue(client)

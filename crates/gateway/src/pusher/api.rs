@@ -67,7 +67,7 @@ impl Api<'_> {
     {
         let route = Route {
             origins: OriginRule::Any,
-            ..Route::dialect(methods, render_error)
+            ..Route::backend(methods, render_error)
         };
         let apps = self.apps.clone();
         self.routes.add(path, route, move |call, body| {
@@ -82,18 +82,8 @@ impl Api<'_> {
 
 impl Request {
     async fn authenticate(apps: &[Arc<App>], call: Call, body: Body) -> Result<Self, Refusal> {
-        let id = call.param("app");
-        let unknown = || Refusal::new(Code::NoRoute, "no app has this id: check `pusher.app_id`");
-        let app = apps
-            .iter()
-            .find(|app| app.id() == id)
-            .cloned()
-            .ok_or_else(unknown)?;
         let query = Query::parse(call.query());
-        // The signature covers the body's digest, so it can be verified before the body is read.
-        query.verify(&app, &call)?;
-        let body = crate::body::read(&call, body, BATCH_BYTES).await?;
-        query.verify_body(&body)?;
+        let (app, body) = call.count_if_refused(read_signed(apps, &call, &query, body).await)?;
         let (grants, client) = (app.backend_grants.clone(), call.client.clone());
         let principal =
             call.edge()
@@ -111,6 +101,23 @@ impl Request {
     fn cluster(&self) -> &Cluster {
         self.call.gateway().cluster()
     }
+}
+
+/// Returns the app that has signed a request, and the body.
+async fn read_signed(
+    apps: &[Arc<App>],
+    call: &Call,
+    query: &Query,
+    body: Body,
+) -> Result<(Arc<App>, Bytes), Refusal> {
+    let id = call.param("app");
+    let unknown = || Refusal::new(Code::NoRoute, "no app has this id: check `pusher.app_id`");
+    let app = apps.iter().find(|app| app.id() == id).ok_or_else(unknown)?;
+    // The signature covers the body's digest, so it can be verified before the body is read.
+    query.verify(app, call)?;
+    let body = crate::body::read(call, body, BATCH_BYTES).await?;
+    query.verify_body(&body)?;
+    Ok((Arc::clone(app), body))
 }
 
 async fn connections(request: Request) -> Result<Value, Refusal> {

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fanfare_core::code::Code;
+use fanfare_core::long_tag;
 use fanfare_core::message::{BadField, Content, ContentType, EventName, Meta, Tags};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::{limit, long_tag};
 use fanfare_protocol::json::is_json;
 
 use super::errors::invalid;
@@ -58,7 +57,7 @@ impl<'a> Event<'a> {
         !self.name.starts_with(CLIENT_PREFIX)
     }
 
-    /// Checks the name and the size of an event from a backend or a client.
+    /// Checks the name of an event from a backend or a client.
     pub(super) fn check(&self) -> Result<(), Refusal> {
         if !(1..=MAX_NAME).contains(&self.name.chars().count()) {
             return Err(invalid(format!(
@@ -69,11 +68,6 @@ impl<'a> Event<'a> {
             return Err(invalid(
                 "an event name must not begin with `pusher:` or `pusher_internal:`",
             ));
-        }
-        let (size, max) = (self.data.len(), limit::PAYLOAD);
-        if size > max {
-            let why = format!("`data` can have at most {max} bytes, but this has {size}");
-            return Err(Refusal::new(Code::PayloadTooLarge, why));
         }
         Ok(())
     }

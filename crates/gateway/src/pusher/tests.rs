@@ -9,7 +9,8 @@ use serde_json::json;
 
 use super::wire::PusherWire;
 use crate::dialect::Dialect as _;
-use client::{Client, config, sign, start, trigger};
+use crate::testing::{Fixture, remote_post};
+use client::{Client, config, configure, sign, start, trigger};
 
 const NEWS: &str = "pusher.7.news";
 
@@ -200,5 +201,31 @@ async fn a_client_that_stops_reading_gets_4100() {
     client.subscribe(json!({"channel": "news"})).await;
     fixture.overwhelm(NEWS).await;
     assert_eq!(client.close_code().await, 4100);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_requests_without_a_valid_signature_count_against_their_address() {
+    let fixture = configure(Fixture::with_low_rate().await);
+    let batch = json!([{"channel": "news", "name": "n", "data": "1"}]);
+    for status in [401, 401, 429] {
+        assert_eq!(trigger(&fixture, batch.clone()).await, 200);
+        let unsigned = fixture.send(remote_post("/apps/7/events"), "{}").await;
+        assert_eq!(unsigned.status, status);
+    }
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn max_payload_applies_to_each_channel_and_one_excess_refuses_the_request() {
+    let fixture = start().await;
+    fixture.allow_large_payloads(NEWS);
+    let event = |channel| json!({"channel": channel, "name": "n", "data": "x".repeat(1 << 20)});
+    assert_eq!(
+        trigger(&fixture, json!([event("news"), event("other")])).await,
+        413
+    );
+    assert_eq!(trigger(&fixture, json!([event("news")])).await, 200);
+    assert_eq!(fixture.cluster.placed(NEWS).len(), 1);
     fixture.close().await;
 }

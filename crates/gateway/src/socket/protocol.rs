@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::frames::SocketWire;
 use super::pace::{PaceVerdict, too_many};
-use super::reader::Reader;
+use super::reader::{OwnLimit, Reader};
 use super::work::Work;
 use crate::Gateway;
 
@@ -109,6 +109,12 @@ impl<P: Protocol> Link<'_, P> {
     /// message of its own.
     pub(crate) fn unread(&mut self, rest: Bytes) {
         self.0.work.set_unread(rest);
+    }
+
+    /// Lets further messages exceed the endpoint's size limit, as far as `limit` allows when they
+    /// arrive. This is for clients that have shown a credential.
+    pub(crate) fn allow_large_messages(&mut self, limit: OwnLimit) {
+        self.0.reader.set_own_limit(limit);
     }
 
     /// Counts a command against the rate limit, and disconnects a client that keeps exceeding it.

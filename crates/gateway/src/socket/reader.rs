@@ -28,7 +28,7 @@ const READ_BUFFER: usize = 512;
 type Parser<W> = WebSocketStream<FilteredStream<W>>;
 
 /// Returns the size limit of a client with these grants, which may be above the usual one.
-type OwnLimit = fn(&Gateway, &Grants) -> usize;
+pub(crate) type OwnLimit = fn(&Gateway, &Grants) -> usize;
 
 /// Which messages a protocol accepts.
 #[derive(Clone, Copy)]
@@ -102,6 +102,11 @@ impl<W: SocketWire> Reader<W> {
     /// Returns the rate of the client's frames.
     pub(super) fn pace(&mut self) -> &mut Pace {
         &mut self.parser().get_mut().pace
+    }
+
+    /// Lets further messages exceed the usual size, as far as `limit` allows.
+    pub(super) fn set_own_limit(&mut self, limit: OwnLimit) {
+        self.parser().get_mut().own_limit = Some(limit);
     }
 
     /// Returns the limit that applied to the message just read, which has `size` bytes. The filter

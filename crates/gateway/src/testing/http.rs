@@ -1,6 +1,9 @@
 //! Sends HTTP requests to a fixture's router, without a socket.
 
+use std::net::SocketAddr;
+
 use axum::body::Body;
+use axum::extract::ConnectInfo;
 use fanfare_host::Stream;
 use fanfare_http::HttpService;
 use fanfare_protocol::poll::PollBody;
@@ -21,6 +24,11 @@ pub(crate) const NEWS: &str = "/v1/publish?topic=news";
 
 pub(crate) fn post(uri: &str) -> request::Builder {
     http::Request::post(uri)
+}
+
+/// Returns a POST from a public address, to which the limits per address apply.
+pub(crate) fn remote_post(uri: &str) -> request::Builder {
+    post(uri).extension(ConnectInfo(SocketAddr::from(([192, 0, 2, 1], 5))))
 }
 
 pub(crate) fn batch() -> request::Builder {

@@ -5,6 +5,9 @@ use fanfare_gateway::dialect::{Dialect, SecretSource};
 
 use super::Config;
 
+const WITHOUT_TOKEN: &str = "native clients without a token";
+const USERS: &str = "users of Centrifugo and of an identity provider";
+
 impl Config {
     /// Returns the dialects that are enabled.
     pub(crate) fn dialects(&self) -> impl Iterator<Item = &dyn Dialect> {
@@ -39,25 +42,41 @@ impl Config {
         presets.map(|(_, value)| value).collect()
     }
 
-    /// Returns a warning for each setting that lets native clients bypass a dialect's credentials.
+    /// Returns a warning for each setting that lets other clients bypass a dialect's credentials.
     pub fn open_dialect_warnings(&self) -> Vec<String> {
+        let (anonymous, user) = (&self.auth.anonymous, &self.auth.user);
         let mut warnings = Vec::new();
         for private in self.dialects().flat_map(Dialect::private_topics) {
-            let parsed = |text: &str| text.parse::<TopicPattern>().ok();
-            let opens = |pattern: &String| {
-                let both = parsed(pattern).zip(parsed(&private));
+            let opens = |template: &String| {
+                let both = for_any_user(template).zip(private.parse::<TopicPattern>().ok());
                 both.is_some_and(|(pattern, private)| pattern.overlaps(&private))
             };
-            let lists = self.auth.anonymous.lists("auth.anonymous").into_iter();
-            let keys = lists.filter_map(|(key, list)| list.iter().any(opens).then_some(key));
-            let open = self.insecure_open.then(|| "insecure_open".to_owned());
-            warnings.extend(open.into_iter().chain(keys).map(|key| {
-                format!(
-                    "`{key}` opens `{private}` to native clients without a token: the dialect's signatures \
-                     and tokens do not protect these messages, even private ones"
-                )
-            }));
+            let mut warn = |key: &str, clients: &str| {
+                warnings.push(format!(
+                    "`{key}` opens `{private}` to {clients}: the dialect's signatures and tokens do \
+                     not protect these messages, even private ones"
+                ));
+            };
+            if self.insecure_open {
+                warn("insecure_open", WITHOUT_TOKEN);
+            }
+            for (lists, clients) in [
+                (anonymous.lists("auth.anonymous"), WITHOUT_TOKEN),
+                (user.lists("auth.user"), USERS),
+            ] {
+                for (key, _) in lists.iter().filter(|(_, list)| list.iter().any(opens)) {
+                    warn(key, clients);
+                }
+            }
         }
         warnings
     }
+}
+
+/// Fills in a template. A whole segment could be any, because a user may be called `pusher`.
+fn for_any_user(template: &str) -> Option<TopicPattern> {
+    let segments = template.split('.');
+    let segments = segments.map(|one| if one == "{sub}" { "*" } else { one });
+    let pattern = Vec::from_iter(segments).join(".");
+    pattern.replace("{sub}", "x").parse().ok()
 }

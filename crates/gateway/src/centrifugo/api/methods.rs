@@ -80,10 +80,7 @@ impl Backend {
 
     async fn remove_history(&self, topic: TopicName) -> Result<Empty, Refusal> {
         let (edge, request_id) = (self.call.edge(), &self.call.context.id.text);
-        match edge
-            .delete_topic(&self.principal, request_id, topic, None)
-            .await
-        {
+        match edge.clear_topic(&self.principal, request_id, topic).await {
             Err(why) if why.code != Code::TopicNotFound => Err(why),
             _ => Ok(Empty {}),
         }

@@ -10,6 +10,7 @@ use fanfare_core::message::{Content, Key};
 use fanfare_core::receipt::Refusal;
 use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer as _};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::centrifugo::channel::Naming;
@@ -40,10 +41,14 @@ pub(crate) fn commands<'a>(method: &str, body: &'a [u8]) -> Result<Vec<Command<'
             let entries: Vec<&RawValue> = batch.get("commands")?;
             entries.into_iter().map(batch_entry).collect()
         }
-        _ => Ok(vec![Command {
-            method: method.to_owned(),
-            params: body,
-        }]),
+        _ => {
+            // The body is the only command, so malformed JSON refuses the request.
+            Params::parse(body)?;
+            Ok(vec![Command {
+                method: method.to_owned(),
+                params: body,
+            }])
+        }
     }
 }
 
@@ -194,7 +199,7 @@ impl<'a> Params<'a> {
         let key: String = self.get("idempotency_key")?;
         let key = (!key.is_empty()).then(|| Key::new(key.into())).transpose();
         Ok((
-            publication::from_backend(data, self.get("tags")?)?,
+            publication::from_backend(data, self.get("tags")?, self.get("skip_history")?)?,
             key.map_err(publication::bad_field)?,
         ))
     }
@@ -213,6 +218,9 @@ impl<'a> Params<'a> {
             return Err(Failure::not_offered(
                 "the transports that have a `session`: use `client`",
             ));
+        }
+        if token::is_filter(&self.get::<Value>(token::FILTER)?) {
+            return Err(Failure::not_offered("tag filters"));
         }
         let (user, client): (String, String) = (self.get("user")?, self.get("client")?);
         if user.is_empty() && client.is_empty() {

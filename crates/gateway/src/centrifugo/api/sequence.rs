@@ -9,7 +9,6 @@ use fanfare_core::message::{Content, Key};
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::publish::{PublishStream, Published};
 use futures_util::future::{BoxFuture, FutureExt as _};
-use serde_json::value::RawValue;
 
 use super::params::{Command, Method, Params};
 use super::{Backend, Outcome, envelope, json, member};
@@ -96,11 +95,16 @@ impl<'a> Sequence<'a> {
             );
         }
         Ok(Box::pin(async move {
-            let mut responses: Vec<Box<RawValue>> = Vec::with_capacity(count);
+            let mut outcomes = Vec::with_capacity(count);
             for published in all {
-                responses.push(envelope("result", position(backend, published).await));
+                outcomes.push(position(backend, published).await);
             }
-            Ok(member("responses", &responses))
+            // If any channel has the message, a retry after an error status would repeat it there.
+            if backend.reports_by_status() && outcomes.iter().all(Result::is_err) {
+                return outcomes.swap_remove(0);
+            }
+            let responses = outcomes.into_iter().map(|one| envelope("result", one));
+            Ok(member("responses", &Vec::from_iter(responses)))
         }))
     }
 
@@ -111,6 +115,8 @@ impl<'a> Sequence<'a> {
     ) -> Result<Published, Refusal> {
         self.check_limits()?;
         let draft = publication::draft(self.backend.settings.naming.topic(channel)?, content, key);
+        let gateway = self.backend.call.gateway();
+        gateway.check_data_size(&draft.topic, draft.content.payload.len())?;
         let room = self.stream.reserve_next(&draft, true).await?;
         Ok(self.stream.submit(
             &self.backend.principal.rights,

@@ -61,6 +61,7 @@ impl Connection {
             name: Some(request.name).filter(|name| !name.is_empty()),
         };
         link.control().open(&login.principal, options)?;
+        link.allow_large_messages(|gateway, grants| gateway.limits_for(grants).frame);
         self.user = login.principal.rights.subject.unwrap_or_default();
         self.info = login.info;
 

@@ -30,6 +30,7 @@ impl Connection {
         }
         let topic = topic?;
         let info = self.check_channel(&topic)?.map(|one| one.info.clone());
+        link.gateway().check_data_size(&topic, request.data.len())?;
         let content =
             publication::from_client(request.data, self.client_info(info.unwrap_or_default()))?;
         link.submit(Command::Publish {

@@ -72,7 +72,7 @@ impl Connection {
             self.settings.naming,
             topic,
             &self.user,
-            self.settings.user_channels,
+            self.settings.user_channels.contains(topic),
         )
     }
 
@@ -134,10 +134,10 @@ impl Connection {
         topic: TopicName,
         token: String,
     ) -> impl Future<Output = Result<Permit, Failure>> + use<> {
-        let (verifier, user) = (self.verifier(link), self.user.clone());
+        let (verifier, user, client) = (self.verifier(link), self.user.clone(), self.id);
         let channel = self.settings.naming.channel(&topic);
         async move {
-            let mut permit = verifier.permit(&token, &user, &channel).await;
+            let mut permit = verifier.permit(&token, &user, client, &channel).await;
             if let Err(failure) = &mut permit {
                 failure.why.topic = Some(topic);
             }
@@ -181,7 +181,10 @@ impl Connection {
         let membership = is_member
             .then(|| self.join(link, &plan.topic, info.clone()))
             .transpose()?;
+        let head = prepared.resumed().head;
+        let has_missed = prepared.recovered() && prepared.bookmark().offset < head.offset;
         let begun = link.control().begin(prepared, |wire| {
+            wire.set_recovery_end(&plan.topic, has_missed.then_some(head));
             if let Some(reply) = reply {
                 wire.reply(reply);
             }
@@ -245,6 +248,8 @@ impl Connection {
     pub(super) fn remove(&mut self, link: &Link<'_>, topic: &TopicName) {
         if let Some(subscription) = self.take_subscription(topic) {
             link.control().unsubscribe(topic);
+            link.handle()
+                .with_wire(|wire| wire.set_recovery_end(topic, None));
             leave(subscription.membership);
         }
     }

@@ -1,31 +1,24 @@
 //! A JSON client and a backend.
 
-use aws_lc_rs::hmac;
-use data_encoding::BASE64URL_NOPAD;
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use crate::centrifugo::Config;
+pub(super) use crate::testing::sign_jwt as sign;
 use crate::testing::{Fixture, dialect_router, post};
 
 pub(super) async fn start() -> Fixture {
-    let config: Config =
-        serde_json::from_value(json!({"secret": "secret", "api_key": "key"})).unwrap();
-    let mut fixture = Fixture::start().await;
-    fixture.router = dialect_router(&fixture.gateway, &config);
-    fixture
+    configure(Fixture::start().await, json!({}))
 }
 
-pub(super) fn sign(claims: &Value) -> String {
-    let encode = |part: &Value| BASE64URL_NOPAD.encode(part.to_string().as_bytes());
-    let text = [&json!({"alg": "HS256"}), claims].map(encode).join(".");
-    let tag = hmac::sign(
-        &hmac::Key::new(hmac::HMAC_SHA256, b"secret"),
-        text.as_bytes(),
-    );
-    format!("{text}.{}", BASE64URL_NOPAD.encode(tag.as_ref()))
+/// Gives a fixture the adapter, with these settings and its two secrets.
+pub(super) fn configure(mut fixture: Fixture, mut settings: Value) -> Fixture {
+    (settings["secret"], settings["api_key"]) = ("secret".into(), "key".into());
+    let config: Config = serde_json::from_value(settings).unwrap();
+    fixture.router = dialect_router(&fixture.gateway, &config);
+    fixture
 }
 
 pub(super) async fn api(fixture: &Fixture, method: &str, body: Value) -> Value {

@@ -42,6 +42,18 @@ async fn publish(
     triggers: &[Trigger],
     label: fn(usize, &str) -> String,
 ) -> Result<(), Refusal> {
+    // Like any other invalid event, one that is too large refuses the whole request.
+    for (index, trigger) in triggers.iter().enumerate() {
+        let (channel, size) = (&trigger.channel, trigger.content.payload.len());
+        let checked = request
+            .call
+            .gateway()
+            .check_data_size(channel.topic(), size);
+        checked.map_err(|why| {
+            let event = label(index, &channel.name());
+            Refusal::new(why.code, format!("{event}: {}", why.detail))
+        })?;
+    }
     let stream = request.call.edge().publish_stream(&request.principal);
     let clock = &request.call.edge().deps().clock;
     let deadline = clock.now() + TIMEOUT;

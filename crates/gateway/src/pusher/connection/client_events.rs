@@ -1,6 +1,9 @@
 //! Checks the events that a client sends to the other subscribers of a channel.
 
+use std::sync::LazyLock;
+
 use fanfare_core::code::Code;
+use fanfare_core::grant::Grants;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::limits::Rate;
 
@@ -16,7 +19,21 @@ const RATE: Rate = Rate {
     burst: 10,
 };
 
+/// The topics of all apps. A connection has no grant to publish, because its events are not stored.
+static ALL_APPS: LazyLock<Grants> = LazyLock::new(|| Grants {
+    publish: Vec::from_iter("pusher.>".parse().ok()),
+    ..Grants::default()
+});
+
 impl Connection {
+    /// Makes room for the events of a channel that the client has subscribed to, in case a rule
+    /// raises `max_payload`.
+    pub(super) fn expect_client_events(&self, link: &mut Link<'_>, kind: Kind) {
+        if self.app.config.client_events && matches!(kind, Kind::Private | Kind::Presence) {
+            link.allow_large_messages(|gateway, _| gateway.limits_for(&ALL_APPS).frame);
+        }
+    }
+
     pub(super) fn send_client_event(
         &mut self,
         link: &Link<'_>,
@@ -56,6 +73,8 @@ impl Connection {
             user_id: subscription.member.as_ref().map(ToString::to_string),
         };
         event.event().check()?;
+        link.gateway()
+            .check_data_size(channel.topic(), event.data.len())?;
         let now = link.edge().deps().clock.now();
         if RATE.take(&mut self.client_events_spent, now, 1).is_err() {
             return refuse(

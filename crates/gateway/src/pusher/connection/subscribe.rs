@@ -153,9 +153,12 @@ impl Connection {
         }
         let is_miss = matches!(&result, Ok(ready) if matches!(ready.cached, Cached::Miss));
         let missed = is_miss.then(|| plan.channel.clone());
+        let kind = plan.channel.kind();
         if let Err(why) = result.and_then(|ready| subscription.begin(link, plan, ready)) {
-            self.fail_subscription(link, serial, why);
-        } else if let Some(channel) = missed {
+            return self.fail_subscription(link, serial, why);
+        }
+        self.expect_client_events(link, kind);
+        if let Some(channel) = missed {
             let event = WebhookEvent::new(Name::CacheMiss, &channel);
             self.app.queue_webhook(link.edge().deps(), &event);
         }

@@ -10,14 +10,17 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::pusher::Config;
-use crate::testing::{Fixture, dialect_router, post};
+use crate::testing::{Fixture, dialect_router, remote_post};
 
 pub(super) fn config(json: Value) -> Config {
     serde_json::from_value(json).unwrap()
 }
 
 pub(super) async fn start() -> Fixture {
-    let mut fixture = Fixture::start().await;
+    configure(Fixture::start().await)
+}
+
+pub(super) fn configure(mut fixture: Fixture) -> Fixture {
     let config = config(json!({"app_id": "7", "key": "key", "secret": "secret"}));
     fixture.router = dialect_router(&fixture.gateway, &config);
     fixture
@@ -37,7 +40,7 @@ pub(super) async fn trigger(fixture: &Fixture, batch: Value) -> u16 {
     );
     let query = format!("auth_key=key&auth_timestamp={now}&auth_version=1.0&body_md5={md5}");
     let signature = sign(&format!("POST\n{path}\n{query}"));
-    let request = post(&format!("{path}?{query}&auth_signature={signature}"));
+    let request = remote_post(&format!("{path}?{query}&auth_signature={signature}"));
     fixture.send(request, body).await.status
 }
 

@@ -66,11 +66,18 @@ fn a_variable_for_a_file_replaces_the_preset_secret() {
 #[test]
 fn each_setting_that_opens_a_dialects_topics_gets_a_warning() {
     let anonymous = "[auth.anonymous]\nsubscribe = [\"news.>\"]\nhistory = [\"*.7.>\"]";
-    let config = layers(&format!("{GOOD}{APP}secret = \"s\"\n{anonymous}")).resolve();
+    let user =
+        "[auth.user]\nsubscribe = [\">\"]\npublish = [\"{sub}.>\"]\nhistory = [\"user.{sub}.>\"]";
+    let config = layers(&format!("{GOOD}{APP}secret = \"s\"\n{anonymous}\n{user}")).resolve();
     let warnings = config.unwrap().open_dialect_warnings();
     let keys = warnings.iter().filter_map(|text| text.split('`').nth(1));
     assert_eq!(
         Vec::from_iter(keys),
-        ["insecure_open", "auth.anonymous.history"]
+        [
+            "insecure_open",
+            "auth.anonymous.history",
+            "auth.user.subscribe",
+            "auth.user.publish"
+        ]
     );
 }
