@@ -49,8 +49,14 @@ function parentOf(pid) {
 
 class Database {
   constructor(server, name) {
-    const env = { PATH: `${BIN}:${process.env.PATH}`, PGHOST: server.dir, PGPORT: server.port, PGUSER: "admin", PGDATABASE: name };
-    Object.assign(this, { server, name, env });
+    this.name = name;
+    this.moveTo(server);
+  }
+
+  /** Sends all later statements to another server. */
+  moveTo(server) {
+    this.server = server;
+    this.env = { PATH: `${BIN}:${process.env.PATH}`, PGHOST: server.dir, PGPORT: server.port, PGUSER: "admin", PGDATABASE: this.name };
   }
 
   /** Returns a URL for the role `fanfare`, which logs in with SCRAM. */
@@ -112,15 +118,21 @@ class Database {
 }
 
 export class Postgres {
-  /** Starts a server. Its certificate, in the file `certificate`, is valid for 127.0.0.1 only. */
-  static async create() {
+  /** Returns a server that has ports and a directory, but no data yet. */
+  static async #reserve() {
     const [port, poolerPort] = await reservePorts(2);
     // TMPDIR may be private to root.
     const parent = spawnSync("test", ["-x", tmpdir()], OWNER).status === 0 ? tmpdir() : "/tmp";
     const dir = mkdtempSync(join(parent, "fanfare-postgres-"));
     if (OWNER.uid) chownSync(dir, OWNER.uid, OWNER.gid);
     const options = { ...OWNER, cwd: dir, env: { PATH: `${BIN}:${process.env.PATH}` } };
-    const server = Object.assign(new Postgres(), { dir, port, poolerPort, options, certificate: join(dir, "data/server.crt") });
+    return Object.assign(new Postgres(), { dir, port, poolerPort, options, certificate: join(dir, "data/server.crt") });
+  }
+
+  /** Starts a server. Its certificate, in the file `certificate`, is valid for 127.0.0.1 only. */
+  static async create() {
+    const server = await Postgres.#reserve();
+    const { options } = server;
     await run("initdb", ["data", "--username=admin", "--auth-local=trust", "--auth-host=scram-sha-256", "--encoding=UTF8", "--no-sync"], options);
     const key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "data/server.key"];
     const names = ["-subj", "/CN=database", "-addext", "subjectAltName=IP:127.0.0.1"];
@@ -135,8 +147,31 @@ export class Postgres {
     await until("PostgreSQL", () => {
       // It refuses to start until the last killed process has released the shared memory.
       if (!children.has(this.process)) this.process = launch("postgres", args, this.options);
-      return this.process.log.includes("ready to accept connections");
+      return /ready to accept (read.only )?connections/.test(this.process.log);
     });
+  }
+
+  /** Starts a standby. From then on, a commit on this server waits until the standby has it. */
+  async startStandby() {
+    const standby = await Postgres.#reserve();
+    const source = ["--host", this.dir, "--port", this.port, "--username=admin"];
+    await run("pg_basebackup", [...source, "--pgdata=data", "--write-recovery-conf", "--checkpoint=fast", "--no-sync"], standby.options);
+    await standby.start();
+    const admin = new Database(this, "postgres");
+    await admin.sql("ALTER SYSTEM SET synchronous_standby_names = '*'; SELECT pg_reload_conf()");
+    await until("the standby", () => admin.sql("SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'"));
+    return standby;
+  }
+
+  /** Restarts with a certificate that `openssl x509 -req` signs with these flags, and returns the file of its new authority. */
+  async reissue(subject, extensions, ...flags) {
+    const openssl = (...args) => run("openssl", args, this.options);
+    await openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", "ca.key", "-subj", "/CN=authority", "-out", "ca.crt");
+    await openssl("req", "-new", "-key", "data/server.key", "-subj", `/CN=${subject}`, "-addext", extensions, "-out", "server.csr");
+    await openssl("x509", "-req", "-in", "server.csr", "-CA", "ca.crt", "-CAkey", "ca.key", "-copy_extensions=copy", ...flags, "-out", this.certificate);
+    await this.process.end("SIGINT");
+    await this.start();
+    return join(this.dir, "ca.crt");
   }
 
   async database(name, options = "") {

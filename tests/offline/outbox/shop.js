@@ -1,12 +1,12 @@
 // An application that writes to the outbox, and the check that its rows were published once and in order.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { until } from "../../browser/cluster.js";
 import { BACKEND } from "../../browser/console/nodes.js";
-import { cliJson } from "../operator.js";
 
 const ACCOUNTS = 4;
 
@@ -14,12 +14,18 @@ const ACCOUNTS = 4;
 export const insert = (topic, first, last = first) =>
   `INSERT INTO fanfare_outbox (topic, data) SELECT '${topic}', to_json(n) FROM generate_series(${first}, ${last}) n;`;
 
+/** Returns the shell and SQL examples of the manual. */
+export function manualExamples() {
+  const page = readFileSync(new URL("../../../docs/outbox.md", import.meta.url), "utf8");
+  return Array.from(page.matchAll(/^```(sh|sql)\n(.*?)^```/gms), ([, language, code]) => ({ language, code }));
+}
+
 /** Waits until `outbox status` has the members of `wanted`, which may be regular expressions, and returns it. */
 export async function status(cluster, wanted) {
   let last;
   const matches = ([name, value]) => (value instanceof RegExp ? value.test(last[name]) : value === last[name]);
   await until("the status", async () => {
-    [last] = await cliJson(cluster, "outbox", "status").catch((error) => [{ error: error.message }]);
+    last = await cluster.cli("outbox", "status", "--json").then(JSON.parse, (error) => ({ error: error.message }));
     return Object.entries(wanted).every(matches) || sleep(400);
   }, 120_000).catch(() => assert.deepEqual(last, wanted));
   return last;
