@@ -516,6 +516,16 @@ groups:
           do: "Read the column `error` of the table `fanfare_outbox`. Fix the cause, and insert the rows again or delete them."
           section: "The outbox"
 
+      - alert: FanfareOutboxStalled
+        expr: max by (cluster) (fanfare_outbox_oldest_age_seconds) > 60
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A row of the outbox has waited for {{ $value }} s"
+          description: "No row is lost, but subscribers get these messages late, or not until you act."
+          do: "`fanfare outbox status` shows the cause. If it shows `ok`, rows are committed faster than they are published."
+          section: "The outbox"
+
       - alert: FanfareOutboxBehind
         expr: max by (cluster) (fanfare_outbox_waiting) > 10000
         for: 10m

@@ -1535,6 +1535,27 @@ tests:
     input_series:
       - {series: 'fanfare_outbox_failed{job="fanfare",instance="n1"}', values: '3x30 0x30'}
     alert_rule_test: *outbox_failed
+  - name: a row stays in the outbox, scraped every 15s
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_outbox_oldest_age_seconds{job="fanfare",instance="n1"}', values: '0+15x120 1x120'}
+    alert_rule_test: &outbox_stalled
+      - {eval_time: 4m, alertname: FanfareOutboxStalled, exp_alerts: []}
+      - eval_time: 20m
+        alertname: FanfareOutboxStalled
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: "A row of the outbox has waited for 1200 s"
+              description: "No row is lost, but subscribers get these messages late, or not until you act."
+              do: "`fanfare outbox status` shows the cause. If it shows `ok`, rows are committed faster than they are published."
+              section: "The outbox"
+      - {eval_time: 40m, alertname: FanfareOutboxStalled, exp_alerts: []}
+  - name: a row stays in the outbox, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_outbox_oldest_age_seconds{job="fanfare",instance="n1"}', values: '0+60x30 1x30'}
+    alert_rule_test: *outbox_stalled
   - name: rows pile up in the outbox, scraped every 15s
     interval: 15s
     input_series:

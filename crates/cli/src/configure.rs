@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use fanfare_host::{Clock, Disk as _, RealClock, RealDisk};
+use fanfare_host::{Clock, Disk as _, RealClock, RealDisk, TcpConnector, TlsConnector};
 use fanfare_server::config::{Auth, Hidden, Layers, Problems, Role, Setting, Source, check_data};
 use fanfare_server::keys::{self, DEV_SECRET};
 use fanfare_server::node::Budgets;
@@ -70,6 +70,13 @@ pub fn auth_or_dev(config: Option<&Path>) -> Result<(Auth, bool), Failure> {
         auth.secret = Hidden(DEV_SECRET.to_owned());
     }
     Ok((auth, is_dev_secret))
+}
+
+/// Returns a connector that trusts the same authorities as a node with this configuration.
+pub fn outbound_tls(config: Option<&Path>) -> Result<TlsConnector, Failure> {
+    let outbound = layers(config, true, &NodeFlags::default())?.outbound()?;
+    let tls = keys::outbound_tls(&outbound, &RealDisk, Arc::new(TcpConnector));
+    tls.map_err(|why| Failure::Usage(why.to_string()))
 }
 
 /// Returns the `FANFARE_` environment variables. Others are ignored, and need not be UTF-8.
@@ -151,7 +158,8 @@ fn check(args: &ConfigCheck) -> Result<(), Failure> {
         let keys = keys::read(&config.auth, &RealDisk);
         keys.and_then(|_| keys::check_dialect_files(&config, &RealDisk))
             .and_then(|()| keys::check_push_files(&config.push, &RealDisk))
-            .and_then(|()| tls::check(&config, &RealDisk, &clock))
+            .and_then(|()| keys::outbound_tls(&config.outbound, &RealDisk, Arc::new(TcpConnector)))
+            .and_then(|_| tls::check(&config, &RealDisk, &clock))
             .map_err(|why| Problems(vec![why.into()]))
     });
     let resolved = resolved.map_err(|Problems(mut all)| {

@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::name::{BadTopicName, TopicPattern};
-use fanfare_host::{Clock as _, RealClock, RealDisk, TcpConnector};
+use fanfare_host::{Clock as _, RealClock, RealDisk};
 use fanfare_server::config::{Auth, Hidden};
 use fanfare_server::keys::{self, DEV_SECRET};
 use fanfare_server::token::{BadToken, Claims, read};
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Builder;
 
 use crate::args::{self, TokenCommand};
-use crate::configure::auth_or_dev;
+use crate::configure::{auth_or_dev, outbound_tls};
 use crate::failure::Failure;
 use crate::paint::{Painter, Style};
 use crate::table::escape_for_terminal;
@@ -190,7 +190,7 @@ fn inspect(token: &str, config: Option<&Path>, as_json: bool) -> Result<(), Fail
         return Err(Failure::Usage(why.to_owned()));
     }
     let auth = auth(config, None)?;
-    let (clock, connector) = (RealClock::new(), Arc::new(TcpConnector));
+    let (clock, connector) = (RealClock::new(), outbound_tls(config)?);
     let keys = keys::read_all(&auth, &RealDisk, &clock, connector);
     let keys = runtime::run(&mut Builder::new_current_thread(), keys)?;
     let (keys, passed) = keys.map_err(|why| Failure::Usage(why.to_string()))?;

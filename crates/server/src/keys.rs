@@ -1,5 +1,6 @@
 //! Loads the keys that verify tokens or sign pushes, from the sources that the configuration names.
 
+mod authorities;
 mod dialect_secrets;
 mod issuer;
 mod proxy;
@@ -9,15 +10,15 @@ mod requests;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use fanfare_edge::token::{Keys, Templates, TokenRules};
 use fanfare_gateway::dialect::SecretSource;
-use fanfare_host::{Clock, Connector, Disk};
+use fanfare_host::{Clock, Disk, TlsConnector};
 
 use crate::config::{Allowed, Auth, Config, Problem, Source, shown_path};
 use crate::text;
 
+pub use authorities::outbound_tls;
 use issuer::Endpoint;
 pub(crate) use issuer::check_url;
 pub(crate) use push::PushReloader;
@@ -234,7 +235,7 @@ pub async fn read_all(
     auth: &Auth,
     disk: &dyn Disk,
     clock: &dyn Clock,
-    connector: Arc<dyn Connector>,
+    connector: TlsConnector,
 ) -> Result<(Keys, Vec<String>), InvalidKey> {
     let (keys, mut all_skipped) = read(auth, disk)?;
     if auth.jwks_url.is_empty() {

@@ -8,7 +8,7 @@ use fanfare_core::delivery::{HookRequest, PushEvent, PushRequest, SendResult};
 use fanfare_core::device::{DeviceId, Provider, PushAddress};
 use fanfare_edge::config::PushProviders;
 use fanfare_edge::{Edge, PushTrace};
-use fanfare_host::{Clock, Connector};
+use fanfare_host::{Clock, Connector, TlsConnector};
 use fanfare_outbound::client::Network;
 use fanfare_outbound::push::Providers;
 use fanfare_outbound::webhook::Webhooks;
@@ -19,6 +19,7 @@ use futures_util::future::BoxFuture;
 pub(crate) struct Outbound {
     /// The machine's connector, without the mutual TLS that nodes use between them.
     pub(crate) connector: Arc<dyn Connector>,
+    pub(crate) tls: TlsConnector,
     pub(crate) webhooks: Webhooks,
     pub(crate) providers: Arc<Providers>,
     /// Set once the edge exists, which is built after the broker and keeps it alive.
@@ -31,6 +32,7 @@ impl Outbound {
         let network = Arc::new(network);
         Self {
             connector: Arc::clone(&network.connector),
+            tls: network.tls.clone(),
             clock: Arc::clone(&network.clock),
             webhooks: Webhooks::new(&network),
             providers: Arc::new(Providers::new(network)),

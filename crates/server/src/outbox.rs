@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use fanfare_broker::Broker;
 use fanfare_core::id::{Generation, Term};
-use fanfare_core::outbox::{Counts, Fences, SHARD};
+use fanfare_core::outbox::{Fences, Progress, SHARD};
 use fanfare_core::view::View;
 use fanfare_edge::publish::Publisher;
-use fanfare_host::{Clock, Connector, Disk};
+use fanfare_host::{Clock, Connector, Disk, TlsConnector};
 use fanfare_outbound::postgres::DatabaseUrl;
 use fanfare_rpc::client::PeerClients;
 use fanfare_rpc::inspect::{NodeRequest, NodeResponse};
@@ -28,6 +28,8 @@ const LEADER_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the other nodes check that the leader has `outbox.url`.
 const PEER_INTERVAL: Duration = Duration::from_secs(30);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+const REMARK: &str = "outbox";
+const EXPOSURE_REMARK: &str = "outbox privileges";
 
 /// The relay of a storage node that has `outbox.url`.
 pub(crate) struct Relay {
@@ -38,6 +40,8 @@ pub(crate) struct Relay {
     pub(crate) peers: PeerClients,
     pub(crate) view: watch::Receiver<Arc<View>>,
     pub(crate) connector: Arc<dyn Connector>,
+    /// Has the authorities that are trusted without `sslrootcert`.
+    pub(crate) tls: TlsConnector,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
@@ -50,7 +54,7 @@ impl Relay {
     pub(crate) async fn run(self, generation: Generation) {
         let mut fences = Fences::new(generation);
         loop {
-            self.show(Counts::default(), None);
+            self.show(&Progress::default());
             tokio::select! { biased;
                 term = self.leadership_other_than(None) => {
                     if let Some(term) = term {
@@ -77,19 +81,24 @@ impl Relay {
     async fn lead(&self, term: Term, fences: &mut Fences) {
         let mut rounds = Rounds::new(self);
         while self.term() == Some(term) {
-            let is_requested = self.monitor.take_request();
+            let (is_requested, began) = (self.monitor.take_request(), self.clock.now());
+            let was_ok = rounds.progress.state().map(|state| state.is_ok());
             let result = rounds.run(fences.begin(term), is_requested).await;
             if self.term() != Some(term) {
                 return;
             }
-            let (now, progress) = (self.clock.now(), &mut rounds.progress);
-            match (&result, progress.last_round()) {
-                (Ok(_), Some(Ok(()))) | (Err(_), Some(Err(_))) => {}
-                (Ok(_), _) => tracing::info!("this node publishes the rows of the outbox"),
-                (Err(why), _) => tracing::warn!(why, "the outbox has failed, and is retried"),
+            let progress = &mut rounds.progress;
+            let wait = progress.on_round(began, self.clock.now(), result, self.poll);
+            match progress.state() {
+                Some(Ok(())) if was_ok != Some(true) => {
+                    tracing::info!("this node publishes the rows of the outbox");
+                }
+                Some(Err(why)) if was_ok != Some(false) => {
+                    tracing::warn!(why, "the outbox has failed, and is retried");
+                }
+                Some(_) | None => {}
             }
-            let wait = progress.on_round(now, result, self.poll);
-            self.show(progress.counts(), progress.lasting_error(now));
+            self.show(progress);
             self.monitor.update(term, progress, is_requested);
             if !wait.is_zero() {
                 let deposed = self.leadership_other_than(Some(term));
@@ -103,8 +112,8 @@ impl Relay {
         loop {
             self.clock.sleep(PEER_INTERVAL).await;
             let name = self.unconfigured_leader().await;
-            let error = name.as_deref().map(unconfigured);
-            self.show(Counts::default(), error.as_deref());
+            let remark = name.map(|name| format!("the outbox is failing: {}", unconfigured(&name)));
+            self.metrics.remarks.set(REMARK, remark);
         }
     }
 
@@ -119,10 +128,21 @@ impl Relay {
         (report.status.state == OutboxState::Off).then_some(name)
     }
 
-    fn show(&self, counts: Counts, error: Option<&str>) {
-        self.metrics.outbox.waiting.set(counts.waiting);
-        self.metrics.outbox.failed.set(counts.failed);
-        let remark = error.map(|why| format!("the outbox is failing: {why}"));
-        self.metrics.remarks.set("outbox", remark);
+    fn show(&self, progress: &Progress) {
+        let (now, gauges, remarks) = (
+            self.clock.now(),
+            &self.metrics.outbox,
+            &self.metrics.remarks,
+        );
+        gauges.waiting.set(progress.counts().waiting);
+        gauges.failed.set(progress.counts().failed);
+        gauges.oldest_age.set(progress.oldest_age(now).as_secs());
+        remarks.set(REMARK, progress.remark(now));
+        let exposure = progress.exposure();
+        if remarks.set(EXPOSURE_REMARK, exposure.map(str::to_owned))
+            && let Some(exposure) = exposure
+        {
+            tracing::warn!("{exposure}");
+        }
     }
 }

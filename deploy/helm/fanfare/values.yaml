@@ -98,10 +98,10 @@ networkPolicy: true
 # OpenShift requires.
 pod: {}
 
-# Extra variables and volumes for the node container. For example, for a token issuer with a private CA:
+# Extra variables and volumes for the node container. For example, for a token issuer or a webhook with a private CA:
 #   extraVolumes: [{name: issuer-ca, configMap: {name: issuer-ca}}]
 #   extraVolumeMounts: [{name: issuer-ca, mountPath: /etc/issuer, readOnly: true}]
-#   extraEnv: [{name: SSL_CERT_FILE, value: /etc/issuer/ca.crt}]
+#   extraEnv: [{name: FANFARE_OUTBOUND__CA_FILE, value: /etc/issuer/ca.crt}]
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

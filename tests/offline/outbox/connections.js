@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Balancer } from "../../clients/lib/balancer.mjs";
 import { remarks, token, until } from "../support.js";
 import { fanfare, startNode } from "./node.js";
+import { Postgres } from "./postgres.js";
 import { insert, payloads, status } from "./shop.js";
 
 async function expectDelivery(database, node, topic) {
@@ -32,6 +33,34 @@ export const stories = {
     await database.sql("ALTER TABLE fanfare_outbox OWNER TO fanfare");
     await expectDelivery(database, node, "fixed");
     await until("the remark to go", async () => !(await remark()));
+  },
+
+  async "a database that has moved is found, although its old server keeps running"(t, postgres) {
+    const moved = await Postgres.create();
+    t.after(() => moved.stop());
+    const [before, after] = await Promise.all([postgres.database("moving"), moved.database("moving")]);
+    await Promise.all([before.createTables(), after.createTables()]);
+    const name = await Balancer.start([`127.0.0.1:${postgres.port}`]);
+    t.after(() => name.stop());
+    const node = await startNode(t, before.url("sslmode=disable", new URL(name.origin).host));
+    await expectDelivery(before, node, "before");
+    name.edges = [`127.0.0.1:${moved.port}`];
+    await expectDelivery(after, node, "after");
+    assert.doesNotMatch(node.log, /the outbox has failed/);
+  },
+
+  async "`verify-ca` accepts any name from its own authority, and channel binding works with RSA-PSS"(t) {
+    const postgres = await Postgres.create();
+    t.after(() => postgres.stop());
+    const database = await postgres.database("named");
+    await database.createTables();
+    const ca = await postgres.reissue("project:instance", "basicConstraints=CA:FALSE", "-sha384", "-sigopt", "rsa_padding_mode:pss", "-sigopt", "rsa_pss_saltlen:digest");
+    const node = await startNode(t, database.url(`sslmode=verify-full&sslrootcert=${ca}`));
+    await status(node, { state: "failing", last_error: /not valid for name.*sslmode=verify-ca/ });
+    await reconfigure(node, database.url("sslmode=verify-ca"), { FANFARE_OUTBOUND__CA_FILE: ca });
+    await status(node, { state: "failing", last_error: /not valid for name/ });
+    await reconfigure(node, database.url(`sslmode=verify-ca&sslrootcert=${ca}&channel_binding=require`));
+    await expectDelivery(database, node, "named");
   },
 
   async "a connection that hangs is replaced, during a query and during the login"(t, postgres) {

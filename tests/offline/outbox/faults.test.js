@@ -63,8 +63,9 @@ test("O2: concurrent transactions are published in commit order when the leader 
 
 test("a node that is paused with rows in its socket holds nothing up, and repeats nothing once their keys are forgotten", NEEDS_POSTGRES, async () => {
   const leader = await shardLeader(cluster, 0);
-  // This lock holds the query that takes rows until the node is paused.
-  const commit = await database.begin(`LOCK fanfare_outbox_queue; ${insert("paused", 1, 4_300)}`);
+  // The relay's own lock holds the query that takes rows until the node is paused.
+  const commit = await database.begin("SELECT pg_advisory_xact_lock(x'66616e66'::int, 'fanfare_outbox_queue'::regclass::oid::int)");
+  await database.sql(insert("paused", 1, 4_300));
   await database.waitFor("SELECT FROM pg_locks WHERE NOT granted");
   leader.process.kill("SIGSTOP");
   try {

@@ -26,3 +26,10 @@ export async function startNode(t, url, env = {}) {
   await node.passes("readyz");
   return node;
 }
+
+/** Creates a database with the outbox's tables, and starts a node for it. */
+export async function startWithTables(t, postgres, name, options) {
+  const database = await postgres.database(name, options);
+  await database.createTables();
+  return { database, node: await startNode(t, database.url()) };
+}

@@ -1,12 +1,11 @@
 // What becomes of good and bad rows, and the examples of the manual.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { metric, range } from "../support.js";
-import { fanfare, startNode } from "./node.js";
+import { fanfare, startNode, startWithTables } from "./node.js";
 import { launch } from "./postgres.js";
-import { BLOCKED, blockDeletes, insert, messages, payloads, retainAll, status } from "./shop.js";
+import { BLOCKED, blockDeletes, insert, manualExamples, messages, payloads, retainAll, status } from "./shop.js";
 
 const text = (length) => `to_json(repeat('x', ${length}))`;
 const row = ({ topic = "'mixed'", data = "'0'", event = "NULL", tags = "NULL" }, key = "DEFAULT") =>
@@ -16,7 +15,7 @@ const uuid = (number) => `'${String(number).padStart(32, "0")}'`;
 const BAD_ROWS = [
   ...["''", "'a b'", "'a.*'", "'a..b'", "'$members.a'", "'$events.a'", "'café'", "repeat('a', 256)", "repeat('a', 1000000)"].map((topic) => ["invalid_topic", { topic }]),
   ...[70_000, 2_000_000, 20_000_000].map((length) => ["payload_too_large", { data: text(length) }]),
-  ...["''", "'$gap'", "'message'", "repeat('e', 5000)"].map((event) => ["invalid_argument", { event }]),
+  ...["'$gap'", "'message'", "repeat('e', 5000)"].map((event) => ["invalid_argument", { event }]),
   ...["'[]'", `'"a"'`, `'{"a":1}'`, `'{"a":null}'`, `'{"A":"b"}'`, `json_build_object('a', ${text(257)})`, `json_build_object('a', ${text(100_000)})`].map((tags) => ["invalid_argument", { tags }]),
   ["invalid_argument", { tags: "(SELECT jsonb_object_agg(n, ''::text) FROM generate_series(1, 17) n)" }],
   ["invalid_argument", { topic: "'typing.7'" }],
@@ -25,16 +24,10 @@ const BAD_ROWS = [
   ["invalid_payload", { topic: "'inbox.7'", data: String.raw`'{"notification":{"title":"a","it''s \\ é \u0000":1}}'` }],
 ];
 
-async function start(t, postgres, name, options) {
-  const database = await postgres.database(name, options);
-  await database.createTables();
-  return { database, node: await startNode(t, database.url()) };
-}
-
 export const stories = {
   async "a bad row stays with its error, and the rows after it are published"(t, postgres) {
     // Only this encoding can store invalid UTF-8.
-    const { database, node } = await start(t, postgres, "bad", "ENCODING 'SQL_ASCII'");
+    const { database, node } = await startWithTables(t, postgres, "bad", "ENCODING 'SQL_ASCII'");
     await node.cli("topic", "set", "typing.*", "--class=ephemeral", "--yes");
     await node.cli("topic", "set", "inbox.*", "--push-after=1s");
     const statements = BAD_ROWS.map(([, columns], index) => row(columns, uuid(index)) + insert("mixed", index + 1));
@@ -51,7 +44,7 @@ export const stories = {
   },
 
   async "an open transaction delays nothing, and needs only INSERT"(t, postgres) {
-    const { database, node } = await start(t, postgres, "open");
+    const { database, node } = await startWithTables(t, postgres, "open");
     await database.sql("CREATE ROLE writer; GRANT INSERT ON fanfare_outbox, fanfare_outbox_queue TO writer");
     const commit = await database.begin(`SET ROLE writer; ${insert("late", 2)}`);
     const commitNumbered = await database.begin(`SET CONSTRAINTS ALL IMMEDIATE; ${insert("late", 3)}`);
@@ -75,7 +68,7 @@ export const stories = {
   },
 
   async "a round has at most 1,000 rows and 8 MiB, and they may be deleted by hand"(t, postgres) {
-    const { database, node } = await start(t, postgres, "large");
+    const { database, node } = await startWithTables(t, postgres, "large");
     await retainAll(node, "--max-payload=1MiB");
     for (const [statements, taken] of [[insert("small", 1, 1_001), "1000"], [row({ data: text(1_000_000) }).repeat(9), "8"]]) {
       const unblock = await blockDeletes(database);
@@ -94,9 +87,8 @@ export const stories = {
     const node = await startNode(t, database.url());
     await status(node, { state: "failing", last_error: /"fanfare_outbox" does not exist.*fanfare outbox schema/ });
     await database.sql("CREATE ROLE app; CREATE TABLE orders (id int, state text)");
-    const page = readFileSync(new URL("../../../docs/outbox.md", import.meta.url), "utf8");
     const env = { ...node.variables, ...database.env, DATABASE_URL: "manual", PATH: `${dirname(process.env.FANFARE_BIN)}:${database.env.PATH}` };
-    for (const [, language, code] of page.matchAll(/^```(sh|sql)\n(.*?)^```/gms)) {
+    for (const { language, code } of manualExamples()) {
       if (language === "sql") {
         await database.sql(code);
         if (code.startsWith("BEGIN")) await database.sql(row({ topic: "'orders 8'", data: "'8'" }));

@@ -93,7 +93,7 @@ async fn story(dir: &Path, issuer: &Issuer, url: &str) -> Result<()> {
         "/../crates/host/testdata/ca.pem"
     );
     let env = [
-        ("SSL_CERT_FILE", ca),
+        ("FANFARE_OUTBOUND__CA_FILE", ca),
         ("FANFARE_AUTH__JWKS_URL", url),
         ("FANFARE_AUTH__ISSUER", ISSUER),
         ("FANFARE_AUTH__AUDIENCE", "push"),

@@ -37,7 +37,7 @@ impl Disposal {
 /// The result of a round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settlement {
-    /// The rows that leave the queue, in one transaction.
+    /// The rows that leave the queue.
     pub rows: Vec<(RowId, Disposal)>,
     /// Why the other rows stay taken.
     pub error: Option<String>,

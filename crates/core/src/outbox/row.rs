@@ -38,7 +38,9 @@ impl Columns {
         let topic =
             topic.map_err(|why| Refusal::new(Code::InvalidTopic, why.explain(&self.topic)))?;
         let invalid = |why: BadField| Refusal::new(Code::InvalidArgument, why.to_string());
-        let event = self.event.map(|event| event.parse()).transpose();
+        // Some ORMs write an empty text for a column that is not set.
+        let event = self.event.filter(|event| !event.is_empty());
+        let event = event.map(|event| event.parse()).transpose();
         let mut draft = Draft::new(topic, ContentType::json(), self.data);
         let meta = Arc::make_mut(&mut draft.content.meta);
         meta.event = event.map_err(invalid)?;

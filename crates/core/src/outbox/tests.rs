@@ -1,5 +1,7 @@
 //! What happens to each kind of row, and when rounds and counts are due.
 
+use std::time::Duration;
+
 use super::*;
 use crate::code::Code;
 use crate::receipt::Refusal;
@@ -18,6 +20,21 @@ pub(super) fn row(seq: i64, topic: &str) -> Row {
         id: RowId { seq, key },
         columns: Some(Ok(columns)),
     }
+}
+
+fn census(waiting: u64, queued: u64) -> Census {
+    Census {
+        counts: Counts { waiting, failed: 0 },
+        queued,
+        ..Census::default()
+    }
+}
+
+/// Returns the progress after one successful round.
+fn running() -> Progress {
+    let mut progress = Progress::default();
+    progress.on_round(SECOND, SECOND, Ok(0), POLL);
+    progress
 }
 
 fn fence() -> Fence {
@@ -51,7 +68,7 @@ fn only_rows_with_a_final_result_leave_the_queue() {
 
     let counts = |waiting, failed| Counts { waiting, failed };
     let mut progress = Progress::default();
-    progress.on_count(SECOND, SECOND, Some(counts(6, 0)));
+    progress.on_count(SECOND, SECOND, Some(census(6, 6)));
     progress.on_settled(&settlement);
     assert_eq!(progress.counts(), counts(3, 2));
 }
@@ -66,26 +83,124 @@ fn rows_are_published_only_in_the_term_in_which_they_were_read() {
 }
 
 #[test]
+fn an_empty_event_counts_as_none() {
+    let mut row = row(1, "a");
+    row.columns.as_mut().unwrap().as_mut().unwrap().event = Some(String::new());
+    let (_, drafts) = Round::new(fence(), vec![row], Some(Term(3)));
+    assert!(drafts[0].content.meta.event.is_none());
+}
+
+#[test]
 fn failures_back_off_and_are_reported_after_a_minute() {
     let mut progress = Progress::default();
-    assert_eq!(progress.last_round(), None);
-    let fail = |at| progress.on_round(SECOND * at, Err(format!("error {at}")), POLL);
+    assert_eq!(progress.state(), None);
+    let fail = |at| progress.on_round(SECOND * at, SECOND * at, Err(format!("error {at}")), POLL);
     let waits = [0, 1, 3, 7, 12].map(fail);
     assert_eq!(waits.map(|wait| wait.as_secs()), [1, 2, 4, 5, 5]);
-    assert_eq!(progress.lasting_error(SECOND * 59), None);
+    assert_eq!(progress.remark(SECOND * 59), None);
     let now = SECOND * 60;
-    assert_eq!(progress.lasting_error(now), Some("error 12"));
-    assert_eq!(progress.on_round(now, Ok(1), POLL), Duration::ZERO);
-    assert_eq!(progress.on_round(now, Ok(0), POLL), POLL);
-    assert_eq!(progress.last_round(), Some(Ok(())));
-    assert_eq!(progress.on_round(now, Err(String::new()), POLL), SECOND);
-    assert_eq!(progress.lasting_error(now), None);
+    assert_eq!(
+        progress.remark(now).unwrap(),
+        "the outbox is failing: error 12"
+    );
+    assert_eq!(progress.on_round(now, now, Ok(1), POLL), Duration::ZERO);
+    assert_eq!(progress.on_round(now, now, Ok(0), POLL), POLL);
+    assert_eq!(progress.state(), Some(Ok(())));
+    assert_eq!(
+        progress.on_round(now, now, Err(String::new()), POLL),
+        SECOND
+    );
+    assert_eq!(progress.remark(now), None);
+}
+
+#[test]
+fn rounds_shrink_until_they_fit_their_time_limit_and_grow_again() {
+    let (mut progress, mut now) = (Progress::default(), Duration::ZERO);
+    let mut run = |per_row: Duration, rounds: usize| {
+        let mut published = 0;
+        for _ in 0..rounds {
+            let (began, rows) = (now, progress.round_size());
+            let needed = per_row * u32::try_from(rows).unwrap();
+            now += needed.min(SECOND * 10);
+            let result = (needed < SECOND * 10).then_some(rows);
+            published += result.unwrap_or(0);
+            progress.on_round(began, now, result.ok_or_else(String::new), POLL);
+        }
+        published
+    };
+    assert_eq!(run(SECOND / 10, 3), 62);
+    assert!(run(SECOND / 10, 20) > 800);
+    assert!(run(SECOND * 9, 10) > 0);
+    run(Duration::ZERO, 10);
+    assert_eq!(run(Duration::ZERO, 1), MAX_ROWS);
+}
+
+#[test]
+fn rows_without_an_entry_in_the_queue_are_reported_until_they_are_queued() {
+    let mut progress = running();
+    progress.on_count(SECOND, SECOND, Some(census(3, 4)));
+    assert_eq!(
+        (progress.state(), progress.remark(SECOND)),
+        (Some(Ok(())), None)
+    );
+    for at in [2, 3] {
+        progress.on_count(SECOND * at, SECOND * at, Some(census(3, 2)));
+    }
+    assert!(
+        progress
+            .state()
+            .unwrap()
+            .unwrap_err()
+            .contains("queue them")
+    );
+    assert!(progress.remark(SECOND * 3).unwrap().contains("queue them"));
+    assert_eq!(progress.oldest_age(SECOND * 12), SECOND * 10);
+    // The other rows are published as fast as before.
+    assert_eq!(
+        progress.on_round(SECOND * 3, SECOND * 3, Ok(2), POLL),
+        Duration::ZERO
+    );
+    progress.on_count(SECOND * 4, SECOND * 4, Some(census(1, 1)));
+    assert_eq!(
+        (progress.state(), progress.remark(SECOND * 99)),
+        (Some(Ok(())), None)
+    );
+}
+
+#[test]
+fn a_backlog_is_reported_by_the_age_of_its_oldest_row() {
+    let mut progress = running();
+    // Ten rows arrive each second. The relay first keeps up, and then publishes only five.
+    for at in 1..=1_000_u32 {
+        let last = i64::from(at) * 10;
+        progress.on_queue(SECOND * at, Some(last - 20..=last));
+        assert!(progress.oldest_age(SECOND * at) <= SECOND * 2);
+    }
+    assert_eq!(progress.remark(SECOND * 1_000), None);
+    for at in 1_001..=2_000_u32 {
+        progress.on_queue(
+            SECOND * at,
+            Some(5_000 + i64::from(at) * 5..=i64::from(at) * 10),
+        );
+    }
+    let now = SECOND * 2_000;
+    let age = progress.oldest_age(now).as_secs();
+    assert!((400..=500).contains(&age), "{age}");
+    assert!(progress.remark(now).unwrap().contains("over a minute"));
+
+    let mut restored = progress.clone();
+    restored.on_queue(now, Some(1..=1));
+    progress.on_queue(now, None);
+    assert_eq!(
+        [restored, progress].map(|one| one.remark(now)),
+        [None, None]
+    );
 }
 
 #[test]
 fn a_slow_count_is_repeated_less_often() {
     let mut progress = Progress::default();
-    progress.on_count(SECOND, SECOND, Some(Counts::default()));
+    progress.on_count(SECOND, SECOND, Some(Census::default()));
     assert!(!progress.is_count_due(SECOND) && progress.is_count_due(SECOND * 2));
     progress.on_count(SECOND * 2, SECOND * 4, None);
     assert!(!progress.is_count_due(SECOND * 43) && progress.is_count_due(SECOND * 44));

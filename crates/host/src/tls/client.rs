@@ -8,7 +8,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 use super::certificate::{BadCertificate, provider, roots};
-use super::verifier::ServerVerifier;
+use super::verifier::{IS_AUTHORITY, OLD_VERSION, ServerVerifier, is_named};
 use super::{TlsSocket, handshake};
 use crate::net::{Connector, Stream};
 
@@ -19,11 +19,18 @@ use crate::net::{Connector, Stream};
 pub struct TlsConnector {
     inner: Arc<dyn Connector>,
     /// The trusted CAs. Unless they were given, the system's trust store is loaded on first use.
-    roots: Arc<OnceLock<Result<Arc<RootCertStore>, String>>>,
+    roots: Arc<OnceLock<Result<Arc<RootCertStore>, NoRoots>>>,
     /// The configuration for each [`Alpn`]. They are cached so that a reconnect can resume its TLS
     /// session.
     configs: Arc<[OnceLock<Arc<ClientConfig>>; 4]>,
+    checks_name: bool,
+    /// Where the user can add an authority, for error messages.
+    advice: &'static str,
 }
+
+/// The system's trust store is empty.
+#[derive(Clone, Copy)]
+struct NoRoots;
 
 /// The application protocols that a client offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +48,8 @@ impl TlsConnector {
             inner,
             roots: Arc::default(),
             configs: Arc::default(),
+            checks_name: true,
+            advice: "with --ca, or in SSL_CERT_FILE",
         }
     }
 
@@ -53,13 +62,55 @@ impl TlsConnector {
         })
     }
 
+    /// Creates a connector that trusts the CA certificates in `pem`, and the system's trust store,
+    /// which it reads at once.
+    pub fn also_trusting(inner: Arc<dyn Connector>, pem: &str) -> Result<Self, BadCertificate> {
+        let mut all = roots(pem)?;
+        if let Ok(system) = system_roots() {
+            all.extend(system.roots.iter().cloned());
+        }
+        Ok(Self {
+            roots: Arc::new(OnceLock::from(Ok(Arc::new(all)))),
+            ..Self::new(inner)
+        })
+    }
+
+    /// Returns a connector with the same trust, which opens its connections with `inner`.
+    pub fn over(&self, inner: Arc<dyn Connector>) -> Self {
+        Self {
+            inner,
+            ..self.clone()
+        }
+    }
+
+    /// Accepts a certificate for any name. That is safe only if the trusted CAs sign for no other
+    /// server.
+    pub fn for_any_name(self) -> Self {
+        Self {
+            checks_name: false,
+            configs: Arc::default(),
+            ..self
+        }
+    }
+
+    /// Sets the end of the sentence "give the authority's certificate" in error messages.
+    pub fn with_advice(self, advice: &'static str) -> Self {
+        Self { advice, ..self }
+    }
+
     pub(super) fn config(&self, protocol: Alpn) -> io::Result<Arc<ClientConfig>> {
         let known = &self.configs[protocol as usize];
         if let Some(config) = known.get() {
             return Ok(Arc::clone(config));
         }
         let roots = self.roots.get_or_init(system_roots).clone();
-        let verifier = ServerVerifier::new(roots.map_err(io::Error::other)?)?;
+        let roots = roots.map_err(|NoRoots| {
+            let advice = self.advice;
+            io::Error::other(format!(
+                "this machine has no CA certificates for TLS: give one {advice}"
+            ))
+        })?;
+        let verifier = ServerVerifier::new(roots, self.checks_name)?;
         let builder = ClientConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions();
         let mut config = builder
@@ -86,7 +137,7 @@ impl TlsConnector {
     ) -> io::Result<(Stream, bool)> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
         let begun = negotiate(stream, self.config(alpn)?, name.map_err(io::Error::other)?).await;
-        begun.map_err(|why| explain_handshake_error(&why, "in SSL_CERT_FILE"))
+        begun.map_err(|why| explain_handshake_error(&why, self.advice))
     }
 
     async fn secured(
@@ -108,7 +159,7 @@ impl TlsConnector {
             (Err(why), Some(name)) => attempt(name).await?.map_err(|_| why),
             (begun, _) => begun,
         };
-        begun.map_err(|why| explain_handshake_error(&why, "with --ca, or in SSL_CERT_FILE"))
+        begun.map_err(|why| explain_handshake_error(&why, self.advice))
     }
 }
 
@@ -134,33 +185,37 @@ async fn negotiate(
     Ok((Stream::new(Arc::new(socket)), is_http2))
 }
 
-fn system_roots() -> Result<Arc<RootCertStore>, String> {
+fn system_roots() -> Result<Arc<RootCertStore>, NoRoots> {
     let found = rustls_native_certs::load_native_certs();
     let mut roots = RootCertStore::empty();
     let (good, _) = roots.add_parsable_certificates(found.certs);
     match good {
-        0 => Err(
-            "this machine has no CA certificates for TLS: give one with --ca, or in SSL_CERT_FILE"
-                .to_owned(),
-        ),
+        0 => Err(NoRoots),
         _ => Ok(Arc::new(roots)),
     }
 }
 
 /// Turns a handshake error into a message that gives the cause and the fix.
 fn explain_handshake_error(why: &io::Error, ca_setting: &str) -> io::Error {
-    use rustls::CertificateError::{BadSignature, ExpiredContext, Other, UnknownIssuer};
+    use rustls::CertificateError::{BadSignature, ExpiredContext, UnknownIssuer};
     use rustls::Error::{InvalidCertificate, InvalidMessage};
     let (kind, cause) = (why.kind(), why.get_ref());
     let cut = [io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset];
-    let text = match cause.and_then(|cause| cause.downcast_ref()) {
+    let text = match cause.and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
         // `BadSignature` means that a different CA with the same name signed the certificate.
-        // `Other` means that it is itself a CA certificate.
-        Some(InvalidCertificate(UnknownIssuer | BadSignature | Other(_))) => {
+        Some(InvalidCertificate(UnknownIssuer | BadSignature)) => {
             format!(
                 "its TLS certificate was signed by an authority that is not trusted here: give the authority's \
                      certificate {ca_setting}"
             )
+        }
+        Some(error) if is_named(error, IS_AUTHORITY) => format!(
+            "its TLS certificate is that of an authority (CA:TRUE) that is not trusted here: give this \
+             same certificate {ca_setting}, or issue one with CA:FALSE"
+        ),
+        Some(error) if is_named(error, OLD_VERSION) => {
+            "its TLS certificate has X.509 version 1, which is not supported: issue it again with a \
+             `subjectAltName` (`openssl x509 -req -extfile FILE`)".to_owned()
         }
         Some(InvalidCertificate(ExpiredContext { time, not_after })) => {
             let days = time.as_secs().saturating_sub(not_after.as_secs()) / 86_400;

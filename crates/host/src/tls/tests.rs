@@ -148,6 +148,40 @@ async fn a_self_signed_certificate_is_trusted_for_its_names() {
 }
 
 #[tokio::test]
+async fn a_connector_for_any_name_still_verifies_the_authority() {
+    let address = echo(Arc::new(TlsAcceptor::new(&certificate(), None).unwrap())).await;
+    let secure = async |tls: TlsConnector| {
+        let below = TcpConnector.connect(&address).await.unwrap();
+        let secured = tls.secure(&below, "db.example", client::Alpn::None).await;
+        secured.map(drop).map_err(|why| why.to_string())
+    };
+    assert_eq!(secure(trusting(CA).for_any_name()).await, Ok(()));
+    assert!(
+        secure(trusting(CA))
+            .await
+            .unwrap_err()
+            .contains("not valid for name")
+    );
+    let stranger = trusting(include_str!("../../testdata/alone.pem")).for_any_name();
+    assert!(secure(stranger).await.unwrap_err().contains("not trusted"));
+}
+
+#[tokio::test]
+async fn a_certificate_of_version_1_is_not_blamed_on_its_authority() {
+    let pem = include_str!("../../testdata/version-1.pem");
+    let chain = super::certificate::certificates(pem).unwrap();
+    let old = rustls::sign::CertifiedKey::new(chain, Arc::clone(&certificate().0.key));
+    let acceptor = TlsAcceptor::new(&Certificate(Arc::new(old)), None).unwrap();
+    let address = echo(Arc::new(acceptor)).await;
+    let refused = trusting(pem).connect(&format!("https://{address}")).await;
+    let why = refused.map(drop).unwrap_err().to_string();
+    assert!(
+        why.contains("version 1") && !why.contains("trusted"),
+        "{why}"
+    );
+}
+
+#[tokio::test]
 async fn a_certificate_is_replaced_while_connections_live() {
     let secured = Arc::new(TlsAcceptor::new(&certificate(), None).unwrap());
     let address = format!("https://{}", echo(Arc::clone(&secured)).await);

@@ -6,7 +6,10 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::client::{
+    WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name,
+};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
@@ -19,13 +22,20 @@ use super::certificate::provider;
 pub(super) struct ServerVerifier {
     signed: Arc<WebPkiServerVerifier>,
     roots: Arc<RootCertStore>,
+    algorithms: WebPkiSupportedAlgorithms,
+    checks_name: bool,
 }
 
 impl ServerVerifier {
-    pub(super) fn new(roots: Arc<RootCertStore>) -> io::Result<Self> {
+    pub(super) fn new(roots: Arc<RootCertStore>, checks_name: bool) -> io::Result<Self> {
         let signed = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), provider());
         let signed = signed.build().map_err(io::Error::other)?;
-        Ok(Self { signed, roots })
+        Ok(Self {
+            signed,
+            roots,
+            algorithms: provider().signature_verification_algorithms,
+            checks_name,
+        })
     }
 
     /// Returns true if the certificate has the public key of a trusted CA. Accepting it is safe,
@@ -48,28 +58,40 @@ impl ServerVerifier {
     }
 }
 
+/// The names of webpki's errors for a certificate with `CA:TRUE`, and for one of X.509 version 1.
+pub(super) const IS_AUTHORITY: &str = "CaUsedAsEndEntity";
+pub(super) const OLD_VERSION: &str = "UnsupportedCertVersion";
+
+/// Returns true for the error of webpki with this name, for which rustls has no variant.
+pub(super) fn is_named(error: &Error, name: &str) -> bool {
+    matches!(error, Error::InvalidCertificate(CertificateError::Other(OtherError(why))) if format!("{why:?}") == name)
+}
+
 impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
+        _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verified = self
-            .signed
-            .verify_server_cert(certificate, issuers, name, ocsp, now);
-        // webpki checks the dates before the CA flag, so `CaUsedAsEndEntity` implies valid dates.
-        let Err(Error::InvalidCertificate(CertificateError::Other(OtherError(why)))) = &verified
-        else {
-            return verified;
-        };
         let parsed = ParsedCertificate::try_from(certificate)?;
-        if format!("{why:?}") != "CaUsedAsEndEntity" || !self.is_root(&parsed) {
-            return verified;
+        let algorithms = self.algorithms.all;
+        match verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &self.roots,
+            issuers,
+            now,
+            algorithms,
+        ) {
+            // webpki checks the dates before the CA flag, so this error implies valid dates.
+            Err(why) if is_named(&why, IS_AUTHORITY) && self.is_root(&parsed) => {}
+            verified => verified?,
         }
-        verify_server_name(&parsed, name)?;
+        if self.checks_name {
+            verify_server_name(&parsed, name)?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 

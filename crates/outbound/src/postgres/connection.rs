@@ -27,10 +27,24 @@ impl Connection {
         let stream = connector.connect(&address).await;
         let stream = stream.map_err(|why| why.to_string())?;
         let host = url.host.clone();
+        let tls = tls.with_advice("as `sslrootcert=FILE` in `outbox.url`");
+        let tls = if url.checks_name() {
+            tls
+        } else {
+            tls.for_any_name()
+        };
         let opened = url.config.connect_raw(stream, Handshake { tls, host });
         let (client, driver) = opened.await.map_err(|error| explain(&error))?;
         let driver = Some(driver);
         Ok(Self { client, driver })
+    }
+
+    /// Says goodbye, without which a server with TLS logs an error.
+    pub(super) async fn close(self) {
+        drop(self.client);
+        if let Some(driver) = self.driver {
+            driver.await.ok();
+        }
     }
 
     /// Runs statements in one round trip, and returns the rows of the last `SELECT`.
@@ -82,7 +96,14 @@ pub(super) fn explain(error: &Error) -> String {
         None if text.ends_with("does not support TLS") => {
             ": add `sslmode=disable` to `outbox.url` if the network is trusted"
         }
-        None if text.ends_with("SSL_CERT_FILE") => ", or as `sslrootcert=FILE` in `outbox.url`",
+        None if text.contains("not valid for name") => {
+            ": if the authority signs only this server's certificates, `sslmode=verify-ca` with \
+             `sslrootcert=FILE` accepts any name"
+        }
+        None if text.contains("channel binding") => {
+            ": it needs TLS, a SCRAM password, and a certificate that is signed with RSA or ECDSA. \
+             Otherwise remove `channel_binding=require` from `outbox.url`"
+        }
         _ => "",
     };
     format!("{}{fix}", escape_controls(&text))

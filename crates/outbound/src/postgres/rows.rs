@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use fanfare_core::code::Code;
-use fanfare_core::outbox::{Columns, Counts, Row, RowId};
+use fanfare_core::outbox::{Census, Columns, Counts, Row, RowId};
 use fanfare_core::receipt::Refusal;
 use tokio_postgres::SimpleQueryRow;
 
 use super::sql::COLUMNS;
+use super::{OTHER_TABLES, Queue};
 
 /// The number of fields before those of [`COLUMNS`].
 const HEADER: usize = 3;
@@ -16,19 +17,55 @@ fn field(raw: &SimpleQueryRow, index: usize) -> Option<&str> {
     raw.try_get(index).ok()?
 }
 
-pub(super) fn counts(raw: &SimpleQueryRow) -> Option<Counts> {
-    Some(Counts {
-        waiting: field(raw, 0)?.parse().ok()?,
-        failed: field(raw, 1)?.parse().ok()?,
+pub(super) fn census(raw: &SimpleQueryRow) -> Option<Census> {
+    let number = |index| field(raw, index)?.parse::<u64>().ok();
+    Some(Census {
+        counts: Counts {
+            waiting: number(0)?,
+            failed: number(1)?,
+        },
+        queued: number(2)?,
+        is_misdirected: field(raw, 3)? == "t",
+        is_exposed: field(raw, 4)? == "t",
     })
 }
 
+pub(super) fn queue(raw: &SimpleQueryRow) -> Result<Option<Queue>, &'static str> {
+    if field(raw, 0) == Some("on") {
+        return Err(
+            "PostgreSQL allows only read-only transactions: `outbox.url` must name the primary server",
+        );
+    }
+    if field(raw, 1) == Some("f") {
+        return Err(
+            "permission denied for table fanfare_outbox_queue: grant the relay's role SELECT, \
+                    UPDATE and DELETE on both tables",
+        );
+    }
+    let Some(key) = field(raw, 2) else {
+        return Ok(None);
+    };
+    let number = |index| {
+        field(raw, index)
+            .and_then(|text| text.parse::<i64>().ok())
+            .ok_or(OTHER_TABLES)
+    };
+    Ok(Some(Queue {
+        span: number(3)?..=number(4)?,
+        key: key.to_owned(),
+    }))
+}
+
 /// Returns `None` if the columns of the queue have other types than the schema gives them.
-pub(super) fn row(raw: &SimpleQueryRow) -> Option<Row> {
-    let id = RowId {
+pub(super) fn id(raw: &SimpleQueryRow) -> Option<RowId> {
+    Some(RowId {
         seq: field(raw, 0)?.parse().ok()?,
         key: u128::from_str_radix(&field(raw, 1)?.replace('-', ""), 16).ok()?,
-    };
+    })
+}
+
+pub(super) fn row(raw: &SimpleQueryRow) -> Option<Row> {
+    let id = id(raw)?;
     let columns = (field(raw, 2)? == "t").then(|| columns(raw));
     Some(Row { id, columns })
 }

@@ -16,12 +16,25 @@ CREATE TABLE fanfare_outbox_queue (
 );
 CREATE INDEX fanfare_outbox_queue_seq_idx ON fanfare_outbox_queue (seq) WHERE taken;
 
-CREATE FUNCTION fanfare_outbox_enqueue() RETURNS trigger LANGUAGE plpgsql AS
-  $$ BEGIN INSERT INTO fanfare_outbox_queue (key) VALUES (NEW.key); RETURN NULL; END $$;
+-- Whoever may insert can publish to every topic, so no role keeps what default privileges gave it.
+DO $$ DECLARE inherited record; BEGIN
+  FOR inherited IN
+    SELECT DISTINCT c.oid::regclass::text AS relation,
+      CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS holder
+    FROM pg_class c, aclexplode(c.relacl)
+    WHERE grantee <> c.relowner AND c.oid IN ('fanfare_outbox'::regclass, 'fanfare_outbox_queue'::regclass,
+      pg_get_serial_sequence('fanfare_outbox_queue', 'seq')::regclass)
+  LOOP
+    EXECUTE 'REVOKE ALL ON ' || inherited.relation || ' FROM ' || inherited.holder;
+    RAISE WARNING USING MESSAGE = 'revoked the default privileges of ' || inherited.holder || ' on ' || inherited.relation,
+      HINT = 'A role that should publish needs GRANT INSERT ON fanfare_outbox, fanfare_outbox_queue.';
+  END LOOP;
+END $$;
 
--- The function gets the name of this schema, because the default search path differs from role to role.
-DO $$ BEGIN
-  EXECUTE 'ALTER FUNCTION fanfare_outbox_enqueue() SET search_path = ' || quote_ident(current_schema());
+-- The queue is looked up beside the table, because search paths differ and schemas can be renamed.
+CREATE OR REPLACE FUNCTION fanfare_outbox_enqueue() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+  EXECUTE 'INSERT INTO ' || quote_ident(TG_TABLE_SCHEMA) || '.fanfare_outbox_queue (key) VALUES ($1)' USING NEW.key;
+  RETURN NULL;
 END $$;
 
 -- The trigger is deferred, so that a row gets its number when its transaction commits.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use fanfare_core::limit::MAX_PAYLOAD;
-use fanfare_core::outbox::{Disposal, MAX_BYTES, MAX_ROWS, RowId};
+use fanfare_core::outbox::{Disposal, MAX_BYTES, RowId};
 
 /// The first half of the advisory lock's key. The second is the table's OID.
 const LOCK_CLASS: i32 = i32::from_be_bytes(*b"fanf");
@@ -27,6 +27,9 @@ const DURABLE: &str = "SELECT set_config('synchronous_commit', 'on', true) \
 const RAW_TEXT: &str = "SELECT set_config('client_encoding', 'SQL_ASCII', true) \
                         WHERE current_setting('server_encoding') = 'SQL_ASCII';";
 
+/// Ends the transaction that a failed [`take`] may have left open.
+pub(super) const ROLLBACK: &str = "ROLLBACK";
+
 /// Returns the first statements of a transaction.
 ///
 /// A stricter isolation level would take its snapshot before the advisory lock. Without
@@ -41,18 +44,48 @@ pub(super) fn settings(timeout: Duration, schema: Option<&str>) -> String {
     )
 }
 
-/// Marks rows, and selects `seq`, `key`, whether the row exists, and for each of [`COLUMNS`]
-/// whether it is null and its text.
+/// Selects whether transactions are read-only, whether the role may mark entries, the key and the
+/// number of the queue's first entry, and the number of its last.
+pub(super) fn peek(settings: &str) -> String {
+    format!(
+        "{settings} {USE_INDEXES}
+        SELECT current_setting('transaction_read_only'),
+          has_column_privilege('fanfare_outbox_queue', 'taken', 'UPDATE'), q.key, q.seq,
+          (SELECT max(seq) FROM fanfare_outbox_queue)
+        FROM (SELECT) one
+        LEFT JOIN (SELECT key, seq FROM fanfare_outbox_queue ORDER BY seq LIMIT 1) q ON true"
+    )
+}
+
+/// Marks up to `limit` entries, and reads their rows.
+pub(super) fn take(settings: &str, limit: usize) -> String {
+    let bytes = size("data", MAX_PAYLOAD);
+    let bytes = format!("coalesce((SELECT {bytes} FROM fanfare_outbox WHERE key = q.key), 0)");
+    let (mark, select) = (mark(settings, limit, &bytes), select(settings));
+    format!("{mark} {select} WHERE q.taken ORDER BY q.seq LIMIT {limit}")
+}
+
+/// Marks up to `limit` entries, and selects only their `seq` and `key`.
+pub(super) fn take_unread(settings: &str, limit: usize) -> String {
+    format!(
+        "{} {settings} {USE_INDEXES}
+        SELECT seq, key FROM fanfare_outbox_queue WHERE taken ORDER BY seq LIMIT {limit}",
+        mark(settings, limit, "0")
+    )
+}
+
+/// Reads the row of one entry, if that is still taken.
+pub(super) fn read(settings: &str, RowId { seq, key }: RowId) -> String {
+    let select = select(settings);
+    format!("{select} WHERE q.taken AND q.seq = {seq} AND q.key = '{key:032x}'")
+}
+
+/// Returns a transaction that marks the oldest entries, unless some still are. `bytes` is an
+/// expression for the size of the entry `q`.
 ///
 /// The recursion stops reading payloads at the byte limit. The lock is released before any rows
 /// are sent, because a paused node would not read them.
-pub(super) fn take(settings: &str) -> String {
-    let data_size = size("data", MAX_PAYLOAD);
-    let columns = COLUMNS.map(|(name, max)| {
-        let size = size(name, max);
-        format!("{name} IS NULL, CASE WHEN {size} <= {max} THEN {name}::text END")
-    });
-    let columns = columns.join(", ");
+fn mark(settings: &str, limit: usize, bytes: &str) -> String {
     format!(
         "BEGIN; {settings} {USE_INDEXES} {DURABLE}
         SELECT pg_advisory_xact_lock({LOCK_CLASS}, 'fanfare_outbox_queue'::regclass::oid::int);
@@ -60,19 +93,29 @@ pub(super) fn take(settings: &str) -> String {
             SELECT 0::bigint, 0, 0::bigint
             WHERE NOT EXISTS (SELECT FROM fanfare_outbox_queue WHERE taken)
           UNION ALL
-            SELECT q.seq, number + 1,
-              bytes + coalesce((SELECT {data_size} FROM fanfare_outbox WHERE key = q.key), 0)
+            SELECT q.seq, number + 1, bytes + {bytes}
             FROM batch, LATERAL (
               SELECT seq, key FROM fanfare_outbox_queue WHERE seq > batch.seq ORDER BY seq LIMIT 1) q
-            WHERE number < {MAX_ROWS} AND bytes < {MAX_BYTES})
+            WHERE number < {limit} AND bytes < {MAX_BYTES})
         UPDATE fanfare_outbox_queue SET taken = true
         WHERE seq = ANY (ARRAY(SELECT seq FROM batch WHERE number = 1 OR bytes <= {MAX_BYTES}));
-        COMMIT;
-        {settings} {USE_INDEXES} {RAW_TEXT}
+        COMMIT;"
+    )
+}
+
+/// Selects `seq` and `key` of the entries `q`, whether the row exists, and for each of [`COLUMNS`]
+/// whether it is null and its text. The caller adds the condition.
+fn select(settings: &str) -> String {
+    let columns = COLUMNS.map(|(name, max)| {
+        let size = size(name, max);
+        format!("{name} IS NULL, CASE WHEN {size} <= {max} THEN {name}::text END")
+    });
+    let columns = columns.join(", ");
+    format!(
+        "{settings} {USE_INDEXES} {RAW_TEXT}
         SELECT q.seq, q.key, o.key IS NOT NULL, {columns}
         FROM fanfare_outbox_queue q
-        LEFT JOIN LATERAL (SELECT * FROM fanfare_outbox WHERE key = q.key LIMIT 1) o ON true
-        WHERE q.taken ORDER BY q.seq LIMIT {MAX_ROWS}"
+        LEFT JOIN LATERAL (SELECT * FROM fanfare_outbox WHERE key = q.key LIMIT 1) o ON true"
     )
 }
 
@@ -116,9 +159,22 @@ pub(super) fn settle(settings: &str, rows: &[(RowId, Disposal)]) -> String {
     sql
 }
 
-/// Selects the number of rows without and with an error.
+/// Selects the members of a `Census`, from one snapshot. Some ORMs write an empty `error`.
 pub(super) fn count(settings: &str) -> String {
-    format!("{settings} SELECT count(*) - count(error), count(error) FROM fanfare_outbox")
+    format!(
+        "{settings}
+        SELECT total - failed, failed, (SELECT count(*) FROM fanfare_outbox_queue),
+          EXISTS (SELECT FROM pg_trigger t JOIN pg_proc p ON p.oid = tgfoid, unnest(proconfig) setting
+            WHERE tgrelid = c.oid AND proname = 'fanfare_outbox_enqueue'
+              AND prosrc LIKE '%INTO fanfare_outbox_queue%' AND starts_with(setting, 'search_path=')
+              AND strpos(', ' || substr(setting, 13) || ',', ', ' || relnamespace::regnamespace || ',') = 0),
+          NOT relrowsecurity AND EXISTS (SELECT FROM pg_roles r WHERE rolname = 'anon'
+            AND has_schema_privilege(r.oid, relnamespace, 'USAGE')
+            AND has_table_privilege(r.oid, c.oid, 'INSERT'))
+        FROM pg_class c,
+          (SELECT count(*) total, count(nullif(error, '')) failed FROM fanfare_outbox) counts
+        WHERE c.oid = 'fanfare_outbox'::regclass"
+    )
 }
 
 /// Escapes all but printable ASCII, which every server encoding can store.

@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use aws_lc_rs::digest::{Algorithm, SHA256, SHA384, SHA512, digest};
+use aws_lc_rs::digest::{Algorithm, SHA224, SHA256, SHA384, SHA512, digest};
 use fanfare_host::{Alpn, Stream, TlsConnector};
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -42,18 +42,42 @@ impl TlsStream for SecureStream {
     }
 }
 
-/// Returns the hash function of a certificate's signature, if that is RSA PKCS #1 or ECDSA.
+/// Returns the hash function that binds a certificate: that of its RSA or ECDSA signature, with
+/// SHA-256 in place of MD5 and SHA-1.
 fn signature_hash(certificate: &[u8]) -> Option<&'static Algorithm> {
     const RSA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x01";
     const ECDSA: &[u8] = b"\x2a\x86\x48\xce\x3d\x04\x03";
+    const ECDSA_SHA1: &[u8] = b"\x2a\x86\x48\xce\x3d\x04";
     let (fields, _) = split_der(certificate)?;
     let (_signed, rest) = split_der(fields)?;
     let (algorithm, _) = split_der(rest)?;
-    let (oid, _) = split_der(algorithm)?;
+    let (oid, parameters) = split_der(algorithm)?;
     match oid.split_last()? {
-        (11, RSA) | (2, ECDSA) => Some(&SHA256),
+        (10, RSA) => pss_hash(parameters),
+        (14, RSA) | (1, ECDSA) => Some(&SHA224),
+        (4 | 5 | 11, RSA) | (2, ECDSA) | (1, ECDSA_SHA1) => Some(&SHA256),
         (12, RSA) | (3, ECDSA) => Some(&SHA384),
         (13, RSA) | (4, ECDSA) => Some(&SHA512),
+        _ => None,
+    }
+}
+
+/// RSA-PSS names its hash function in its first parameter, unless that is SHA-1 (RFC 4055).
+fn pss_hash(parameters: &[u8]) -> Option<&'static Algorithm> {
+    const SHA2: &[u8] = b"\x60\x86\x48\x01\x65\x03\x04\x02";
+    const FIRST_TAG: u8 = 0xa0;
+    let (fields, _) = split_der(parameters)?;
+    if fields.first() != Some(&FIRST_TAG) {
+        return Some(&SHA256);
+    }
+    let (tagged, _) = split_der(fields)?;
+    let (algorithm, _) = split_der(tagged)?;
+    let (oid, _) = split_der(algorithm)?;
+    match oid.split_last()? {
+        (1, SHA2) => Some(&SHA256),
+        (2, SHA2) => Some(&SHA384),
+        (3, SHA2) => Some(&SHA512),
+        (4, SHA2) => Some(&SHA224),
         _ => None,
     }
 }

@@ -44,6 +44,7 @@ pub struct DatabaseUrl {
     pub(super) schema: Option<String>,
     /// The authorities to trust instead of the machine's.
     pub ca_file: Option<PathBuf>,
+    is_verify_ca: bool,
 }
 
 impl FromStr for DatabaseUrl {
@@ -72,6 +73,7 @@ impl FromStr for DatabaseUrl {
             config: Config::new(),
             schema: None,
             ca_file: None,
+            is_verify_ca: false,
         };
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let first = [
@@ -98,6 +100,12 @@ impl FromStr for DatabaseUrl {
 }
 
 impl DatabaseUrl {
+    /// Returns whether the certificate must name the host. Anybody can get a certificate from the
+    /// machine's authorities, so `verify-ca` skips the name only with `sslrootcert`.
+    pub(super) fn checks_name(&self) -> bool {
+        !self.is_verify_ca || self.ca_file.is_none()
+    }
+
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         let config = &mut self.config;
         match (name, value) {
@@ -108,7 +116,10 @@ impl DatabaseUrl {
             ("application_name", _) => _ = config.application_name(value),
             ("schema" | "currentschema", _) => self.schema = Some(value.to_owned()),
             ("sslrootcert", _) => self.ca_file = (value != "system").then(|| value.into()),
-            ("sslmode" | "ssl", _) => _ = config.ssl_mode(ssl_mode(value)?),
+            ("sslmode" | "ssl", _) => {
+                config.ssl_mode(ssl_mode(value)?);
+                self.is_verify_ca = value == "verify-ca";
+            }
             ("channel_binding" | "channelbinding", _) => {
                 config.channel_binding(channel_binding(value)?);
             }
@@ -164,6 +175,20 @@ mod tests {
             assert_eq!(url.config.get_ssl_mode(), SslMode::Require);
             assert_eq!(url.ca_file, None);
         }
+    }
+
+    #[test]
+    fn only_verify_ca_with_its_own_authority_skips_the_name() {
+        let checks = |query: &str| {
+            let url = format!("postgres://a@db/shop?{query}");
+            url.parse::<DatabaseUrl>().unwrap().checks_name()
+        };
+        assert!(!checks("sslmode=verify-ca&sslrootcert=ca.pem"));
+        assert!(checks("sslmode=verify-ca") && checks("sslmode=verify-ca&sslrootcert=system"));
+        assert!(checks("sslmode=require&sslrootcert=ca.pem"));
+        assert!(checks(
+            "sslmode=verify-ca&sslmode=verify-full&sslrootcert=ca.pem"
+        ));
     }
 
     #[test]

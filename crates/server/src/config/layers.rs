@@ -8,7 +8,7 @@ use toml::{Table, Value};
 
 use super::file_names::{looks_like_path, may_be_secret, names_file};
 use super::validate::{Problem, Problems, Source};
-use super::{Auth, Config, Logs, entries, lines, messages, validate};
+use super::{Auth, Config, Logs, Outbound, entries, lines, messages, validate};
 
 /// The effective value of one key, and its source.
 #[derive(Clone, Debug, PartialEq)]
@@ -166,14 +166,14 @@ impl Layers {
         members.into_iter().filter_map(member).collect()
     }
 
-    /// Returns a configuration with only `push`, `outbox` and the dialects, as `fanfare dev` runs
-    /// them, and the dialects' settings that have a preset or a layer's value.
+    /// Returns a configuration with only `push`, `outbound`, `outbox` and the dialects, as `fanfare
+    /// dev` runs them, and the dialects' settings that have a preset or a layer's value.
     pub fn dev_dialects(mut self) -> Result<(Config, Vec<Setting>), Problems> {
         let base = Config::default();
         self.values.retain(|key, _| {
             let section = key.split_once('.').map(|(section, _)| section);
             let mut dialects = base.dialect_sections();
-            matches!(section, Some("push" | "outbox"))
+            matches!(section, Some("push" | "outbound" | "outbox"))
                 || dialects.any(|(name, _)| Some(name) == section)
         });
         // A secret in a file replaces the preset too, which would otherwise stay valid.
@@ -190,6 +190,7 @@ impl Layers {
         let mut settings = self.settings();
         settings.retain(|setting| self.values.contains_key(&setting.key));
         settings.retain(|setting| !setting.key.starts_with("push."));
+        settings.retain(|setting| !setting.key.starts_with("outbound."));
         settings.retain(|setting| !setting.key.starts_with("outbox."));
         self.default_to("push.web.contact", "mailto:dev@example.com");
         let config = self.checked(|config, problems| {
@@ -224,6 +225,12 @@ impl Layers {
         self.values.retain(|key, _| key.starts_with("auth."));
         let config = self.checked(validate::check_auth)?;
         Ok(config.auth)
+    }
+
+    /// Returns the `outbound` section or all of its problems. Other sections are ignored.
+    pub fn outbound(mut self) -> Result<Outbound, Problems> {
+        self.values.retain(|key, _| key.starts_with("outbound."));
+        Ok(self.checked(|_, _| ())?.outbound)
     }
 
     /// Returns the resolved configuration or all of its problems.

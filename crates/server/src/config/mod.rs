@@ -12,6 +12,7 @@ mod layers;
 mod lines;
 mod messages;
 pub(crate) mod origins;
+mod outbound;
 mod outbox;
 mod push;
 mod role;
@@ -33,6 +34,7 @@ pub use auth::{Allowed, Auth, OneOrMany};
 pub use fanfare_gateway::config::Hidden;
 pub use file_names::shown_path;
 pub use layers::{Layers, Setting};
+pub use outbound::Outbound;
 pub use outbox::Outbox;
 pub use push::{Apns, Fcm, Push, WebPush};
 pub use role::Role;
@@ -92,6 +94,8 @@ pub struct Config {
     pub push: Push,
     /// Publishing from PostgreSQL.
     pub outbox: Outbox,
+    /// Connections to other systems.
+    pub outbound: Outbound,
     /// Graceful shutdown.
     pub shutdown: Shutdown,
     /// Logging to stderr.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_edge::token::Keys;
-use fanfare_host::{Clock, Connector, TlsConnector};
+use fanfare_host::{Clock, Connector as _, TlsConnector};
 use futures_util::future::FutureExt as _;
 use http::{Request, Response, StatusCode, Uri, header, uri};
 use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
@@ -58,11 +58,12 @@ fn is_loopback(host: &str) -> bool {
 
 /// Returns the connector for a key set's URL. Cleartext must not leave this machine, so it never
 /// goes through a proxy.
-pub(super) fn connector(url: &str, direct: Arc<dyn Connector>) -> TlsConnector {
+pub(super) fn connector(url: &str, direct: TlsConnector) -> TlsConnector {
     let has_tls = check_url(url).is_ok_and(|(at, _)| at.scheme() == Some(&uri::Scheme::HTTPS));
-    match has_tls {
-        true => TlsConnector::new(Arc::new(Proxied::new(direct, Matcher::from_env()))),
-        false => TlsConnector::new(direct),
+    if has_tls {
+        direct.over(Arc::new(Proxied::new(direct.clone(), Matcher::from_env())))
+    } else {
+        direct
     }
 }
 

@@ -2,7 +2,6 @@
 //! proxy only relays a tunnel (CONNECT), so TLS still ends at the issuer.
 
 use std::io;
-use std::sync::Arc;
 
 use fanfare_host::{Connector, Stream, TlsConnector};
 use futures_util::future::{BoxFuture, FutureExt as _};
@@ -20,8 +19,7 @@ pub(super) struct Proxied {
 }
 
 impl Proxied {
-    pub(super) fn new(direct: Arc<dyn Connector>, rules: Matcher) -> Self {
-        let direct = TlsConnector::new(direct);
+    pub(super) fn new(direct: TlsConnector, rules: Matcher) -> Self {
         Self { direct, rules }
     }
 

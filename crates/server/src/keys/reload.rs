@@ -8,7 +8,7 @@ use std::time::Duration;
 use fanfare_edge::config::Tokens;
 use fanfare_edge::token::Keys;
 use fanfare_gateway::dialect::Secrets;
-use fanfare_host::{Clock, Connector, Disk, TlsConnector, run_blocking};
+use fanfare_host::{Clock, Disk, TlsConnector, run_blocking};
 use tokio::sync::watch;
 
 use super::issuer::{self, Endpoint};
@@ -65,7 +65,7 @@ pub(crate) fn load(
     auth: &Auth,
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
-    connector: Arc<dyn Connector>,
+    connector: TlsConnector,
     metrics: Arc<Metrics>,
 ) -> Result<Option<(Tokens, KeyReloader)>, InvalidKey> {
     let connector = issuer::connector(&auth.jwks_url, connector);

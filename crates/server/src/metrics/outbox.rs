@@ -9,6 +9,7 @@ use super::{Row, Value, metric_rows};
 pub(crate) struct OutboxGauges {
     pub(crate) waiting: Gauge,
     pub(crate) failed: Gauge,
+    pub(crate) oldest_age: Gauge,
 }
 
 impl OutboxGauges {
@@ -16,6 +17,7 @@ impl OutboxGauges {
         metric_rows!(self, Self {
             waiting: Gauge "outbox_waiting", "Rows of the outbox that wait to be published";
             failed: Gauge "outbox_failed", "Rows of the outbox that cannot be published";
+            oldest_age: Gauge "outbox_oldest_age_seconds", "How long the oldest row of the outbox has waited";
         })
     }
 }

@@ -52,7 +52,12 @@ pub(crate) struct NodeContext {
 }
 
 impl NodeContext {
-    pub(crate) fn new(deps: &Deps, mode: &Mode, fatal: watch::Sender<Option<Fatal>>) -> Self {
+    pub(crate) fn new(
+        deps: &Deps,
+        mode: &Mode,
+        tls: TlsConnector,
+        fatal: watch::Sender<Option<Fatal>>,
+    ) -> Self {
         let ends = fatal.clone();
         let metrics = Arc::<Metrics>::default();
         let tracker = Tasks::new(mode.fail_points.clone(), move |why| {
@@ -64,7 +69,7 @@ impl NodeContext {
         let outbound = Outbound::new(Network {
             clock: Arc::clone(&deps.clock),
             connector: Arc::clone(&deps.connector),
-            tls: TlsConnector::new(Arc::clone(&deps.connector)),
+            tls,
             descriptors: Descriptors::new(budget.outbound, connection_limit.permits()),
             tasks: tracker.unwatched(),
             stop: stop.clone(),

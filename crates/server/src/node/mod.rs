@@ -122,10 +122,11 @@ impl Node {
         }
         let (fatal_tx, fatal) = watch::channel(None);
         let (running_tx, running) = watch::channel(None);
-        let base = NodeContext::new(&deps, &mode, fatal_tx);
+        let tls = keys::outbound_tls(&config.outbound, &*deps.disk, Arc::clone(&deps.connector))?;
+        let base = NodeContext::new(&deps, &mode, tls, fatal_tx);
         let providers = &base.outbound.providers;
         let push_keys = keys::PushReloader::load(&config.push, &deps.disk, providers).await?;
-        let (keys_disk, keys_connector) = (Arc::clone(&deps.disk), Arc::clone(&deps.connector));
+        let (keys_disk, keys_connector) = (Arc::clone(&deps.disk), base.outbound.tls.clone());
         let (clock, metrics) = (Arc::clone(&deps.clock), Arc::clone(&base.metrics));
         let (mut tokens, key_reloader) =
             keys::load(&config.auth, keys_disk, clock, keys_connector, metrics)?.unzip();

@@ -168,6 +168,7 @@ fn outbox_relay(shared: &Shared, broker: &Arc<Broker>, edge: &Edge) -> Option<Re
         peers: shared.clients.clone(),
         view: shared.local.view.clone(),
         connector: Arc::clone(&shared.outbound.connector),
+        tls: shared.outbound.tls.clone(),
         disk: Arc::clone(&shared.disk),
         clock: Arc::clone(&shared.clock),
         metrics: Arc::clone(&shared.metrics),

@@ -49,7 +49,7 @@ impl Monitor {
         report.status.waiting = progress.counts().waiting;
         report.status.failed = progress.counts().failed;
         let first = Err("the first round on this node has not finished yet");
-        if let Err(why) = progress.last_round().unwrap_or(first) {
+        if let Err(why) = progress.state().unwrap_or(first) {
             report.status.state = OutboxState::Failing;
             report.status.last_error = Some(why.to_owned());
         }

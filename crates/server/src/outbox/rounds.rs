@@ -13,7 +13,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_edge::publish::{Published, Publisher};
 use fanfare_gateway::check_json;
 use fanfare_host::{LogThrottle, TlsConnector, read_file, run_blocking};
-use fanfare_outbound::postgres::Database;
+use fanfare_outbound::postgres::{Database, Queue};
 
 use super::Relay;
 use crate::text;
@@ -26,8 +26,6 @@ const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Rounds<'a> {
     relay: &'a Relay,
     database: Option<Database>,
-    /// Keeps the machine's authorities, which are slow to load.
-    tls: TlsConnector,
     rejection_log: LogThrottle,
     pub(super) progress: Progress,
 }
@@ -37,7 +35,6 @@ impl<'a> Rounds<'a> {
         Self {
             relay,
             database: None,
-            tls: TlsConnector::new(Arc::clone(&relay.connector)),
             rejection_log: LogThrottle::every(REJECTION_LOG_INTERVAL),
             progress: Progress::default(),
         }
@@ -52,52 +49,72 @@ impl<'a> Rounds<'a> {
             ));
         }
         // Any error drops the connection, because the name may now lead to another server.
-        let mut database = match self.database.take() {
+        let kept = match self.database.take() {
+            Some(database) => database.unless_old().await,
+            None => None,
+        };
+        let mut database = match kept {
             Some(database) => database,
-            None => self.connect().await?,
+            None => connect(relay).await?,
         };
         let began = relay.clock.now();
         if must_count || self.progress.is_count_due(began) {
-            let counts = database.count().await?;
-            self.progress.on_count(began, relay.clock.now(), counts);
+            let census = database.count().await?;
+            self.progress.on_count(began, relay.clock.now(), census);
         }
-        let rows = database.take().await?;
+        let queue = database.peek().await?;
+        let span = queue.as_ref().map(|queue| queue.span.clone());
+        self.progress.on_queue(relay.clock.now(), span);
+        let count = match queue {
+            Some(Queue { key, .. }) => {
+                let relayed = self.relay_rows(&mut database, fence).await;
+                relayed.map_err(|why| format!("{why} (the oldest row has the key {key})"))?
+            }
+            None => 0,
+        };
+        self.database = Some(database);
+        Ok(count)
+    }
+
+    async fn relay_rows(&mut self, database: &mut Database, fence: Fence) -> Result<usize, String> {
+        let rows = database.take(self.progress.round_size()).await?;
         let count = rows.len();
         if count > 0 {
-            let confirmed = relay.broker.confirmed_term(SHARD).await;
+            let confirmed = self.relay.broker.confirmed_term(SHARD).await;
             let (round, drafts) = Round::new(fence, rows, confirmed);
-            let settlement = round.settle(publish(&relay.publisher, drafts).await);
-            database.settle(&settlement).await?;
+            let mut settlement = round.settle(publish(&self.relay.publisher, drafts).await);
+            database.settle(&mut settlement).await?;
             self.progress.on_settled(&settlement);
             self.log_rejections(&settlement);
             settlement.error.map_or(Ok(()), Err)?;
         }
-        self.database = Some(database);
         Ok(count)
     }
 
     /// The errors are left out, because they may quote the rows.
     fn log_rejections(&self, settlement: &Settlement) {
         let mut rows = settlement.rows.iter();
-        if rows.any(|(_, disposal)| matches!(disposal, Disposal::Rejected(_)))
+        if let Some((id, _)) = rows.find(|(_, disposal)| matches!(disposal, Disposal::Rejected(_)))
             && self.rejection_log.is_due(self.relay.clock.now())
         {
             tracing::warn!(
+                key = format!("{:032x}", id.key),
                 failed = self.progress.counts().failed,
                 "some rows cannot be published: see `error` in the table `fanfare_outbox`"
             );
         }
     }
+}
 
-    async fn connect(&mut self) -> Result<Database, String> {
-        let relay = self.relay;
-        if let Some(path) = &relay.url.ca_file {
+async fn connect(relay: &Relay) -> Result<Database, String> {
+    let tls = match &relay.url.ca_file {
+        Some(path) => {
             let tls = trusting(relay, path.clone()).await;
-            self.tls = tls.map_err(|why| format!("`sslrootcert` {}: {why}", path.display()))?;
+            tls.map_err(|why| format!("`sslrootcert` {}: {why}", path.display()))?
         }
-        let clock = Arc::clone(&relay.clock);
-        Database::connect(&relay.url, &*relay.connector, self.tls.clone(), clock).await
-    }
+        None => relay.tls.clone(),
+    };
+    Database::connect(&relay.url, &*relay.connector, tls, Arc::clone(&relay.clock)).await
 }
 
 async fn trusting(relay: &Relay, path: PathBuf) -> anyhow::Result<TlsConnector> {

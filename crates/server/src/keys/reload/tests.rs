@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use fanfare_edge::token::Issuer;
 use fanfare_host::{
-    Certificate, File, Listener as _, Open, RealDisk, Space, TcpConnector, TcpListener, TlsAcceptor,
+    Certificate, Connector, File, Listener as _, Open, RealDisk, Space, TcpConnector, TcpListener,
+    TlsAcceptor,
 };
 use fanfare_http::ManualClock;
 use parking_lot::Mutex;

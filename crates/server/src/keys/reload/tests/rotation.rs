@@ -150,7 +150,8 @@ async fn an_issuer_is_reached_through_a_proxy_unless_it_is_excluded() {
     let url = format!("http://anna:pw@{}", proxy.local_addr().unwrap());
     let begin = |no_proxy: &str| {
         let rules = Matcher::builder().https(url.as_str()).no(no_proxy).build();
-        let connector = Arc::new(Proxied::new(Arc::new(TcpConnector), rules));
+        let direct = TlsConnector::new(Arc::new(TcpConnector));
+        let connector = Arc::new(Proxied::new(direct, rules));
         Node::begin_with(&issuer.auth(), Arc::new(RealDisk), connector)
     };
     // The proxy accepts no tunnel yet, so this succeeds only over a direct connection.
