@@ -107,6 +107,23 @@ describe("push in a browser", { skip, concurrency: 2 }, () => {
     await until("the provider to report the device as gone", async () => (await registered("cleo")).length === 0);
   });
 
+  test("a subscription that is gone or changed is replaced", async (t) => {
+    const profile = await openProfile(t, web, origin), page = await logIn(profile, "finn");
+    assert.equal(await enable(page, ["now.finn"]), "enabled");
+    profile.device.respond = () => 410;
+    await notify("now.finn", "Lost");
+    await until("the removal", async () => (await registered("finn")).length === 0);
+    assert.equal(await enable(page, ["now.finn"], { ask: false }), "enabled");
+    await notify("now.finn", "Healed");
+    await receives(profile.device, "Healed");
+
+    profile.device = null;
+    await profile.inWorker(() => void dispatchEvent(Object.assign(new Event("pushsubscriptionchange"), { waitUntil() {} })));
+    await until("the new subscription", async () => (await registered("finn")).length === 2);
+    await notify("now.finn", "Changed");
+    await receives(profile.device, "Changed");
+  });
+
   test("an application's own worker shows only fanfare's messages, until a logout in another tab", async (t) => {
     const profile = await openProfile(t, web, origin), page = await logIn(profile, "dora");
     await page.evaluate(async () => void (await navigator.serviceWorker.register("/own.js"), await navigator.serviceWorker.ready));

@@ -80,7 +80,7 @@ export function connect(url, options = {}) {
   const publishing = newPublishing(timeout, scheduler, tokens, { connectionError: connection.why, onAck: subscriptions.acked });
   const receipts = newReceipts(tokens, reading);
   /** @type {import("./push.js").PushLink} */
-  const push = { topics: [], get: reading.get, logouts: tokens.logouts };
+  const push = { topics: [], get: reading.get, logouts: tokens.logouts, timeout };
   const stopListening = onWake(wake, suspend);
 
   /** Returns whether a subscription or join needs a persistent connection. */

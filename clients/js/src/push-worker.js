@@ -17,6 +17,12 @@
     event.waitUntil(worker.registration.showNotification(title, options));
   });
 
+  // Registering needs the user's token, which only a page has.
+  worker.addEventListener("pushsubscriptionchange", (event) => {
+    const tabs = worker.clients.matchAll({ type: "window", includeUncontrolled: true });
+    /** @type {ExtendableEvent} */ (event).waitUntil(tabs.then((all) => all.forEach((tab) => tab.postMessage("fanfare-push-changed"))));
+  });
+
   worker.addEventListener("notificationclick", (event) => {
     const { navigate, position } = event.notification.data ?? {};
     if (!navigate || !position) return;

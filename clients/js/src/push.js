@@ -6,12 +6,14 @@ import { clock } from "./wake.js";
 
 /**
  * What this module needs from a client. Every call of the token function names `topics`.
- * @typedef {{ topics: string[], get: import("./reading.js").Reading["get"], logouts(): number }} PushLink
+ * @typedef {{ topics: string[], get: import("./reading.js").Reading["get"], logouts(): number, timeout: number }} PushLink
  */
 
 const SCOPE = "/fanfare-push/";
 /** The key in `localStorage` of the user who last registered this browser. */
 const OWNER = "fanfare-push";
+/** The key in `localStorage` that identifies the last successful call of `enablePush` among all tabs. */
+const LAST_CALL = "fanfare-push-call";
 /** How long a logout waits for the cluster. Providers also report an ended subscription, at its next notification. */
 const REMOVE_TIMEOUT = 3e3;
 
@@ -23,6 +25,22 @@ let disabled = 0;
 let ownWorker;
 /** The last subscription, which the browser forgets if the user withdraws the permission. @type {PushSubscription | undefined} */
 let subscription;
+/** Repeats this page's last call of `enablePush`, if that still decides. @type {(() => unknown) | undefined} */
+let renew;
+
+/** The worker has no token, so it asks the pages to register a subscription that has changed. @param {MessageEvent} event */
+const onMessage = ({ data }) => data === "fanfare-push-changed" && renew && guard(renew);
+
+/**
+ * Limits the wait for a browser API, which never settles while the browser cannot reach its push service.
+ * @template T @param {number} ms @param {T | Promise<T>} result @returns {Promise<T>}
+ */
+const within = (ms, result) => new Promise((resolve, reject) => {
+  const late = () => reject(failure({ code: "unreachable", detail: "the browser or its push service did not respond in time" }));
+  // A longer timer would fire at once.
+  const timer = setTimeout(late, Math.min(Math.max(ms, 1e3), 2e9));
+  Promise.resolve(result).then(resolve, reject).finally(() => clearTimeout(timer));
+});
 
 /** @param {PushLink} link @param {string[]} topics @param {PushSubscription} web @param {import("./reading.js").Limits} limits */
 const register = (link, topics, web, limits) => link.get("push/device", topics[0], () => "", { method: "POST", json: { topics, web }, ...limits });
@@ -39,18 +57,18 @@ const mayBeOurs = (link, web) =>
 
 /** Ends a subscription in the browser and in the cluster. Either stops the notifications. @param {PushLink} link @param {PushSubscription} web */
 async function remove(link, web) {
-  const steps = [register(link, [], web, { deadline: clock() + REMOVE_TIMEOUT }), web.unsubscribe()];
+  const steps = [register(link, [], web, { deadline: clock() + REMOVE_TIMEOUT }), within(REMOVE_TIMEOUT, web.unsubscribe())];
   await Promise.allSettled(steps);
   await steps[1].catch(() => steps[0]);
 }
 
 /** Returns a subscription for the cluster's current key. @param {PushLink} link @param {ServiceWorkerRegistration} registration @param {string} key */
 async function subscribe(link, registration, key) {
-  for (let worker; !registration.active && (worker = registration.installing ?? registration.waiting); ) await stateChange(worker);
-  const old = await registration.pushManager.getSubscription();
+  for (let worker; !registration.active && (worker = registration.installing ?? registration.waiting); ) await within(link.timeout, stateChange(worker));
+  const old = await within(link.timeout, registration.pushManager.getSubscription());
   if (old && !hasKey(old, key)) await remove(link, old);
   else if (old) return old;
-  return registration.pushManager.subscribe({ userVisibleOnly: true, applicationServerKey: decode(key) });
+  return within(link.timeout, registration.pushManager.subscribe({ userVisibleOnly: true, applicationServerKey: decode(key) }));
 }
 
 /** @param {ServiceWorker} worker */
@@ -76,14 +94,28 @@ export async function enablePush(client, topics, { ask = true, registration } = 
         console.warn("fanfare: the node has no `push.web.key_file`");
         return "unsupported";
       }
-      subscription = await subscribe(link, registration ?? (await navigator.serviceWorker.register("/fanfare-sw.js", { scope: SCOPE })), web.key);
-      const current = subscription, user = `${client._user()}`;
-      await register(link, topics, current, { wanted }).catch(async (error) => {
-        // A failure keeps the earlier registration, which must not be that of another user.
-        if (wanted() && globalThis.localStorage?.getItem(OWNER) !== user) await remove(link, current);
-        throw error;
-      });
-      guard(() => globalThis.localStorage?.setItem(OWNER, user));
+      const { serviceWorker } = navigator;
+      const worker = registration ?? (await within(link.timeout, serviceWorker.register("/fanfare-sw.js", { scope: SCOPE })));
+      /** @param {boolean} mayRepeat @returns {Promise<void>} */
+      const attempt = async (mayRepeat) => {
+        const current = (subscription = await subscribe(link, worker, web.key)), user = `${client._user()}`;
+        try {
+          await register(link, topics, current, { wanted });
+        } catch (/** @type {any} */ error) {
+          // The browser may still have a subscription that its push service has dropped.
+          const isGone = error.field === "web.endpoint";
+          // A failure keeps the earlier registration, which must not be that of another user.
+          if (wanted() && (isGone || globalThis.localStorage?.getItem(OWNER) !== user)) await remove(link, current);
+          if (isGone && mayRepeat && wanted()) return attempt(false);
+          throw error;
+        }
+        guard(() => globalThis.localStorage?.setItem(OWNER, user));
+      };
+      await attempt(true);
+      const call = `${Math.random()}`;
+      guard(() => globalThis.localStorage?.setItem(LAST_CALL, call));
+      renew = () => wanted() && globalThis.localStorage?.getItem(LAST_CALL) === call && enablePush(client, topics, { ask: false, registration });
+      serviceWorker.addEventListener?.("message", onMessage);
     } catch (error) {
       if (wanted()) {
         link.topics = before;
@@ -102,13 +134,16 @@ export function disablePush(client, { registration = ownWorker } = {}) {
   link.topics = [];
   // This does not wait for earlier calls, which may be waiting for the network.
   const result = (async () => {
-    const found = registration ?? (await globalThis.navigator?.serviceWorker?.getRegistration(SCOPE));
-    const web = (await found?.pushManager?.getSubscription()) ?? subscription;
+    guard(() => globalThis.localStorage?.setItem(LAST_CALL, ""));
+    /** A subscription that this page knows can be ended even if the browser fails. @param {unknown} error */
+    const unlessKnown = (error) => (subscription ? undefined : Promise.reject(error));
+    const found = registration ?? (await within(REMOVE_TIMEOUT, globalThis.navigator?.serviceWorker?.getRegistration(SCOPE)).catch(unlessKnown));
+    const web = (await within(REMOVE_TIMEOUT, found?.pushManager?.getSubscription()).catch(unlessKnown)) ?? subscription;
     // The lookup also finds a worker for the whole site, whose subscription may belong to another library.
     if (web && (registration || subscription || found?.scope.endsWith(SCOPE) || (await mayBeOurs(link, web)))) await remove(link, web);
     subscription = undefined;
     // The next user of this browser must not find them on the screen.
-    for (const shown of (await found?.getNotifications?.()) ?? []) if (shown.data?.position) shown.close();
+    for (const shown of (await within(REMOVE_TIMEOUT, found?.getNotifications?.())) ?? []) if (shown.data?.position) shown.close();
   })();
   previous = Promise.allSettled([previous, result]);
   return result;

@@ -9,19 +9,21 @@ import { fakeServer } from "../src/testing.js";
 import { eventually, session } from "./users.js";
 
 const NOTE = { notification: { title: "Hi" } };
+const GONE = { status: 400, code: "invalid_argument", field: "web.endpoint" };
 
 /** Anna's client in a page. `posted` has the bodies that the push routes accepted, and `failed` counts those lost while `offline`. */
 function setUp(t, options) {
-  const page = { server: fakeServer(), posted: [], failed: 0, offline: false, subscription: null, providers: { web: { key: "a-_b" } } };
+  const page = { server: fakeServer(), posted: [], failed: 0, subscribed: 0, gone: [], offline: false, subscription: null, providers: { web: { key: "a-_b" } } };
   const pushManager = {
     getSubscription: async () => page.subscription,
-    subscribe: async () => (page.subscription = { unsubscribe: async () => (page.subscription = null) }),
+    subscribe: async () => (page.subscription = { endpoint: ++page.subscribed, unsubscribe: async () => (page.subscription = null) }),
   };
-  const register = async () => ({ active: true, pushManager });
+  const registration = { active: true, pushManager }, register = async () => registration, stored = new Map();
   const globals = {
     window: new EventTarget(),
     document: { hidden: false },
-    navigator: { serviceWorker: { register, getRegistration: register } },
+    navigator: { serviceWorker: Object.assign(new EventTarget(), { register, getRegistration: register }) },
+    localStorage: { getItem: (key) => stored.get(key), setItem: (key, value) => stored.set(key, value) },
     PushManager: {},
     Notification: { permission: "granted", requestPermission: t.mock.fn(async () => "denied") },
     reportError() {},
@@ -32,12 +34,14 @@ function setUp(t, options) {
     if (!url.includes("/push/")) return page.server.options.fetch(url, init);
     if (page.offline) throw new TypeError(`failure ${++page.failed}`);
     if (page.refusal) return Response.json(page.refusal, { status: page.refusal.status });
-    page.posted.push(JSON.parse(init.body));
+    const body = JSON.parse(init.body);
+    if (body.topics?.length && page.gone.includes(body.web.endpoint)) return Response.json(GONE, GONE);
+    page.posted.push(body);
     return new Response(null, { status: 204 });
   };
   const { client, change } = session(t, page.server, { user: "anna", rooms: [], fetch, ...options });
   return Object.assign(page, {
-    client, change,
+    client, change, registration,
     async publish(topic, ...all) {
       for (const data of all) page.server.publish(topic, data);
       await page.server.settled();
@@ -175,4 +179,55 @@ test("disablePush ends the subscription after the session has ended", async (t) 
   await assert.rejects(page.change({ user: null }), { code: "signed_out" });
   await disablePush(page.client);
   assert.equal(page.subscription, null);
+});
+
+test("a subscription that its push service has dropped is replaced, once for each call", async (t) => {
+  const page = setUp(t);
+  await enablePush(page.client, ["news"]);
+  page.gone = [1];
+  assert.equal(await enablePush(page.client, ["news"]), "enabled");
+  assert.deepEqual(page.posted.at(-1), { topics: ["news"], web: { endpoint: 2 } });
+  page.gone = [2, 3, 4];
+  await assert.rejects(enablePush(page.client, ["news"]), { field: "web.endpoint" });
+  assert.equal(page.subscribed, 3);
+});
+
+test("a changed subscription is registered by the page whose call still decides", async (t) => {
+  const page = setUp(t);
+  const change = () => {
+    page.subscription = null;
+    navigator.serviceWorker.dispatchEvent(new MessageEvent("message", { data: "fanfare-push-changed" }));
+  };
+  await enablePush(page.client, ["news"]);
+  change();
+  await eventually(() => page.posted.at(-1), { topics: ["news"], web: { endpoint: 2 } });
+  await enablePush(page.client, ["news"]);
+  localStorage.setItem("fanfare-push-call", "of another tab");
+  change();
+  await enablePush(page.client, ["sport"]);
+  assert.deepEqual(page.posted.map(({ topics }) => `${topics}`), ["news", "news", "news", "sport"]);
+});
+
+const never = () => new Promise(() => {});
+
+for (const [api, hang] of Object.entries({
+  register: (t) => t.mock.method(navigator.serviceWorker, "register", never),
+  statechange: (t) => t.mock.method(navigator.serviceWorker, "register", async () => ({ installing: new EventTarget() })),
+  getSubscription: (t, { pushManager }) => t.mock.method(pushManager, "getSubscription", never),
+  subscribe: (t, { pushManager }) => t.mock.method(pushManager, "subscribe", never),
+})) {
+  test(`enablePush rejects if ${api} hangs, and the next call is not blocked`, async (t) => {
+    const page = setUp(t, { timeout: 1e3 }), { mock } = hang(t, page.registration);
+    await assert.rejects(enablePush(page.client, ["news"]), { code: "unreachable", message: /the browser/ });
+    mock.restore();
+    assert.equal(await enablePush(page.client, ["news"]), "enabled");
+  });
+}
+
+test("disablePush removes the device although the browser hangs", async (t) => {
+  const page = setUp(t);
+  await enablePush(page.client, ["news"]);
+  page.subscription.unsubscribe = page.registration.pushManager.getSubscription = never;
+  await disablePush(page.client);
+  assert.deepEqual(page.posted.at(-1).topics, []);
 });

@@ -9,7 +9,7 @@ import { minify } from "terser";
 
 const BUDGET = 19_800;
 /** For `fanfare-client/push` and its worker. The receipts in the core use the rest of the 2 kB that push may cost. */
-const PUSH_BUDGET = 1_500;
+const PUSH_BUDGET = 1_600;
 
 async function measure(...modules) {
   const { outputFiles: [file], metafile } = await build({

@@ -20,8 +20,8 @@ export interface PushOptions {
 
 /**
  * Registers this browser for the notifications of up to 100 topics, in place of its earlier topics and user. Call it on each start
- * with `{ ask: false }`. It rejects with a `Failure` if the cluster refuses or cannot be reached within the client's timeout, and
- * with the browser's error if the worker or the push service fails.
+ * with `{ ask: false }`. It rejects with a `Failure` if the cluster refuses, or if it or the browser does not respond within the
+ * client's timeout, and with the browser's error if the worker or the push service fails.
  */
 export function enablePush(client: Fanfare, topics: string[], options?: PushOptions): Promise<PushState>;
 
